@@ -1,5 +1,6 @@
 import { Packr } from "msgpackr";
-import { decodePacket, encodePacketMessage, type PacketMessage } from "#wire/swim-messages.js";
+import { decodePacket, encodePacketMessage } from "#wire/packet.js";
+import type { PacketMessage } from "#wire/swim-messages.js";
 import { inTurns, printRatios } from "./measure.js";
 
 const ip = Buffer.from([192, 168, 0, 200]);

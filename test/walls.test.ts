@@ -31,9 +31,6 @@ test.for(folders)("src/%s imports no folder that its tsconfig.json does not name
   expect(wrong).toEqual([]);
 });
 
-/** These still have circles of types; a folder that has none any more leaves the list. */
-const tangled = new Set(["lb", "serf", "sim", "swim", "wire"]);
-
 /** Biome finds circles of what runs; this finds those of types, too. */
 test("no files import each other in a circle", () => {
   const done = new Set<string>();
@@ -48,5 +45,5 @@ test("no files import each other in a circle", () => {
     done.add(file);
   };
   for (const path of imports.keys()) follow(path.replace(/\.tsx?$/, ""), []);
-  expect(circles.filter((circle) => !tangled.has(folderOf(circle)))).toEqual([]);
+  expect(circles).toEqual([]);
 });

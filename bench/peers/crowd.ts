@@ -2,9 +2,10 @@ import { createSocket, type Socket } from "node:dgram";
 import { once } from "node:events";
 import { connect, createServer, type Server } from "node:net";
 import { openPacket } from "#wire/envelope.js";
-import { encodeSerfMessage, encodeTags } from "#wire/serf-messages.js";
+import { decodePacket, encodePacketMessage } from "#wire/packet.js";
+import { encodeSerfMessage, encodeTags } from "#wire/serf-codec.js";
 import { StreamReader, type StreamSealing, sealStream } from "#wire/stream.js";
-import { decodePacket, encodePacketMessage, type MemberState } from "#wire/swim-messages.js";
+import type { MemberState } from "#wire/swim-messages.js";
 import { gossipPort } from "./bench-agent.js";
 
 /** memberlist's and Serf's protocol versions, as both programs announce them. */

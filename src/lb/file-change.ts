@@ -1,8 +1,7 @@
 import { OperatorError, reasonOf } from "../base/errors.js";
 import { type Instant, type Millis, seconds } from "../base/units.js";
 import type { Desired, Observation } from "./model.js";
-import type { Round } from "./round.js";
-import type { SyncParts } from "./sync.js";
+import type { Round, SyncParts } from "./round.js";
 import { hashOf } from "./text-hash.js";
 import { ask, type Work } from "./work.js";
 

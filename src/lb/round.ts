@@ -1,7 +1,27 @@
 import type { Instant, Millis } from "../base/units.js";
 import { maxSummary } from "./audit.js";
-import type { Step } from "./model.js";
+import type { BalancerConfig } from "./config.js";
+import type { Counters } from "./counters.js";
+import type { Governor } from "./governor.js";
+import type { LbHost } from "./host.js";
+import type { Desired, Step } from "./model.js";
+import type { Notes, Proxy } from "./proxy.js";
 import type { Task } from "./work.js";
+
+/** What the rounds of one balancer work with. */
+export interface SyncParts {
+  readonly config: BalancerConfig;
+  /** What of a proxy is thinking and no deed. */
+  readonly proxy: Pick<Proxy, "plan" | "populated" | "shape">;
+  readonly governor: Governor;
+  readonly counters: Counters;
+  readonly host: Pick<LbHost, "log" | "now">;
+  readonly notes: Notes;
+  /** The newest desired state. */
+  readonly desired: () => Desired;
+  /** How long other balancers go before with their reloads. */
+  readonly stagger: () => Millis;
+}
 
 /** What a round came to. */
 export type RoundResult =

@@ -1,14 +1,11 @@
 import { OperatorError, reasonOf } from "../base/errors.js";
 import { type Millis, seconds } from "../base/units.js";
-import type { BalancerConfig } from "./config.js";
-import type { Counters } from "./counters.js";
 import { servesDead, servesSame, tempered } from "./desired-difference.js";
 import { FileChange } from "./file-change.js";
-import type { Governor } from "./governor.js";
-import type { LbHost, Preview } from "./host.js";
+import type { Preview } from "./host.js";
 import type { Desired, Hold, Observation, Plan, Step } from "./model.js";
-import { FileRefused, type Notes, type Proxy, ProxyBusy } from "./proxy.js";
-import type { Round, RoundResult } from "./round.js";
+import { FileRefused, ProxyBusy } from "./proxy.js";
+import type { Round, RoundResult, SyncParts } from "./round.js";
 import { noteTaken, takingOver } from "./takeover.js";
 import { reasonLine } from "./values.js";
 import { ask, Turn, type Work } from "./work.js";
@@ -21,21 +18,6 @@ const maxLooks = 40;
 
 /** So often the same steps may be planned in one round, before the proxy counts as one that refuses. */
 const maxSame = 2;
-
-/** What the rounds of one balancer work with. */
-export interface SyncParts {
-  readonly config: BalancerConfig;
-  /** What of a proxy is thinking and no deed. */
-  readonly proxy: Pick<Proxy, "plan" | "populated" | "shape">;
-  readonly governor: Governor;
-  readonly counters: Counters;
-  readonly host: Pick<LbHost, "log" | "now">;
-  readonly notes: Notes;
-  /** The newest desired state. */
-  readonly desired: () => Desired;
-  /** How long other balancers go before with their reloads. */
-  readonly stagger: () => Millis;
-}
 
 /** One step: what was seen, what is to be done by that, and what of it was done. */
 interface Seen {

@@ -1,10 +1,6 @@
 import { type Instant, type Millis, seconds } from "../base/units.js";
-import {
-  encodeSerfMessage,
-  type JoinIntent,
-  type LamportTime,
-  type LeaveIntent,
-} from "../wire/serf-messages.js";
+import { encodeSerfMessage } from "../wire/serf-codec.js";
+import type { JoinIntent, LamportTime, LeaveIntent } from "../wire/serf-messages.js";
 import type { Member } from "./events.js";
 import type { SerfParts } from "./parts.js";
 

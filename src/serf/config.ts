@@ -5,7 +5,7 @@ import type { LifeguardParts, Thoroughness, Timing } from "../swim/config.js";
 import type { MemberStore, PreparedEntries } from "../swim/member-store.js";
 import type { Keyring } from "../wire/keyring.js";
 import type { LamportTime } from "../wire/serf-messages.js";
-import type { Told } from "./member-events.js";
+import type { Told } from "./events.js";
 import type { MembershipRecord } from "./membership-record.js";
 import type { SnapshotState } from "./snapshot.js";
 

@@ -1,16 +1,19 @@
 import { OperatorError } from "../base/errors.js";
 import type { Instant } from "../base/units.js";
+import type { Announcements } from "./announcements.js";
 import type { SerfParts } from "./parts.js";
+
+type Needs = SerfParts & { readonly announcements: Announcements };
 
 /** Whether we are a member of the group. */
 export type SerfState = "alive" | "leaving" | "left";
 
 /** Leaving on purpose, and declaring that others have. */
 export class Departure {
-  readonly #parts: SerfParts;
+  readonly #parts: Needs;
   #state: SerfState = "alive";
 
-  constructor(parts: SerfParts) {
+  constructor(parts: Needs) {
     this.#parts = parts;
   }
 

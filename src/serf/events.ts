@@ -69,3 +69,12 @@ export type SerfOutput =
   | { readonly kind: "record"; readonly record: SnapshotRecord }
   /** Another member has the better right to our name: this one has to end, without a leave. */
   | { readonly kind: "stop"; readonly reason: string };
+
+/** What a handler knows of a member that hears only events. */
+export type Presence = "here" | "left" | "failed";
+
+/** The last that users were told of a member. */
+export interface Told {
+  readonly presence: Presence;
+  readonly member: Member;
+}

@@ -2,11 +2,8 @@ import type { Address } from "../base/address.js";
 import { OperatorError } from "../base/errors.js";
 import type { Log } from "../base/log.js";
 import type { Bytes } from "../base/units.js";
-import {
-  type ConflictMember,
-  encodeSerfMessage,
-  type QueryMessage,
-} from "../wire/serf-messages.js";
+import { encodeSerfMessage } from "../wire/serf-codec.js";
+import type { ConflictMember, QueryMessage } from "../wire/serf-messages.js";
 import { decodeText } from "../wire/text.js";
 import type { Member, MemberStatus } from "./events.js";
 import type { KeyAnswers } from "./key-answers.js";

@@ -2,7 +2,8 @@ import { encodeBase64 } from "../base/base64.js";
 import { OperatorError } from "../base/errors.js";
 import type { Bytes } from "../base/units.js";
 import { DecodeError } from "../wire/errors.js";
-import { decodeSerfMessage, encodeSerfMessage, type KeyResponse } from "../wire/serf-messages.js";
+import { decodeSerfMessage, encodeSerfMessage } from "../wire/serf-codec.js";
+import type { KeyResponse } from "../wire/serf-messages.js";
 import type { SerfParts } from "./parts.js";
 
 /** What changes a keyring. */

@@ -2,10 +2,13 @@ import { OperatorError } from "../base/errors.js";
 import type { Log } from "../base/log.js";
 import type { Bytes, Instant } from "../base/units.js";
 import { DecodeError } from "../wire/errors.js";
-import { decodeSerfMessage, encodeSerfMessage, type KeyResponse } from "../wire/serf-messages.js";
+import { decodeSerfMessage, encodeSerfMessage } from "../wire/serf-codec.js";
+import type { KeyResponse } from "../wire/serf-messages.js";
 import type { KeyChange } from "./key-answers.js";
 import type { SerfParts } from "./parts.js";
-import { plainQuestion, type RunningQuery } from "./queries.js";
+import { plainQuestion, type Queries, type RunningQuery } from "./queries.js";
+
+type Needs = SerfParts & { readonly queries: Queries };
 
 /** What can be done with the keys of the whole group at once. */
 export type KeyOperation = KeyChange | "list";
@@ -40,12 +43,12 @@ const maxKeys = 1_024;
  * Asks the group to change or list its keys, one operation after the other as Serf does.
  */
 export class Keys {
-  readonly #parts: SerfParts;
+  readonly #parts: Needs;
   /** At most {@link maxWaiting}. */
   readonly #waiting: Job[] = [];
   #busy = false;
 
-  constructor(parts: SerfParts) {
+  constructor(parts: Needs) {
     this.#parts = parts;
   }
 

@@ -3,9 +3,15 @@ import { Overlay } from "../base/overlay.js";
 import type { Instant } from "../base/units.js";
 import { CoalesceWindow } from "./coalescer.js";
 import type { SerfCounters } from "./counters.js";
-import type { Member, MemberEventKind, VersionRange } from "./events.js";
-import type { SerfParts } from "./parts.js";
+import type { Member, MemberEventKind, Presence, Told, VersionRange } from "./events.js";
+import type { SnapshotRecorder } from "./snapshot-recorder.js";
+import type { Ground } from "./surroundings.js";
 import { sameTags } from "./tags.js";
+
+type Needs = Ground & {
+  readonly recorder: SnapshotRecorder | undefined;
+  readonly reclaim: { meetOther(now: Instant): void };
+};
 
 /** What became of a member, as {@link Membership} sees it. */
 export interface MemberChange {
@@ -15,15 +21,6 @@ export interface MemberChange {
   readonly before?: Member;
   /** An operator or another member said so; SWIM did not see it. */
   readonly forced?: boolean;
-}
-
-/** What a handler knows of a member that hears only events. */
-type Presence = "here" | "left" | "failed";
-
-/** The last that users were told of a member. */
-export interface Told {
-  readonly presence: Presence;
-  readonly member: Member;
 }
 
 /** What happened to one member in the open window. */
@@ -54,14 +51,14 @@ interface Seen {
  * compared with what is ({@link newsOf}).
  */
 export class MemberEvents {
-  readonly #parts: SerfParts;
+  readonly #parts: Needs;
   readonly #window: CoalesceWindow;
   /** What was told of each member; one that was told to be forgotten is not in it. */
   readonly #told: Overlay<Told>;
   /** At most one for each member; emptied with every window. */
   readonly #seen = new Map<string, Seen>();
 
-  constructor(parts: SerfParts) {
+  constructor(parts: Needs) {
     this.#parts = parts;
     const { coalescePeriod: coalesce, quiescentPeriod: quiescent, stores } = parts.config;
     this.#told = stores?.told ?? new Overlay();

@@ -5,8 +5,11 @@ import type { PreparedEntries } from "../swim/member-store.js";
 import type { JoinIntent, LamportTime, LeaveIntent } from "../wire/serf-messages.js";
 import type { Member, MemberStatus } from "./events.js";
 import { IntentBuffer } from "./intents.js";
+import type { MemberEvents } from "./member-events.js";
 import { type LeaveRumour, type MembershipRecord, memberOf } from "./membership-record.js";
-import type { SerfParts } from "./parts.js";
+import type { Ground } from "./surroundings.js";
+
+type Needs = Ground & { readonly memberEvents: MemberEvents };
 
 /**
  * What to do with a leave intent: `spread` it further, `ignore` it, or `refute` it, for it is about
@@ -24,7 +27,7 @@ const defaultCapacity = 131_072;
 export class Membership {
   /** What a push/pull says of Lamport times, at hand as bytes; undefined if it is made member by member. */
   readonly ltimes: PreparedEntries | undefined;
-  readonly #parts: SerfParts;
+  readonly #parts: Needs;
   readonly #capacity: number;
   readonly #intents: IntentBuffer;
   /** At most {@link #capacity}. Only {@link #own} ones are written to. */
@@ -34,7 +37,7 @@ export class Membership {
   readonly #left = new Map<string, MembershipRecord>();
   readonly #leaving = new Map<string, MembershipRecord>();
 
-  constructor(parts: SerfParts, capacity = defaultCapacity) {
+  constructor(parts: Needs, capacity = defaultCapacity) {
     const { recentIntentTimeout, stores } = parts.config;
     this.#parts = parts;
     this.#capacity = capacity;

@@ -1,22 +1,25 @@
 import type { Bytes, Instant } from "../base/units.js";
 import { isGone } from "../swim/member.js";
-import {
-  decodeSerfMessage,
-  encodeSerfMessage,
-  type LamportTime,
-  type SentSerfPushPull,
-  type SerfMessage,
-  type SerfPushPull,
+import { decodeSerfMessage, encodeSerfMessage } from "../wire/serf-codec.js";
+import type {
+  LamportTime,
+  SentSerfPushPull,
+  SerfMessage,
+  SerfPushPull,
 } from "../wire/serf-messages.js";
+import type { Announcements } from "./announcements.js";
 import { successor } from "./lamport.js";
 import type { Membership } from "./membership.js";
 import type { SerfParts } from "./parts.js";
+import type { UserEvents } from "./user-events.js";
+
+type Needs = SerfParts & { readonly announcements: Announcements; readonly userEvents: UserEvents };
 
 /** Serf's part of a push/pull: clocks, statuses and recent user events. */
 export class UserState {
-  readonly #parts: SerfParts;
+  readonly #parts: Needs;
 
-  constructor(parts: SerfParts) {
+  constructor(parts: Needs) {
     this.#parts = parts;
   }
 

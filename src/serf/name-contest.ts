@@ -1,5 +1,6 @@
 import { formatAddress } from "../base/address.js";
 import { type Instant, type Millis, minutes, seconds } from "../base/units.js";
+import type { NamePoll } from "./name-poll.js";
 import {
   type Claimants,
   countVotes,
@@ -11,6 +12,8 @@ import {
 } from "./name-vote.js";
 import type { SerfParts } from "./parts.js";
 import type { KnownRival } from "./rivals.js";
+
+type Needs = SerfParts & { readonly namePoll: NamePoll };
 
 /** A rival that stays is told of again after this. */
 const quietTime: Millis = minutes(1);
@@ -35,10 +38,10 @@ interface Contest {
  * ends itself.
  */
 export class NameContest {
-  readonly #parts: SerfParts;
+  readonly #parts: Needs;
   #contest: Contest | undefined;
 
-  constructor(parts: SerfParts) {
+  constructor(parts: Needs) {
     this.#parts = parts;
   }
 

@@ -1,17 +1,19 @@
 import { OperatorError } from "../base/errors.js";
 import type { Bytes, Instant } from "../base/units.js";
 import { DecodeError } from "../wire/errors.js";
-import { decodeSerfMessage } from "../wire/serf-messages.js";
+import { decodeSerfMessage } from "../wire/serf-codec.js";
 import { encodeText } from "../wire/text.js";
 import type { Opinion } from "./name-vote.js";
 import type { SerfParts } from "./parts.js";
 import { plainQuestion, type Queries, type RunningQuery } from "./queries.js";
 
+type Needs = SerfParts & { readonly queries: Queries };
+
 /** Asks all members where they believe us to be. Who bears our name itself does not answer. */
 export class NamePoll {
-  readonly #parts: SerfParts;
+  readonly #parts: Needs;
 
-  constructor(parts: SerfParts) {
+  constructor(parts: Needs) {
     this.#parts = parts;
   }
 

@@ -2,15 +2,17 @@ import { OperatorError } from "../base/errors.js";
 import { intBelow } from "../base/random.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
 import { queryTimeout } from "../swim/scaling.js";
+import { encodeFilter, encodeSerfMessage } from "../wire/serf-codec.js";
 import {
-  encodeFilter,
-  encodeSerfMessage,
   flagAck,
   type LamportTime,
   type QueryMessage,
   type QueryResponse,
 } from "../wire/serf-messages.js";
 import type { SerfParts } from "./parts.js";
+import type { QueryInbox } from "./query-inbox.js";
+
+type Needs = SerfParts & { readonly inbox: QueryInbox };
 
 /** A question to the group. */
 export interface QueryQuestion {
@@ -118,14 +120,14 @@ class Collector implements RunningQuery {
  * Queries of ours: each is gossiped, and its answers are collected until its deadline.
  */
 export class Queries {
-  readonly #parts: SerfParts;
+  readonly #parts: Needs;
   /**
    * By id, at most {@link maxRunning}. Serf goes by the Lamport time alone; here two queries of one
    * time, as a clock at its end gives them, do not replace each other.
    */
   readonly #running = new Map<number, Collector>();
 
-  constructor(parts: SerfParts) {
+  constructor(parts: Needs) {
     this.#parts = parts;
   }
 

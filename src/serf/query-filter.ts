@@ -1,7 +1,8 @@
 import type { Log } from "../base/log.js";
 import type { Bytes } from "../base/units.js";
 import { DecodeError } from "../wire/errors.js";
-import { decodeFilter, type QueryFilter } from "../wire/serf-messages.js";
+import { decodeFilter } from "../wire/serf-codec.js";
+import type { QueryFilter } from "../wire/serf-messages.js";
 import { expressionCost, PatternCache } from "./pattern.js";
 
 /** What all expressions of one query together may cost, see {@link expressionCost}. */

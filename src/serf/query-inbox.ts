@@ -1,17 +1,25 @@
 import type { Address } from "../base/address.js";
 import { OperatorError } from "../base/errors.js";
 import type { Bytes, Instant } from "../base/units.js";
+import { encodeSerfMessage } from "../wire/serf-codec.js";
 import {
-  encodeSerfMessage,
   flagAck,
   flagNoBroadcast,
   type LamportTime,
   type QueryMessage,
 } from "../wire/serf-messages.js";
+import type { ConflictLook } from "./conflict-look.js";
 import { answerInternalQuery, isConflictQuery, isInternal } from "./internal-queries.js";
+import type { KeyAnswers } from "./key-answers.js";
 import type { SerfParts } from "./parts.js";
-import type { QueryOrigin } from "./query-replies.js";
+import type { QueryOrigin, QueryReplies } from "./query-replies.js";
 import { RecentTimes } from "./recent-times.js";
+
+type Needs = SerfParts & {
+  readonly conflictLook: ConflictLook;
+  readonly keyAnswers: KeyAnswers;
+  readonly replies: QueryReplies;
+};
 
 /** Queries of which the ids are remembered, all Lamport times together. */
 const maxRemembered = 65_536;
@@ -28,13 +36,13 @@ interface OpenQuery {
 
 /** Queries of others: each is acked, delivered and passed on once. */
 export class QueryInbox {
-  readonly #parts: SerfParts;
+  readonly #parts: Needs;
   readonly #recent: RecentTimes<undefined>;
   /** At most {@link maxOpen}; those past their deadline go when the next one comes. */
   readonly #open = new Map<number, OpenQuery>();
   #lastId = 0;
 
-  constructor(parts: SerfParts) {
+  constructor(parts: Needs) {
     this.#parts = parts;
     this.#recent = new RecentTimes(parts.clocks.query, parts.config.queryBuffer, maxRemembered);
   }

@@ -1,7 +1,8 @@
 import type { Address } from "../base/address.js";
 import { intBelow } from "../base/random.js";
 import type { Bytes } from "../base/units.js";
-import { encodeSerfMessage, type QueryMessage, type Relay } from "../wire/serf-messages.js";
+import { encodeSerfMessage } from "../wire/serf-codec.js";
+import type { QueryMessage, Relay } from "../wire/serf-messages.js";
 import type { Member } from "./events.js";
 import type { SerfParts } from "./parts.js";
 

@@ -1,15 +1,18 @@
 import { formatAddress } from "../base/address.js";
 import { intBelow } from "../base/random.js";
 import type { Instant } from "../base/units.js";
+import type { Announcements } from "./announcements.js";
 import type { SerfParts } from "./parts.js";
+
+type Needs = SerfParts & { readonly announcements: Announcements };
 
 /** Forgets those that have been gone for too long, and tries to find the others again. */
 export class Reaper {
-  readonly #parts: SerfParts;
+  readonly #parts: Needs;
   /** Those who were about to leave at the last look. */
   #leaving: ReadonlySet<string> = new Set();
 
-  constructor(parts: SerfParts) {
+  constructor(parts: Needs) {
     this.#parts = parts;
   }
 

@@ -1,10 +1,19 @@
 import { type Address, formatAddress, sameAddress } from "../base/address.js";
 import { type Instant, type Millis, seconds } from "../base/units.js";
-import type { FormerPlace, Rival } from "../swim/own-name.js";
+import type { Rival } from "../swim/delegate.js";
+import type { FormerPlace } from "../swim/own-name.js";
 import type { NameContest } from "./name-contest.js";
+import type { NamePoll } from "./name-poll.js";
 import type { Opinion } from "./name-vote.js";
 import type { SerfParts } from "./parts.js";
+import type { Release } from "./release.js";
 import { isWorthAsking, type KnownRival, Rivals } from "./rivals.js";
+
+type Needs = SerfParts & {
+  readonly nameContest: NameContest;
+  readonly namePoll: NamePoll;
+  readonly release: Release;
+};
 
 /** Waits before the members are asked (again) where they hold us, in gossip intervals. */
 const pollRounds = [2, 2, 10, 25, 50] as const;
@@ -49,13 +58,13 @@ interface Holdout {
  * have left it, and shortly after that we are here.
  */
 export class Reclaim {
-  readonly #parts: SerfParts;
+  readonly #parts: Needs;
   readonly #rivals = new Rivals();
   #attempt: Attempt | undefined;
   /** When those that we left are told of us next, or were last. */
   #announcedAt: Instant = Number.NEGATIVE_INFINITY;
 
-  constructor(parts: SerfParts) {
+  constructor(parts: Needs) {
     this.#parts = parts;
   }
 

@@ -1,6 +1,6 @@
 import { type Address, formatAddress } from "../base/address.js";
 import { type Instant, minutes, seconds } from "../base/units.js";
-import type { Rival } from "../swim/own-name.js";
+import type { Rival } from "../swim/delegate.js";
 
 /** Addresses that our name was heard at; beyond, the one that was met first is forgotten. */
 const maxRivals = 16;

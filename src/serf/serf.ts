@@ -13,6 +13,7 @@ import type { SwimMember } from "../swim/member.js";
 import type { Observation } from "../swim/observation.js";
 import { type OpenSuspicion, Swim } from "../swim/swim.js";
 import type { RemoteState } from "../wire/swim-messages.js";
+import { type Assembly, assemble } from "./assembly.js";
 import type { SerfConfig } from "./config.js";
 import type { Coordinate } from "./coordinate.js";
 import type { CoordinateCounters } from "./coordinate-client.js";
@@ -22,12 +23,12 @@ import type { Member, SerfOutput } from "./events.js";
 import { refuseInternal } from "./internal-queries.js";
 import type { KeyOperation, KeyReport } from "./keys.js";
 import { versionsOf } from "./membership-record.js";
-import { createParts, type SerfParts, type Surroundings } from "./parts.js";
 import type { QueryListener, QueryQuestion, RunningQuery } from "./queries.js";
 import { Reaper } from "./reaper.js";
 import { Rejoin } from "./rejoin.js";
 import { type SeedPlan, Seeds } from "./seeds.js";
 import { type Holdings, holdingsOf, type SerfStats, statsOf } from "./stats.js";
+import type { Surroundings } from "./surroundings.js";
 import { encodeOwnTags } from "./tags.js";
 import { checkUserEventLimit } from "./user-events.js";
 
@@ -73,7 +74,7 @@ export interface Health {
 export class Serf {
   readonly counters = new SerfCounters();
 
-  readonly #parts: SerfParts;
+  readonly #parts: Assembly;
   /** Of {@link #parts}, for what is called with each packet: a simulation has thousands of members. */
   readonly #timers: TimerQueue;
   readonly #swim: Swim;
@@ -137,7 +138,7 @@ export class Serf {
       meter,
       ...(host.observe !== undefined && { observe: host.observe }),
     };
-    const parts = createParts(surroundings, (delegate) => new Swim(swimConfig, swimHost, delegate));
+    const parts = assemble(surroundings, (delegate) => new Swim(swimConfig, swimHost, delegate));
     this.#parts = parts;
     this.#timers = parts.timers;
     this.#swim = parts.swim;

@@ -1,8 +1,8 @@
 import type { Instant, Millis } from "../base/units.js";
 import type { LamportTime } from "../wire/serf-messages.js";
 import type { Member, MemberEventKind } from "./events.js";
-import type { SerfParts } from "./parts.js";
-import { recordOf, type SnapshotState } from "./snapshot.js";
+import type { SnapshotRecord, SnapshotState } from "./snapshot.js";
+import type { Ground } from "./surroundings.js";
 
 /** How often the clock of the members is looked at. */
 const clockInterval: Millis = 500;
@@ -12,14 +12,14 @@ const clockInterval: Millis = 500;
  * coalesced.
  */
 export class SnapshotRecorder {
-  readonly #parts: SerfParts;
+  readonly #parts: Ground;
   #clock: LamportTime;
   #eventClock: LamportTime;
   #queryClock: LamportTime;
   #leaving = false;
 
   /** `recovered` is what the file says already. */
-  constructor(recovered: SnapshotState, parts: SerfParts) {
+  constructor(recovered: SnapshotState, parts: Ground) {
     this.#parts = parts;
     this.#clock = recovered.clock;
     this.#eventClock = recovered.eventClock;
@@ -67,5 +67,19 @@ export class SnapshotRecorder {
     if (ltime <= this.#clock) return;
     this.#clock = ltime;
     this.#parts.record({ kind: "clock", ltime });
+  }
+}
+
+/** What a change of a member adds to the file: nothing, if others are to be tried in its stead. */
+export function recordOf(kind: MemberEventKind, member: Member): SnapshotRecord | undefined {
+  switch (kind) {
+    case "member-join":
+      return { kind: "alive", name: member.name, address: member.address };
+    case "member-leave":
+    case "member-failed":
+      return { kind: "not-alive", name: member.name };
+    case "member-update":
+    case "member-reap":
+      return undefined;
   }
 }

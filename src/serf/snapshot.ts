@@ -1,7 +1,5 @@
 import { type Address, formatAddress, parseIp } from "../base/address.js";
 import type { LamportTime } from "../wire/serf-messages.js";
-import type { Member, MemberEventKind } from "./events.js";
-import { SnapshotTally } from "./snapshot-tally.js";
 
 /** What one line of a snapshot file says. */
 export type SnapshotRecord =
@@ -29,20 +27,6 @@ export interface Replay extends SnapshotState {
 
 /** Unknown lines that are kept to be reported; the others are only skipped. */
 const maxReported = 16;
-
-/** What a change of a member adds to the file: nothing, if others are to be tried in its stead. */
-export function recordOf(kind: MemberEventKind, member: Member): SnapshotRecord | undefined {
-  switch (kind) {
-    case "member-join":
-      return { kind: "alive", name: member.name, address: member.address };
-    case "member-leave":
-    case "member-failed":
-      return { kind: "not-alive", name: member.name };
-    case "member-update":
-    case "member-reap":
-      return undefined;
-  }
-}
 
 /**
  * The line of a record, newline included; undefined for a name with a newline, which would be read as
@@ -140,4 +124,65 @@ function parseClock(kind: ClockKind, rest: string): SnapshotRecord | undefined {
   const ltime = Number(rest);
   if (!/^\d+$/.test(rest) || !Number.isSafeInteger(ltime)) return undefined;
   return { kind, ltime };
+}
+
+/** What a snapshot adds up to, record by record. */
+export class SnapshotTally implements SnapshotState {
+  /** One entry for each name in the records that are read, or for each member that is here. */
+  readonly alive = new Map<string, Address>();
+  readonly #rejoinAfterLeave: boolean;
+  #clock: LamportTime = 0;
+  #eventClock: LamportTime = 0;
+  #queryClock: LamportTime = 0;
+
+  /** Goes on from `state`. A leave makes all before it void, unless `rejoinAfterLeave`. */
+  constructor(rejoinAfterLeave: boolean, state?: SnapshotState) {
+    this.#rejoinAfterLeave = rejoinAfterLeave;
+    if (state === undefined) return;
+    for (const [name, address] of state.alive) this.alive.set(name, address);
+    this.#clock = state.clock;
+    this.#eventClock = state.eventClock;
+    this.#queryClock = state.queryClock;
+  }
+
+  get clock(): LamportTime {
+    return this.#clock;
+  }
+
+  get eventClock(): LamportTime {
+    return this.#eventClock;
+  }
+
+  get queryClock(): LamportTime {
+    return this.#queryClock;
+  }
+
+  add(record: SnapshotRecord): void {
+    switch (record.kind) {
+      case "alive":
+        this.alive.set(record.name, record.address);
+        return;
+      case "not-alive":
+        this.alive.delete(record.name);
+        return;
+      case "clock":
+        this.#clock = record.ltime;
+        return;
+      case "event-clock":
+        this.#eventClock = record.ltime;
+        return;
+      case "query-clock":
+        this.#queryClock = record.ltime;
+        return;
+      case "leave":
+        if (!this.#rejoinAfterLeave) this.#forgetAll();
+    }
+  }
+
+  #forgetAll(): void {
+    this.alive.clear();
+    this.#clock = 0;
+    this.#eventClock = 0;
+    this.#queryClock = 0;
+  }
 }

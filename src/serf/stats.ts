@@ -1,5 +1,5 @@
 import type { SwimHoldings } from "../swim/swim.js";
-import type { SerfParts } from "./parts.js";
+import type { Assembly } from "./assembly.js";
 
 /** Numbers about a member, for `info`. */
 export interface SerfStats {
@@ -17,7 +17,7 @@ export interface SerfStats {
   readonly coordinateResets: number;
 }
 
-export function statsOf(parts: SerfParts): SerfStats {
+export function statsOf(parts: Assembly): SerfStats {
   const { broadcasts, clocks, config, coordinates, membership, swim } = parts;
   return {
     members: membership.size,
@@ -53,7 +53,7 @@ export interface Holdings extends SwimHoldings {
   readonly namesTold: number;
 }
 
-export function holdingsOf(parts: SerfParts): Holdings {
+export function holdingsOf(parts: Assembly): Holdings {
   const { coordinates, inbox, memberEvents, membership, queries, swim, timers, userEvents } = parts;
   const { inquiries, openStreams, pendingAcks, questions } = swim.holdings();
   // Named one by one: the simulator looks after every step, and copying them with `...` takes longer.

@@ -1,27 +1,38 @@
 import { type Address, formatAddress } from "../base/address.js";
 import { distanceNanos } from "../base/coordinate-distance.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
-import type { Delegate } from "../swim/delegate.js";
+import type { Delegate, Rival } from "../swim/delegate.js";
 import type { SwimMember } from "../swim/member.js";
-import type { Rival } from "../swim/own-name.js";
 import { DecodeError } from "../wire/errors.js";
 import { maxSerfMessageBytes } from "../wire/limits.js";
 import { recentBytes } from "../wire/recent-values.js";
-import {
-  type CoordinateMessage,
-  decodeAckPayload,
-  decodeSerfMessage,
-  encodeAckPayload,
-  type SerfMessage,
-} from "../wire/serf-messages.js";
+import { decodeAckPayload, decodeSerfMessage, encodeAckPayload } from "../wire/serf-codec.js";
+import type { CoordinateMessage, SerfMessage } from "../wire/serf-messages.js";
+import type { Announcements } from "./announcements.js";
+import type { UserState } from "./merge.js";
 import type { SerfParts } from "./parts.js";
+import type { Queries } from "./queries.js";
+import type { QueryInbox } from "./query-inbox.js";
+import type { QueryReplies } from "./query-replies.js";
+import type { Reclaim } from "./reclaim.js";
 import { encodeOwnTags } from "./tags.js";
+import type { UserEvents } from "./user-events.js";
+
+type Needs = SerfParts & {
+  readonly announcements: Announcements;
+  readonly inbox: QueryInbox;
+  readonly queries: Queries;
+  readonly reclaim: Reclaim;
+  readonly replies: QueryReplies;
+  readonly userEvents: UserEvents;
+  readonly userState: UserState;
+};
 
 /** Serf as SWIM sees it: every message and who handles it. */
 export class SwimDelegate implements Delegate {
-  readonly #parts: SerfParts;
+  readonly #parts: Needs;
 
-  constructor(parts: SerfParts) {
+  constructor(parts: Needs) {
     this.#parts = parts;
   }
 

@@ -2,7 +2,7 @@ import { OperatorError } from "../base/errors.js";
 import type { Bytes } from "../base/units.js";
 import { DecodeError } from "../wire/errors.js";
 import { maxMetaBytes } from "../wire/limits.js";
-import { decodeTags, encodeTags } from "../wire/serf-messages.js";
+import { decodeTags, encodeTags } from "../wire/serf-codec.js";
 
 /** Our own tags as alive claims carry them. Throws {@link OperatorError} if they are too long. */
 export function encodeOwnTags(tags: ReadonlyMap<string, string>, delegateVersion: number): Bytes {

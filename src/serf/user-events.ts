@@ -1,11 +1,7 @@
 import { OperatorError } from "../base/errors.js";
 import type { Bytes, Instant } from "../base/units.js";
-import {
-  type EventSlot,
-  encodeSerfMessage,
-  type LamportTime,
-  type UserEventMessage,
-} from "../wire/serf-messages.js";
+import { encodeSerfMessage } from "../wire/serf-codec.js";
+import type { EventSlot, LamportTime, UserEventMessage } from "../wire/serf-messages.js";
 import { decodeText, encodeText } from "../wire/text.js";
 import { maxUserEventBytes } from "./config.js";
 import type { UserEvent } from "./events.js";

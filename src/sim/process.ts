@@ -1,11 +1,10 @@
 import type { Address } from "../base/address.js";
 import type { TimerCallback } from "../base/timers.js";
-import type { Instant, Millis } from "../base/units.js";
+import type { Bytes, Instant, Millis } from "../base/units.js";
 import type { SerfOutput } from "../serf/events.js";
 import type { Serf } from "../serf/serf.js";
 import type { SnapshotState } from "../serf/snapshot.js";
 import type { StreamId } from "../swim/host.js";
-import type { StreamEnd } from "./streams.js";
 
 /** What a process that does not read can have waiting; what comes then is dropped (Linux: rmem_max). */
 const socketBufferBytes = 212_992;
@@ -132,3 +131,28 @@ export class DriftingClock {
     return duration / this.#rate;
   }
 }
+
+/** One end of a connection. */
+export interface StreamEnd {
+  /** Undefined until a process listens there. */
+  process: Process | undefined;
+  /** Where it is, also before a process listens. */
+  node: number;
+  /** Undefined until the process was told of it. */
+  id: StreamId | undefined;
+  /** False once the core has closed it, or was told that it is broken. */
+  open: boolean;
+  /** What is to be sent, in order; the first may be under way again and again. */
+  readonly unsent: Item[];
+  /** True while an event takes care of {@link unsent}. */
+  sending: boolean;
+  /** When what was sent last arrives: nothing overtakes it. */
+  lastArrival: Instant;
+  peer: StreamEnd;
+}
+
+/** `end`: no more comes from there. `reset`: there is nobody any more. */
+export type Item =
+  | { readonly kind: "data"; readonly bytes: Bytes }
+  | { readonly kind: "end" }
+  | { readonly kind: "reset" };

@@ -11,6 +11,11 @@ import { reportSpreads, Spread, type SpreadsReport } from "./spread.js";
 import { TrafficMeter, trafficBetween } from "./traffic.js";
 import { World, type WorldNode } from "./world.js";
 
+/** One run of a group in virtual time, measured. */
+export function runScenario(scenario: Scenario, progress: Progress = () => {}): ScenarioReport {
+  return new ScenarioRun(scenario, progress).run();
+}
+
 /** How often is looked whether a phase is over. */
 const stepTime: Millis = 100;
 const sampleTime = seconds(1);
@@ -29,7 +34,7 @@ const longestNews = seconds(20);
 const afterglow = seconds(5);
 
 /** What one run of a scenario does, in order, and what it measures. */
-export class ScenarioRun {
+class ScenarioRun {
   readonly #scenario: Scenario;
   readonly #progress: Progress;
   readonly #world: World;

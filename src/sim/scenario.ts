@@ -5,7 +5,6 @@ import type { FalseAlarmReport } from "./false-alarms.js";
 import type { Conditions } from "./network.js";
 import type { ExcusedAlarms, JoinReport } from "./onlooker.js";
 import type { Fates } from "./roles.js";
-import { ScenarioRun } from "./scenario-run.js";
 import type { SpreadReport, SpreadsReport } from "./spread.js";
 import type { Traffic } from "./traffic.js";
 
@@ -65,8 +64,3 @@ export type PhaseName = "join" | "settle" | "steady" | "event" | "tags" | "leave
 
 /** What {@link runScenario} says now and then: the share that is done, 0 to 1. */
 export type Progress = (done: number) => void;
-
-/** One run of a group in virtual time, measured. */
-export function runScenario(scenario: Scenario, progress: Progress = () => {}): ScenarioReport {
-  return new ScenarioRun(scenario, progress).run();
-}

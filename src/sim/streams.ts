@@ -3,7 +3,7 @@ import { intBelow, type Random } from "../base/random.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
 import type { StreamId } from "../swim/host.js";
 import type { Network } from "./network.js";
-import type { Process } from "./process.js";
+import type { Item, Process, StreamEnd } from "./process.js";
 
 /** What TCP asks of the world around it. */
 export interface StreamSurroundings {
@@ -18,31 +18,6 @@ export interface StreamSurroundings {
   /** Gives `process` an input, at once or when its event loop runs again. */
   input(process: Process, input: (now: Instant) => void): void;
 }
-
-/** One end of a connection. */
-export interface StreamEnd {
-  /** Undefined until a process listens there. */
-  process: Process | undefined;
-  /** Where it is, also before a process listens. */
-  node: number;
-  /** Undefined until the process was told of it. */
-  id: StreamId | undefined;
-  /** False once the core has closed it, or was told that it is broken. */
-  open: boolean;
-  /** What is to be sent, in order; the first may be under way again and again. */
-  readonly unsent: Item[];
-  /** True while an event takes care of {@link unsent}. */
-  sending: boolean;
-  /** When what was sent last arrives: nothing overtakes it. */
-  lastArrival: Instant;
-  peer: StreamEnd;
-}
-
-/** `end`: no more comes from there. `reset`: there is nobody any more. */
-type Item =
-  | { readonly kind: "data"; readonly bytes: Bytes }
-  | { readonly kind: "end" }
-  | { readonly kind: "reset" };
 
 /** Waits before a connection is tried again and before a segment is sent again, as Linux has them. */
 const connectWaits: readonly Millis[] = [1_000, 2_000, 4_000, 8_000, 16_000, 32_000];

@@ -1,6 +1,7 @@
 import { parentPort, workerData } from "node:worker_threads";
 import { assert } from "../base/assert.js";
-import { runScenario, type ScenarioReport } from "../sim/scenario.js";
+import type { ScenarioReport } from "../sim/scenario.js";
+import { runScenario } from "../sim/scenario-run.js";
 import { summarise } from "../sim/scenario-summary.js";
 import { profiles } from "../swim/config.js";
 import type { Message, Order, SizeOrder, SizeResult } from "./job.js";

@@ -4,13 +4,12 @@ import type { Alive, Dead, MemberState, Suspect } from "../wire/swim-messages.js
 import type { Asking } from "./asking.js";
 import { wholeLifeguard } from "./config.js";
 import { Conflicts } from "./conflicts.js";
+import type { ClaimSource, Rival } from "./delegate.js";
 import { Inquiries } from "./inquiries.js";
 import type { LocalMember } from "./local-member.js";
-import { isGone } from "./member.js";
-import type { MemberRecord } from "./members.js";
+import { isGone, type MemberRecord } from "./member.js";
 import { nodeNameFault } from "./node-name.js";
 import type { Gone } from "./observation.js";
-import type { ClaimSource, Rival } from "./own-name.js";
 import type { Parts } from "./parts.js";
 import {
   departureOf,

@@ -1,7 +1,20 @@
 import type { Address } from "../base/address.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
+import type { RemoteState } from "../wire/swim-messages.js";
 import type { SwimMember } from "./member.js";
-import type { Rival } from "./own-name.js";
+
+export type ClaimSource = "gossip" | "exchange" | "join";
+
+/** A member says, or holds from before, that our name belongs to another address. */
+export interface Rival {
+  readonly address: Address;
+  readonly incarnation: number;
+  readonly meta: Bytes;
+  readonly versions: Bytes;
+  readonly state: RemoteState;
+  /** How we heard of it: in gossip, in a push/pull, or in one that we joined a group with. */
+  readonly source: ClaimSource;
+}
 
 /** What SWIM asks and tells the layer above. Called in the middle of handling an input. */
 export interface Delegate {

@@ -1,8 +1,7 @@
 import type { Instant } from "../base/units.js";
 import { Allowance } from "./allowance.js";
 import { wholeThoroughness } from "./config.js";
-import type { SwimMember } from "./member.js";
-import type { MemberRecord } from "./members.js";
+import type { MemberRecord, SwimMember } from "./member.js";
 import { packetRoom } from "./packet-room.js";
 import type { Parts } from "./parts.js";
 import type { Sender } from "./sender.js";

@@ -2,7 +2,7 @@ import { type Address, formatAddress, sameAddress } from "../base/address.js";
 import type { Instant } from "../base/units.js";
 import type { Alive } from "../wire/swim-messages.js";
 import type { Asking } from "./asking.js";
-import type { MemberRecord } from "./members.js";
+import type { MemberRecord } from "./member.js";
 import type { Parts } from "./parts.js";
 
 /** Members that are asked for at one time; claims about more are dropped, and come again. */

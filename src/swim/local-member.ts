@@ -3,7 +3,7 @@ import { assert } from "../base/assert.js";
 import type { Bytes, Instant } from "../base/units.js";
 import { maxMetaBytes } from "../wire/limits.js";
 import type { Alive } from "../wire/swim-messages.js";
-import type { ClaimSource } from "./own-name.js";
+import type { ClaimSource } from "./delegate.js";
 import type { Parts } from "./parts.js";
 import { refutingIncarnation } from "./precedence.js";
 import type { Sender } from "./sender.js";

@@ -1,7 +1,7 @@
 import { Overlay } from "../base/overlay.js";
 import type { Bytes } from "../base/units.js";
 import type { KnownValues } from "../wire/encoded-list.js";
-import type { MemberRecord } from "./members.js";
+import type { MemberRecord } from "./member.js";
 
 /**
  * Where a member keeps what it knows of the others. It may be filled from the beginning, ourselves included,

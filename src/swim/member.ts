@@ -1,6 +1,7 @@
 import type { Address } from "../base/address.js";
 import type { Bytes, Instant } from "../base/units.js";
-import type { MemberState, RemoteState } from "../wire/swim-messages.js";
+import type { Alive, MemberState, RemoteState } from "../wire/swim-messages.js";
+import type { Suspicion } from "./suspicion.js";
 
 /**
  * What SWIM holds to be true of one member. The layer above reads it and never changes it.
@@ -31,3 +32,13 @@ export function stateOf(member: SwimMember): MemberState {
   const { address, incarnation, meta, name, state, versions } = member;
   return { node: name, incarnation, ip: address.ip, port: address.port, meta, state, versions };
 }
+
+/** A member as the table holds it. Only {@link Claims} writes to it, and to what {@link Members.own} gives. */
+export interface MemberRecord extends Mutable<SwimMember> {
+  /** Present if and only if the state is suspect. */
+  suspicion: Suspicion | undefined;
+  /** What we believed last of what it claims; most claims that come are this very one once more. */
+  believed?: Alive | undefined;
+}
+
+type Mutable<T> = { -readonly [Field in keyof T]: T[Field] };

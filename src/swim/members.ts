@@ -1,23 +1,12 @@
 import type { Overlay } from "../base/overlay.js";
 import { intBelow, type Random } from "../base/random.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
-import type { Alive, RemoteState } from "../wire/swim-messages.js";
-import { isGone, type SwimMember } from "./member.js";
+import type { RemoteState } from "../wire/swim-messages.js";
+import { isGone, type MemberRecord, type SwimMember } from "./member.js";
 import { emptyStore, type PreparedEntries, type Ring } from "./member-store.js";
-import type { Suspicion } from "./suspicion.js";
 
 /** How long a member that is gone stays in the table; a cluster's restarts take less. */
 const graceTimesRemembered = 10;
-
-/** A member as the table holds it. Only {@link Claims} writes to it, and to what {@link Members.own} gives. */
-export interface MemberRecord extends Mutable<SwimMember> {
-  /** Present if and only if the state is suspect. */
-  suspicion: Suspicion | undefined;
-  /** What we believed last of what it claims; most claims that come are this very one once more. */
-  believed?: Alive | undefined;
-}
-
-type Mutable<T> = { -readonly [Field in keyof T]: T[Field] };
 
 /**
  * All members that we know of, the local one included, in the order in which they are probed.

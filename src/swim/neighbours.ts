@@ -1,6 +1,6 @@
 import { type Address, unmapped } from "../base/address.js";
-import { isGone, type SwimMember } from "./member.js";
-import type { MemberRecord, Members } from "./members.js";
+import { isGone, type MemberRecord, type SwimMember } from "./member.js";
+import type { Members } from "./members.js";
 
 /** How many we know on each side of us: the second is there for when the first is not. */
 const perSide = 2;

@@ -1,10 +1,8 @@
 import { type Address, sameAddress } from "../base/address.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
-import type { RemoteState } from "../wire/swim-messages.js";
 import type { Asking } from "./asking.js";
 import type { LocalMember } from "./local-member.js";
-import { isGone } from "./member.js";
-import type { MemberRecord } from "./members.js";
+import { isGone, type MemberRecord } from "./member.js";
 import type { Parts } from "./parts.js";
 import type { PushPull } from "./push-pull.js";
 import type { Sender } from "./sender.js";
@@ -144,16 +142,3 @@ export class OwnName {
     }
   }
 }
-
-/** A member says, or holds from before, that our name belongs to another address. */
-export interface Rival {
-  readonly address: Address;
-  readonly incarnation: number;
-  readonly meta: Bytes;
-  readonly versions: Bytes;
-  readonly state: RemoteState;
-  /** How we heard of it: in gossip, in a push/pull, or in one that we joined a group with. */
-  readonly source: ClaimSource;
-}
-
-export type ClaimSource = "gossip" | "exchange" | "join";

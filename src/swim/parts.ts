@@ -9,7 +9,8 @@ import type { Delegate } from "./delegate.js";
 import { Faults } from "./faults.js";
 import type { Host } from "./host.js";
 import { Isolation } from "./isolation.js";
-import { type MemberRecord, Members } from "./members.js";
+import type { MemberRecord } from "./member.js";
+import { Members } from "./members.js";
 import { Neighbours } from "./neighbours.js";
 import { copiedTo } from "./scaling.js";
 

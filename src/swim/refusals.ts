@@ -3,7 +3,7 @@ import type { Instant, Millis } from "../base/units.js";
 import type { Dead, Suspect } from "../wire/swim-messages.js";
 import type { Claims } from "./claims.js";
 import { isConclusive } from "./evidence.js";
-import type { MemberRecord } from "./members.js";
+import type { MemberRecord } from "./member.js";
 import type { Parts } from "./parts.js";
 import type { Sender } from "./sender.js";
 import type { Streams } from "./streams.js";

@@ -2,14 +2,8 @@ import type { Address } from "../base/address.js";
 import type { Bytes, Instant } from "../base/units.js";
 import { compoundPartBytes, packCompound } from "../wire/compound.js";
 import { type PacketSealing, sealPacket } from "../wire/envelope.js";
-import {
-  type Alive,
-  type Dead,
-  encodePacketMessage,
-  type PacketMessage,
-  type Ping,
-  type Suspect,
-} from "../wire/swim-messages.js";
+import { encodePacketMessage } from "../wire/packet.js";
+import type { Alive, Dead, PacketMessage, Ping, Suspect } from "../wire/swim-messages.js";
 import type { SwimMember } from "./member.js";
 import { packetRoom, userPartBytes } from "./packet-room.js";
 import type { Parts } from "./parts.js";

@@ -1,13 +1,13 @@
 import { type Address, formatAddress, sameAddress } from "../base/address.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
 import { openPacket } from "../wire/envelope.js";
-import {
-  decodePacket,
-  type PacketMessage,
-  type Ping,
-  type RemoteState,
-  type SentStreamMessage,
-  type StreamMessage,
+import { decodePacket } from "../wire/packet.js";
+import type {
+  PacketMessage,
+  Ping,
+  RemoteState,
+  SentStreamMessage,
+  StreamMessage,
 } from "../wire/swim-messages.js";
 import { Asking, type Question } from "./asking.js";
 import { Callers } from "./callers.js";

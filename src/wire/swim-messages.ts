@@ -1,10 +1,4 @@
 import type { Bytes } from "../base/units.js";
-import type { DecodeError } from "./errors.js";
-import { messageTypes } from "./message-types.js";
-import { Writer } from "./msgpack-writer.js";
-import { PacketWalk } from "./packet-walk.js";
-import { recentClaims } from "./recent-claims.js";
-import { packetMessages } from "./swim-layouts.js";
 
 /** Who asks, so that the answer finds its way; all three are empty in a ping without source fields. */
 export interface PingSource {
@@ -128,26 +122,3 @@ export type StreamMessage = PushPull | Ping | Ack | UserMessage | ErrorMessage;
 
 /** What can be sent over a stream. */
 export type SentStreamMessage = StreamMessage | EncodedPushPull;
-
-const writer = new Writer();
-
-/** The frame of one message, type byte included. It must not be written to: others may have it. */
-export function encodePacketMessage(message: PacketMessage): Bytes {
-  if (message.kind === "user") {
-    writer.begin(messageTypes.user);
-    writer.raw(message.payload);
-  } else packetMessages.write(writer, message);
-  const frame = writer.take();
-  return message.kind === "alive" ? recentClaims.shared(frame) : frame;
-}
-
-/**
- * The messages in a frame that came out of its envelope, in order, and what was wrong with the rest.
- *
- * Compound and compressed frames are opened wherever they are; a bad part is a fault, the others
- * count. What limits.ts says of packets holds for all nested frames together.
- */
-export function decodePacket(frame: Bytes): { messages: PacketMessage[]; faults: DecodeError[] } {
-  const { messages, faults } = new PacketWalk(frame);
-  return { messages, faults };
-}

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { compress } from "../../src/wire/lzw.js";
-import { encodeSerfMessage } from "../../src/wire/serf-messages.js";
+import { encodeSerfMessage } from "../../src/wire/serf-codec.js";
 import { Agent, type Kind, loopbackNet } from "../support/agents.js";
 import { Observer, type Seen } from "../support/observer.js";
 import { missingPrograms } from "../support/programs.js";

@@ -2,12 +2,8 @@ import { describe, expect, test } from "vitest";
 import { seconds } from "../../src/base/units.js";
 import { LamportClock } from "../../src/serf/lamport.js";
 import { replaySnapshot } from "../../src/serf/snapshot.js";
-import {
-  encodeFilter,
-  encodeSerfMessage,
-  type QueryMessage,
-  type SerfMessage,
-} from "../../src/wire/serf-messages.js";
+import { encodeFilter, encodeSerfMessage } from "../../src/wire/serf-codec.js";
+import type { QueryMessage, SerfMessage } from "../../src/wire/serf-messages.js";
 import { ask } from "../support/asked.js";
 import { LoneSerf, peerAddress, remoteState } from "../support/lone-serf.js";
 import { type ClusterNode, emptySnapshot, SerfCluster } from "../support/serf-cluster.js";

@@ -1,7 +1,8 @@
 import { readFileSync } from "node:fs";
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { encodeSerfMessage, type SerfMessage } from "../../src/wire/serf-messages.js";
+import { encodeSerfMessage } from "../../src/wire/serf-codec.js";
+import type { SerfMessage } from "../../src/wire/serf-messages.js";
 import { LoneSerf } from "../support/lone-serf.js";
 
 const vectors = JSON.parse(

@@ -3,11 +3,8 @@ import { OperatorError } from "../../src/base/errors.js";
 import type { Bytes } from "../../src/base/units.js";
 import { KeyAnswers } from "../../src/serf/key-answers.js";
 import { Keyring } from "../../src/wire/keyring.js";
-import {
-  decodeSerfMessage,
-  encodeSerfMessage,
-  type KeyResponse,
-} from "../../src/wire/serf-messages.js";
+import { decodeSerfMessage, encodeSerfMessage } from "../../src/wire/serf-codec.js";
+import type { KeyResponse } from "../../src/wire/serf-messages.js";
 import { EncryptedGroup } from "../support/encrypted-group.js";
 import { RecordedLog } from "../support/recorded-log.js";
 import { serfParts } from "../support/serf-parts.js";

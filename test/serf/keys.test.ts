@@ -1,10 +1,11 @@
+import { encodeSerfMessage } from "../../src/wire/serf-codec.js";
 import "../support/seed.js";
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
 import { type Bytes, seconds } from "../../src/base/units.js";
 import type { KeyReport } from "../../src/serf/keys.js";
-import { encodeSerfMessage, type KeyResponse } from "../../src/wire/serf-messages.js";
+import type { KeyResponse } from "../../src/wire/serf-messages.js";
 import { EncryptedGroup } from "../support/encrypted-group.js";
 import { LoneSerf } from "../support/lone-serf.js";
 import type { ClusterNode } from "../support/serf-cluster.js";

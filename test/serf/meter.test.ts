@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { encodeSerfMessage } from "../../src/wire/serf-messages.js";
+import { encodeSerfMessage } from "../../src/wire/serf-codec.js";
 import { LoneSerf } from "../support/lone-serf.js";
 import { RecordedMeter } from "../support/recorded-meter.js";
 

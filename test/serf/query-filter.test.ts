@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
 import { QueryFilters } from "../../src/serf/query-filter.js";
-import { encodeFilter, type QueryFilter } from "../../src/wire/serf-messages.js";
+import { encodeFilter } from "../../src/wire/serf-codec.js";
+import type { QueryFilter } from "../../src/wire/serf-messages.js";
 import { RecordedLog } from "../support/recorded-log.js";
 
 const tags = new Map([["role", "web-frontend"]]);

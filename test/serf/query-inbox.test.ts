@@ -2,13 +2,8 @@ import { describe, expect, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
 import { minutes } from "../../src/base/units.js";
 import type { QueryEvent } from "../../src/serf/events.js";
-import {
-  decodeSerfMessage,
-  encodeFilter,
-  encodeSerfMessage,
-  type QueryFilter,
-  type QueryMessage,
-} from "../../src/wire/serf-messages.js";
+import { decodeSerfMessage, encodeFilter, encodeSerfMessage } from "../../src/wire/serf-codec.js";
+import type { QueryFilter, QueryMessage } from "../../src/wire/serf-messages.js";
 import { LoneSerf, peerAddress } from "../support/lone-serf.js";
 
 const text = (value: string): Uint8Array => Uint8Array.from(Buffer.from(value));

@@ -4,7 +4,7 @@ import { OperatorError } from "../../src/base/errors.js";
 import { seconds } from "../../src/base/units.js";
 import type { UserEvent } from "../../src/serf/events.js";
 import { profiles } from "../../src/swim/config.js";
-import { encodeSerfMessage } from "../../src/wire/serf-messages.js";
+import { encodeSerfMessage } from "../../src/wire/serf-codec.js";
 import { LoneSerf } from "../support/lone-serf.js";
 import { type ClusterNode, SerfCluster } from "../support/serf-cluster.js";
 

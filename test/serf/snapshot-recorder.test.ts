@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { formatRecord } from "../../src/serf/snapshot.js";
 import { profiles } from "../../src/swim/config.js";
-import { encodeFilter } from "../../src/wire/serf-messages.js";
+import { encodeFilter } from "../../src/wire/serf-codec.js";
 import { LoneSerf, peerAddress, remoteState } from "../support/lone-serf.js";
 import { emptySnapshot } from "../support/serf-cluster.js";
 

@@ -7,10 +7,10 @@ import {
   compactSnapshot,
   formatRecord,
   parseLine,
-  recordOf,
   replaySnapshot,
   type SnapshotRecord,
 } from "../../src/serf/snapshot.js";
+import { recordOf } from "../../src/serf/snapshot-recorder.js";
 import { memberOf } from "../support/members.js";
 
 const recorded = JSON.parse(

@@ -1,7 +1,8 @@
 import { expect, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
 import type { UserEvent } from "../../src/serf/events.js";
-import { encodeSerfMessage, type UserEventMessage } from "../../src/wire/serf-messages.js";
+import { encodeSerfMessage } from "../../src/wire/serf-codec.js";
+import type { UserEventMessage } from "../../src/wire/serf-messages.js";
 import { LoneSerf, remoteState } from "../support/lone-serf.js";
 
 const text = (value: string): Uint8Array => Uint8Array.from(Buffer.from(value));

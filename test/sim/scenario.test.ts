@@ -2,7 +2,8 @@ import { describe, expect, test } from "vitest";
 import { seconds } from "../../src/base/units.js";
 import { quietConditions } from "../../src/sim/network.js";
 import { curveOf, distributionOf, quantile, rangeOf } from "../../src/sim/quantiles.js";
-import { runScenario, type Scenario, type ScenarioReport } from "../../src/sim/scenario.js";
+import type { Scenario, ScenarioReport } from "../../src/sim/scenario.js";
+import { runScenario } from "../../src/sim/scenario-run.js";
 import { summarise } from "../../src/sim/scenario-summary.js";
 import { profiles } from "../../src/swim/config.js";
 

@@ -2,21 +2,11 @@ import type { Address } from "../../src/base/address.js";
 import { assert } from "../../src/base/assert.js";
 import type { Bytes, Millis } from "../../src/base/units.js";
 import { openPacket } from "../../src/wire/envelope.js";
-import {
-  decodeSerfMessage,
-  encodeSerfMessage,
-  encodeTags,
-  type SerfMessage,
-  type SerfPushPull,
-} from "../../src/wire/serf-messages.js";
+import { decodePacket, encodePacketMessage } from "../../src/wire/packet.js";
+import { decodeSerfMessage, encodeSerfMessage, encodeTags } from "../../src/wire/serf-codec.js";
+import type { SerfMessage, SerfPushPull } from "../../src/wire/serf-messages.js";
 import { StreamReader, sealStream } from "../../src/wire/stream.js";
-import {
-  decodePacket,
-  encodePacketMessage,
-  type MemberState,
-  type PacketMessage,
-  type StreamMessage,
-} from "../../src/wire/swim-messages.js";
+import type { MemberState, PacketMessage, StreamMessage } from "../../src/wire/swim-messages.js";
 import { type ClusterNode, type NodeOptions, SerfCluster } from "./serf-cluster.js";
 
 /** Versions of a stock agent. */

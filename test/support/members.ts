@@ -1,6 +1,6 @@
 import type { Member, MemberStatus } from "../../src/serf/events.js";
 import type { SwimMember } from "../../src/swim/member.js";
-import { encodeTags } from "../../src/wire/serf-messages.js";
+import { encodeTags } from "../../src/wire/serf-codec.js";
 import { peerAddress, stockVersions } from "./lone-serf.js";
 
 interface MemberLook {

@@ -2,15 +2,10 @@ import { createSocket, type Socket as UdpSocket } from "node:dgram";
 import { once } from "node:events";
 import { connect, createServer, type Server } from "node:net";
 import { decompress } from "../../src/wire/lzw.js";
-import { encodeSerfMessage, encodeTags } from "../../src/wire/serf-messages.js";
+import { decodePacket, encodePacketMessage } from "../../src/wire/packet.js";
+import { encodeSerfMessage, encodeTags } from "../../src/wire/serf-codec.js";
 import { StreamReader, sealStream } from "../../src/wire/stream.js";
-import {
-  type Alive,
-  decodePacket,
-  encodePacketMessage,
-  type PacketMessage,
-  type StreamMessage,
-} from "../../src/wire/swim-messages.js";
+import type { Alive, PacketMessage, StreamMessage } from "../../src/wire/swim-messages.js";
 import { shapeOf } from "./msgpack-shape.js";
 
 /** One frame that an agent sent us, peeled. */

@@ -4,22 +4,20 @@ import { SeededRandom } from "../../src/base/random.js";
 import { TimerQueue } from "../../src/base/timers.js";
 import type { Bytes, Instant, Millis } from "../../src/base/units.js";
 import { profiles, type SwimConfig } from "../../src/swim/config.js";
-import type { Delegate } from "../../src/swim/delegate.js";
+import type { Delegate, Rival } from "../../src/swim/delegate.js";
 import type { Host, Output, StreamId } from "../../src/swim/host.js";
 import type { SwimMember } from "../../src/swim/member.js";
 import type { Observation } from "../../src/swim/observation.js";
-import type { Rival } from "../../src/swim/own-name.js";
 import { Swim } from "../../src/swim/swim.js";
 import { packCompound } from "../../src/wire/compound.js";
 import { openPacket } from "../../src/wire/envelope.js";
+import { decodePacket, encodePacketMessage } from "../../src/wire/packet.js";
 import { StreamReader, sealStream } from "../../src/wire/stream.js";
-import {
-  type Alive,
-  decodePacket,
-  encodePacketMessage,
-  type MemberState,
-  type PacketMessage,
-  type StreamMessage,
+import type {
+  Alive,
+  MemberState,
+  PacketMessage,
+  StreamMessage,
 } from "../../src/wire/swim-messages.js";
 import { RecordedMeter } from "./recorded-meter.js";
 

@@ -7,12 +7,8 @@ import { Members } from "../../src/swim/members.js";
 import { createParts, type Parts } from "../../src/swim/parts.js";
 import { Sender } from "../../src/swim/sender.js";
 import { Streams } from "../../src/swim/streams.js";
-import {
-  type Dead,
-  decodePacket,
-  type PacketMessage,
-  type Suspect,
-} from "../../src/wire/swim-messages.js";
+import { decodePacket } from "../../src/wire/packet.js";
+import type { Dead, PacketMessage, Suspect } from "../../src/wire/swim-messages.js";
 import {
   aliveClaim,
   noBytes,

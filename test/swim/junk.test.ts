@@ -4,12 +4,9 @@ import type { StreamId } from "../../src/swim/host.js";
 import { packCompound } from "../../src/wire/compound.js";
 import { sealPacket } from "../../src/wire/envelope.js";
 import { Keyring } from "../../src/wire/keyring.js";
+import { encodePacketMessage } from "../../src/wire/packet.js";
 import { sealStream } from "../../src/wire/stream.js";
-import {
-  encodePacketMessage,
-  type PacketMessage,
-  type StreamMessage,
-} from "../../src/wire/swim-messages.js";
+import type { PacketMessage, StreamMessage } from "../../src/wire/swim-messages.js";
 import { address, SwimBench, stockVersions, text } from "../support/swim-host.js";
 
 const from = address("10.0.0.2:7946");

@@ -1,6 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { SeededRandom } from "../../src/base/random.js";
-import { type MemberRecord, Members } from "../../src/swim/members.js";
+import type { MemberRecord } from "../../src/swim/member.js";
+import { Members } from "../../src/swim/members.js";
 import type { RemoteState } from "../../src/wire/swim-messages.js";
 import { address, noBytes, stockVersions } from "../support/swim-host.js";
 

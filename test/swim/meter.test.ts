@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { encodePacketMessage } from "../../src/wire/swim-messages.js";
+import { encodePacketMessage } from "../../src/wire/packet.js";
 import { aliveClaim, memberState, noBytes, SwimBench, text } from "../support/swim-host.js";
 
 test("packets are measured by their length, both ways", () => {

@@ -1,7 +1,8 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { SeededRandom, shuffle } from "../../src/base/random.js";
-import { type MemberRecord, Members } from "../../src/swim/members.js";
+import type { MemberRecord } from "../../src/swim/member.js";
+import { Members } from "../../src/swim/members.js";
 import { Neighbours } from "../../src/swim/neighbours.js";
 import { noBytes, stockVersions } from "../support/swim-host.js";
 

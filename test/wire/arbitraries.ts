@@ -1,6 +1,7 @@
 import fc from "fast-check";
 import type { Bytes } from "../../src/base/units.js";
-import { encodeFilter, type QueryFilter, type SerfMessage } from "../../src/wire/serf-messages.js";
+import { encodeFilter } from "../../src/wire/serf-codec.js";
+import type { QueryFilter, SerfMessage } from "../../src/wire/serf-messages.js";
 import type { MemberState, PacketMessage, StreamMessage } from "../../src/wire/swim-messages.js";
 import { decodeText } from "../../src/wire/text.js";
 import "../support/seed.js";

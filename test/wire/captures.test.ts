@@ -3,6 +3,7 @@ import { open } from "../../src/wire/aead.js";
 import { packCompound } from "../../src/wire/compound.js";
 import { deflateFrame, inflateFrame } from "../../src/wire/compression.js";
 import { openPacket, sealPacket } from "../../src/wire/envelope.js";
+import { decodePacket, encodePacketMessage } from "../../src/wire/packet.js";
 import {
   decodeAckPayload,
   decodeSerfMessage,
@@ -10,14 +11,9 @@ import {
   encodeAckPayload,
   encodeSerfMessage,
   encodeTags,
-} from "../../src/wire/serf-messages.js";
+} from "../../src/wire/serf-codec.js";
 import { StreamReader, sealStream } from "../../src/wire/stream.js";
-import {
-  decodePacket,
-  encodePacketMessage,
-  type PacketMessage,
-  type StreamMessage,
-} from "../../src/wire/swim-messages.js";
+import type { PacketMessage, StreamMessage } from "../../src/wire/swim-messages.js";
 import { type Capture, hex, keyringOf, loadCaptures, unhex } from "./vectors.js";
 
 const captures = loadCaptures().map((capture, index) => ({

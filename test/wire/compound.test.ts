@@ -6,7 +6,7 @@ import {
   packCompound,
   unpackCompound,
 } from "../../src/wire/compound.js";
-import { decodePacket } from "../../src/wire/swim-messages.js";
+import { decodePacket } from "../../src/wire/packet.js";
 import { hex, unhex } from "./vectors.js";
 
 const frame = (byte: number, length = 1): Uint8Array => new Uint8Array(length).fill(byte);

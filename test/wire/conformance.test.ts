@@ -7,23 +7,16 @@ import { Keyring } from "../../src/wire/keyring.js";
 import { compress, decompress } from "../../src/wire/lzw.js";
 import { Reader } from "../../src/wire/msgpack-reader.js";
 import { Writer } from "../../src/wire/msgpack-writer.js";
+import { decodePacket, encodePacketMessage } from "../../src/wire/packet.js";
 import {
   decodeSerfMessage,
   encodeAckPayload,
   encodeSerfMessage,
   encodeTags,
-  type QueryMessage,
-  type SerfPushPull,
-} from "../../src/wire/serf-messages.js";
+} from "../../src/wire/serf-codec.js";
+import type { QueryMessage, SerfPushPull } from "../../src/wire/serf-messages.js";
 import { StreamReader, type StreamSealing, sealStream } from "../../src/wire/stream.js";
-import {
-  type Alive,
-  decodePacket,
-  encodePacketMessage,
-  type PacketMessage,
-  type Ping,
-  type PushPull,
-} from "../../src/wire/swim-messages.js";
+import type { Alive, PacketMessage, Ping, PushPull } from "../../src/wire/swim-messages.js";
 import { capturedKey, concat, hex, loadCaptures, loadVectors, unhex } from "./vectors.js";
 
 /*

@@ -10,15 +10,15 @@ import {
   maxPacketMessages,
 } from "../../src/wire/limits.js";
 import { compress, decompress } from "../../src/wire/lzw.js";
+import { decodePacket, encodePacketMessage } from "../../src/wire/packet.js";
 import {
   decodeAckPayload,
   decodeFilter,
   decodeSerfMessage,
   decodeTags,
   encodeSerfMessage,
-} from "../../src/wire/serf-messages.js";
+} from "../../src/wire/serf-codec.js";
 import { StreamReader, sealStream } from "../../src/wire/stream.js";
-import { decodePacket, encodePacketMessage } from "../../src/wire/swim-messages.js";
 import { packetMessage, serfMessage, streamMessage } from "./arbitraries.js";
 import { capturedKey, concat, loadCaptures, unhex } from "./vectors.js";
 

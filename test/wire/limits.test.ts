@@ -14,13 +14,10 @@ import {
 } from "../../src/wire/limits.js";
 import { compress } from "../../src/wire/lzw.js";
 import { Writer } from "../../src/wire/msgpack-writer.js";
-import {
-  decodeSerfMessage,
-  encodeSerfMessage,
-  type SerfPushPull,
-} from "../../src/wire/serf-messages.js";
+import { decodePacket, encodePacketMessage } from "../../src/wire/packet.js";
+import { decodeSerfMessage, encodeSerfMessage } from "../../src/wire/serf-codec.js";
+import type { SerfPushPull } from "../../src/wire/serf-messages.js";
 import { StreamReader, sealStream } from "../../src/wire/stream.js";
-import { decodePacket, encodePacketMessage } from "../../src/wire/swim-messages.js";
 import { concat, unhex } from "./vectors.js";
 
 const none = new Uint8Array(0);

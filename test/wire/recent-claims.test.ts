@@ -1,7 +1,8 @@
 import { isDeepStrictEqual } from "node:util";
 import { describe, expect, test } from "vitest";
 import { packCompound } from "../../src/wire/compound.js";
-import { type Alive, decodePacket, encodePacketMessage } from "../../src/wire/swim-messages.js";
+import { decodePacket, encodePacketMessage } from "../../src/wire/packet.js";
+import type { Alive } from "../../src/wire/swim-messages.js";
 
 function claimOf(index: number): Alive {
   return {

@@ -4,6 +4,7 @@ import { packCompound } from "../../src/wire/compound.js";
 import { deflateFrame } from "../../src/wire/compression.js";
 import { openPacket, sealPacket } from "../../src/wire/envelope.js";
 import { Keyring } from "../../src/wire/keyring.js";
+import { decodePacket, encodePacketMessage } from "../../src/wire/packet.js";
 import {
   decodeAckPayload,
   decodeFilter,
@@ -13,9 +14,8 @@ import {
   encodeFilter,
   encodeSerfMessage,
   encodeTags,
-} from "../../src/wire/serf-messages.js";
+} from "../../src/wire/serf-codec.js";
 import { StreamReader, sealStream } from "../../src/wire/stream.js";
-import { decodePacket, encodePacketMessage } from "../../src/wire/swim-messages.js";
 import {
   coordinate,
   filter,

@@ -2,7 +2,6 @@ import { describe, expect, test } from "vitest";
 import { InvariantError } from "../../src/base/errors.js";
 import { DecodeError } from "../../src/wire/errors.js";
 import {
-  type CoordinateMessage,
   decodeAckPayload,
   decodeFilter,
   decodeSerfMessage,
@@ -11,9 +10,12 @@ import {
   encodeFilter,
   encodeSerfMessage,
   encodeTags,
-  type QueryFilter,
-  type QueryMessage,
-  type SerfMessage,
+} from "../../src/wire/serf-codec.js";
+import type {
+  CoordinateMessage,
+  QueryFilter,
+  QueryMessage,
+  SerfMessage,
 } from "../../src/wire/serf-messages.js";
 import { concat, hex, loadVectors, unhex } from "./vectors.js";
 

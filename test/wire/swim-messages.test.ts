@@ -5,14 +5,10 @@ import { openPacket, sealPacket } from "../../src/wire/envelope.js";
 import { DecodeError } from "../../src/wire/errors.js";
 import { Reader } from "../../src/wire/msgpack-reader.js";
 import { Writer } from "../../src/wire/msgpack-writer.js";
+import { decodePacket, encodePacketMessage } from "../../src/wire/packet.js";
 import { StreamReader, sealStream } from "../../src/wire/stream.js";
 import { pushPullHeader } from "../../src/wire/swim-layouts.js";
-import {
-  decodePacket,
-  encodePacketMessage,
-  type PacketMessage,
-  type StreamMessage,
-} from "../../src/wire/swim-messages.js";
+import type { PacketMessage, StreamMessage } from "../../src/wire/swim-messages.js";
 import { hex, loadVectors, unhex } from "./vectors.js";
 
 interface Vector {

@@ -6,8 +6,9 @@ import type { Reach, Reached } from "../../observe/reach.js";
 import { openPacket, sealPacket } from "../../wire/envelope.js";
 import { DecodeError } from "../../wire/errors.js";
 import type { Keyring } from "../../wire/keyring.js";
+import { decodePacket, encodePacketMessage } from "../../wire/packet.js";
 import { StreamReader, sealStream } from "../../wire/stream.js";
-import { decodePacket, encodePacketMessage, type Ping } from "../../wire/swim-messages.js";
+import type { Ping } from "../../wire/swim-messages.js";
 import { systemCode } from "../disk/system-errors.js";
 import { NonceSource } from "../net/entropy.js";
 

@@ -7,8 +7,8 @@ import {
   compactSnapshot,
   formatRecord,
   type SnapshotRecord,
+  type SnapshotTally,
 } from "../../serf/snapshot.js";
-import type { SnapshotTally } from "../../serf/snapshot-tally.js";
 import { encodeText } from "../../wire/text.js";
 import type { Schedule } from "../timers.js";
 import { DiskTrouble, type Handle, type SnapshotDisk } from "./snapshot-disk.js";

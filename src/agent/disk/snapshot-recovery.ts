@@ -10,8 +10,8 @@ import {
   type Replay,
   replaySnapshot,
   type SnapshotState,
+  SnapshotTally,
 } from "../../serf/snapshot.js";
-import { SnapshotTally } from "../../serf/snapshot-tally.js";
 import { decodeText, encodeText } from "../../wire/text.js";
 import type { Settings } from "../config/settings.js";
 import { now } from "../net/driver.js";

@@ -7,8 +7,7 @@ import { openSnapshot, type RecoveredSnapshot } from "../../../src/agent/disk/sn
 import { formatAddress } from "../../../src/base/address.js";
 import { OperatorError } from "../../../src/base/errors.js";
 import { TimerQueue } from "../../../src/base/timers.js";
-import { compactSnapshot, type SnapshotRecord } from "../../../src/serf/snapshot.js";
-import { SnapshotTally } from "../../../src/serf/snapshot-tally.js";
+import { compactSnapshot, type SnapshotRecord, SnapshotTally } from "../../../src/serf/snapshot.js";
 import { peerAddress } from "../../support/lone-serf.js";
 import { RecordedLog } from "../../support/recorded-log.js";
 import { RecordedMeter } from "../../support/recorded-meter.js";

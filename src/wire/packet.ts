@@ -10,12 +10,36 @@ import {
 } from "./limits.js";
 import { messageTypes } from "./message-types.js";
 import { Reader } from "./msgpack-reader.js";
+import { Writer } from "./msgpack-writer.js";
 import { recentClaims } from "./recent-claims.js";
 import { packetMessages } from "./swim-layouts.js";
 import type { PacketMessage } from "./swim-messages.js";
 
+const writer = new Writer();
+
+/** The frame of one message, type byte included. It must not be written to: others may have it. */
+export function encodePacketMessage(message: PacketMessage): Bytes {
+  if (message.kind === "user") {
+    writer.begin(messageTypes.user);
+    writer.raw(message.payload);
+  } else packetMessages.write(writer, message);
+  const frame = writer.take();
+  return message.kind === "alive" ? recentClaims.shared(frame) : frame;
+}
+
+/**
+ * The messages in a frame that came out of its envelope, in order, and what was wrong with the rest.
+ *
+ * Compound and compressed frames are opened wherever they are; a bad part is a fault, the others
+ * count. What limits.ts says of packets holds for all nested frames together.
+ */
+export function decodePacket(frame: Bytes): { messages: PacketMessage[]; faults: DecodeError[] } {
+  const { messages, faults } = new PacketWalk(frame);
+  return { messages, faults };
+}
+
 /** One way through all frames of a packet, nested as they may be, on one budget. */
-export class PacketWalk {
+class PacketWalk {
   /** At most `maxPacketMessages`. */
   readonly messages: PacketMessage[] = [];
   /** At most `maxPacketFaults`: then the rest is left alone. */

@@ -1,0 +1,106 @@
+import type { Bytes } from "../base/units.js";
+import type { KnownValues } from "./encoded-list.js";
+import { DecodeError } from "./errors.js";
+import { coordinate as coordinateLayout } from "./hot-layouts.js";
+import type { MessageTable } from "./message-table.js";
+import { Reader } from "./msgpack-reader.js";
+import { Writer } from "./msgpack-writer.js";
+import { queryFilters, serfMessages, tagMap, writeStatusLtime } from "./serf-layouts.js";
+import type {
+  CoordinateMessage,
+  LamportTime,
+  QueryFilter,
+  SentSerfPushPull,
+  SerfMessage,
+} from "./serf-messages.js";
+import { decodeText, encodeText } from "./text.js";
+
+const writer = new Writer();
+
+/** An entry of {@link SerfPushPull.statusLtimes}. */
+export function encodeStatusLtime(name: string, ltime: LamportTime): Bytes {
+  writer.start();
+  writeStatusLtime(writer, name, ltime);
+  return writer.take();
+}
+
+/** The bytes of one message, type byte included; the caller owns them. */
+export function encodeSerfMessage(message: SerfMessage | SentSerfPushPull): Bytes {
+  serfMessages.write(writer, message);
+  return writer.take();
+}
+
+/**
+ * The message in a user message or user state; throws {@link DecodeError}. In a push/pull, Lamport times
+ * that are `known` are passed over.
+ */
+export function decodeSerfMessage(payload: Bytes, known?: KnownValues): SerfMessage {
+  return decodeFrom(serfMessages, payload, "Serf message", known) as SerfMessage;
+}
+
+/** One entry of a query's filters; never empty. */
+export function encodeFilter(filter: QueryFilter): Bytes {
+  queryFilters.write(writer, filter);
+  return writer.take();
+}
+
+/** Throws {@link DecodeError}, also for kinds that no version of Serf knows. */
+export function decodeFilter(bytes: Bytes): QueryFilter {
+  return decodeFrom(queryFilters, bytes, "filter");
+}
+
+function decodeFrom<One extends { readonly kind: string }>(
+  table: MessageTable<One>,
+  bytes: Bytes,
+  what: string,
+  known?: KnownValues,
+): One {
+  const type = bytes[0];
+  if (type === undefined) throw new DecodeError("truncated", `${what} is empty`);
+  const message = table.read(type, new Reader(bytes, 1, known));
+  if (message === undefined) throw new DecodeError("type", `${what} type (${type}) is not known`);
+  return message;
+}
+
+/** What stands before encoded tags, and before nothing else. */
+const tagsMarker = 0xff;
+
+const firstDelegateVersionWithTags = 3;
+
+/** The meta of a member; before protocol 3 that is its role alone. */
+export function encodeTags(tags: ReadonlyMap<string, string>, delegateVersion: number): Bytes {
+  if (delegateVersion < firstDelegateVersionWithTags) return encodeText(tags.get("role") ?? "");
+  writer.begin(tagsMarker);
+  tagMap.write(writer, tags);
+  return writer.take();
+}
+
+/**
+ * The tags in a member's meta; if that has no marker, all of it is the role. Never throws: of a
+ * broken map the tags before the fault count, as in Serf.
+ */
+export function decodeTags(meta: Bytes): Map<string, string> {
+  if (meta[0] !== tagsMarker) return new Map([["role", decodeText(meta)]]);
+  const tags = new Map<string, string>();
+  try {
+    tagMap.read(new Reader(meta, 1), tags);
+  } catch (error) {
+    if (!(error instanceof DecodeError)) throw error;
+  }
+  return tags;
+}
+
+const pingVersion = 1;
+
+/** The payload of an ack to a ping over UDP. */
+export function encodeAckPayload(coordinate: CoordinateMessage): Bytes {
+  writer.begin(pingVersion);
+  coordinateLayout.write(writer, coordinate);
+  return writer.take();
+}
+
+/** Undefined for no payload and for versions that we do not know; throws {@link DecodeError}. */
+export function decodeAckPayload(payload: Bytes): CoordinateMessage | undefined {
+  if (payload[0] !== pingVersion) return undefined;
+  return coordinateLayout.read(new Reader(payload, 1));
+}
