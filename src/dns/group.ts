@@ -1,7 +1,7 @@
 import { formatIp, parseIp, unmapped } from "../base/address.js";
 import type { Bytes } from "../base/units.js";
-import { wishOf } from "../lb/backends.js";
 import type { LbMember } from "../lb/model.js";
+import { wishOf } from "../lb/policy/backends.js";
 import { type Checked, readIp, readPort, readWeight } from "../lb/values.js";
 
 /** Where clients of a name are sent. */

@@ -1,13 +1,13 @@
 import { dirname } from "node:path";
 import { formatDuration } from "../base/duration.js";
-import { type Candidate, Candidates, rosterOf } from "../lb/backends.js";
-import type { BalancerConfig, CommandConfig, LbConfig, PoolConfig } from "../lb/config.js";
+import type { BalancerConfig, CommandConfig, LbConfig, PoolConfig } from "../lb/config/config.js";
 import type { LbMember, View } from "../lb/model.js";
+import { type Candidate, Candidates, rosterOf } from "../lb/policy/backends.js";
 import type { StatusAnswer } from "../lb/questions.js";
-import { processRuns, staleness } from "../lb/read-status.js";
+import { processRuns, staleness } from "../lb/report/read-status.js";
+import type { BalancerStatus, LbStatus } from "../lb/report/status.js";
+import { unservedIn } from "../lb/report/unserved.js";
 import { selects } from "../lb/selector.js";
-import type { BalancerStatus, LbStatus } from "../lb/status.js";
-import { unservedIn } from "../lb/unserved.js";
 import {
   type CheckName,
   type Details,

@@ -1,4 +1,4 @@
-import type { LbConfig } from "../lb/config.js";
+import type { LbConfig } from "../lb/config/config.js";
 import type { Reach } from "../observe/reach.js";
 import type { Found } from "./finding.js";
 import type { HandlerSetup } from "./handlers.js";

@@ -1,4 +1,4 @@
-import type { BalancerConfig, HaproxyConfig, NginxConfig, ProxyKind } from "../lb/config.js";
+import type { BalancerConfig, HaproxyConfig, NginxConfig, ProxyKind } from "../lb/config/config.js";
 import type { Found } from "./finding.js";
 import type { ServerPlace } from "./servers.js";
 

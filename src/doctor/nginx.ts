@@ -1,6 +1,6 @@
 import { readFile } from "node:fs/promises";
 import { OperatorError } from "../base/errors.js";
-import { findBlocks } from "../lb/marker.js";
+import { findBlocks } from "../lb/file/marker.js";
 import { checkNginx } from "../lb/nginx/check.js";
 import { findInstallation, findNginx, type Installation } from "../lb/nginx/installation.js";
 import { upstreamsOf } from "../lb/nginx/lines.js";

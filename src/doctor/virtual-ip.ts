@@ -1,7 +1,7 @@
-import type { LbConfig } from "../lb/config.js";
-import { ipOf } from "../lb/config.js";
+import type { LbConfig } from "../lb/config/config.js";
+import { ipOf } from "../lb/config/config.js";
 import type { View } from "../lb/model.js";
-import type { LbStatus } from "../lb/status.js";
+import type { LbStatus } from "../lb/report/status.js";
 import { claimTag, parseClaim } from "../lb/vip/claim.js";
 import { Findings, type Found } from "./finding.js";
 import { findInPath, systemFolders } from "./programs.js";

@@ -1,5 +1,5 @@
 import type { Log } from "../base/log.js";
-import type { LbStatus } from "../lb/status.js";
+import type { LbStatus } from "../lb/report/status.js";
 import type { Entry } from "../observe/chronicle.js";
 import type { MemberInfo } from "../observe/member-info.js";
 import type { RpcApi, RpcMember, Unsubscribe } from "../rpc/api.js";

@@ -2,12 +2,12 @@ import { createHash } from "node:crypto";
 import { formatHostPort } from "../base/address.js";
 import { OperatorError } from "../base/errors.js";
 import type { Instant, Millis } from "../base/units.js";
-import type { BalancerConfig, CommandConfig } from "./config.js";
-import { findBlocks, replaceBlocks, withBlocksOf } from "./marker.js";
+import type { BalancerConfig, CommandConfig } from "./config/config.js";
+import { findBlocks, replaceBlocks, withBlocksOf } from "./file/marker.js";
+import { renderTemplate } from "./file/template.js";
 import type { Desired, Observation, Plan, ServedServer, Server } from "./model.js";
 import { FileRefused, type Proxy, type ProxyDeps } from "./proxy.js";
 import { programFailure, runProgram } from "./run-program.js";
-import { renderTemplate } from "./template.js";
 
 /** What the last reload loaded. */
 const key = "command";

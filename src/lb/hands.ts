@@ -1,15 +1,15 @@
 import { join } from "node:path";
 import { OperatorError } from "../base/errors.js";
 import { type Millis, seconds } from "../base/units.js";
-import type { BalancerConfig } from "./config.js";
-import type { ConfigStore } from "./config-store.js";
-import { diskError, realDisk, replaceOwn } from "./disk.js";
+import type { BalancerConfig } from "./config/config.js";
+import type { ConfigStore } from "./file/config-store.js";
+import { diskError, realDisk, replaceOwn } from "./file/disk.js";
+import { KnownText } from "./file/known-text.js";
 import type { LbHost } from "./host.js";
-import { KnownText } from "./known-text.js";
+import type { CarryOut, Tasks } from "./machine/work.js";
 import { askService } from "./probe.js";
 import type { Proxy } from "./proxy.js";
 import { reasonLine } from "./values.js";
-import type { CarryOut, Tasks } from "./work.js";
 
 /** Beyond the limits that proxies and their programs have themselves: nothing hangs for ever. */
 const askLimit: Millis = seconds(10);

@@ -1,9 +1,9 @@
 import type { Log } from "../base/log.js";
 import type { Instant, Millis } from "../base/units.js";
 import type { Applied } from "../observe/deed.js";
-import type { BalancerConfig, VirtualIpConfig } from "./config.js";
-import type { PolicyOrder, ProbeQuestion } from "./decision.js";
+import type { BalancerConfig, VirtualIpConfig } from "./config/config.js";
 import type { Desired, Observation, Plan } from "./model.js";
+import type { PolicyOrder, ProbeQuestion } from "./policy/decision.js";
 import type { Proxy, ProxyDeps } from "./proxy.js";
 import type { MovingAddress } from "./vip/interface-address.js";
 

@@ -1,8 +1,8 @@
 import { connect } from "node:net";
 import type { Millis } from "../base/units.js";
-import type { ProbeQuestion } from "./decision.js";
-import { codeOf } from "./disk.js";
+import { codeOf } from "./file/disk.js";
 import { type Manner, openConnection, plainly } from "./manner.js";
+import type { ProbeQuestion } from "./policy/decision.js";
 
 /** Between two tries of one probe. */
 const betweenTries: Millis = 50;

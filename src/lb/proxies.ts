@@ -1,5 +1,5 @@
 import { lateModule } from "../base/late-module.js";
-import type { BalancerConfig } from "./config.js";
+import type { BalancerConfig } from "./config/config.js";
 import type { Proxy, ProxyDeps } from "./proxy.js";
 
 /** The proxy behind a balancer. Each kind is loaded when it is asked for. */

@@ -4,7 +4,7 @@ import type { Bytes, Instant } from "../base/units.js";
 import type { DrainAnswer, LbOrder } from "./host.js";
 import { isObject, present } from "./json-object.js";
 import type { LoadBalancer } from "./load-balancer.js";
-import type { LbStatus, VirtualIpStatus } from "./status.js";
+import type { LbStatus, VirtualIpStatus } from "./report/status.js";
 
 /**
  * The queries that a member with balancers answers: in lines of JSON, so that a script of plain Serf can

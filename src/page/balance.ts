@@ -1,4 +1,4 @@
-import type { PoolStatus, ServerStatus } from "../lb/status.js";
+import type { PoolStatus, ServerStatus } from "../lb/report/status.js";
 
 /** How a server stands between what is wanted and what is served. */
 export type Match = "same" | "differs" | "unknown";

@@ -1,6 +1,6 @@
 import type { JSX } from "preact";
 import { useEffect, useRef } from "preact/hooks";
-import type { BalancerStatus, LbStatus } from "../lb/status.js";
+import type { BalancerStatus, LbStatus } from "../lb/report/status.js";
 import { differingOf } from "./balance.js";
 import { ago, counted, shown } from "./format.js";
 import { useNow } from "./hooks.js";

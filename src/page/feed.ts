@@ -1,4 +1,4 @@
-import type { LbStatus } from "../lb/status.js";
+import type { LbStatus } from "../lb/report/status.js";
 import type { MemberInfo, SelfInfo } from "../observe/member-info.js";
 import type { StreamEvents, TimedEntry } from "../observe/stream-events.js";
 import { EventStreamReader, type StreamEvent } from "./event-stream.js";

@@ -1,5 +1,5 @@
 import type { ComponentChildren, JSX } from "preact";
-import type { BalancerStatus } from "../lb/status.js";
+import type { BalancerStatus } from "../lb/report/status.js";
 import { counted, listed, shortened, shown, span } from "./format.js";
 
 /** What keeps what is served from being what the members say. */

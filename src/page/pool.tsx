@@ -1,6 +1,6 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import type { PoolStatus, ServerStatus } from "../lb/status.js";
+import type { PoolStatus, ServerStatus } from "../lb/report/status.js";
 import { matchOf } from "./balance.js";
 import { counted, shortened, shown, span } from "./format.js";
 import { memo } from "./memo.js";

@@ -1,4 +1,4 @@
-import type { LbStatus } from "../lb/status.js";
+import type { LbStatus } from "../lb/report/status.js";
 import type { Deed } from "../observe/deed.js";
 import type { MemberInfo, SelfInfo } from "../observe/member-info.js";
 

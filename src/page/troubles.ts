@@ -1,4 +1,4 @@
-import type { ServerStatus } from "../lb/status.js";
+import type { ServerStatus } from "../lb/report/status.js";
 import type { MemberInfo } from "../observe/member-info.js";
 import { differingOf } from "./balance.js";
 import { ago, counted, listed, shortened, thousands } from "./format.js";

@@ -64,7 +64,7 @@ test.for(["agent", "config"])(
     const loaded = loadedByCommand(name);
     expect(loaded).toContain("src/agent/config/lb-config.ts");
     // That one belongs to `members`, which says who is held out.
-    const foreign = /^(src\/lb\/(?!read-status\.)|liquidjs\/|diff\/)/;
+    const foreign = /^(src\/lb\/(?!report\/read-status\.)|liquidjs\/|diff\/)/;
     expect(loaded.filter((file) => foreign.test(file))).toEqual([]);
   },
 );

@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { runProgram } from "../../src/cli/main.js";
-import { StateDir } from "../../src/lb/state-dir.js";
+import { StateDir } from "../../src/lb/file/state-dir.js";
 import { Bench } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
 import { gossipdBin } from "../support/programs.js";

@@ -5,7 +5,7 @@ import { stripVTControlCharacters } from "node:util";
 import { expect, onTestFinished, test } from "vitest";
 import { runProgram } from "../../src/cli/main.js";
 import { memberLines } from "../../src/cli/top/lines.js";
-import type { LbStatus } from "../../src/lb/status.js";
+import type { LbStatus } from "../../src/lb/report/status.js";
 import type { HandlerRun, HandlerState } from "../../src/observe/handler-run.js";
 import type { MemberInfo, SelfInfo } from "../../src/observe/member-info.js";
 import { embed, gossipOf } from "../lib/embedding.js";

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
-import { Candidates, rosterOf } from "../../src/lb/backends.js";
-import type { PoolConfig } from "../../src/lb/config.js";
+import type { PoolConfig } from "../../src/lb/config/config.js";
 import type { LbMember, Refusal } from "../../src/lb/model.js";
+import { Candidates, rosterOf } from "../../src/lb/policy/backends.js";
 import { type MemberTraits, member, viewOf, webPool, webs } from "./support/policy.js";
 
 function candidates(members: readonly LbMember[], pool: Partial<PoolConfig> = {}): Candidates {

@@ -1,6 +1,6 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { expect, test } from "vitest";
-import { decodeLbConfig } from "../../src/lb/config-file.js";
+import { decodeLbConfig } from "../../src/lb/config/config-file.js";
 import { configReference } from "./config-reference.js";
 
 const file = new URL("../../handlers/lb/README.md", import.meta.url);

@@ -9,8 +9,8 @@ import {
   proxyKeys,
   topKeys,
   virtualIpKeys,
-} from "../../src/lb/config-keys.js";
-import { type Key, keyName, type Shape } from "../../src/lb/decode.js";
+} from "../../src/lb/config/config-keys.js";
+import { type Key, keyName, type Shape } from "../../src/lb/config/decode.js";
 
 /** The reference of all keys as Markdown: a table for each object. */
 export function configReference(): string {

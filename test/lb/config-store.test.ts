@@ -14,8 +14,8 @@ import { join } from "node:path";
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
-import { ConfigStore } from "../../src/lb/config-store.js";
-import type { Disk } from "../../src/lb/disk.js";
+import { ConfigStore } from "../../src/lb/file/config-store.js";
+import type { Disk } from "../../src/lb/file/disk.js";
 import { tempDir } from "../agent/temp-dir.js";
 import { Crash, type Faults, FaultyDisk } from "./faulty-disk.js";
 

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { servesDead } from "../../src/lb/desired-difference.js";
+import { servesDead } from "../../src/lb/machine/desired-difference.js";
 import type { Admission, Desired, Observation, ServedServer } from "../../src/lb/model.js";
 
 const desired = (admission: Admission): Desired =>

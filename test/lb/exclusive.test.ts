@@ -1,8 +1,8 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import type { BalancerConfig, PoolConfig } from "../../src/lb/config.js";
-import type { Decision } from "../../src/lb/decision.js";
+import type { BalancerConfig, PoolConfig } from "../../src/lb/config/config.js";
 import type { LbMember } from "../../src/lb/model.js";
+import type { Decision } from "../../src/lb/policy/decision.js";
 import {
   Bench,
   edge,

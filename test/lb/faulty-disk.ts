@@ -1,5 +1,5 @@
 import type { FileHandle } from "node:fs/promises";
-import { type Disk, realDisk } from "../../src/lb/disk.js";
+import { type Disk, realDisk } from "../../src/lb/file/disk.js";
 
 /** The process ended: nothing that it would do after that has an effect. */
 export class Crash extends Error {}

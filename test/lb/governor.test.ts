@@ -1,8 +1,8 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { Instant } from "../../src/base/units.js";
-import type { GovernorConfig } from "../../src/lb/config.js";
-import { Governor } from "../../src/lb/governor.js";
+import type { GovernorConfig } from "../../src/lb/config/config.js";
+import { Governor } from "../../src/lb/machine/governor.js";
 import "../support/seed.js";
 
 const config: GovernorConfig = {

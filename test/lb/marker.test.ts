@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
-import { findBlocks, replaceBlocks, withBlocksOf } from "../../src/lb/marker.js";
+import { findBlocks, replaceBlocks, withBlocksOf } from "../../src/lb/file/marker.js";
 import { anyCharacter } from "../support/seed.js";
 
 const file = `backend web

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import type { BalancerConfig } from "../../src/lb/config.js";
+import type { BalancerConfig } from "../../src/lb/config/config.js";
 import type { LbMember } from "../../src/lb/model.js";
 import { parseSelector } from "../../src/lb/selector.js";
 import {

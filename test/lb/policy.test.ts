@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
-import type { BalancerConfig, PoolConfig } from "../../src/lb/config.js";
+import type { BalancerConfig, PoolConfig } from "../../src/lb/config/config.js";
 import type { LbMember } from "../../src/lb/model.js";
-import { Policy } from "../../src/lb/policy.js";
+import { Policy } from "../../src/lb/policy/policy.js";
 import {
   Bench,
   edge,

@@ -2,9 +2,9 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import { type AddressInfo, createServer as createTcpServer } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
-import type { ProbeQuestion } from "../../src/lb/decision.js";
+import { Prober } from "../../src/lb/machine/prober.js";
+import type { ProbeQuestion } from "../../src/lb/policy/decision.js";
 import { askService, probeService } from "../../src/lb/probe.js";
-import { Prober } from "../../src/lb/prober.js";
 import { VirtualHost } from "./support/virtual-host.js";
 
 const probe = { path: undefined, timeout: 200, tries: 3 };

@@ -8,7 +8,7 @@ import {
   parseOrder,
   parseStatusAnswers,
 } from "../../src/lb/questions.js";
-import type { BalancerStatus } from "../../src/lb/status.js";
+import type { BalancerStatus } from "../../src/lb/report/status.js";
 
 const bytes = (text: string): Buffer => Buffer.from(text);
 

@@ -3,8 +3,8 @@ import { chmodSync, mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
+import { renderTemplate } from "../../src/lb/file/template.js";
 import type { Desired, Server } from "../../src/lb/model.js";
-import { renderTemplate } from "../../src/lb/template.js";
 import { tempDir } from "../agent/temp-dir.js";
 
 function server(node: string, ip: string, more: Partial<Server> = {}): Server {

@@ -2,8 +2,8 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import type { BalancerStatus } from "../../src/lb/status.js";
-import { TrackFile, trackValue } from "../../src/lb/track-file.js";
+import type { BalancerStatus } from "../../src/lb/report/status.js";
+import { TrackFile, trackValue } from "../../src/lb/report/track-file.js";
 import { RecordedLog } from "../support/recorded-log.js";
 
 const balancer = (condition: BalancerStatus["condition"], process: string | null): BalancerStatus =>

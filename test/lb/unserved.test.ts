@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import type { Cause } from "../../src/lb/model.js";
-import { unservedIn } from "../../src/lb/unserved.js";
+import { unservedIn } from "../../src/lb/report/unserved.js";
 import { serverStatus } from "../support/balancer-status.js";
 
 test.for<[cause: Cause, reason: string | undefined]>([

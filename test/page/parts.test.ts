@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import type { ServerStatus } from "../../src/lb/status.js";
+import type { ServerStatus } from "../../src/lb/report/status.js";
 import { slotsOf, spanOf } from "../../src/page/activity.js";
 import { differingOf, type Match, matchOf } from "../../src/page/balance.js";
 import { EventStreamReader } from "../../src/page/event-stream.js";

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import type { BalancerStatus } from "../../src/lb/status.js";
+import type { BalancerStatus } from "../../src/lb/report/status.js";
 import type { Deed } from "../../src/observe/deed.js";
 import type { MemberInfo, SelfInfo } from "../../src/observe/member-info.js";
 import { nothingKnown, type PageState } from "../../src/page/state.js";

@@ -2,7 +2,7 @@ import { cpSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect } from "vitest";
-import type { ServerStatus } from "../../src/lb/status.js";
+import type { ServerStatus } from "../../src/lb/report/status.js";
 import { agentTest } from "../agent/agent-process.js";
 import { runCli } from "../support/agents.js";
 import { until } from "../support/wait.js";

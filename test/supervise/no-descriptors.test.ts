@@ -3,7 +3,7 @@ import { afterAll, expect, test, vi } from "vitest";
 import { ownAddresses } from "../../src/agent/net/interfaces.js";
 import { LookupProcess } from "../../src/agent/net/lookup-process.js";
 import { OperatorError } from "../../src/base/errors.js";
-import type { VirtualIpConfig } from "../../src/lb/config.js";
+import type { VirtualIpConfig } from "../../src/lb/config/config.js";
 import { runProgram } from "../../src/lb/run-program.js";
 import { InterfaceAddress } from "../../src/lb/vip/interface-address.js";
 import { askAll } from "../../src/supervise/ask.js";

@@ -1,5 +1,5 @@
-import { noCounts } from "../../src/lb/counters.js";
-import type { BalancerStatus, ServerStatus } from "../../src/lb/status.js";
+import { noCounts } from "../../src/lb/machine/counters.js";
+import type { BalancerStatus, ServerStatus } from "../../src/lb/report/status.js";
 
 /** A server that is wanted and served, with `parts` of it replaced. */
 export function serverStatus(node: string, parts: Partial<ServerStatus> = {}): ServerStatus {

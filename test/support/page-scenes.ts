@@ -1,5 +1,5 @@
-import { noCounts } from "../../src/lb/counters.js";
-import type { BalancerStatus, LbStatus, ServerStatus } from "../../src/lb/status.js";
+import { noCounts } from "../../src/lb/machine/counters.js";
+import type { BalancerStatus, LbStatus, ServerStatus } from "../../src/lb/report/status.js";
 import type { Deed } from "../../src/observe/deed.js";
 import type { MemberInfo } from "../../src/observe/member-info.js";
 import { balancerStatus } from "./balancer-status.js";

@@ -2,7 +2,7 @@ import { createHash } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
-import type { LbStatus } from "../../src/lb/status.js";
+import type { LbStatus } from "../../src/lb/report/status.js";
 import type { Deed } from "../../src/observe/deed.js";
 import type { MemberInfo, SelfInfo } from "../../src/observe/member-info.js";
 

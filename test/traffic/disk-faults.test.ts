@@ -9,7 +9,7 @@ import {
 } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { ConfigStore } from "../../src/lb/config-store.js";
+import { ConfigStore } from "../../src/lb/file/config-store.js";
 import { tempDir } from "../agent/temp-dir.js";
 import { missingPrograms } from "../support/programs.js";
 import { KeptByBalancer, type NamedMember } from "./kept-by-balancer.js";

@@ -1,7 +1,7 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { ConfigStore } from "../../src/lb/config-store.js";
+import { ConfigStore } from "../../src/lb/file/config-store.js";
 import { missingPrograms } from "../support/programs.js";
 import { until } from "../support/wait.js";
 import { configFor, desiredOf, Rig } from "./haproxy-rig.js";

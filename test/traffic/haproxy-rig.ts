@@ -1,7 +1,7 @@
 import { readFileSync, renameSync, writeFileSync } from "node:fs";
 import { OperatorError } from "../../src/base/errors.js";
-import type { BalancerConfig } from "../../src/lb/config.js";
-import { decodeLbConfig } from "../../src/lb/config-file.js";
+import type { BalancerConfig } from "../../src/lb/config/config.js";
+import { decodeLbConfig } from "../../src/lb/config/config-file.js";
 import { openHaproxy } from "../../src/lb/haproxy/haproxy.js";
 import type { Admission, Desired, Observation, Plan, Server } from "../../src/lb/model.js";
 import type { Notes, Proxy } from "../../src/lb/proxy.js";

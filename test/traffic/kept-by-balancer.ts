@@ -2,10 +2,10 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { onTestFinished } from "vitest";
-import { decodeLbConfig } from "../../src/lb/config-file.js";
+import { decodeLbConfig } from "../../src/lb/config/config-file.js";
 import { LoadBalancer } from "../../src/lb/load-balancer.js";
 import type { LbMember } from "../../src/lb/model.js";
-import type { BalancerStatus } from "../../src/lb/status.js";
+import type { BalancerStatus } from "../../src/lb/report/status.js";
 import { RecordedLog } from "../support/recorded-log.js";
 import { waitUntil } from "./support/waiting.js";
 

@@ -1,5 +1,6 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
+import { findBlocks, replaceBlocks } from "../../src/lb/file/marker.js";
 import { observeHaproxy, type RuntimePool } from "../../src/lb/haproxy/observe.js";
 import { performSteps } from "../../src/lb/haproxy/runtime-perform.js";
 import {
@@ -15,7 +16,6 @@ import {
 } from "../../src/lb/haproxy/server-lines.js";
 import { assignSlots } from "../../src/lb/haproxy/slots.js";
 import { RuntimeSocket } from "../../src/lb/haproxy/sockets.js";
-import { findBlocks, replaceBlocks } from "../../src/lb/marker.js";
 import type { Admission, Cause, Observation, Server } from "../../src/lb/model.js";
 import { ask, type Haproxy, readMaster } from "./support/haproxy.js";
 import { waitUntil } from "./support/waiting.js";

@@ -2,7 +2,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { TrackFile, trackValues } from "../../src/lb/track-file.js";
+import { TrackFile, trackValues } from "../../src/lb/report/track-file.js";
 import { missingNamespaces, missingPrograms } from "../support/programs.js";
 import { RecordedLog } from "../support/recorded-log.js";
 import { Child } from "./support/child.js";

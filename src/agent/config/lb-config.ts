@@ -1,7 +1,7 @@
 import { dirname, resolve } from "node:path";
 import { OperatorError } from "../../base/errors.js";
 import { lateModule } from "../../base/late-module.js";
-import type { LbConfig } from "../../lb/config.js";
+import type { LbConfig } from "../../lb/config/config.js";
 import type { Config } from "./config.js";
 import { describeSource } from "./sources.js";
 
@@ -19,7 +19,7 @@ export async function lbConfigOf({ origins, settings }: Config): Promise<LbConfi
     );
   }
   const { decodeLbConfig, readLbConfig } = await lateModule(
-    () => import("../../lb/config-file.js"),
+    () => import("../../lb/config/config-file.js"),
   );
   if (lbFile !== "") return readLbConfig(lbFile);
   const { loadBalancer: source } = origins;

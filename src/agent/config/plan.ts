@@ -2,7 +2,7 @@ import { type Address, formatIp, mapped } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
 import type { Bytes } from "../../base/units.js";
 import type { HttpAddress } from "../../http/server.js";
-import type { LbConfig } from "../../lb/config.js";
+import type { LbConfig } from "../../lb/config/config.js";
 import { profiles, type Timing } from "../../swim/config.js";
 import { checkEncryptKey } from "../disk/keyring-file.js";
 import { type MetricServers, metricServers } from "../metrics/metric-servers.js";

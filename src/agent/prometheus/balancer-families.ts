@@ -6,7 +6,7 @@ import type {
   PoolStatus,
   ServerStatus,
   VirtualIpStatus,
-} from "../../lb/status.js";
+} from "../../lb/report/status.js";
 import type { Family, Sample } from "./family.js";
 
 /** Pools of one balancer that are told; they come from the configurations of gossipd and of its proxy. */

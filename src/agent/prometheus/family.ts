@@ -1,6 +1,6 @@
 import type { Instant } from "../../base/units.js";
 import type { HttpFigures } from "../../http/server.js";
-import type { LbStatus } from "../../lb/status.js";
+import type { LbStatus } from "../../lb/report/status.js";
 import type { Chronicle } from "../../observe/chronicle.js";
 import type { HandlerState } from "../../observe/handler-run.js";
 import type { LoopDelays } from "../../observe/member-info.js";

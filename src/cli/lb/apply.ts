@@ -1,6 +1,6 @@
 import { formatDuration } from "../../base/duration.js";
 import { seconds } from "../../base/units.js";
-import type { BalancerStatus } from "../../lb/status.js";
+import type { BalancerStatus } from "../../lb/report/status.js";
 import type { Command } from "../command.js";
 import { escapeControls, escapeWord } from "../output.js";
 import { rpcOptions, withAgent } from "../rpc-options.js";

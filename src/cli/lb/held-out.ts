@@ -1,6 +1,6 @@
 import { OperatorError } from "../../base/errors.js";
-import { statusOf } from "../../lb/read-status.js";
-import type { LbStatus } from "../../lb/status.js";
+import { statusOf } from "../../lb/report/read-status.js";
+import type { LbStatus } from "../../lb/report/status.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { clockText } from "../clock-text.js";
 

@@ -1,6 +1,6 @@
 import type { Log } from "../../base/log.js";
 import { longestTimer, type Millis } from "../../base/units.js";
-import type { LbConfig } from "../../lb/config.js";
+import type { LbConfig } from "../../lb/config/config.js";
 import type { LbHost } from "../../lb/host.js";
 import type { LoadBalancer } from "../../lb/load-balancer.js";
 

@@ -1,5 +1,5 @@
 import { OperatorError } from "../../base/errors.js";
-import type { LbConfig } from "../../lb/config.js";
+import type { LbConfig } from "../../lb/config/config.js";
 import { UsageError } from "../argv.js";
 import type { Arguments, OptionSpec, Terminal } from "../command.js";
 import { adviceFor } from "../no-agent.js";
@@ -36,7 +36,7 @@ export async function lbConfig(
 ): Promise<LbConfig> {
   if (file === undefined)
     throw new UsageError("Which load balancer? Give -lb FILE, or set GOSSIPD_LB.");
-  const { readLbConfig } = await import("../../lb/config-file.js");
+  const { readLbConfig } = await import("../../lb/config/config-file.js");
   const config = readLbConfig(file);
   const name = args.text("balancer");
   if (name === undefined) return config;

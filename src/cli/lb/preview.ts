@@ -1,6 +1,6 @@
 import { OperatorError } from "../../base/errors.js";
 import type { Preview } from "../../lb/host.js";
-import { statusOf } from "../../lb/read-status.js";
+import { statusOf } from "../../lb/report/read-status.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { UsageError } from "../argv.js";
 import type { Arguments, Command, Terminal } from "../command.js";

@@ -1,13 +1,13 @@
 import { formatHostPort } from "../../base/address.js";
 import { formatDuration } from "../../base/duration.js";
-import { isWell } from "../../lb/read-status.js";
+import { isWell } from "../../lb/report/read-status.js";
 import type {
   BalancerStatus,
   LbStatus,
   PoolStatus,
   ServerStatus,
   VirtualIpStatus,
-} from "../../lb/status.js";
+} from "../../lb/report/status.js";
 import { type Column, tableLines } from "../live/table.js";
 import { escapeControls } from "../output.js";
 import { troubleFirst } from "../top/order.js";

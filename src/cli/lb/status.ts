@@ -13,8 +13,8 @@ import {
   staleness,
   statusFileIn,
   statusOf,
-} from "../../lb/read-status.js";
-import type { LbStatus } from "../../lb/status.js";
+} from "../../lb/report/read-status.js";
+import type { LbStatus } from "../../lb/report/status.js";
 import type { Arguments, Command, Terminal } from "../command.js";
 import {
   escapeControls,

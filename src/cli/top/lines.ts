@@ -1,6 +1,6 @@
 import { formatDuration } from "../../base/duration.js";
 import type { Millis } from "../../base/units.js";
-import type { BalancerStatus } from "../../lb/status.js";
+import type { BalancerStatus } from "../../lb/report/status.js";
 import type { HandlerRun, HandlerState } from "../../observe/handler-run.js";
 import { type Paint, type Style, statusStyle } from "../colours.js";
 import { lastRunWasWell } from "../handlers/text.js";

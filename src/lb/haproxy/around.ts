@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from "node:util";
 import type { Instant } from "../../base/units.js";
-import { KnownText } from "../known-text.js";
+import { KnownText } from "../file/known-text.js";
 import { SoughtProcess } from "../sought-process.js";
 import type { Surroundings } from "./config-text.js";
 import { filesOf, findStart, type HaproxyStart, unknownStart } from "./start.js";

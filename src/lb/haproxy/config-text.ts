@@ -1,5 +1,5 @@
 import { OperatorError } from "../../base/errors.js";
-import { findBlocks } from "../marker.js";
+import { findBlocks } from "../file/marker.js";
 import { parseServerLines, type ServerLine } from "./server-lines.js";
 
 /** A line of the file that says something. */

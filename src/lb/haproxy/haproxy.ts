@@ -3,10 +3,10 @@ import { OperatorError, reasonOf } from "../../base/errors.js";
 import { lateModule } from "../../base/late-module.js";
 import type { Instant } from "../../base/units.js";
 import { listenersOf } from "../../system/listeners.js";
-import type { BalancerConfig, HaproxyConfig } from "../config.js";
-import { KnownText } from "../known-text.js";
+import type { BalancerConfig, HaproxyConfig } from "../config/config.js";
+import { KnownText } from "../file/known-text.js";
+import { replaceBlocks, withBlocksOf } from "../file/marker.js";
 import type { Manner } from "../manner.js";
-import { replaceBlocks, withBlocksOf } from "../marker.js";
 import type { Desired, Observation, Plan, Step } from "../model.js";
 import type { Proxy, ProxyDeps } from "../proxy.js";
 import { hashOf } from "../text-hash.js";
@@ -134,7 +134,7 @@ class Haproxy implements Proxy {
       if (nodes.length > 0) this.#deps.log.warn({ pool: pool.name, nodes }, "no slot for servers");
     }
     if (template !== undefined) {
-      const { renderTemplate } = await lateModule(() => import("../template.js"));
+      const { renderTemplate } = await lateModule(() => import("../file/template.js"));
       return await renderTemplate({ template, desired, lines: textOf(lines) });
     }
     if (current === undefined || config === undefined) {

@@ -1,5 +1,5 @@
 import { OperatorError } from "../../base/errors.js";
-import type { BalancerConfig } from "../config.js";
+import type { BalancerConfig } from "../config/config.js";
 import type { Admission, Desired, Pool, ServedServer } from "../model.js";
 import type { Notes } from "../proxy.js";
 import { defaultServerWords, serversOf } from "./config-servers.js";

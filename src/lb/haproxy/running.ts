@@ -1,5 +1,5 @@
 import { OperatorError, reasonOf } from "../../base/errors.js";
-import type { HaproxyConfig } from "../config.js";
+import type { HaproxyConfig } from "../config/config.js";
 import type { Observation } from "../model.js";
 import type { ProxyDeps } from "../proxy.js";
 import { fieldOf } from "./answers.js";

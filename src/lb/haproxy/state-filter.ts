@@ -1,6 +1,6 @@
 import { rm } from "node:fs/promises";
 import { canonicalIp } from "../../base/address.js";
-import { diskError, readBytes, realDisk, replaceOwn } from "../disk.js";
+import { diskError, readBytes, realDisk, replaceOwn } from "../file/disk.js";
 import type { Admission } from "../model.js";
 import type { ConfigServer } from "./config-servers.js";
 

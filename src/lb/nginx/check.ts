@@ -3,7 +3,7 @@ import { tmpdir } from "node:os";
 import { basename, dirname, join } from "node:path";
 import { OperatorError } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
-import { behindLinks, readBytes, realDisk } from "../disk.js";
+import { behindLinks, readBytes, realDisk } from "../file/disk.js";
 import { programFailure, runProgram } from "../run-program.js";
 import { exchanged } from "./includes.js";
 

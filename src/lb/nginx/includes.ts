@@ -1,7 +1,7 @@
 import { readdir } from "node:fs/promises";
 import { basename, dirname, join, resolve } from "node:path";
 import { OperatorError } from "../../base/errors.js";
-import { behindLinks, readBytes, realDisk } from "../disk.js";
+import { behindLinks, readBytes, realDisk } from "../file/disk.js";
 
 /** Nobody includes more deeply; also ends circles. */
 const maxDepth = 10;

@@ -9,8 +9,8 @@ import {
   type ProcessEntry,
   sharesPaths,
 } from "../../system/processes.js";
-import type { NginxConfig } from "../config.js";
-import { behindLinks, readBytes, realDisk } from "../disk.js";
+import type { NginxConfig } from "../config/config.js";
+import { behindLinks, readBytes, realDisk } from "../file/disk.js";
 import { programFailure, runProgram } from "../run-program.js";
 import type { Found } from "../sought-process.js";
 import { exchanged } from "./includes.js";

@@ -1,6 +1,6 @@
 import { createHash } from "node:crypto";
 import { formatHostPort } from "../../base/address.js";
-import type { PoolConfig } from "../config.js";
+import type { PoolConfig } from "../config/config.js";
 import { type Manner, plainly } from "../manner.js";
 import type { Pool, ServedServer, Server } from "../model.js";
 import { readIp, readNodeName, readPort, readWeight } from "../values.js";

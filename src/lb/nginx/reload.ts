@@ -2,7 +2,7 @@ import { open } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
 import { OperatorError } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
-import { codeOf, diskError } from "../disk.js";
+import { codeOf, diskError } from "../file/disk.js";
 import { FileRefused } from "../proxy.js";
 import { oneLine } from "../values.js";
 import { type NginxProcesses, nginxProcesses, type Worker } from "./processes.js";

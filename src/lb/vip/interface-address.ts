@@ -3,7 +3,7 @@ import { networkInterfaces } from "node:os";
 import { OperatorError } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 import { type Millis, seconds } from "../../base/units.js";
-import type { VirtualIpConfig } from "../config.js";
+import type { VirtualIpConfig } from "../config/config.js";
 import { programFailure, runProgram } from "../run-program.js";
 import { hostIn, type Ipv4Network, isInNetwork, parseNetwork } from "./ipv4-network.js";
 

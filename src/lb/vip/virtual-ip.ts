@@ -1,10 +1,10 @@
 import { OperatorError, reasonOf } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 import type { Instant, Millis } from "../../base/units.js";
-import { ipOf, type VirtualIpConfig } from "../config.js";
-import type { ProbeQuestion } from "../decision.js";
+import { ipOf, type VirtualIpConfig } from "../config/config.js";
 import type { View } from "../model.js";
-import type { VirtualIpStatus } from "../status.js";
+import type { ProbeQuestion } from "../policy/decision.js";
+import type { VirtualIpStatus } from "../report/status.js";
 import { type Claim, claimTag, formatClaim, isHolding, parseClaim } from "./claim.js";
 import { Election, type Verdict } from "./election.js";
 import type { MovingAddress } from "./interface-address.js";

@@ -8,7 +8,7 @@ import { loadKeyring } from "../../../src/agent/disk/keyring-file.js";
 import { readTagsFile } from "../../../src/agent/disk/tags-file.js";
 import { readJournal } from "../../../src/agent/journal/journal-file.js";
 import { readMembers } from "../../../src/cli/handlers/members-file.js";
-import { readLbConfig } from "../../../src/lb/config-file.js";
+import { readLbConfig } from "../../../src/lb/config/config-file.js";
 import { keptLog } from "../handler-events.js";
 import "../../support/seed.js";
 import { tempDir } from "../temp-dir.js";

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 import type { HandlerCounters } from "../../../src/agent/handlers/handlers.js";
 import { seconds } from "../../../src/base/units.js";
-import { noCounts } from "../../../src/lb/counters.js";
-import type { BalancerStatus, LbStatus } from "../../../src/lb/status.js";
+import { noCounts } from "../../../src/lb/machine/counters.js";
+import type { BalancerStatus, LbStatus } from "../../../src/lb/report/status.js";
 import { Chronicle } from "../../../src/observe/chronicle.js";
 import type { Deed } from "../../../src/observe/deed.js";
 import type { HandlerRun, HandlerState } from "../../../src/observe/handler-run.js";

@@ -1,9 +1,9 @@
-import type { BalancerConfig, PoolConfig } from "../../../src/lb/config.js";
-import type { Decision, PolicyOrder, ProbeAnswers } from "../../../src/lb/decision.js";
+import type { BalancerConfig, PoolConfig } from "../../../src/lb/config/config.js";
 import type { LbMember, Server, View } from "../../../src/lb/model.js";
-import { Policy } from "../../../src/lb/policy.js";
+import type { Decision, PolicyOrder, ProbeAnswers } from "../../../src/lb/policy/decision.js";
+import { Policy } from "../../../src/lb/policy/policy.js";
+import type { SettleConfig } from "../../../src/lb/policy/warm-up.js";
 import { parseSelector } from "../../../src/lb/selector.js";
-import type { SettleConfig } from "../../../src/lb/warm-up.js";
 
 export const webPool: PoolConfig = {
   name: "web",

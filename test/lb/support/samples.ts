@@ -1,4 +1,4 @@
-import type { BalancerConfig, GovernorConfig } from "../../../src/lb/config.js";
+import type { BalancerConfig, GovernorConfig } from "../../../src/lb/config/config.js";
 import type { Admission, Cause, Desired, Server } from "../../../src/lb/model.js";
 import type { Notes } from "../../../src/lb/proxy.js";
 import { hashOf } from "../../../src/lb/text-hash.js";

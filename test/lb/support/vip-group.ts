@@ -1,5 +1,5 @@
 import type { Millis } from "../../../src/base/units.js";
-import type { VirtualIpConfig } from "../../../src/lb/config.js";
+import type { VirtualIpConfig } from "../../../src/lb/config/config.js";
 import type { LbMember, View } from "../../../src/lb/model.js";
 import type { MovingAddress } from "../../../src/lb/vip/interface-address.js";
 import { type Move, VirtualIp } from "../../../src/lb/vip/virtual-ip.js";

@@ -1,11 +1,11 @@
 import type { Millis } from "../../../src/base/units.js";
-import type { AuditEntry } from "../../../src/lb/audit.js";
-import { Balancer } from "../../../src/lb/balancer.js";
-import type { BalancerConfig, LbConfig } from "../../../src/lb/config.js";
-import type { ProbeQuestion } from "../../../src/lb/decision.js";
+import type { BalancerConfig, LbConfig } from "../../../src/lb/config/config.js";
 import { handsOf, ReloadTurns } from "../../../src/lb/hands.js";
+import { Balancer } from "../../../src/lb/machine/balancer.js";
 import type { LbMember } from "../../../src/lb/model.js";
-import type { BalancerStatus } from "../../../src/lb/status.js";
+import type { ProbeQuestion } from "../../../src/lb/policy/decision.js";
+import type { AuditEntry } from "../../../src/lb/report/audit.js";
+import type { BalancerStatus } from "../../../src/lb/report/status.js";
 import type { Applied } from "../../../src/observe/deed.js";
 import { FakeProxy } from "./fake-proxy.js";
 import { MemoryFile } from "./memory-file.js";

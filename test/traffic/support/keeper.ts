@@ -1,5 +1,5 @@
 import { readFileSync } from "node:fs";
-import { readLbConfig } from "#lb/config-file.js";
+import { readLbConfig } from "#lb/config/config-file.js";
 import { LoadBalancer } from "#lb/load-balancer.js";
 import type { LbMember, View } from "#lb/model.js";
 

@@ -1,0 +1,226 @@
+import { OperatorError, reasonOf } from "../../base/errors.js";
+import { type Instant, type Millis, seconds } from "../../base/units.js";
+import type { Desired, Observation } from "../model.js";
+import { hashOf } from "../text-hash.js";
+import type { Round, SyncParts } from "./round.js";
+import { ask, type Work } from "./work.js";
+
+/** A text that could not be loaded is not tried again for so long, if nothing else changes. */
+const rejectedFor: Millis = seconds(60);
+
+/** So many shapes of texts are known to be right; the oldest is forgotten first. */
+const maxShapes = 20;
+
+interface Rejected {
+  readonly hash: string;
+  readonly until: Instant;
+  readonly reason: string;
+}
+
+/** The half of a round that is about the file: checked, replaced, put back, and what is known of it. */
+export class FileChange {
+  readonly #parts: SyncParts;
+  readonly #shapes = new Set<string>();
+  #text: string | undefined;
+  /** A hash of what we wrote, or found and left as it was. */
+  #own: string | undefined;
+  #version: string | undefined;
+  /** A hash of what the proxy was seen to serve. */
+  #confirmed: string | undefined;
+  #rejected: Rejected | undefined;
+  #refusals = 0;
+  #isChecking = false;
+
+  constructor(parts: SyncParts) {
+    this.#parts = parts;
+    this.#own = textOf(parts.notes.read("own"));
+    this.#version = textOf(parts.notes.read("written"));
+  }
+
+  /** As it was read or written last. */
+  get text(): string | undefined {
+    return this.#text;
+  }
+
+  /** The version that it was written for. */
+  get version(): string | undefined {
+    return this.#version;
+  }
+
+  get isChecking(): boolean {
+    return this.#isChecking;
+  }
+
+  /** The file was seen to be served as it is. */
+  get isConfirmed(): boolean {
+    return this.#own === this.#confirmed;
+  }
+
+  forgive(): void {
+    this.#rejected = undefined;
+    this.#shapes.clear();
+  }
+
+  *read(): Work<void> {
+    this.#text = yield* ask("read");
+  }
+
+  /** Has `text` on the disk, checked; nothing to do if it is there. Throws, and then it is not. */
+  *put(round: Round, desired: Desired, text: string): Work<void> {
+    if (text !== this.#text) {
+      yield* this.#prepare(text);
+      yield* this.#keepEdited();
+      yield* ask("write");
+      round.noteWritten(this.#parts.config.file);
+      this.#text = text;
+    }
+    this.#remember(text, desired.version);
+  }
+
+  /** A text that another program wrote is not loaded unseen, and none that the proxy refused a moment ago. */
+  *ensureChecked(text: string): Work<void> {
+    this.#refuseAgain(text);
+    if (this.#shapes.has(this.#shapeOf(text))) return;
+    yield* this.#prepare(text);
+    yield* ask("discard");
+  }
+
+  *#prepare(text: string): Work<void> {
+    this.#refuseAgain(text);
+    const staged = yield* ask("stage", text);
+    const shape = this.#shapeOf(text);
+    if (this.#shapes.has(shape)) return;
+    this.#isChecking = true;
+    try {
+      yield* ask("check", staged, text, this.#text);
+    } catch (error) {
+      this.#parts.counters.refusals += 1;
+      const [first, longest] = this.#parts.config.governor.retry;
+      this.#reject(text, reasonOf(error), Math.min(longest, first * 2 ** this.#refusals));
+      this.#refusals = Math.min(this.#refusals + 1, 30);
+      yield* ask("discard");
+      throw error;
+    } finally {
+      this.#isChecking = false;
+    }
+    this.#refusals = 0;
+    this.#shapes.add(shape);
+    const [oldest] = this.#shapes;
+    if (this.#shapes.size > maxShapes && oldest !== undefined) this.#shapes.delete(oldest);
+  }
+
+  #shapeOf(text: string): string {
+    return hashOf(this.#parts.proxy.shape(text));
+  }
+
+  #refuseAgain(text: string): void {
+    const rejected = this.#rejected;
+    if (rejected === undefined || this.#parts.host.now() >= rejected.until) return;
+    if (rejected.hash === hashOf(text)) throw new OperatorError(rejected.reason);
+  }
+
+  /** It is not tried again for a while. */
+  #reject(text: string, reason: string, pause: Millis): void {
+    const until = this.#parts.host.now() + Math.min(pause, rejectedFor);
+    this.#rejected = { hash: hashOf(text), until, reason };
+  }
+
+  /** A template makes the whole file: what an operator wrote there by hand would be gone. */
+  *#keepEdited(): Work<void> {
+    const { config, host } = this.#parts;
+    const text = this.#text;
+    if (config.template === undefined || text === undefined || hashOf(text) === this.#own) return;
+    try {
+      const copy = yield* ask("keep", text);
+      host.log.warn({ file: config.file, copy }, "file was edited by hand, a copy is kept");
+    } catch (error) {
+      const fields = { file: config.file, error: reasonOf(error) };
+      host.log.warn(fields, "file was edited by hand, the copy failed");
+    }
+  }
+
+  /** This process serves what is in the file. */
+  *confirm(process: string): Work<void> {
+    this.#parts.notes.write("process", process);
+    if (!this.isConfirmed) yield* this.#keepGood(this.#own);
+  }
+
+  /**
+   * A process that was not seen before has loaded the file that is there: what the proxy serves is true, however it
+   * came there.
+   */
+  *accept(process: string): Work<void> {
+    const { notes } = this.#parts;
+    if (this.#text === undefined || notes.read("process") === process) return;
+    notes.write("process", process);
+    const hash = hashOf(this.#text);
+    if (this.#rejected?.hash === hash) this.#rejected = undefined;
+    yield* this.#keepGood(hash);
+  }
+
+  /** That no copy can be kept is no reason to fail. */
+  *#keepGood(hash: string | undefined): Work<void> {
+    try {
+      yield* ask("confirm");
+      this.#confirmed = hash;
+    } catch (error) {
+      const fields = { balancer: this.#parts.config.name, error: reasonOf(error) };
+      this.#parts.host.log.warn(fields, "last good file not kept");
+    }
+  }
+
+  /** The proxy refuses to load `text`. */
+  reject(text: string, reason: string): void {
+    this.#reject(text, reason, rejectedFor);
+    this.#shapes.delete(this.#shapeOf(text));
+  }
+
+  /**
+   * Puts our part of the file back as it was when the proxy took it; what others wrote stays. Says whether the
+   * whole is now as it was. Throws if the disk does not let it.
+   */
+  *restore(): Work<boolean> {
+    const { isWhole, text } = yield* ask("restore");
+    this.#text = text;
+    this.#remember(text, undefined);
+    return isWhole;
+  }
+
+  /** How another program or the operator changed what is ours in the file, in one line; undefined: not at all. */
+  *differs(desired: Desired, observed: Observation, isSettled: boolean): Work<string | undefined> {
+    const { config, host } = this.#parts;
+    const text = this.#text;
+    if (this.#own === undefined || (text !== undefined && hashOf(text) === this.#own))
+      return undefined;
+    if (text === undefined) return "the file is gone";
+    if (config.template === undefined) {
+      if (!isSettled) return undefined;
+      if ((yield* this.#rendered(text, desired, observed)) === text) {
+        host.log.info({ file: config.file }, "lines that are not ours were changed in the file");
+        this.#remember(text, this.#version);
+        return undefined;
+      }
+    }
+    return "the file was edited by hand";
+  }
+
+  /** undefined if it cannot be rendered: the next round says why. */
+  *#rendered(text: string, desired: Desired, observed: Observation): Work<string | undefined> {
+    try {
+      return yield* ask("render", text, desired, observed);
+    } catch {
+      return undefined;
+    }
+  }
+
+  #remember(text: string, version: string | undefined): void {
+    this.#own = hashOf(text);
+    this.#version = version;
+    this.#parts.notes.write("own", this.#own);
+    this.#parts.notes.write("written", version ?? null);
+  }
+}
+
+function textOf(value: unknown): string | undefined {
+  return typeof value === "string" ? value : undefined;
+}

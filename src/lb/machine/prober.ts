@@ -1,0 +1,152 @@
+import type { Timers } from "../../base/timers.js";
+import { type Instant, type Millis, seconds } from "../../base/units.js";
+import {
+  keyOfQuestion,
+  type ProbeAnswer,
+  type ProbeAnswers,
+  type ProbeQuestion,
+} from "../policy/decision.js";
+import type { CarryOut } from "./work.js";
+
+/** A service that answered is asked again after so long, while the question stands. */
+const refresh: Millis = seconds(2);
+
+/** One that did not: after the first, doubled up to the second. */
+const retry: readonly [Millis, Millis] = [250, seconds(1)];
+
+/** An answer from before the question came up counts if it is not older. */
+const freshFor: Millis = 500;
+
+/** An answer that nobody asks for any more is forgotten then. */
+const keptFor: Millis = seconds(10);
+
+/** So many probes run at once, the others wait. */
+const maxRunning = 50;
+
+/** So many services are asked for at most; those beyond stay unknown. */
+const maxServices = 10_000;
+
+interface Service {
+  readonly question: ProbeQuestion;
+  answer: ProbeAnswer;
+  /** Of the last answer that was a yes. */
+  mark: string;
+  at: Instant;
+  isAsked: boolean;
+  isRunning: boolean;
+  failures: number;
+  /** When it is to be asked again. */
+  next: Instant;
+}
+
+export interface ProberParts {
+  now(): Instant;
+  readonly timers: Timers;
+  readonly carryOut: CarryOut;
+  /** Called after an answer that is another one than before. */
+  readonly onChange: () => void;
+}
+
+/** Finds out whether services answer, as long as the policy wants to know. */
+export class Prober implements ProbeAnswers {
+  readonly #parts: ProberParts;
+  /** At most {@link maxServices}. */
+  readonly #services = new Map<string, Service>();
+  readonly #waiting: Service[] = [];
+  #running = 0;
+
+  constructor(parts: ProberParts) {
+    this.#parts = parts;
+  }
+
+  answer(question: ProbeQuestion): ProbeAnswer {
+    const service = this.#services.get(keyOfQuestion(question));
+    return service !== undefined && this.#counts(service) ? service.answer : "unknown";
+  }
+
+  mark(question: ProbeQuestion): string | undefined {
+    return this.#services.get(keyOfQuestion(question))?.mark;
+  }
+
+  /** Whether something is asked that has no answer yet. */
+  get isOpen(): boolean {
+    return [...this.#services.values()].some((one) => one.isAsked && one.answer === "unknown");
+  }
+
+  /** All that is to be known from now on; what was asked before and is not here is dropped. */
+  ask(questions: readonly ProbeQuestion[]): void {
+    const now = this.#parts.now();
+    const asked = new Set(questions.map(keyOfQuestion));
+    for (const [key, service] of this.#services) {
+      if (asked.has(key)) continue;
+      service.isAsked = false;
+      if (!service.isRunning && now - service.at > keptFor) this.#services.delete(key);
+    }
+    for (const question of questions) this.#want(now, question);
+  }
+
+  #want(now: Instant, question: ProbeQuestion): void {
+    const key = keyOfQuestion(question);
+    let service = this.#services.get(key);
+    if (service === undefined) {
+      if (this.#services.size >= maxServices) return;
+      const state = {
+        answer: "unknown",
+        mark: "",
+        isAsked: false,
+        isRunning: false,
+        failures: 0,
+      } as const;
+      service = { question, ...state, at: now, next: now };
+      this.#services.set(key, service);
+    }
+    if (service.isAsked) return;
+    if (!this.#counts(service)) service.answer = "unknown";
+    service.isAsked = true;
+    service.failures = 0;
+    this.#begin(service);
+  }
+
+  /** Whether its answer is one to a question that comes up now. */
+  #counts({ at, isAsked }: Service): boolean {
+    return isAsked || this.#parts.now() - at <= freshFor;
+  }
+
+  #begin(service: Service): void {
+    if (service.isRunning || !service.isAsked) return;
+    if (this.#running >= maxRunning) {
+      if (!this.#waiting.includes(service)) this.#waiting.push(service);
+      return;
+    }
+    this.#running += 1;
+    service.isRunning = true;
+    this.#parts.carryOut({ do: "probe", given: [service.question] }, (outcome) =>
+      this.#end(service, "value" in outcome ? outcome.value : undefined),
+    );
+  }
+
+  #end(service: Service, mark: unknown): void {
+    const answers = typeof mark === "string";
+    if (answers) service.mark = mark;
+    const { now, onChange, timers } = this.#parts;
+    this.#running -= 1;
+    service.isRunning = false;
+    service.at = now();
+    // Those that nobody asks for any more take no turn.
+    while (this.#running < maxRunning && this.#waiting.length > 0) {
+      const next = this.#waiting.shift();
+      if (next !== undefined) this.#begin(next);
+    }
+    const before = service.answer;
+    service.answer = answers ? "yes" : "no";
+    if (!service.isAsked) return;
+    const [first, longest] = retry;
+    const pause = answers ? refresh : Math.min(longest, first * 2 ** service.failures);
+    service.failures = answers ? 0 : Math.min(service.failures + 1, 20);
+    service.next = service.at + pause;
+    timers.at(service.next, (then) => {
+      if (then >= service.next) this.#begin(service);
+    });
+    if (service.answer !== before) onChange();
+  }
+}

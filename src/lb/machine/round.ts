@@ -1,0 +1,99 @@
+import type { Instant, Millis } from "../../base/units.js";
+import type { BalancerConfig } from "../config/config.js";
+import type { LbHost } from "../host.js";
+import type { Desired, Step } from "../model.js";
+import type { Notes, Proxy } from "../proxy.js";
+import { maxSummary } from "../report/audit.js";
+import type { Counters } from "./counters.js";
+import type { Governor } from "./governor.js";
+import type { Task } from "./work.js";
+
+/** What the rounds of one balancer work with. */
+export interface SyncParts {
+  readonly config: BalancerConfig;
+  /** What of a proxy is thinking and no deed. */
+  readonly proxy: Pick<Proxy, "plan" | "populated" | "shape">;
+  readonly governor: Governor;
+  readonly counters: Counters;
+  readonly host: Pick<LbHost, "log" | "now">;
+  readonly notes: Notes;
+  /** The newest desired state. */
+  readonly desired: () => Desired;
+  /** How long other balancers go before with their reloads. */
+  readonly stagger: () => Millis;
+}
+
+/** What a round came to. */
+export type RoundResult =
+  /** There is no view yet. */
+  | { readonly kind: "frozen" }
+  /** The proxy serves what it should; {@link waits} need nothing but time. */
+  | {
+      readonly kind: "confirmed";
+      readonly waits: readonly string[];
+      readonly lookAgain: Millis | undefined;
+    }
+  /** Something has to be done later: a reload that may not begin yet. */
+  | {
+      readonly kind: "waiting";
+      readonly what: string;
+      readonly because: string;
+      readonly at: Instant;
+    }
+  /** Nothing may be done: what would be. */
+  | { readonly kind: "dry run"; readonly what: readonly string[] }
+  | { readonly kind: "failed"; readonly reason: string };
+
+/** How a proxy was changed: the heaviest of what was done. */
+export type Way = "none" | "runtime" | "reload";
+
+/** What one round does, for status, log and audit. */
+export class Round {
+  readonly cause: string;
+  /** At most {@link maxSummary} lines. */
+  readonly summary: string[] = [];
+  /** Milliseconds by what was to be done. */
+  readonly durations: Partial<Record<Task["do"], Millis>> = {};
+  took: Millis = 0;
+  version = "";
+  wrote = false;
+  way: Way = "none";
+  rollback: string | undefined;
+
+  constructor(cause: string) {
+    this.cause = cause;
+  }
+
+  /** Whether anything was changed. */
+  get didSomething(): boolean {
+    return this.wrote || this.way !== "none" || this.rollback !== undefined;
+  }
+
+  noteWritten(file: string): void {
+    this.wrote = true;
+    this.#note(`wrote ${file}`);
+  }
+
+  notePerformed(steps: readonly Step[]): void {
+    if (steps.length > 0 && this.way === "none") this.way = "runtime";
+    for (const { words } of steps) this.#note(words);
+  }
+
+  noteReload(reason: string): void {
+    this.way = "reload";
+    this.#note(`reload: ${reason}`);
+  }
+
+  noteSpent(task: Task["do"], span: Millis): void {
+    this.durations[task] = rounded((this.durations[task] ?? 0) + span);
+  }
+
+  #note(words: string): void {
+    if (this.summary.length < maxSummary) this.summary.push(words);
+  }
+}
+
+/** To a tenth of a millisecond. */
+export function rounded(span: Millis): Millis {
+  return Math.round(span * 10) / 10;
+}
