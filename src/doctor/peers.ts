@@ -1,6 +1,6 @@
 import { formatAddress } from "../base/address.js";
 import { OperatorError } from "../base/errors.js";
-import { isObject } from "../lb/json-object.js";
+import { isObject, parseObject } from "../base/json-object.js";
 import { parseStatusAnswers, type StatusAnswer } from "../lb/questions.js";
 import type { ApplicationFault, ApplicationReport } from "../observe/application.js";
 import {
@@ -157,13 +157,8 @@ const listening: ReadonlySet<unknown> = new Set(["yes", "loopback", "no", "unkno
 
 /** Any program may have answered. */
 function readAnswer(payload: Uint8Array): ReachAnswer | undefined {
-  let value: unknown;
-  try {
-    value = JSON.parse(Buffer.from(payload).toString());
-  } catch {
-    return undefined;
-  }
-  if (!isObject(value)) return undefined;
+  const value = parseObject(Buffer.from(payload).toString());
+  if (value === undefined) return undefined;
   const { alive, application, now, port, reach } = value;
   if (typeof now !== "number" || typeof alive !== "number") return undefined;
   return {

@@ -1,4 +1,5 @@
 import { isUtf8 } from "node:buffer";
+import { isObject, parseJson } from "../base/json-object.js";
 import type { HttpContext } from "./exchange.js";
 import { Refusal } from "./refusal.js";
 
@@ -60,7 +61,7 @@ export class RequestBody {
 
   pairs(key: string): ReadonlyMap<string, string> {
     const value = this.#of(key) ?? {};
-    if (typeof value === "object" && value !== null && !Array.isArray(value)) {
+    if (isObject(value)) {
       const entries = Object.entries(value);
       if (entries.every(isTextPair)) return new Map(entries);
     }
@@ -107,15 +108,9 @@ export async function readText(c: HttpContext): Promise<string> {
 }
 
 async function readObject(c: HttpContext): Promise<object> {
-  const text = await readText(c);
-  try {
-    const value: unknown = JSON.parse(text);
-    if (typeof value === "object" && value !== null && !Array.isArray(value)) return value;
-  } catch (thrown) {
-    // Its message quotes what was sent.
-    if (!(thrown instanceof SyntaxError)) throw thrown;
-    throw new Refusal(400, "the body is no JSON");
-  }
+  const value = parseJson(await readText(c));
+  if (isObject(value)) return value;
+  if (value === undefined) throw new Refusal(400, "the body is no JSON");
   throw new Refusal(400, "the body has to be an object of JSON");
 }
 

@@ -1,8 +1,8 @@
 import { parseDuration } from "../base/duration.js";
 import { OperatorError } from "../base/errors.js";
+import { parseObject, present } from "../base/json-object.js";
 import type { Bytes, Instant } from "../base/units.js";
 import type { DrainAnswer, LbOrder } from "./host.js";
-import { isObject, present } from "./json-object.js";
 import type { LoadBalancer } from "./load-balancer.js";
 import type { LbStatus, VirtualIpStatus } from "./report/status.js";
 
@@ -236,14 +236,4 @@ export function parseAddressAnswer(payload: Bytes): AddressAnswer | undefined {
 function linesOf(payload: Bytes): Readonly<Record<string, unknown>>[] {
   const lines = new TextDecoder().decode(payload).split("\n");
   return lines.map(parseObject).filter((value) => value !== undefined);
-}
-
-function parseObject(text: string): Readonly<Record<string, unknown>> | undefined {
-  try {
-    const value: unknown = JSON.parse(text);
-    return isObject(value) ? value : undefined;
-  } catch (thrown) {
-    if (thrown instanceof SyntaxError) return undefined;
-    throw thrown;
-  }
 }

@@ -1,4 +1,5 @@
 import { OperatorError } from "../base/errors.js";
+import { isObject } from "../base/json-object.js";
 
 /*
  * What a program hands over, before it goes any further: below, and on the wire, types are trusted,
@@ -38,7 +39,7 @@ export function isTexts(value: unknown): value is readonly string[] {
 }
 
 export function isTextRecord(value: unknown): value is Record<string, string> {
-  if (typeof value !== "object" || value === null || Array.isArray(value)) return false;
+  if (!isObject(value)) return false;
   return !(value instanceof Map) && Object.values(value).every((item) => typeof item === "string");
 }
 

@@ -1,5 +1,6 @@
 import { type Option, options, type Settings, type Values } from "../agent/config/settings.js";
 import { OperatorError } from "../base/errors.js";
+import { isObject } from "../base/json-object.js";
 import { suggest } from "../base/suggest.js";
 import type { AgentOptions } from "./agent-options.js";
 import { isTextRecord, isTexts } from "./arguments.js";
@@ -52,7 +53,7 @@ function settingOf(name: string, { kind }: Option, value: unknown): unknown {
       if (typeof value === "boolean") return value;
       throw wrong(name, "a boolean", value);
     case "object":
-      if (typeof value === "object" && value !== null && !Array.isArray(value)) return value;
+      if (isObject(value)) return value;
       throw wrong(name, "an object", value);
     case "list":
       if (isTexts(value)) return value;

@@ -1,5 +1,6 @@
 import type { Socket } from "node:net";
 import { InvariantError, OperatorError, reasonOf } from "../base/errors.js";
+import { parseObject } from "../base/json-object.js";
 import type { KeyReport } from "./api.js";
 import { decodeBody, encodeBody, encodeSections, packMembers, zeroBody } from "./bodies.js";
 import { packCoordinate } from "./coordinate-body.js";
@@ -269,12 +270,8 @@ function decodeRequest(command: CommandName, value: unknown): Request {
 
 /** Throws OperatorError. */
 function askedOf(text: string): object {
-  try {
-    const asked: unknown = JSON.parse(text);
-    if (typeof asked === "object" && asked !== null && !Array.isArray(asked)) return asked;
-  } catch (thrown) {
-    if (!(thrown instanceof SyntaxError)) throw thrown;
-  }
+  const asked = parseObject(text);
+  if (asked !== undefined) return asked;
   throw new OperatorError("the body of an ask has to be an object of JSON");
 }
 

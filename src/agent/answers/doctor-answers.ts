@@ -1,4 +1,5 @@
 import { OperatorError } from "../../base/errors.js";
+import { parseObject } from "../../base/json-object.js";
 import { lateModule } from "../../base/late-module.js";
 import type { Bytes } from "../../base/units.js";
 import type { Finding } from "../../doctor/finding.js";
@@ -133,15 +134,9 @@ async function portState(port: number): Promise<PortState> {
 
 function readQuestion(payload: Bytes): ReachQuestion | undefined {
   if (payload.length > maxQuestionBytes) return undefined;
-  let value: unknown;
-  try {
-    value = JSON.parse(decodeText(payload));
-  } catch (thrown) {
-    if (!(thrown instanceof SyntaxError)) throw thrown;
-    return undefined;
-  }
-  if (typeof value !== "object" || value === null) return undefined;
-  const { application, node, port } = value as Record<string, unknown>;
+  const value = parseObject(decodeText(payload));
+  if (value === undefined) return undefined;
+  const { application, node, port } = value;
   if (node !== undefined && typeof node !== "string") return undefined;
   if (port !== undefined && !isPort(port)) return undefined;
   if (application !== undefined && !isCount(application)) return undefined;

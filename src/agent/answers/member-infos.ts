@@ -1,5 +1,6 @@
 import { formatAddress, formatIp } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
+import { isObject } from "../../base/json-object.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { Chronicle, WallTime } from "../../observe/chronicle.js";
 import type { MemberCounts, MemberInfo, MemberStatus } from "../../observe/member-info.js";
@@ -149,7 +150,7 @@ function patternOf(what: string, asked: unknown): string {
 
 function tagPatternsOf(asked: unknown): ReadonlyMap<string, string> {
   if (asked === undefined) return new Map();
-  if (typeof asked !== "object" || asked === null || Array.isArray(asked)) {
+  if (!isObject(asked)) {
     throw new OperatorError("tags is no object of expressions");
   }
   return new Map(Object.entries(asked).map(([tag, text]) => [tag, patternOf(`tag ${tag}`, text)]));

@@ -1,3 +1,4 @@
+import { parseJson } from "../../base/json-object.js";
 import type { Bytes } from "../../base/units.js";
 import type { Chronicle, WallTime } from "../../observe/chronicle.js";
 import { maxPages, whyQuery } from "../../observe/why/account.js";
@@ -38,7 +39,7 @@ export class WhyAnswers {
 
   /** Undefined if the question is none, or nothing fits into an answer. */
   answer(payload: Bytes, from: string): Bytes | undefined {
-    const question = readQuestion(parsed(payload));
+    const question = readQuestion(parseJson(decodeText(payload)));
     if (question === undefined || question.page >= maxPages) return undefined;
     const { chronicle, responseLimit, self, wallClock } = this.#parts;
     const { node, page, within } = question;
@@ -60,14 +61,6 @@ export class WhyAnswers {
     const taken = takenOf(rest, fits);
     const own = rest.slice(0, taken).filter((item) => fits([item]));
     return pack(own, taken < rest.length);
-  }
-}
-
-function parsed(payload: Bytes): unknown {
-  try {
-    return JSON.parse(decodeText(payload));
-  } catch {
-    return undefined;
   }
 }
 

@@ -2,6 +2,7 @@ import { readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { parseDuration } from "../../base/duration.js";
 import { OperatorError } from "../../base/errors.js";
+import { isObject } from "../../base/json-object.js";
 import { parseFirstJson } from "../../base/json-value.js";
 import { suggest } from "../../base/suggest.js";
 import { readTextFile } from "../../files/read-text.js";
@@ -194,10 +195,6 @@ function wrongType(path: string, expected: string, value: unknown, kind: string)
   const fault = `'${path}' expected type '${expected}', got unconvertible type '${kind}'`;
   if (value === undefined) return fault;
   return `${fault}, value: '${typeof value === "string" ? value : JSON.stringify(value)}'`;
-}
-
-function isObject(value: unknown): value is Record<string, unknown> {
-  return typeof value === "object" && value !== null && !Array.isArray(value);
 }
 
 function goKind(value: unknown): string {

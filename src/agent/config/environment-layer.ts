@@ -1,6 +1,7 @@
 import { parseDuration } from "../../base/duration.js";
 import { OperatorError, reasonOf } from "../../base/errors.js";
 import { parseBoolean, parseInteger } from "../../base/go-values.js";
+import { isObject, parseJson } from "../../base/json-object.js";
 import { suggest } from "../../base/suggest.js";
 import { unquoted } from "../../base/unquoted.js";
 import type { Environment } from "../../system/process-group.js";
@@ -82,7 +83,7 @@ function readVariable(option: Option, name: string, text: string): unknown {
       return readTags(name, text);
     case "object": {
       const value = parseJson(text);
-      if (typeof value === "object" && value !== null && !Array.isArray(value)) return value;
+      if (isObject(value)) return value;
       throw invalid(name, text, "expected a JSON object");
     }
   }
@@ -129,14 +130,6 @@ function readTags(name: string, text: string): Map<string, string> {
     tags.set(item.slice(0, at), item.slice(at + 1));
   }
   return tags;
-}
-
-function parseJson(text: string): unknown {
-  try {
-    return JSON.parse(text);
-  } catch {
-    return undefined;
-  }
 }
 
 function isStrings(value: unknown): value is string[] {

@@ -1,4 +1,5 @@
 import { formatIp, parseIp } from "../../base/address.js";
+import { isCount, parseObject } from "../../base/json-object.js";
 import type { RunCause, RunResult } from "../../observe/handler-run.js";
 import type { Member } from "../../serf/events.js";
 import { maxLost, type RunEnd, type RunRecord } from "./run-record.js";
@@ -20,13 +21,13 @@ export function formatLine(line: JournalLine): string {
 
 /** Whether a file with this first line is a journal whose lines only a later release can read. */
 export function isOfLaterRelease(head: string): boolean {
-  const form = fieldsOf(head)?.gossipdHandlerJournal;
+  const form = parseObject(head)?.gossipdHandlerJournal;
   return isCount(form) && form > version;
 }
 
 /** Undefined if the text is no line of a journal. */
 export function parseLine(text: string): JournalLine | undefined {
-  const fields = fieldsOf(text);
+  const fields = parseObject(text);
   if (fields === undefined) return undefined;
   if ("gossipdHandlerJournal" in fields) return readHead(fields);
   if ("run" in fields) return readBegun(fields);
@@ -38,15 +39,6 @@ type Fields = Readonly<Record<string, unknown>>;
 
 /** Lines and fields may be added; what an older agent would take for something else gets the next number. */
 const version = 1;
-
-function fieldsOf(text: string): Fields | undefined {
-  try {
-    const value: unknown = JSON.parse(text);
-    return typeof value === "object" && value !== null ? { ...value } : undefined;
-  } catch {
-    return undefined;
-  }
-}
 
 /** JSON with camelCase keys and ISO 8601 times, for those who read the file with other programs. */
 function plain(line: JournalLine): object {
@@ -145,10 +137,6 @@ const noVersions = {
   protocol: { min: 0, max: 0, current: 0 },
   delegate: { min: 0, max: 0, current: 0 },
 };
-
-function isCount(value: unknown): value is number {
-  return Number.isSafeInteger(value) && (value as number) >= 0;
-}
 
 function isTexts(value: unknown): value is readonly string[] {
   return Array.isArray(value) && value.every((one) => typeof one === "string");

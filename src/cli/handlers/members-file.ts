@@ -1,5 +1,6 @@
 import { parseIp } from "../../base/address.js";
 import { OperatorError, reasonOf } from "../../base/errors.js";
+import { isObject } from "../../base/json-object.js";
 import { parseFirstJson } from "../../base/json-value.js";
 import { readTextFile } from "../../files/read-text.js";
 import type { Member } from "../../serf/events.js";
@@ -101,7 +102,3 @@ function addressOf({ addr, ip, port }: Fields, where: string): Member["address"]
 }
 
 type Fields = Readonly<Record<string, unknown>>;
-
-function isObject(value: unknown): value is Fields {
-  return typeof value === "object" && value !== null && !Array.isArray(value);
-}

@@ -1,8 +1,8 @@
 import { dirname, resolve } from "node:path";
 import { OperatorError, reasonOf } from "../../base/errors.js";
+import { isObject, present } from "../../base/json-object.js";
 import { parseFirstJson } from "../../base/json-value.js";
 import { readTextFile } from "../../files/read-text.js";
-import { isObject, present } from "../json-object.js";
 import type { BalancerConfig, LbConfig, PoolConfig, ProxyConfig, ProxyKind } from "./config.js";
 import { balancerKeys, maxBalancers, type poolKeys, proxyKeys, topKeys } from "./config-keys.js";
 import {

@@ -1,9 +1,9 @@
 import { resolve } from "node:path";
 import { formatDuration, parseDuration } from "../../base/duration.js";
 import { OperatorError } from "../../base/errors.js";
+import { isObject, present } from "../../base/json-object.js";
 import { suggest } from "../../base/suggest.js";
 import { longestTimer, type Millis } from "../../base/units.js";
-import { isObject, present } from "../json-object.js";
 
 /** What a reader gives for a value that is not right; what is wrong was noted then. */
 export const wrong: unique symbol = Symbol("wrong");

@@ -1,4 +1,4 @@
-import { isObject } from "../json-object.js";
+import { isObject } from "../../base/json-object.js";
 import type { Notes } from "../proxy.js";
 
 /** What a process of HAProxy is known to have loaded. */

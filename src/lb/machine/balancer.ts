@@ -1,8 +1,8 @@
+import { isObject } from "../../base/json-object.js";
 import { TimerQueue } from "../../base/timers.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { BalancerConfig, LbConfig } from "../config/config.js";
 import type { BalancerOrder, DrainAnswer, LbHost, Preview } from "../host.js";
-import { isObject } from "../json-object.js";
 import type { Desired, View } from "../model.js";
 import type { Decision } from "../policy/decision.js";
 import { Policy } from "../policy/policy.js";

@@ -1,7 +1,7 @@
 import { compareTexts } from "../../base/compare-texts.js";
+import { isObject, numberIn } from "../../base/json-object.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { DampingConfig } from "../config/config.js";
-import { isObject, numberIn } from "../json-object.js";
 import type { DampedMember } from "./decision.js";
 
 interface Penalty {

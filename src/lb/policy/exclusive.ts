@@ -1,7 +1,7 @@
 import { compareTexts } from "../../base/compare-texts.js";
+import { isObject, numberIn } from "../../base/json-object.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { GuardConfig, PoolConfig } from "../config/config.js";
-import { isObject, numberIn } from "../json-object.js";
 import type { Admission, Cause, Hold, Server } from "../model.js";
 import { type Candidate, type Endpoint, keyOf } from "./backends.js";
 import { Inquiry } from "./inquiry.js";

@@ -1,6 +1,6 @@
 import { OperatorError } from "../../base/errors.js";
+import { isObject, numberIn } from "../../base/json-object.js";
 import type { Instant, Millis } from "../../base/units.js";
-import { isObject, numberIn } from "../json-object.js";
 import type { Admission } from "../model.js";
 import { readNodeName } from "../values.js";
 

@@ -1,9 +1,9 @@
 import { assert } from "../../base/assert.js";
 import { compareTexts } from "../../base/compare-texts.js";
 import { OperatorError } from "../../base/errors.js";
+import { isObject } from "../../base/json-object.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { BalancerConfig, PoolConfig } from "../config/config.js";
-import { isObject } from "../json-object.js";
 import type { Hold, Pool, Refusal, Server, View } from "../model.js";
 import { hashOf } from "../text-hash.js";
 import { oneLine } from "../values.js";

@@ -1,6 +1,6 @@
+import { isObject, numberIn } from "../../base/json-object.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { PoolConfig } from "../config/config.js";
-import { isObject, numberIn } from "../json-object.js";
 import { readIp, readNodeName, readPort, readWeight, templateTags } from "../values.js";
 import { type Candidate, type Endpoint, keyOf, type Wish } from "./backends.js";
 import { RecentMaximum } from "./guard.js";

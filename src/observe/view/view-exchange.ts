@@ -1,3 +1,4 @@
+import { parseObject } from "../../base/json-object.js";
 import { bucketCount, tagsDigest, type ViewDigest, type ViewEntry } from "./view-digest.js";
 
 /**
@@ -144,14 +145,4 @@ function bytesOf(text: string): number {
 function parseAnswer(text: string): Readonly<Record<string, unknown>> | undefined {
   const answer = parseObject(text);
   return (answer?.v ?? 1) === 1 ? answer : undefined;
-}
-
-function parseObject(text: string): Readonly<Record<string, unknown>> | undefined {
-  try {
-    const value: unknown = JSON.parse(text);
-    return typeof value === "object" && value !== null ? { ...value } : undefined;
-  } catch (thrown) {
-    if (thrown instanceof SyntaxError) return undefined;
-    throw thrown;
-  }
 }

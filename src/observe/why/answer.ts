@@ -1,3 +1,4 @@
+import { isCount, isObject } from "../../base/json-object.js";
 import type { Millis } from "../../base/units.js";
 import type { WallTime } from "../chronicle.js";
 import { type Account, type Fact, type Loss, longestAge, type WhyQuestion } from "./account.js";
@@ -64,7 +65,7 @@ function writeItem(item: Item, node: string, now: WallTime): readonly unknown[] 
 
 /** `now`: when the answer came. Undefined if it is none. What cannot be read of it is left out. */
 export function readAnswer(value: unknown, node: string, now: WallTime): WhyAnswer | undefined {
-  if (!isRecord(value) || value.v !== 1 || !isAge(value.reach) || !Array.isArray(value.items)) {
+  if (!isObject(value) || value.v !== 1 || !isAge(value.reach) || !Array.isArray(value.items)) {
     return undefined;
   }
   const items: Item[] = [];
@@ -86,7 +87,7 @@ function readItem(item: readonly unknown[], node: string, now: WallTime): Item |
     const loss: Loss = { node: first, at: now - second, how: third, unheard: fourth === 1 };
     return { kind: "loss", loss };
   }
-  if (!isCount(first) || !isAge(second) || !isRecord(third)) return undefined;
+  if (!isCount(first) || !isAge(second) || !isObject(third)) return undefined;
   const deed = readDeed({ node, ...third, kind });
   if (deed === undefined) return undefined;
   const at = now - second;
@@ -103,7 +104,7 @@ function readItem(item: readonly unknown[], node: string, now: WallTime): Item |
 
 /** Undefined if it is no question of ours. */
 export function readQuestion(value: unknown): WhyQuestion | undefined {
-  if (!isRecord(value)) return undefined;
+  if (!isObject(value)) return undefined;
   const { node, page, within } = value;
   if (!isName(node) || !isCount(page) || page >= 64) return undefined;
   if (!isAge(within) || within > longestWithin) return undefined;
@@ -135,16 +136,8 @@ export function accountOf(
   };
 }
 
-function isRecord(value: unknown): value is Readonly<Record<string, unknown>> {
-  return typeof value === "object" && value !== null && !Array.isArray(value);
-}
-
 function isAge(value: unknown): value is Millis {
   return typeof value === "number" && value >= 0 && value <= longestAge;
-}
-
-function isCount(value: unknown): value is number {
-  return Number.isSafeInteger(value) && (value as number) >= 0;
 }
 
 function isName(value: unknown): value is string {
