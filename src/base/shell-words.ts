@@ -66,3 +66,13 @@ function withoutPrefix(words: readonly string[]): readonly string[] {
   );
   return first < 0 ? [] : words.slice(first);
 }
+
+/** One word for a POSIX shell, whatever is in it; NUL, which no shell can hold, becomes U+FFFD. */
+export function shellQuoted(text: string): string {
+  return `'${text.replaceAll("\0", "\ufffd").replaceAll("'", "'\\''")}'`;
+}
+
+/** `text` as one word of a command line; the command may take it for a flag. */
+export function shellWord(text: string): string {
+  return /^[\w@%+=:,./-]+$/.test(text) ? text : shellQuoted(text);
+}

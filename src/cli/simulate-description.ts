@@ -1,3 +1,4 @@
+import { shellWord } from "../base/shell-words.js";
 import type { SizeOrder, SizeResult } from "../simulate/job.js";
 import { share, time } from "../simulate/units.js";
 import type { Arguments } from "./command.js";
@@ -29,13 +30,9 @@ export function describeOrders(orders: readonly SizeOrder[]): string {
 
 /** What was typed, with the seed, for the same to be had again. */
 export function givenCommand(args: Arguments, orders: readonly SizeOrder[]): string {
-  const flags = args.given.map(({ flag, value }) => `-${flag}=${quoteForShell(value)}`);
+  const flags = args.given.map(({ flag, value }) => `-${flag}=${shellWord(value)}`);
   if (args.integer("seed") === undefined) flags.push(`-seed=${orders[0]?.[0].seed ?? 1}`);
   return ["gossipd simulate", ...flags].join(" ");
-}
-
-function quoteForShell(text: string): string {
-  return /^[\w%.,:/=+-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
 }
 
 /** Everything that was measured, times in milliseconds, traffic per member and second. */

@@ -1,9 +1,10 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { shellQuoted } from "../base/shell-words.js";
 import type { Children } from "./children.js";
 import { ask, type Listen, type LoadBalancer, startBound } from "./load-balancer.js";
 import { untilReady } from "./patience.js";
-import { demoProgram, packageRoot, quote, type Workshop } from "./workshop.js";
+import { demoProgram, packageRoot, type Workshop } from "./workshop.js";
 
 /** Starts the built-in balancer as a process of its own. */
 export async function startBuiltin(
@@ -20,7 +21,7 @@ export async function startBuiltin(
   return {
     title: "The demo's own balancer",
     handler: {
-      command: `*=${quote(join(packageRoot, "src", "demo", "builtin.sh"))}`,
+      command: `*=${shellQuoted(join(packageRoot, "src", "demo", "builtin.sh"))}`,
       env: {
         BACKENDS: join(packageRoot, "handlers", "backends.sh"),
         BALANCER_LIST: list,

@@ -2,10 +2,11 @@ import { execFileSync } from "node:child_process";
 import { existsSync, writeFileSync } from "node:fs";
 import { connect } from "node:net";
 import { join } from "node:path";
+import { shellQuoted } from "../base/shell-words.js";
 import type { Children } from "./children.js";
 import { type Listen, type LoadBalancer, startBound } from "./load-balancer.js";
 import { untilReady } from "./patience.js";
-import { packageRoot, quote, type Workshop } from "./workshop.js";
+import { packageRoot, type Workshop } from "./workshop.js";
 
 /** Starts the HAProxy at `program`, master and worker, from a configuration of the demo's own. */
 export async function startHaproxy(
@@ -27,7 +28,7 @@ export async function startHaproxy(
   return {
     title: `HAProxy ${versionOf(program)}`,
     handler: {
-      command: `*=${quote(join(packageRoot, "handlers", "haproxy.sh"))}`,
+      command: `*=${shellQuoted(join(packageRoot, "handlers", "haproxy.sh"))}`,
       env: {
         HAPROXY_CFG: config,
         HAPROXY_SERVER_OPTIONS: "check",

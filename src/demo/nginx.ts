@@ -1,10 +1,11 @@
 import { spawnSync } from "node:child_process";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { shellQuoted } from "../base/shell-words.js";
 import type { Children } from "./children.js";
 import { ask, type Listen, type LoadBalancer, startBound } from "./load-balancer.js";
 import { untilReady } from "./patience.js";
-import { packageRoot, quote, type Workshop } from "./workshop.js";
+import { packageRoot, type Workshop } from "./workshop.js";
 
 /** In a row, so many answers must come from the same worker: for a moment the old one answers too. */
 const looks = 5;
@@ -27,7 +28,7 @@ export async function startNginx(
   return {
     title: `nginx ${/nginx\/(\S+)/.exec(build)?.[1] ?? ""}`,
     handler: {
-      command: `*=${quote(join(packageRoot, "handlers", "nginx.sh"))}`,
+      command: `*=${shellQuoted(join(packageRoot, "handlers", "nginx.sh"))}`,
       env: { NGINX_CFG: config, NGINX_PID_FILE: pidFile },
     },
     written: config,

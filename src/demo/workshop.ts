@@ -11,6 +11,7 @@ import { tmpdir } from "node:os";
 import { delimiter, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { OperatorError } from "../base/errors.js";
+import { shellQuoted } from "../base/shell-words.js";
 
 /** Where this package is, whose handlers and agent the demo runs. */
 export const packageRoot = fileURLToPath(new URL("../..", import.meta.url));
@@ -46,7 +47,7 @@ export class Workshop {
     mkdirSync(join(this.folder, "bin"));
     this.gossipd = join(this.folder, "bin", "gossipd");
     const words = other === undefined ? [process.execPath, own] : [other];
-    const command = words.map(quote).join(" ");
+    const command = words.map(shellQuoted).join(" ");
     writeFileSync(this.gossipd, `#!/bin/sh\nexec ${command} "$@"\n`, { mode: 0o755 });
     this.path = `${join(this.folder, "bin")}${delimiter}${searched}`;
   }
@@ -71,11 +72,6 @@ export class Workshop {
       }
     }
   }
-}
-
-/** `text` as one word of a shell command. */
-export function quote(text: string): string {
-  return `'${text.replaceAll("'", "'\\''")}'`;
 }
 
 function findProgram(program: string, path: string): string | undefined {

@@ -1,5 +1,6 @@
 import { dirname } from "node:path";
 import { formatDuration } from "../base/duration.js";
+import { shellWord } from "../base/shell-words.js";
 import type { BalancerConfig, CommandConfig, LbConfig, PoolConfig } from "../lb/config/config.js";
 import type { LbMember, View } from "../lb/model.js";
 import { type Candidate, Candidates, rosterOf } from "../lb/policy/backends.js";
@@ -16,7 +17,6 @@ import {
   type Found,
   operand,
   pathWord,
-  shellWord,
 } from "./finding.js";
 import { kindOfPath } from "./programs.js";
 import { examineProxy } from "./proxy.js";

@@ -1,3 +1,5 @@
+import { shellWord } from "../base/shell-words.js";
+
 /**
  * What can be found wrong, from causes to what comes of them: of several faults the first in this order is
  * the likeliest root of the others.
@@ -119,10 +121,4 @@ export function notFlag(path: string): string {
  */
 export function operand(text: string): string {
   return text.startsWith("-") ? `-- ${shellWord(text)}` : shellWord(text);
-}
-
-/** `text` as one word of a command line; the command may take it for a flag. */
-export function shellWord(text: string): string {
-  if (/^[\w@%+=:,./-]+$/.test(text)) return text;
-  return `'${text.replaceAll("'", `'\\''`)}'`;
 }

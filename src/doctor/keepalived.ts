@@ -1,8 +1,8 @@
 import { networkInterfaces } from "node:os";
-import { firstCommand } from "../base/shell-words.js";
+import { firstCommand, shellWord } from "../base/shell-words.js";
 import { readAnyText } from "../files/read-text.js";
 import { programFailure, runProgram } from "../lb/run-program.js";
-import { Findings, type Found, shellWord } from "./finding.js";
+import { Findings, type Found } from "./finding.js";
 import { findInPath, kindOfPath, systemFolders } from "./programs.js";
 import { isReadableFile } from "./proxy-place.js";
 

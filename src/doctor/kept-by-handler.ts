@@ -1,9 +1,10 @@
 import { formatIp } from "../base/address.js";
+import { shellWord } from "../base/shell-words.js";
 import { readAnyText } from "../files/read-text.js";
 import { serversOf } from "../lb/haproxy/config-servers.js";
 import { ConfigText } from "../lb/haproxy/config-text.js";
 import type { RpcMember } from "../rpc/api.js";
-import { Findings, type Found, operand, shellWord } from "./finding.js";
+import { Findings, type Found, operand } from "./finding.js";
 import { shipped } from "./proxy-place.js";
 
 export interface KeptQuestion {

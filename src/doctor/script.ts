@@ -1,7 +1,8 @@
 import { realpathSync } from "node:fs";
 import { basename, dirname, isAbsolute } from "node:path";
+import { shellWord } from "../base/shell-words.js";
 import { runProgram } from "../lb/run-program.js";
-import { type Findings, notFlag, pathWord, shellWord } from "./finding.js";
+import { type Findings, notFlag, pathWord } from "./finding.js";
 import {
   beginningOf,
   elfLoader,

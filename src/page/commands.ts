@@ -1,3 +1,4 @@
+import { shellWord } from "../base/shell-words.js";
 import type { SelfInfo } from "../observe/member-info.js";
 
 /** A command to copy, and what has to be known where it is pasted. */
@@ -13,31 +14,31 @@ type Agent = Pick<SelfInfo, "address" | "encrypted" | "name" | "profile" | "rpc"
 export function whyAdvice(agent: Agent, member: string): Advice | undefined {
   const { name, rpc, rpcAuth } = agent;
   if (rpc === "" || /^-|\p{C}/u.test(member)) return undefined;
-  const address = rpc === "127.0.0.1:7373" ? "" : ` -rpc-addr=${quoted(rpc)}`;
+  const address = rpc === "127.0.0.1:7373" ? "" : ` -rpc-addr=${shellWord(rpc)}`;
   return {
     where: isLoopback(rpc) ? `On the machine of ${name}:` : `Where ${rpc} can be reached:`,
-    command: `gossipd why${address} ${quoted(member)}`,
+    command: `gossipd why${address} ${shellWord(member)}`,
     hints: rpcAuth ? ["The agent asks for its rpc_auth: export SERF_RPC_AUTH before."] : [],
   };
 }
 
 /** How another agent joins this one. */
 export function joinAdvice({ address, encrypted, profile, rpc }: Agent): Advice {
-  const timing = profile === "lan" ? "" : ` -profile=${quoted(profile)}`;
+  const timing = profile === "lan" ? "" : ` -profile=${shellWord(profile)}`;
   const key = encrypted
     ? ["The gossip is encrypted: export GOSSIPD_ENCRYPT_KEY with the same key before."]
     : [];
   if (!isLoopback(address)) {
     return {
       where: "On another machine:",
-      command: `gossipd agent${timing} -join=${quoted(address)}`,
+      command: `gossipd agent${timing} -join=${shellWord(address)}`,
       hints: [...key, `It has to reach ${address} over UDP and TCP.`],
     };
   }
   const commands = next(rpc === "" ? "127.0.0.1:7373" : rpc);
   return {
     where: "On this machine, in another terminal:",
-    command: `gossipd agent -node=second${timing} -bind=${quoted(next(address))} -rpc-addr=${quoted(commands)} -join=${quoted(address)}`,
+    command: `gossipd agent -node=second${timing} -bind=${shellWord(next(address))} -rpc-addr=${shellWord(commands)} -join=${shellWord(address)}`,
     hints: [
       ...key,
       `Other machines cannot reach ${address}: for them start this agent with -bind=ITS-ADDRESS.`,
@@ -52,9 +53,4 @@ function isLoopback(address: string): boolean {
 /** The same host with the port after. */
 function next(address: string): string {
   return address.replace(/\d+$/, (port) => String(Number(port) + 1));
-}
-
-/** As one word of a shell. */
-function quoted(text: string): string {
-  return /^[\w.:@%+=/-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
 }

@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import { shellWord } from "../../src/base/shell-words.js";
 import { diagnosisJson, diagnosisText, exitCodeOf } from "../../src/cli/diagnosis.js";
 import {
   type CheckName,
@@ -6,7 +7,6 @@ import {
   Findings,
   operand,
   pathWord,
-  shellWord,
 } from "../../src/doctor/finding.js";
 
 function fault(check: CheckName, about: string): readonly Finding[] {

@@ -1,5 +1,6 @@
+import { shellQuoted } from "../../base/shell-words.js";
 import type { ValueHint } from "../../base/value-hint.js";
-import { calledCommands, type Outline, type OutlinedCommand, quoted } from "./outline.js";
+import { calledCommands, type Outline, type OutlinedCommand } from "./outline.js";
 
 /**
  * The script for bash, from 3.2 on and without the bash-completion package.
@@ -41,14 +42,17 @@ ${name}_offer_paths() {
 # The flags of a command, and which of them take no value.
 ${name}_flags() {
   case "$1" in
-${called.map(({ path, command }) => `    ${quoted(path)}) echo ${quoted(flagsOf(command))} ;;`).join("\n")}
+${called.map(({ path, command }) => `    ${shellQuoted(path)}) echo ${shellQuoted(flagsOf(command))} ;;`).join("\n")}
   esac
 }
 
 ${name}_switches() {
   case "$1" in
 ${called
-  .map(({ path, command }) => `    ${quoted(path)}) echo ${quoted(` ${switchesOf(command)} `)} ;;`)
+  .map(
+    ({ path, command }) =>
+      `    ${shellQuoted(path)}) echo ${shellQuoted(` ${switchesOf(command)} `)} ;;`,
+  )
   .join("\n")}
   esac
 }
@@ -146,10 +150,10 @@ function switchesOf({ options }: OutlinedCommand): string {
 function valueCases(name: string, path: string, command: OutlinedCommand): string[] {
   const cases = command.options.flatMap(({ flag, value }) => {
     const action = actionOf(name, value);
-    return action === undefined ? [] : [`    ${quoted(`${path}:-${flag}`)}) ${action} ;;`];
+    return action === undefined ? [] : [`    ${shellQuoted(`${path}:-${flag}`)}) ${action} ;;`];
   });
   const action = actionOf(name, command.positionals);
-  return action === undefined ? cases : [...cases, `    ${quoted(`${path}:`)}) ${action} ;;`];
+  return action === undefined ? cases : [...cases, `    ${shellQuoted(`${path}:`)}) ${action} ;;`];
 }
 
 function actionOf(name: string, hint: ValueHint | undefined): string | undefined {

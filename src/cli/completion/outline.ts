@@ -59,8 +59,3 @@ export function calledCommands({ commands }: Outline): CalledCommand[] {
 export function firstSentence(text: string): string {
   return /^.*?(?=\.(\s|$))/.exec(text)?.[0] ?? text;
 }
-
-/** `text` between single quotes, for any of the shells but fish. */
-export function quoted(text: string): string {
-  return `'${text.replaceAll("'", "'\\''")}'`;
-}

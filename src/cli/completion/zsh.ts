@@ -1,12 +1,7 @@
+import { shellQuoted } from "../../base/shell-words.js";
 import type { ValueHint } from "../../base/value-hint.js";
 import type { OptionSpec } from "../command.js";
-import {
-  calledCommands,
-  firstSentence,
-  type Outline,
-  type OutlinedCommand,
-  quoted,
-} from "./outline.js";
+import { calledCommands, firstSentence, type Outline, type OutlinedCommand } from "./outline.js";
 
 /** The script for zsh: to be sourced, or to be kept as `_PROGRAM` in a folder of `fpath`. */
 export function zshScript(outline: Outline): string {
@@ -40,7 +35,7 @@ ${name}() {
   case $state in
     command)
       commands=(
-${commands.map(({ name: called, summary }) => `        ${quoted(`${called}:${summary}`)}`).join("\n")}
+${commands.map(({ name: called, summary }) => `        ${shellQuoted(`${called}:${summary}`)}`).join("\n")}
       )
       _describe -t commands command commands
       ;;
@@ -81,7 +76,7 @@ function dispatcher(own: string, { subcommands }: OutlinedCommand): string {
   case $state in
     command)
       commands=(
-${subcommands.map(({ name, summary }) => `        ${quoted(`${name}:${summary}`)}`).join("\n")}
+${subcommands.map(({ name, summary }) => `        ${shellQuoted(`${name}:${summary}`)}`).join("\n")}
       )
       _describe -t commands command commands
       ;;
@@ -98,15 +93,15 @@ function optionSpec(name: string, option: OptionSpec): string {
   const { flag, help, kind, placeholder = "VALUE", repeatable, value } = option;
   const star = repeatable === true ? "*" : "";
   const text = firstSentence(help).replace(/[[\]\\]/g, "\\$&");
-  if (kind === "switch") return quoted(`${star}-${flag}[${text}]`);
+  if (kind === "switch") return shellQuoted(`${star}-${flag}[${text}]`);
   const message = placeholder.replaceAll(":", "\\:");
-  return quoted(`${star}-${flag}=[${text}]:${message}:${actionOf(name, value)}`);
+  return shellQuoted(`${star}-${flag}=[${text}]:${message}:${actionOf(name, value)}`);
 }
 
 function positionalSpec(name: string, hint: ValueHint | undefined): string[] {
   if (hint === undefined) return [];
   const message = hint === "member" ? "member" : "argument";
-  return [quoted(`*:${message}:${actionOf(name, hint)}`)];
+  return [shellQuoted(`*:${message}:${actionOf(name, hint)}`)];
 }
 
 function actionOf(name: string, hint: ValueHint | undefined): string {

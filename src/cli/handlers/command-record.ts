@@ -9,6 +9,7 @@ import {
   writeFileSync,
 } from "node:fs";
 import { delimiter, join } from "node:path";
+import { shellQuoted } from "../../base/shell-words.js";
 
 /** Commands of one script that are recorded. */
 const maxCommands = 64;
@@ -38,8 +39,8 @@ export class CommandRecord {
     });
     for (const { real, word } of found.slice(0, maxCommands)) {
       const file = join(folder, word);
-      const note = `printf '%s\\0' ${quoted(word)} "$@" '' >>${quoted(this.#record)}`;
-      writeFileSync(file, `#!/bin/sh\n${note}\nexec ${quoted(real)} "$@"\n`);
+      const note = `printf '%s\\0' ${shellQuoted(word)} "$@" '' >>${shellQuoted(this.#record)}`;
+      writeFileSync(file, `#!/bin/sh\n${note}\nexec ${shellQuoted(real)} "$@"\n`);
       chmodSync(file, 0o755);
     }
   }
@@ -69,8 +70,4 @@ function programOn(path: string, name: string): string | undefined {
     }
   }
   return undefined;
-}
-
-function quoted(text: string): string {
-  return `'${text.replaceAll("'", "'\\''")}'`;
 }

@@ -1,4 +1,5 @@
 import { formatAddress, formatIp } from "../../base/address.js";
+import { shellQuoted } from "../../base/shell-words.js";
 import type { RpcMember } from "../../rpc/api.js";
 import { escapeControls, sortedPairs } from "../output.js";
 import type { HostLines } from "./hosts.js";
@@ -39,9 +40,4 @@ export function membersEnv(members: readonly RpcMember[]): HostLines {
 
 function assignment(variable: string, value: string): string {
   return `${variable}=${shellQuoted(value)}\n`;
-}
-
-/** One word for a POSIX shell, whatever is in it; NUL, which no shell can hold, becomes U+FFFD. */
-export function shellQuoted(text: string): string {
-  return `'${text.replaceAll("\0", "\ufffd").replaceAll("'", "'\\''")}'`;
 }

@@ -1,10 +1,10 @@
 import type { LiquidError, Template } from "liquidjs";
 import { formatAddress, formatIp } from "../../base/address.js";
 import { OperatorError, reasonOf } from "../../base/errors.js";
+import { shellQuoted } from "../../base/shell-words.js";
 import { readTextFile } from "../../files/read-text.js";
 import type { RpcMember } from "../../rpc/api.js";
 import { escapeControls, sortedPairs } from "../output.js";
-import { shellQuoted } from "./env.js";
 
 /** Bounds of one rendering: characters of the template, milliseconds, and pieces of output. */
 const parseLimit = 1_000_000;
