@@ -1,3 +1,4 @@
+import { counted } from "../base/phrases.js";
 import type { Diagnosis } from "../doctor/examination.js";
 import { causalOrder, type Finding } from "../doctor/finding.js";
 import { escapeControls, toJson } from "./output.js";
@@ -87,8 +88,4 @@ function summary(
   const rest = `${counted(well, "check")} well, ${skipped} skipped${more}.`;
   if (verdict === "well") return `${warned ? "Nothing else" : "No fault"} found: ${rest}`;
   return verdict === "unable" ? `Unable to tell: ${rest}` : rest;
-}
-
-function counted(count: number, what: string): string {
-  return `${count} ${what}${count === 1 ? "" : "s"}`;
 }

@@ -1,4 +1,4 @@
-import { compareTexts } from "../base/compare-texts.js";
+import { sortedByKey } from "../base/compare-texts.js";
 import { OperatorError } from "../base/errors.js";
 import type { Arguments, OptionSpec } from "./command.js";
 
@@ -67,5 +67,5 @@ export function toObject(pairs: ReadonlyMap<string, unknown>): object {
 
 /** The entries of `pairs`, keys sorted. */
 export function sortedPairs<V>(pairs: ReadonlyMap<string, V>): [string, V][] {
-  return [...pairs].sort(([one], [other]) => compareTexts(one, other));
+  return sortedByKey(pairs);
 }

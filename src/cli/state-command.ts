@@ -2,6 +2,7 @@ import { compareTexts } from "../base/compare-texts.js";
 import { formatDuration } from "../base/duration.js";
 import { OperatorError } from "../base/errors.js";
 import { balancerTag } from "../base/member-state.js";
+import { counted } from "../base/phrases.js";
 import { type Millis, seconds } from "../base/units.js";
 import {
   type Acknowledgement,
@@ -171,7 +172,7 @@ function wordsOf({ done, inUse, state }: Acknowledgement, wanted: Wanted): strin
   if (state === "unknown") return "unknown, its proxy cannot be asked";
   if (state === "out" && wanted === "serving" && done) return "out, as it is not in its pools";
   if (state === "out" || inUse === 0) return state;
-  return `${state}, ${inUse} ${inUse === 1 ? "request" : "requests"} under way`;
+  return `${state}, ${counted(inUse, "request")} under way`;
 }
 
 /** Who is still waited for, in one line. */

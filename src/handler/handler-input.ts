@@ -1,4 +1,5 @@
 import { formatAddress, formatIp } from "../base/address.js";
+import { sortedByKey } from "../base/compare-texts.js";
 import type { Bytes } from "../base/units.js";
 import type { Member, SerfEvent } from "../serf/events.js";
 import type { Environment } from "../system/process-group.js";
@@ -151,5 +152,5 @@ function upperCase(character: string): string {
 }
 
 function sortedTags(member: Member): [string, string][] {
-  return [...member.tags].sort(([one], [other]) => (one < other ? -1 : 1));
+  return sortedByKey(member.tags);
 }

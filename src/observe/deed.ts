@@ -87,3 +87,5 @@ interface Leaving {
 
 /** Names in one record; a thousand members that join at once must not push all else out. */
 export const maxNamed = 16;
+
+export type DeedOf<K extends Deed["kind"]> = Extract<Deed, { readonly kind: K }>;

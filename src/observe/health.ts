@@ -1,4 +1,5 @@
 import { escapeControls } from "../base/escape-controls.js";
+import { counted } from "../base/phrases.js";
 import type { SelfInfo } from "./member-info.js";
 
 /** What a health check looks at. */
@@ -44,9 +45,7 @@ function faultOf({ self, state }: Standing, mustBeReady: boolean): string | unde
 
 function wordsOf({ self, state }: Standing): string {
   const company =
-    self === undefined
-      ? "it answers"
-      : `${self.members.alive} ${self.members.alive === 1 ? "member" : "members"} alive`;
+    self === undefined ? "it answers" : `${counted(self.members.alive, "member")} alive`;
   const silence = self?.isolated === true ? ", but it hears nobody" : "";
   return `${company}${silence}${state === "" ? "" : `, state ${state}`}`;
 }

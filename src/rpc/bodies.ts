@@ -1,3 +1,4 @@
+import { sortedByKey } from "../base/compare-texts.js";
 import type { Bytes } from "../base/units.js";
 import type { RpcMember, Stats } from "./api.js";
 import { arrayHead, FramingError, Packed, packValues } from "./framing.js";
@@ -63,7 +64,10 @@ export function zeroBody<F extends Fields>(fields: F): Body<F> {
 }
 
 export function encodeSections(stats: Stats): object {
-  const sections = sorted(stats).map(([name, pairs]) => [wellFormed(name), encodePairs(pairs)]);
+  const sections = sortedByKey(stats).map(([name, pairs]) => [
+    wellFormed(name),
+    encodePairs(pairs),
+  ]);
   return new Map(sections as [string, object][]);
 }
 
@@ -93,7 +97,7 @@ function encodeField(kind: FieldKind, value: unknown): unknown {
       return (value as readonly RpcMember[]).map(encodeMember);
     case "counts":
       return new Map(
-        sorted(value as FieldValues["counts"]).map(([key, count]) => [
+        sortedByKey(value as FieldValues["counts"]).map(([key, count]) => [
           wellFormed(key),
           encodeInteger(count),
         ]),
@@ -211,7 +215,7 @@ function decodeArray(name: string, value: unknown): unknown[] {
 }
 
 function encodePairs(pairs: ReadonlyMap<string, string>): object {
-  return new Map(sorted(pairs).map(([key, value]) => [wellFormed(key), wellFormed(value)]));
+  return new Map(sortedByKey(pairs).map(([key, value]) => [wellFormed(key), wellFormed(value)]));
 }
 
 function decodePairs(name: string, value: unknown): ReadonlyMap<string, string> {
@@ -228,10 +232,6 @@ function decodeMap<V>(
   if (!(value instanceof Map)) throw new FramingError(`${name}: expected a map`);
   for (const [key, item] of value) map.set(decodeText(name, key), decode(item));
   return map;
-}
-
-function sorted<V>(map: ReadonlyMap<string, V>): [string, V][] {
-  return [...map].sort(([one], [other]) => (one < other ? -1 : 1));
 }
 
 function nilIfEmpty<T>(list: readonly T[]): readonly T[] | null {

@@ -1,4 +1,5 @@
 import { formatIp, sameAddress } from "../base/address.js";
+import { byName } from "../base/compare-texts.js";
 import { Overlay } from "../base/overlay.js";
 import type { Instant } from "../base/units.js";
 import { CoalesceWindow } from "./coalescer.js";
@@ -222,10 +223,6 @@ function looksSame(one: Member, other: Member): boolean {
 
 function sameRange(one: VersionRange, other: VersionRange): boolean {
   return one.min === other.min && one.max === other.max && one.current === other.current;
-}
-
-function byName(one: Member, other: Member): number {
-  return one.name < other.name ? -1 : 1;
 }
 
 const counterOf = {

@@ -1,5 +1,6 @@
 import type { Address } from "../base/address.js";
 import { assert } from "../base/assert.js";
+import { byName } from "../base/compare-texts.js";
 import { OperatorError } from "../base/errors.js";
 import type { Log } from "../base/log.js";
 import { type Meter, noMeter } from "../base/meter.js";
@@ -344,7 +345,7 @@ export class Serf {
   /** All members that are remembered, sorted by name. */
   members(): Member[] {
     const members = Array.from(this.#parts.membership.records(), ({ member }) => member);
-    return members.sort((one, other) => (one.name < other.name ? -1 : 1));
+    return members.sort(byName);
   }
 
   /** True while a member suspects `node` of having failed and that is not refuted. */

@@ -1,3 +1,4 @@
+import { byName } from "../base/compare-texts.js";
 import type { Bytes } from "../base/units.js";
 import type { KnownValues } from "./encoded-list.js";
 import { DecodeError } from "./errors.js";
@@ -30,12 +31,10 @@ export class Fields<Field extends Named> {
 
   constructor(declared: readonly Field[]) {
     this.declared = declared;
-    this.written = declared
-      .toSorted((one, other) => (one.name < other.name ? -1 : 1))
-      .map((field) => ({
-        field,
-        head: Uint8Array.of(0xa0 | field.name.length, ...Buffer.from(field.name)),
-      }));
+    this.written = declared.toSorted(byName).map((field) => ({
+      field,
+      head: Uint8Array.of(0xa0 | field.name.length, ...Buffer.from(field.name)),
+    }));
   }
 
   /** The field whose name are the `length` bytes from `start` on; found at once if it is the `hint`-th one. */

@@ -1,3 +1,4 @@
+import { sortedByKey } from "../../base/compare-texts.js";
 import { OperatorError, reasonOf } from "../../base/errors.js";
 import { parseFirstJson } from "../../base/json-value.js";
 import { readTextIfThere } from "../../files/read-text.js";
@@ -41,7 +42,7 @@ function decodeTags(value: unknown): ReadonlyMap<string, string> {
  * A crash leaves the old file or the new one. Throws {@link OperatorError}.
  */
 export function writeTagsFile(path: string, tags: ReadonlyMap<string, string>): void {
-  const sorted = [...tags].sort(([one], [other]) => (one < other ? -1 : 1));
+  const sorted = sortedByKey(tags);
   const text = JSON.stringify(Object.fromEntries(sorted), undefined, 2);
   try {
     replaceFile(path, text, "owner");

@@ -1,3 +1,4 @@
+import { byName } from "../../base/compare-texts.js";
 import type { Instant } from "../../base/units.js";
 import type {
   Member,
@@ -184,7 +185,7 @@ export class HandlerQueue {
       if (later.length === 0) this.#changes.delete(name);
       else this.#changes.set(name, { place, item: later });
     }
-    members.sort((one, other) => (one.name < other.name ? -1 : 1));
+    members.sort(byName);
     return before.size === 0 ? { kind, members } : { kind, members, before };
   }
 }

@@ -1,3 +1,5 @@
+import { sortedByKey } from "../../base/compare-texts.js";
+
 /** What became of one counter or sample within an interval. */
 export class Aggregate {
   count = 0;
@@ -77,21 +79,17 @@ export function formatDump(intervals: readonly MetricInterval[], startedAt: numb
   let text = "";
   for (const { start, gauges, counters, samples } of intervals) {
     const head = `[${goTime(start)}]`;
-    for (const [name, value] of sorted(gauges)) {
+    for (const [name, value] of sortedByKey(gauges)) {
       text += `${head}[G] '${name}': ${value.toFixed(3)}\n`;
     }
-    for (const [name, aggregate] of sorted(counters)) {
+    for (const [name, aggregate] of sortedByKey(counters)) {
       text += `${head}[C] '${name}': ${formatAggregate(aggregate, startedAt)}\n`;
     }
-    for (const [name, aggregate] of sorted(samples)) {
+    for (const [name, aggregate] of sortedByKey(samples)) {
       text += `${head}[S] '${name}': ${formatAggregate(aggregate, startedAt)}\n`;
     }
   }
   return text;
-}
-
-function sorted<Value>(table: ReadonlyMap<string, Value>): [string, Value][] {
-  return [...table].sort(([one], [other]) => (one < other ? -1 : 1));
 }
 
 /** Values that are all the same have no more to tell than their number and sum. */

@@ -1,5 +1,6 @@
 import { hostname } from "node:os";
 import { resolve } from "node:path";
+import { byName } from "../../base/compare-texts.js";
 import { OperatorError } from "../../base/errors.js";
 import { type Millis, seconds } from "../../base/units.js";
 import type { StateNews } from "../../handler/handler-input.js";
@@ -130,7 +131,7 @@ function taskOf(args: Arguments, { env }: Terminal): BenchTask {
 }
 
 function toldOf(event: string, payload: string, members: readonly Member[]): SerfEvent | StateNews {
-  const sorted = members.toSorted((one, other) => (one.name < other.name ? -1 : 1));
+  const sorted = members.toSorted(byName);
   if (event === "state" || event === "state+json") {
     const alive = sorted.filter(({ status }) => status === "alive");
     return { kind: "state", members: alive, json: event === "state+json" };

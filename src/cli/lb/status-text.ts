@@ -1,5 +1,6 @@
 import { formatHostPort } from "../../base/address.js";
 import { formatDuration } from "../../base/duration.js";
+import { firstOf } from "../../base/phrases.js";
 import { isWell } from "../../lb/report/read-status.js";
 import type {
   BalancerStatus,
@@ -42,7 +43,7 @@ function virtualIpText(
 ): string {
   const number = term === null ? "" : `, term ${term}`;
   const lines = [
-    `address ${address} on ${name ?? "no interface"}: ${state} for ${ago(since, now)}`,
+    `address ${address} on ${name ?? "no interface"}: ${state} for ${span(since, now)}`,
     ...fact("problem", trouble),
     ...fact("holder", holder === null ? "nobody" : `${shortened(holder)}${number}`),
     ...fact("also", rivals.length === 0 ? null : `${listed(rivals)}, and should not`),
@@ -54,7 +55,7 @@ function virtualIpText(
 function balancerText(balancer: BalancerStatus, now: string, width: number): string {
   const { name, kind, condition, since, file, dryRun, reason, last, next, waits } = balancer;
   const lines = [
-    `${name} (${kind}): ${condition} for ${ago(since, now)}${dryRun ? ", dry run" : ""}`,
+    `${name} (${kind}): ${condition} for ${span(since, now)}${dryRun ? ", dry run" : ""}`,
     ...fact("problem", reason),
     ...fact("version", versionText(balancer, now)),
     `  file      ${file}`,
@@ -90,7 +91,7 @@ function versionText(
 ): string {
   if (version === null) return "none wanted yet";
   if (version === applied) {
-    return `${version}, served${appliedAt === null ? "" : ` for ${ago(appliedAt, now)}`}`;
+    return `${version}, served${appliedAt === null ? "" : ` for ${span(appliedAt, now)}`}`;
   }
   return `${version} wanted, ${written ?? "none"} in the file, ${applied ?? "none"} served wholly`;
 }
@@ -98,12 +99,12 @@ function versionText(
 function lastText(last: NonNullable<BalancerStatus["last"]>, now: string): string {
   const way = last.way === "none" ? "" : ` by ${last.way}`;
   const took = formatDuration(last.tookMillis);
-  return `${last.cause}: ${last.result}${way} in ${took}, ${ago(last.at, now)} ago`;
+  return `${last.cause}: ${last.result}${way} in ${took}, ${span(last.at, now)} ago`;
 }
 
 function earlierError(last: NonNullable<BalancerStatus["last"]>, now: string): string | null {
   if (last.lastError === null || last.failedAt === null) return null;
-  return `${last.lastError}, ${ago(last.failedAt, now)} ago`;
+  return `${last.lastError}, ${span(last.failedAt, now)} ago`;
 }
 
 function nextText(next: NonNullable<BalancerStatus["next"]>, now: string): string {
@@ -169,16 +170,11 @@ function isServedAsUsual({ desired, inFile, served }: ServerStatus): boolean {
 }
 
 function listed(nodes: readonly string[]): string {
-  const shown = nodes.slice(0, 10).map(shortened).join(", ");
-  return nodes.length > 10 ? `${shown} and ${nodes.length - 10} more` : shown;
+  return firstOf(nodes.map(shortened), 10);
 }
 
 function shortened(name: string): string {
   return name.length > 60 ? `${name.slice(0, 60)}...` : name;
-}
-
-function ago(then: string, now: string): string {
-  return span(then, now);
 }
 
 /** From one ISO time to another, as `2m3s`; never negative. */

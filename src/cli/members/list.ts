@@ -1,5 +1,5 @@
 import { formatAddress } from "../../base/address.js";
-import { compareTexts } from "../../base/compare-texts.js";
+import { byName } from "../../base/compare-texts.js";
 import type { MemberFilter, RpcMember } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { type HeldOut, heldOut, heldText } from "../lb/held-out.js";
@@ -14,7 +14,7 @@ export interface MemberListing {
 
 export async function readMembers(agent: RpcClient, filter: MemberFilter): Promise<MemberListing> {
   const found = await agent.membersFiltered(filter);
-  const members = found.toSorted((one, other) => compareTexts(one.name, other.name));
+  const members = found.toSorted(byName);
   return { members, held: await heldOut(agent) };
 }
 

@@ -1,5 +1,5 @@
-import { formatDuration } from "../../base/duration.js";
 import type { Millis } from "../../base/units.js";
+import { ageOf } from "../../lb/report/read-status.js";
 import type { BalancerStatus } from "../../lb/report/status.js";
 import type { HandlerRun, HandlerState } from "../../observe/handler-run.js";
 import { type Paint, type Style, statusStyle } from "../colours.js";
@@ -166,12 +166,6 @@ function lastCell(run: HandlerRun | null, now: Date): Cell {
   const words = `last ${run.result} ${ageOf(run.startedAt, now)} ago`;
   if (run.failure === null) return { text: words };
   return { text: `${words}: ${escapeControls(run.failure)}`, styles: ["red"] };
-}
-
-/** In whole seconds; clocks that differ give no time below 0. */
-function ageOf(at: string, now: Date): string {
-  const age = Math.round((now.getTime() - Date.parse(at)) / 1_000) * 1_000;
-  return formatDuration(Math.max(0, age || 0));
 }
 
 function millis(time: Millis | null): string {

@@ -1,5 +1,5 @@
 import { formatAddress } from "../../base/address.js";
-import { compareTexts } from "../../base/compare-texts.js";
+import { byName } from "../../base/compare-texts.js";
 import { distanceNanos } from "../../base/coordinate-distance.js";
 import { OperatorError } from "../../base/errors.js";
 import { type Millis, nanosPerMilli, seconds } from "../../base/units.js";
@@ -92,19 +92,17 @@ export class TopReader {
       agent.membersFiltered(this.#filter),
     );
     await this.#estimate(agent, node, found);
-    return found
-      .toSorted((one, other) => compareTexts(one.name, other.name))
-      .map(({ name, addr, port, status, tags }) => ({
-        name,
-        address: formatAddress({ ip: addr, port }),
-        status,
-        tags: toObject(tags) as Readonly<Record<string, string>>,
-        rttMillis: this.#rtts.get(name) ?? null,
-        lastRttMillis: null,
-        lostProbes: null,
-        suspectedBy: [],
-        suspectedSince: null,
-      }));
+    return found.toSorted(byName).map(({ name, addr, port, status, tags }) => ({
+      name,
+      address: formatAddress({ ip: addr, port }),
+      status,
+      tags: toObject(tags) as Readonly<Record<string, string>>,
+      rttMillis: this.#rtts.get(name) ?? null,
+      lastRttMillis: null,
+      lostProbes: null,
+      suspectedBy: [],
+      suspectedSince: null,
+    }));
   }
 
   /** An agent of Serf tells where each member is, one by one. */

@@ -1,3 +1,4 @@
+import { counted } from "../../base/phrases.js";
 import type { ViewDifference } from "../../observe/view/view-difference.js";
 import { escapeControls, escapeWord, layOut, toJson } from "../output.js";
 import type { Agreement, OtherView } from "./agreement.js";
@@ -55,8 +56,4 @@ function wordsOf({ what, here, there }: ViewDifference): string {
 
 function namesOf(names: readonly string[]): string {
   return names.map(escapeWord).join(", ");
-}
-
-function counted(count: number, noun: string): string {
-  return `${count} ${noun}${count === 1 ? "" : "s"}`;
 }

@@ -1,5 +1,5 @@
 import { formatAddress } from "../../base/address.js";
-import { compareTexts } from "../../base/compare-texts.js";
+import { compareTexts, sortedByKey } from "../../base/compare-texts.js";
 import type { Bytes, Millis } from "../../base/units.js";
 import { type ViewDifference, viewDifferences } from "../../observe/view/view-difference.js";
 import { ViewDigest } from "../../observe/view/view-digest.js";
@@ -182,7 +182,7 @@ class Comparison {
 /** Who sees what, the largest group first. */
 function groupsOf(digests: ReadonlyMap<string, string>): Map<string, string[]> {
   const groups = new Map<string, string[]>();
-  for (const [name, digest] of [...digests].sort(([one], [other]) => compareTexts(one, other))) {
+  for (const [name, digest] of sortedByKey(digests)) {
     const group = groups.get(digest);
     if (group === undefined) groups.set(digest, [name]);
     else group.push(name);

@@ -1,5 +1,6 @@
 import { formatAddress } from "../../base/address.js";
 import { compareTexts } from "../../base/compare-texts.js";
+import { firstOf } from "../../base/phrases.js";
 import { ViewDigest } from "../../observe/view/view-digest.js";
 import { encodeQuestion, parseDigestAnswer, viewQuery } from "../../observe/view/view-exchange.js";
 import type { RpcMember } from "../../rpc/api.js";
@@ -59,6 +60,5 @@ export function differingWords(names: readonly string[]): string {
 
 /** `a, b and 3 more`. */
 export function listed(names: readonly string[]): string {
-  const shown = names.slice(0, maxNamed).map(escapeWord).join(", ");
-  return names.length <= maxNamed ? shown : `${shown} and ${names.length - maxNamed} more`;
+  return firstOf(names.map(escapeWord), maxNamed);
 }

@@ -1,3 +1,4 @@
+import { counted } from "../../base/phrases.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { Observation, Plan, ServedServer, Step } from "../model.js";
 import { type Action, decide, endAgainAfter, isEmptying, patienceWith } from "./runtime-verdict.js";
@@ -179,7 +180,7 @@ function reloadReason(
 function lackOf({ pool, lines }: PlannedPool, missing: readonly ServerLine[]): string | undefined {
   const homeless = missing.filter((line) => line.node !== undefined && !line.disabled).length;
   if (homeless > 0) {
-    return `${pool}: no slot in the running process for ${homeless} ${homeless === 1 ? "server" : "servers"}`;
+    return `${pool}: no slot in the running process for ${counted(homeless, "server")}`;
   }
   if (missing.length === 0) return undefined;
   return `${pool}: ${missing.length} of ${lines.length} slots of the file are not in the running process`;

@@ -1,3 +1,4 @@
+import { counted } from "../../base/phrases.js";
 import type { Millis } from "../../base/units.js";
 import { addressCommand } from "./runtime-perform.js";
 import type { PlannedPool, Slot } from "./runtime-wishes.js";
@@ -59,7 +60,7 @@ export function decide(pool: PlannedPool, slot: Slot, age: Millis, known: boolea
     return act(kind, `weight ${weight} (${who})`, weigh, cause === "suspected");
   }
   const over = age >= patienceWith(pool, slot);
-  const under = `${served.inUse} ${served.inUse === 1 ? "request" : "requests"} under way`;
+  const under = `${counted(served.inUse, "request")} under way`;
   const why = wish.kind === "ready" ? `to be ${slot.ip}:${slot.port}` : wish.why;
   const urgent = wish.kind !== "ready" && wish.urgent;
   const end = `shutdown sessions server ${name}`;

@@ -1,5 +1,6 @@
 import { createHash } from "node:crypto";
 import { formatHostPort } from "../../base/address.js";
+import { sortedByKey } from "../../base/compare-texts.js";
 import type { PoolConfig } from "../config/config.js";
 import { type Manner, plainly } from "../manner.js";
 import type { Pool, ServedServer, Server } from "../model.js";
@@ -44,7 +45,7 @@ export function linesByPool(
 
 /** 12 hex digits that change when a line does: what the generation location answers. */
 export function generationOf(lines: ReadonlyMap<string, readonly string[]>): string {
-  const text = JSON.stringify([...lines].sort(([one], [other]) => (one < other ? -1 : 1)));
+  const text = JSON.stringify(sortedByKey(lines));
   return createHash("sha256").update(text).digest("hex").slice(0, 12);
 }
 

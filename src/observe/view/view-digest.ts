@@ -1,4 +1,4 @@
-import { compareTexts } from "../../base/compare-texts.js";
+import { byName, compareTexts, sortedByKey } from "../../base/compare-texts.js";
 
 /** Groups of members that are compared one by one only if their digests differ. */
 export const bucketCount = 64;
@@ -42,15 +42,13 @@ export class ViewDigest {
 
   /** The members in these buckets, sorted by name. */
   entriesIn(buckets: Iterable<number>): ViewEntry[] {
-    return [...new Set(buckets)]
-      .flatMap((bucket) => this.#entries[bucket] ?? [])
-      .sort((one, other) => compareTexts(one.name, other.name));
+    return [...new Set(buckets)].flatMap((bucket) => this.#entries[bucket] ?? []).sort(byName);
   }
 }
 
 /** Of the tags alone, for where they have no room. */
 export function tagsDigest(tags: ReadonlyMap<string, string>): string {
-  const pairs = [...tags].sort(([one], [other]) => compareTexts(one, other));
+  const pairs = sortedByKey(tags);
   return textDigest(pairs.flat());
 }
 

@@ -1,4 +1,5 @@
-import type { Deed } from "../deed.js";
+import { counted } from "../../base/phrases.js";
+import type { Deed, DeedOf } from "../deed.js";
 import { longestAge } from "./account.js";
 import type { Row } from "./timeline.js";
 import type { Words } from "./verdict.js";
@@ -6,8 +7,6 @@ import type { Words } from "./verdict.js";
 /*
  * Each kind of deed in one row: the fields by which one from elsewhere is believed, and the sentence.
  */
-
-type DeedOf<K extends Deed["kind"]> = Extract<Deed, { readonly kind: K }>;
 
 /** Characters of a name, an address or another text; what is longer is no record of ours. */
 const maxText = 256;
@@ -270,10 +269,7 @@ const tcp = {
 function sayGone({ by, confirmations, node, state, why }: DeedOf<"gone">, words: Words): string {
   const name = words.name(node);
   if (state === "left") return `${name} left${by === node ? " on purpose" : ""}`;
-  const agreed =
-    confirmations === 0
-      ? ""
-      : ` (${confirmations} ${confirmations === 1 ? "other" : "others"} agreed)`;
+  const agreed = confirmations === 0 ? "" : ` (${counted(confirmations, "other")} agreed)`;
   switch (why) {
     case "refused":
       return `${name} failed: its host refuses connections${agreed}`;

@@ -1,11 +1,9 @@
 import type { Millis } from "../../base/units.js";
 import type { TroubledProbe } from "../../swim/observation.js";
 import type { WallTime } from "../chronicle.js";
-import type { Deed } from "../deed.js";
+import type { Deed, DeedOf } from "../deed.js";
 import type { Account, Loss } from "./account.js";
 import { beginOf, type Episode, type Seen } from "./episode.js";
-
-type DeedOf<K extends Deed["kind"]> = Extract<Deed, { readonly kind: K }>;
 
 /** A fact of one kind with who tells it. */
 export interface Told<K extends Deed["kind"]> {
