@@ -50,7 +50,9 @@ test("what happens is told as it happens, across a break of the connection", asy
   const events = await eventsOf(a);
   const b = await start(["-profile=local"], { name: "b" });
   await b.cli(["join", a.gossip]);
-  await events.until("member", { event: "member-join", members: [{ name: "b" }] });
+  // On a fast machine b comes so soon that one event tells of a's own join, too.
+  const members = expect.arrayContaining([expect.objectContaining({ name: "b" })]);
+  await events.until("member", { event: "member-join", members });
   await b.cli(["event", "deploy", "v2"]);
   await events.until("user", { name: "deploy", payload: "v2" });
   events.close();
