@@ -1,6 +1,6 @@
-import { accessSync, constants } from "node:fs";
 import { constants as system } from "node:os";
 import { dirname, join } from "node:path";
+import { isExecutable } from "../system/paths.js";
 
 /** Small programs that are made to be a container's first process; all of them take `-- PROGRAM ARGS...`. */
 const inits = [
@@ -72,13 +72,4 @@ export function warnAsPidOne(warn: (text: string) => void): void {
   warn(
     "==> Warning: nobody reaps zombies here, as this is process 1 of its container: start it with an init such as tini, or by docker run --init\n",
   );
-}
-
-function isExecutable(path: string): boolean {
-  try {
-    accessSync(path, constants.X_OK);
-    return true;
-  } catch {
-    return false;
-  }
 }

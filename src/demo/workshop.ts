@@ -1,17 +1,10 @@
-import {
-  accessSync,
-  constants,
-  existsSync,
-  mkdirSync,
-  mkdtempSync,
-  rmSync,
-  writeFileSync,
-} from "node:fs";
+import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { delimiter, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { OperatorError } from "../base/errors.js";
 import { shellQuoted } from "../base/shell-words.js";
+import { findInPath } from "../system/paths.js";
 
 /** Where this package is, whose handlers and agent the demo runs. */
 export const packageRoot = fileURLToPath(new URL("../..", import.meta.url));
@@ -36,7 +29,7 @@ export class Workshop {
   constructor(agent: string | undefined) {
     const own = join(packageRoot, "bin", "gossipd.js");
     const searched = [process.env.PATH ?? "", ...systemFolders].join(delimiter);
-    const other = agent === undefined ? undefined : findProgram(agent, searched);
+    const other = agent === undefined ? undefined : findInPath(agent, searched);
     if (agent !== undefined && other === undefined) {
       throw new OperatorError(`--agent ${agent}: no such program`);
     }
@@ -54,7 +47,7 @@ export class Workshop {
 
   /** The path of `program`, or undefined if it is not installed. */
   find(program: string): string | undefined {
-    return findProgram(program, this.path);
+    return findInPath(program, this.path);
   }
 
   /** A file of the demo's own. */
@@ -71,20 +64,5 @@ export class Workshop {
         // What was written meanwhile goes next time; a folder in /tmp is worth no error.
       }
     }
-  }
-}
-
-function findProgram(program: string, path: string): string | undefined {
-  if (program.includes("/")) return isExecutable(program) ? program : undefined;
-  const folders = path.split(delimiter).filter((folder) => folder !== "");
-  return folders.map((folder) => join(folder, program)).find(isExecutable);
-}
-
-function isExecutable(file: string): boolean {
-  try {
-    accessSync(file, constants.X_OK);
-    return true;
-  } catch {
-    return false;
   }
 }

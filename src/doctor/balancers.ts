@@ -9,6 +9,7 @@ import { processRuns, staleness } from "../lb/report/read-status.js";
 import type { BalancerStatus, LbStatus } from "../lb/report/status.js";
 import { unservedIn } from "../lb/report/unserved.js";
 import { selects } from "../lb/selector.js";
+import { kindOfPath } from "../system/paths.js";
 import {
   type CheckName,
   type Details,
@@ -18,7 +19,6 @@ import {
   operand,
   pathWord,
 } from "./finding.js";
-import { kindOfPath } from "./programs.js";
 import { examineProxy } from "./proxy.js";
 import { examineFolder, findProxyProgram, isReadableFile } from "./proxy-place.js";
 import type { ServerDeps } from "./servers.js";

@@ -1,7 +1,7 @@
 import { basename, isAbsolute, join } from "node:path";
 import { firstCommand } from "../base/shell-words.js";
+import { findInPath, isExecutable } from "../system/paths.js";
 import { Findings, type Found } from "./finding.js";
-import { findInPath, isExecutable } from "./programs.js";
 import { examineProgram } from "./script.js";
 
 /** A script behind one or more filters. */

@@ -2,8 +2,9 @@ import { networkInterfaces } from "node:os";
 import { firstCommand, shellWord } from "../base/shell-words.js";
 import { readAnyText } from "../files/read-text.js";
 import { programFailure, runProgram } from "../lb/run-program.js";
+import { findInPath, kindOfPath } from "../system/paths.js";
 import { Findings, type Found } from "./finding.js";
-import { findInPath, kindOfPath, systemFolders } from "./programs.js";
+import { systemFolders } from "./programs.js";
 import { isReadableFile } from "./proxy-place.js";
 
 /** How long keepalived may take for its check. */

@@ -1,51 +1,7 @@
-import {
-  accessSync,
-  closeSync,
-  constants,
-  type Dirent,
-  openSync,
-  readdirSync,
-  readSync,
-  statSync,
-} from "node:fs";
+import { closeSync, type Dirent, openSync, readdirSync, readSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
 import { suggest } from "../base/suggest.js";
-
-/** What a path leads to. */
-export type PathKind = "missing" | "folder" | "file" | "other";
-
-export function kindOfPath(path: string): PathKind {
-  try {
-    const stats = statSync(path);
-    if (stats.isDirectory()) return "folder";
-    return stats.isFile() ? "file" : "other";
-  } catch {
-    return "missing";
-  }
-}
-
-export function isAllowed(path: string, mode: number): boolean {
-  try {
-    accessSync(path, mode);
-    return true;
-  } catch {
-    return false;
-  }
-}
-
-export function isExecutable(path: string): boolean {
-  if (kindOfPath(path) !== "file" || !isAllowed(path, constants.X_OK)) return false;
-  // To root everything is allowed, but not to run a file that nobody may.
-  return (statSync(path).mode & 0o111) !== 0;
-}
-
-/** The path of a program that a shell finds by its name; undefined: none. */
-export function findInPath(name: string, path: string): string | undefined {
-  return path
-    .split(":")
-    .map((folder) => join(folder === "" ? "." : folder, name))
-    .find(isExecutable);
-}
+import { kindOfPath } from "../system/paths.js";
 
 /** The folders of system programs, which the PATH of a plain user may lack. */
 export const systemFolders = "/usr/local/sbin:/usr/sbin:/sbin:/usr/local/bin:/usr/bin:/bin";

@@ -1,16 +1,9 @@
 import { constants } from "node:fs";
 import { dirname } from "node:path";
 import { fileURLToPath } from "node:url";
+import { findInPath, isAllowed, isExecutable, kindOfPath } from "../system/paths.js";
 import { type Findings, pathWord } from "./finding.js";
-import {
-  findInPath,
-  isAllowed,
-  isExecutable,
-  kindOfPath,
-  nearTo,
-  systemFolders,
-  whyMissing,
-} from "./programs.js";
+import { nearTo, systemFolders, whyMissing } from "./programs.js";
 
 /** The package that has a program, where that is not its name. */
 const installations: Readonly<Record<string, string>> = {

@@ -2,17 +2,9 @@ import { realpathSync } from "node:fs";
 import { basename, dirname, isAbsolute } from "node:path";
 import { shellWord } from "../base/shell-words.js";
 import { runProgram } from "../lb/run-program.js";
+import { findInPath, isExecutable, kindOfPath } from "../system/paths.js";
 import { type Findings, notFlag, pathWord } from "./finding.js";
-import {
-  beginningOf,
-  elfLoader,
-  findInPath,
-  findNearby,
-  isExecutable,
-  kindOfPath,
-  nearTo,
-  whyMissing,
-} from "./programs.js";
+import { beginningOf, elfLoader, findNearby, nearTo, whyMissing } from "./programs.js";
 
 /** What a script or program is run with. */
 export interface RunAs {

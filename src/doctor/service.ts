@@ -3,16 +3,9 @@ import { basename, dirname, extname, isAbsolute, join } from "node:path";
 import { firstCommand } from "../base/shell-words.js";
 import { runProgram } from "../lb/run-program.js";
 import { portStateOf, readListeners } from "../system/listeners.js";
+import { findInPath, isAllowed, kindOfPath } from "../system/paths.js";
 import { Findings, type Found, pathWord } from "./finding.js";
-import {
-  beginningOf,
-  findInPath,
-  isAllowed,
-  kindOfPath,
-  nearTo,
-  systemFolders,
-  whyMissing,
-} from "./programs.js";
+import { beginningOf, nearTo, systemFolders, whyMissing } from "./programs.js";
 import { examineProgram } from "./script.js";
 
 export interface ServiceQuestion {

@@ -3,8 +3,9 @@ import { ipOf } from "../lb/config/config.js";
 import type { View } from "../lb/model.js";
 import type { LbStatus } from "../lb/report/status.js";
 import { claimTag, parseClaim } from "../lb/vip/claim.js";
+import { findInPath } from "../system/paths.js";
 import { Findings, type Found } from "./finding.js";
-import { findInPath, systemFolders } from "./programs.js";
+import { systemFolders } from "./programs.js";
 
 /** What keeps the address that moves between balancers from being served. */
 export function examineVirtualIp(

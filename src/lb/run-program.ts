@@ -3,6 +3,7 @@ import { OutputTail } from "../base/output-tail.js";
 import { systemFault } from "../base/system-texts.js";
 import { type Bytes, longestTimer, type Millis } from "../base/units.js";
 import { Child, type ChildEnd } from "../system/child.js";
+import { defaultPath } from "../system/paths.js";
 import { oneLine } from "./values.js";
 
 export interface ProgramLimits {
@@ -73,7 +74,7 @@ export async function runProgram(
 
 /** Proxies are where the PATH of an ordinary user does not lead. */
 function searchPath(): string {
-  return [process.env.PATH ?? "/usr/bin:/bin", "/usr/local/sbin", "/usr/sbin"].join(":");
+  return [process.env.PATH ?? defaultPath, "/usr/local/sbin", "/usr/sbin"].join(":");
 }
 
 /** The first and the last bytes of an output: the first fault is at its beginning, the verdict at its end. */

@@ -1,7 +1,7 @@
-import { accessSync, constants, statSync } from "node:fs";
+import { existsSync } from "node:fs";
 import { constants as system } from "node:os";
-import { delimiter, join } from "node:path";
 import { systemFault } from "../base/system-texts.js";
+import { findInPath, kindOfPath, placesOf } from "../system/paths.js";
 import type { Environment } from "../system/process-group.js";
 
 /** How an application ended, or why it never began. */
@@ -34,7 +34,7 @@ export function endingText(ending: Ending): string {
 /** Why `program` could not be started, with a shell's status: 127 if there is none, 126 if it is none. */
 export function notStarted(program: string, environment: Environment, thrown: unknown): Ending {
   const { code = "" } = thrown as NodeJS.ErrnoException;
-  const found = locate(program, environment);
+  const found = placesOf(program, environment.PATH).find((path) => existsSync(path));
   const because = (status: 126 | 127, reason: string): Ending => ({
     kind: "not started",
     status,
@@ -46,7 +46,7 @@ export function notStarted(program: string, environment: Environment, thrown: un
   }
   // The system says the same of a program whose interpreter or loader is missing.
   if (code === "ENOENT") return because(126, `the interpreter that ${found} needs is missing`);
-  if (code === "EACCES" && found !== undefined && isFolder(found)) {
+  if (code === "EACCES" && found !== undefined && kindOfPath(found) === "folder") {
     return because(126, "is a directory");
   }
   if (code === "EACCES") return because(126, "permission denied: it is not executable for us");
@@ -55,28 +55,5 @@ export function notStarted(program: string, environment: Environment, thrown: un
 
 /** Whether there is such a program, and we may run it. */
 export function isRunnable(program: string, environment: Environment): boolean {
-  const found = locate(program, environment, constants.X_OK);
-  return found !== undefined && !isFolder(found);
-}
-
-function locate(
-  program: string,
-  { PATH = "/usr/bin:/bin" }: Environment,
-  mode = constants.F_OK,
-): string | undefined {
-  const places = program.includes("/")
-    ? [program]
-    : PATH.split(delimiter).map((folder) => join(folder, program));
-  return places.find((path) => {
-    try {
-      accessSync(path, mode);
-      return true;
-    } catch {
-      return false;
-    }
-  });
-}
-
-function isFolder(path: string): boolean {
-  return statSync(path, { throwIfNoEntry: false })?.isDirectory() === true;
+  return findInPath(program, environment.PATH) !== undefined;
 }

@@ -13,6 +13,7 @@ import {
 } from "../../observe/reach.js";
 import type { Setup } from "../../observe/setup.js";
 import type { Member } from "../../serf/events.js";
+import { defaultPath } from "../../system/paths.js";
 import type { Keyring } from "../../wire/keyring.js";
 import { decodeText, encodeText } from "../../wire/text.js";
 import type { Insight } from "./insight.js";
@@ -112,7 +113,7 @@ export class DoctorAnswers {
     const tag = members()
       .find(({ name }) => name === self)
       ?.tags.get("port");
-    const path = process.env.PATH ?? "/usr/bin:/bin";
+    const path = process.env.PATH ?? defaultPath;
     return await examineApplication({ state, path, portTag: readPortTag(tag) });
   }
 

@@ -4,6 +4,7 @@ import { type ListedOption, listSettings } from "../../agent/config/config-listi
 import { describeSource, type Source } from "../../agent/config/sources.js";
 import { configuredScripts } from "../../agent/handlers/handler-spec.js";
 import { suggest } from "../../base/suggest.js";
+import { defaultPath } from "../../system/paths.js";
 import { UsageError } from "../argv.js";
 import type { Command, OptionSpec, Subcommand, Terminal } from "../command.js";
 import { escapeControls, formatOption, layOut, outputFormat, toJson } from "../output.js";
@@ -37,7 +38,7 @@ async function handlerWarnings({ handlers }: Config, { env }: Terminal): Promise
   const scripts = configuredScripts(handlers).filter(({ script }) => script.includes("/"));
   if (scripts.length === 0) return [];
   const { examineHandler } = await import("../../doctor/handlers.js");
-  const place = { folder: process.cwd(), path: env.PATH ?? "/usr/bin:/bin" };
+  const place = { folder: process.cwd(), path: env.PATH ?? defaultPath };
   const findings = await Promise.all(scripts.map((script) => examineHandler(script, place)));
   const faults = findings.flat().filter(({ result }) => result === "fail");
   return faults.map(({ about, found }) => `Warning: ${about}: ${found}`);

@@ -1,15 +1,7 @@
-import {
-  accessSync,
-  chmodSync,
-  constants,
-  existsSync,
-  mkdirSync,
-  readFileSync,
-  statSync,
-  writeFileSync,
-} from "node:fs";
-import { delimiter, join } from "node:path";
+import { chmodSync, existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { shellQuoted } from "../../base/shell-words.js";
+import { isExecutable, placesOf } from "../../system/paths.js";
 
 /** Commands of one script that are recorded. */
 const maxCommands = 64;
@@ -59,15 +51,5 @@ export class CommandRecord {
 }
 
 function programOn(path: string, name: string): string | undefined {
-  for (const folder of path.split(delimiter)) {
-    if (!folder.startsWith("/")) continue;
-    const file = join(folder, name);
-    try {
-      accessSync(file, constants.X_OK);
-      if (statSync(file).isFile()) return file;
-    } catch {
-      // The next folder may have it.
-    }
-  }
-  return undefined;
+  return placesOf(name, path).find((file) => file.startsWith("/") && isExecutable(file));
 }

@@ -1,0 +1,43 @@
+import { accessSync, constants, statSync } from "node:fs";
+import { join } from "node:path";
+
+/** What a path leads to. */
+export type PathKind = "missing" | "folder" | "file" | "other";
+
+export function kindOfPath(path: string): PathKind {
+  try {
+    const stats = statSync(path);
+    if (stats.isDirectory()) return "folder";
+    return stats.isFile() ? "file" : "other";
+  } catch {
+    return "missing";
+  }
+}
+
+export function isAllowed(path: string, mode: number): boolean {
+  try {
+    accessSync(path, mode);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+export function isExecutable(path: string): boolean {
+  if (kindOfPath(path) !== "file" || !isAllowed(path, constants.X_OK)) return false;
+  // To root everything is allowed, but not to run a file that nobody may.
+  return (statSync(path).mode & 0o111) !== 0;
+}
+
+/** What a shell searches when it has no PATH. */
+export const defaultPath = "/usr/bin:/bin";
+
+/** Where a shell looks for `program`, in order. */
+export function placesOf(program: string, path = defaultPath): string[] {
+  return program.includes("/") ? [program] : path.split(":").map((folder) => join(folder, program));
+}
+
+/** The file that a shell runs for `program`; undefined: none. */
+export function findInPath(program: string, path?: string): string | undefined {
+  return placesOf(program, path).find(isExecutable);
+}
