@@ -1,3 +1,4 @@
+import { readFileSync } from "node:fs";
 import {
   type ClientRequest,
   createServer,
@@ -7,8 +8,10 @@ import {
   type Server,
   type ServerResponse,
 } from "node:http";
+import { reasonOf } from "../base/errors.js";
 import type { Millis } from "../base/units.js";
 import type { Backend } from "./backend-list.js";
+import { backendAddress, parseBackendList } from "./backend-list.js";
 
 /** How long a backend may take to answer. */
 const answerTimeout: Millis = 5_000;
@@ -89,4 +92,28 @@ function abandonWith(response: ServerResponse, outgoing: ClientRequest): void {
 function refuse(response: ServerResponse, status: number, why: string): void {
   if (response.headersSent) response.destroy();
   else response.writeHead(status, { "content-type": "text/plain" }).end(`${why}\n`);
+}
+
+/**
+ * The process `main.js balancer IP PORT STATUS-PORT LIST`: serves on PORT the backends of the file
+ * LIST, which SIGHUP has it read again, and tells on STATUS-PORT which these are.
+ */
+export function runBalancer(args: readonly string[]): void {
+  const [ip = "", port = "", statusPort = "", list = ""] = args;
+  const balancer = new Balancer();
+  const read = () => {
+    try {
+      balancer.use(parseBackendList(readFileSync(list, "utf8")));
+    } catch (error) {
+      process.stdout.write(`kept the backends as they were: ${reasonOf(error)}\n`);
+    }
+  };
+  read();
+  process.on("SIGHUP", read);
+  const status = createServer((_, response) => {
+    response.end(`${balancer.backends.map(backendAddress).join("\n")}\n`);
+  });
+  status.listen(Number(statusPort), ip, () => {
+    balancer.server.listen(Number(port), ip, () => process.stdout.write("listening\n"));
+  });
 }

@@ -1,21 +1,28 @@
 import type { ReadStream } from "node:tty";
+import { OperatorError } from "../base/errors.js";
 import type { Millis } from "../base/units.js";
+import { startBuiltin } from "./builtin.js";
 import { Children } from "./children.js";
 import { Cluster } from "./cluster.js";
+import { startHaproxy } from "./haproxy.js";
 import { Interactive } from "./interactive.js";
 import { Load } from "./load.js";
-import { startLoadBalancer } from "./load-balancers.js";
+import type { Listen, LoadBalancer } from "./load-balancer.js";
 import { Loopback } from "./loopback.js";
-import type { DemoOptions } from "./options.js";
+import { startNginx } from "./nginx.js";
+import type { DemoOptions, ProxyName } from "./options.js";
 import type { Phase } from "./phase.js";
 import { summary, verdict } from "./report.js";
 import type { Screen } from "./screen.js";
 import { firstNodes, runScript, scriptedSteps } from "./script.js";
 import { Stage } from "./stage.js";
-import { statusLine } from "./status-line.js";
 import type { Outcome } from "./tally.js";
+import { keyWords } from "./wish.js";
 import { Workshop } from "./workshop.js";
 import { followFile, type LineChanges } from "./written-file.js";
+
+/** The length of all bars together. */
+const blocks = 16;
 
 /** How long the processes get to end by themselves. */
 const endBound: Millis = 2_000;
@@ -133,4 +140,50 @@ export class Demo {
     for (const line of removed) this.#tell("handler", this.#screen.paint(`- ${line}`, "red"));
     for (const line of added) this.#tell("handler", this.#screen.paint(`+ ${line}`, "green"));
   }
+}
+
+/** Starts the proxy called `name`. Throws OperatorError if it is not installed or does not start. */
+async function startLoadBalancer(
+  name: ProxyName,
+  children: Children,
+  workshop: Workshop,
+  listen: Listen,
+  tell: (who: string, text: string) => void,
+): Promise<LoadBalancer> {
+  const installed = (wanted: ProxyName) =>
+    name === wanted || name === "auto" ? workshop.find(wanted) : undefined;
+  const haproxy = installed("haproxy");
+  if (haproxy !== undefined) return startHaproxy(haproxy, children, workshop, listen);
+  const nginx = installed("nginx");
+  if (nginx !== undefined) return startNginx(nginx, children, workshop, listen);
+  if (name === "haproxy" || name === "nginx") {
+    throw new OperatorError(`--proxy ${name}: ${name} is not installed`);
+  }
+  if (name === "auto")
+    tell("demo", "neither haproxy nor nginx is installed: taking its own balancer");
+  return startBuiltin(children, workshop, listen);
+}
+
+/**
+ * How things are, in parts of falling importance: each node's share of the answers since the last
+ * call, how many requests were lost in all, and the keys. `choice` is undefined without keys.
+ */
+function statusLine(
+  cluster: Pick<Cluster, "running">,
+  stage: Pick<Stage, "takeRecent" | "phases">,
+  choice: { readonly chosen: string | undefined } | undefined,
+  screen: Pick<Screen, "paint" | "paintName">,
+): string[] {
+  const recent = stage.takeRecent();
+  const names = new Set([...cluster.running, ...[...recent.answeredBy.keys()].sort()]);
+  const parts = [...names].map((name) => {
+    const share = (recent.answeredBy.get(name) ?? 0) / Math.max(1, recent.answered);
+    const title = name === choice?.chosen ? screen.paint(name, "inverse") : name;
+    return `${title} ${screen.paintName(name, "█".repeat(Math.round(share * blocks)))} `;
+  });
+  const lost = stage.phases.reduce((sum, phase) => sum + phase.tally.lost, 0);
+  const losses = screen.paint(`lost ${lost}`, lost > 0 ? "red" : "green");
+  if (choice === undefined) return [...parts, ` ${losses}`];
+  const keys = keyWords.map((word) => screen.paint(word[0] ?? "", "bold") + word.slice(1));
+  return [...parts, ` ${losses}  `, keys.join(" ")];
 }

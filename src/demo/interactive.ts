@@ -2,7 +2,6 @@ import type { ReadStream } from "node:tty";
 import { reasonOf } from "../base/errors.js";
 import type { Millis } from "../base/units.js";
 import type { Cluster, Step } from "./cluster.js";
-import { readKeys } from "./keys.js";
 import { formatSeconds } from "./report.js";
 import type { Screen } from "./screen.js";
 import type { Stage } from "./stage.js";
@@ -100,4 +99,17 @@ export class Interactive {
       this.#screen.tell(step.name, reasonOf(error));
     }
   }
+}
+
+/** Hands each key to `onKey` as it is pressed; returns what gives the terminal back. */
+function readKeys(input: ReadStream, onKey: (key: string) => void): () => void {
+  const handle = (text: string) => {
+    for (const key of text) onKey(key);
+  };
+  input.setRawMode(true);
+  input.setEncoding("utf8").on("data", handle).resume();
+  return () => {
+    input.off("data", handle).pause();
+    input.setRawMode(false);
+  };
 }

@@ -1,7 +1,7 @@
 import { constants } from "node:os";
 import { inspect } from "node:util";
 import { OperatorError } from "../base/errors.js";
-import { runBalancer } from "./balancer-process.js";
+import { runBalancer } from "./balancer.js";
 import { Demo } from "./demo.js";
 import { helpText, parseOptions } from "./options.js";
 import { Screen } from "./screen.js";

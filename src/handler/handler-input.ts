@@ -4,7 +4,13 @@ import type { Bytes } from "../base/units.js";
 import type { Member, SerfEvent } from "../serf/events.js";
 import type { Environment } from "../system/process-group.js";
 import { encodeText } from "../wire/text.js";
-import { secretVariables } from "./secret-variables.js";
+
+/** The agent's own variables that no handler may inherit: those of its options that are secret. */
+export const secretVariables: ReadonlySet<string> = new Set([
+  "GOSSIPD_ENCRYPT_KEY",
+  "GOSSIPD_RPC_AUTH",
+  "GOSSIPD_HTTP_TOKEN",
+]);
 
 /** What a state handler is run for: no event, but all members that match. */
 export interface StateNews {

@@ -1,13 +1,19 @@
 import { chmodSync } from "node:fs";
-import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
+import {
+  createServer,
+  type IncomingMessage,
+  type Server,
+  type ServerResponse,
+  STATUS_CODES,
+} from "node:http";
 import type { Socket } from "node:net";
+import type { Duplex } from "node:stream";
 import { formatHostPort } from "../base/address.js";
 import { OperatorError, reasonOf } from "../base/errors.js";
 import { lateModule } from "../base/late-module.js";
 import { Places } from "../base/places.js";
 import { systemFault } from "../base/system-texts.js";
 import type { Answer, AppParts } from "./app.js";
-import { answerClientError } from "./client-error.js";
 import { Connection, type Unsent } from "./connection.js";
 import { feedEvents } from "./event-feed.js";
 import { EventLog } from "./event-log.js";
@@ -15,7 +21,6 @@ import { EventStreams } from "./event-streams.js";
 import type { HttpHost } from "./host.js";
 import { type HttpLimits, httpLimits } from "./limits.js";
 import { Refusal } from "./refusal.js";
-import { Turns } from "./turns.js";
 import { withPrivateUmask, yieldStaleSocket } from "./unix-socket.js";
 
 export type HttpAddress =
@@ -221,4 +226,65 @@ function listening(server: Server, where: object, name: string): Promise<void> {
       resolve();
     });
   });
+}
+
+/** What is no HTTP, too large, or too slow: answered in the form of all other refusals, if possible. */
+function answerClientError(error: NodeJS.ErrnoException, socket: Duplex): void {
+  if (!socket.writable || error.code === "ECONNRESET" || error.code === "EPIPE") {
+    socket.destroy();
+    return;
+  }
+  const { body, status } = refusalOf(error.code);
+  const text = JSON.stringify(body);
+  const head = [
+    `HTTP/1.1 ${status} ${STATUS_CODES[status] ?? ""}`,
+    "Connection: close",
+    "Content-Type: application/json",
+    `Content-Length: ${Buffer.byteLength(text)}`,
+  ];
+  socket.end(`${head.join("\r\n")}\r\n\r\n${text}`, () => socket.destroy());
+}
+
+function refusalOf(code: string | undefined): Refusal {
+  switch (code) {
+    case "HPE_HEADER_OVERFLOW":
+      return new Refusal(431, "the headers of the request are too long");
+    case "ERR_HTTP_REQUEST_TIMEOUT":
+      return new Refusal(408, "the request was not complete in time");
+    default:
+      return new Refusal(400, "the request is no HTTP that is understood here");
+  }
+}
+
+/**
+ * Starts one piece of work in each turn of the event loop: however many requests come in one packet,
+ * gossip is heard between any two.
+ */
+class Turns {
+  /** At most `limit`. */
+  readonly #waiting: (() => void)[] = [];
+  readonly #limit: number;
+
+  constructor(limit: number) {
+    this.#limit = limit;
+  }
+
+  /** False if too much waits already. */
+  take(work: () => void): boolean {
+    if (this.#waiting.length >= this.#limit) return false;
+    this.#waiting.push(work);
+    if (this.#waiting.length === 1) setImmediate(() => this.#next());
+    return true;
+  }
+
+  #next(): void {
+    const [work] = this.#waiting;
+    try {
+      work?.();
+    } finally {
+      this.#waiting.shift();
+      // What is set here runs in the next turn, after sockets were read.
+      if (this.#waiting.length > 0) setImmediate(() => this.#next());
+    }
+  }
 }

@@ -1,3 +1,4 @@
+import { compareTexts } from "../base/compare-texts.js";
 import type { Instant, Millis } from "../base/units.js";
 
 /** A member of the cluster as the load balancer's part sees it: from the agent, or over its RPC. */
@@ -173,4 +174,9 @@ export interface Plan {
   readonly waits: readonly string[];
   /** When to look again because of {@link waits}. */
   readonly lookAgain: Millis | undefined;
+}
+
+/** The order of servers in an observation. */
+export function byPoolAndName(one: ServedServer, other: ServedServer): number {
+  return compareTexts(one.pool, other.pool) || compareTexts(one.name, other.name);
 }

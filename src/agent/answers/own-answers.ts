@@ -1,11 +1,19 @@
 import { OperatorError, reasonOf } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
+import { stateTag } from "../../base/member-state.js";
 import type { Bytes } from "../../base/units.js";
 import type { QueryEvent } from "../../serf/events.js";
 import { encodeText } from "../../wire/text.js";
-import { parseStateOrder, stateChange, stateFault } from "../state-order.js";
 import type { TagKeeper } from "../tag-keeper.js";
 import type { PeerAnswer, PeerAnswers } from "./insight.js";
+
+const states: ReadonlySet<string> = new Set(["ready", "draining", "maint", "starting"]);
+
+/** What the query `lb-state` asks of one member. */
+interface StateOrder {
+  readonly node: string;
+  readonly state: string;
+}
 
 export interface OwnAnswersParts {
   /** Of the component `agent`. */
@@ -103,4 +111,27 @@ export class OwnAnswers {
       this.#parts.log.debug({ query: name, reason: thrown.message }, "query was not answered");
     }
   }
+}
+
+/** Reads `NODE STATE`; undefined if it is nothing of the kind. A name may have blanks in it. */
+function parseStateOrder(payload: Bytes): StateOrder | undefined {
+  const [, node, state] = /^(.*) (\S+)\n?$/s.exec(new TextDecoder().decode(payload)) ?? [];
+  if (node === undefined || state === undefined) return undefined;
+  return { node, state };
+}
+
+/** What is wrong with a state, or undefined. */
+function stateFault(state: string): string | undefined {
+  if (states.has(state)) return undefined;
+  return `there is no state ${JSON.stringify(state.slice(0, 100))}, but ${[...states].join(", ")}`;
+}
+
+/** How a member's tags have to change: ready is what a member is that has no such tag. */
+function stateChange(state: string): {
+  readonly set: ReadonlyMap<string, string>;
+  readonly remove: readonly string[];
+} {
+  return state === "ready"
+    ? { set: new Map(), remove: [stateTag] }
+    : { set: new Map([[stateTag, state]]), remove: [] };
 }

@@ -2,7 +2,7 @@ import { canonicalIp } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
 import type { Instant } from "../../base/units.js";
 import type { Observation, ServedServer } from "../model.js";
-import { byPoolAndName } from "../served-order.js";
+import { byPoolAndName } from "../model.js";
 import { processOf, stateRows, statRows } from "./answers.js";
 import type { ServerLine } from "./server-lines.js";
 import type { MasterSocket, RuntimeSocket } from "./sockets.js";

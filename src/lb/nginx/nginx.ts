@@ -10,8 +10,8 @@ import { findBlocks, markersOf, replaceBlocks, withBlocksOf } from "../file/mark
 import { renderTemplate } from "../file/template.js";
 import type { Manner } from "../manner.js";
 import type { Desired, Observation, Plan, ServedServer } from "../model.js";
+import { byPoolAndName } from "../model.js";
 import type { Proxy, ProxyDeps } from "../proxy.js";
-import { byPoolAndName } from "../served-order.js";
 import { SoughtProcess } from "../sought-process.js";
 import { checkNginx } from "./check.js";
 import { confirmGeneration } from "./generation.js";

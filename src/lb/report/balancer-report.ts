@@ -8,9 +8,8 @@ import type { Sync } from "../machine/sync.js";
 import type { Desired, Refusal } from "../model.js";
 import type { Decision } from "../policy/decision.js";
 import type { Audit } from "./audit.js";
-import { PoolTable } from "./pool-status.js";
+import { PoolTable, ServedNodes } from "./pool-status.js";
 import { RefusalLog } from "./refusal-log.js";
-import { ServedNodes } from "./served-nodes.js";
 import type { BalancerCondition, BalancerStatus, LastRound, NextAction } from "./status.js";
 import { unservedIn, unservedText, waitOf } from "./unserved.js";
 
