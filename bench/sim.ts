@@ -2,7 +2,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { availableParallelism } from "node:os";
 import { performance } from "node:perf_hooks";
 import { parseArgs } from "node:util";
-import type { Plan } from "#sim/plan.js";
+import type { TrialPlan } from "#sim/plan.js";
 import { explain, formatPlan, planOf, withSteps } from "#sim/report.js";
 import { simulate } from "#sim/trial.js";
 import { Ordered } from "./sim-order.js";
@@ -32,7 +32,7 @@ interface Arguments {
   readonly jobs: number;
   readonly digests: boolean;
   /** One alone, and how it is named in a command. */
-  readonly plan: { readonly whole: Plan; readonly which: string } | undefined;
+  readonly plan: { readonly whole: TrialPlan; readonly which: string } | undefined;
   readonly steps: readonly number[] | undefined;
   readonly save: string | undefined;
 }
@@ -72,7 +72,7 @@ function readArguments(): Arguments {
 
 function readPlan(seed: string | undefined, file: string | undefined): Arguments["plan"] {
   if (file !== undefined) {
-    return { whole: JSON.parse(readFileSync(file, "utf8")) as Plan, which: `--plan ${file}` };
+    return { whole: JSON.parse(readFileSync(file, "utf8")) as TrialPlan, which: `--plan ${file}` };
   }
   if (seed === undefined) return undefined;
   return { whole: planOf(numberOf(seed, 0), undefined), which: `--seed ${seed}` };

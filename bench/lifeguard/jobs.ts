@@ -1,6 +1,6 @@
 import {
   type Anomaly,
-  type Detection,
+  type DetectionLatency,
   type IntervalCell,
   type IntervalCounts,
   type LifeguardConfiguration,
@@ -21,7 +21,7 @@ export interface Job {
 export interface JobResult {
   readonly job: Job;
   readonly counts: IntervalCounts | undefined;
-  readonly detections: readonly (Detection | null)[] | undefined;
+  readonly detections: readonly (DetectionLatency | null)[] | undefined;
 }
 
 const parts = (probe: boolean, suspicion: boolean, buddy: boolean) => ({ probe, suspicion, buddy });

@@ -1,4 +1,4 @@
-import type { Anomaly, Detection, IntervalCounts } from "#sim/lifeguard.js";
+import type { Anomaly, DetectionLatency, IntervalCounts } from "#sim/lifeguard.js";
 import { type ConfigurationName, configurationNames, type JobResult } from "./jobs.js";
 import { paperFigures, paperRuns, paperTuning } from "./paper.js";
 
@@ -79,7 +79,7 @@ function detection(results: readonly JobResult[]): string {
     const all = results.flatMap(({ detections, job }) =>
       job.configuration === name ? (detections ?? []) : [],
     );
-    const found = all.filter((one): one is Detection => one !== null);
+    const found = all.filter((one): one is DetectionLatency => one !== null);
     if (all.length === 0) return [];
     const cells = (["first", "full"] as const).flatMap((what) => {
       const times = found.map((one) => one[what]).sort((one, other) => one - other);

@@ -5,7 +5,7 @@ import { openPacket } from "#wire/envelope.js";
 import { decodePacket, encodePacketMessage } from "#wire/packet.js";
 import { encodeSerfMessage, encodeTags } from "#wire/serf-codec.js";
 import { StreamReader, type StreamSealing, sealStream } from "#wire/stream.js";
-import type { MemberState } from "#wire/swim-messages.js";
+import type { PushedMember } from "#wire/swim-messages.js";
 import { gossipPort } from "./bench-agent.js";
 
 /** memberlist's and Serf's protocol versions, as both programs announce them. */
@@ -82,7 +82,7 @@ export class Crowd {
     this.#tcp.close();
   }
 
-  #member(index: number): MemberState {
+  #member(index: number): PushedMember {
     const tags = new Map([
       ["role", "web"],
       ["port", "8080"],

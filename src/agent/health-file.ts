@@ -1,7 +1,7 @@
 import { readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { uptime } from "node:os";
 import { type Millis, seconds } from "../base/units.js";
-import { type Standing, verdictOn } from "../observe/health.js";
+import { type HealthFacts, verdictOn } from "../observe/health.js";
 import { systemCode } from "./disk/system-errors.js";
 import type { AgentPart } from "./part.js";
 import { schedule } from "./timers.js";
@@ -20,7 +20,7 @@ const leastRest: Millis = 100;
 export interface HealthFileParts {
   /** Where clients on this host reach the agent. */
   readonly address: () => string;
-  readonly standing: () => Standing;
+  readonly standing: () => HealthFacts;
 }
 
 /**

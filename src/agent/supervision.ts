@@ -5,7 +5,11 @@ import { askAll } from "../supervise/ask.js";
 import { type Check, parseChecks } from "../supervise/checks.js";
 import { Guard } from "../supervise/guard.js";
 import { parseRestartPolicy, parseStopSignal } from "../supervise/restart-policy.js";
-import { type Condition, Supervisor, type SupervisorRule } from "../supervise/supervisor.js";
+import {
+  type ApplicationCondition,
+  Supervisor,
+  type SupervisorRule,
+} from "../supervise/supervisor.js";
 import type { Companion, CompanionHost, CompanionMaker } from "./companion.js";
 import type { Settings } from "./config/settings.js";
 import { now } from "./net/driver.js";
@@ -16,7 +20,7 @@ export function supervision(program: string, args: readonly string[]): Companion
   return (settings) => new Supervised(settings, program, args);
 }
 
-const notBegun: Condition = {
+const notBegun: ApplicationCondition = {
   phase: "waiting",
   pid: null,
   restarts: 0,

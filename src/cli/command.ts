@@ -113,7 +113,7 @@ export interface Subcommand {
 }
 
 /** A command as the program's usage lists it. */
-export interface Entry {
+export interface CommandEntry {
   readonly name: string;
   readonly summary: string;
   /** Loads the file of the command, and nothing of the others. */

@@ -4,11 +4,11 @@ import { causalOrder, type Finding } from "../doctor/finding.js";
 import { escapeControls, toJson } from "./output.js";
 
 /** `unable`: no fault was found, but not all could be looked at. */
-type Verdict = "well" | "faults" | "unable";
+type DiagnosisResult = "well" | "faults" | "unable";
 
-const exitCodes: Readonly<Record<Verdict, number>> = { well: 0, faults: 1, unable: 2 };
+const exitCodes: Readonly<Record<DiagnosisResult, number>> = { well: 0, faults: 1, unable: 2 };
 
-function verdictOf({ findings, cutOff }: Diagnosis): Verdict {
+function verdictOf({ findings, cutOff }: Diagnosis): DiagnosisResult {
   if (findings.some(({ result }) => result === "fail")) return "faults";
   return cutOff.length > 0 ? "unable" : "well";
 }
@@ -78,7 +78,7 @@ function block({ about, found, cause, remedy }: Finding, number: number | undefi
 }
 
 function summary(
-  verdict: Verdict,
+  verdict: DiagnosisResult,
   warned: boolean,
   well: number,
   skipped: number,

@@ -1,8 +1,8 @@
-import type { Entry } from "./command.js";
+import type { CommandEntry } from "./command.js";
 
 interface Group {
   readonly title: string;
-  readonly entries: readonly Entry[];
+  readonly entries: readonly CommandEntry[];
 }
 
 /** All commands, by what people want with them; the ones that most people need first. */
@@ -179,7 +179,7 @@ const groups: readonly Group[] = [
   },
 ];
 
-export const registry: readonly Entry[] = groups.flatMap(({ entries }) => entries);
+export const registry: readonly CommandEntry[] = groups.flatMap(({ entries }) => entries);
 
 /** The text that lists the commands. */
 export function programUsage(program: string): string {

@@ -1,6 +1,6 @@
 import { OperatorError } from "../base/errors.js";
 import { type Millis, seconds } from "../base/units.js";
-import type { Order, ProfileName, SizeOrder } from "../simulate/job.js";
+import type { ProfileName, ScenarioOrder, SizeOrder } from "../simulate/job.js";
 import { type NetworkName, networkOf, networks } from "../simulate/networks.js";
 import type { Arguments, OptionSpec } from "./command.js";
 import { formatOption } from "./output.js";
@@ -170,7 +170,7 @@ export function readOrders(args: Arguments): readonly SizeOrder[] {
   return sizes.map((nodes) => {
     const order = { ...common, ...fatesOf(args, nodes), start: startOf(args, nodes) };
     const others = Array.from({ length: repeat - 1 }, (_, index) => seed + index + 1);
-    return [{ ...order, seed }, ...others.map((one): Order => ({ ...order, seed: one }))];
+    return [{ ...order, seed }, ...others.map((one): ScenarioOrder => ({ ...order, seed: one }))];
   });
 }
 
@@ -183,11 +183,11 @@ function nodesOf(args: Arguments): number[] {
   });
 }
 
-function startOf(args: Arguments, nodes: number): Order["start"] {
+function startOf(args: Arguments, nodes: number): ScenarioOrder["start"] {
   return word(args, "start", starts, nodes <= mostColdNodes ? "cold" : "settled");
 }
 
-function conditionsOf(args: Arguments, profile: ProfileName): Order["conditions"] {
+function conditionsOf(args: Arguments, profile: ProfileName): ScenarioOrder["conditions"] {
   const { jitter, latency, tail } =
     networks[word(args, "network", networkNames, networkOf[profile])];
   return {
@@ -212,7 +212,7 @@ function lossOf(args: Arguments): number {
 function fatesOf(
   args: Arguments,
   nodes: number,
-): Pick<Order, "nodes" | "killed" | "hostsLost" | "leaving" | "stalled"> {
+): Pick<ScenarioOrder, "nodes" | "killed" | "hostsLost" | "leaving" | "stalled"> {
   // The smallest groups have nobody to spare.
   const usual = nodes < 5 ? 0 : 1;
   const fates = {

@@ -151,7 +151,8 @@ function report(
     return 0;
   }
   const sorted = answers.toSorted((one, other) => compareTexts(nameOf(one), nameOf(other)));
-  for (const answer of sorted) terminal.out(`${nameOf(answer)}: ${wordsOf(answer, wanted)}\n`);
+  for (const answer of sorted)
+    terminal.out(`${nameOf(answer)}: ${describeAcknowledgement(answer, wanted)}\n`);
   const missing = sorted.filter(({ done }) => !done);
   if (missing.length === 0) {
     terminal.out(`${escapeControls(node)} ${outcome}\n`);
@@ -167,7 +168,7 @@ function nameOf({ balancer, member }: Acknowledgement): string {
   return escapeControls(balancer === "" ? member : `${balancer} on ${member}`);
 }
 
-function wordsOf({ done, inUse, state }: Acknowledgement, wanted: Wanted): string {
+function describeAcknowledgement({ done, inUse, state }: Acknowledgement, wanted: Wanted): string {
   if (state === undefined) return "no answer";
   if (state === "unknown") return "unknown, its proxy cannot be asked";
   if (state === "out" && wanted === "serving" && done) return "out, as it is not in its pools";
@@ -178,5 +179,5 @@ function wordsOf({ done, inUse, state }: Acknowledgement, wanted: Wanted): strin
 /** Who is still waited for, in one line. */
 function waitingText(state: readonly Acknowledgement[]): string {
   const waiting = state.filter(({ done }) => !done);
-  return `Waiting for ${waiting.map((one) => `${nameOf(one)} (${wordsOf(one, "out")})`).join(", ")}`;
+  return `Waiting for ${waiting.map((one) => `${nameOf(one)} (${describeAcknowledgement(one, "out")})`).join(", ")}`;
 }

@@ -6,7 +6,7 @@ import type { Workshop } from "./workshop.js";
 /** How long an agent may take to start and to join. */
 const startBound: Millis = 15_000;
 
-export interface AgentOptions {
+export interface DemoAgentOptions {
   readonly name: string;
   readonly ip: string;
   readonly port: number;
@@ -55,7 +55,7 @@ export function readComplaint(line: string): string | undefined {
 export async function startAgent(
   children: Children,
   workshop: Workshop,
-  options: AgentOptions,
+  options: DemoAgentOptions,
 ): Promise<DemoProcess> {
   const said = { running: false, joined: options.join === undefined };
   const rpc = `${options.ip}:${options.rpcPort}`;
@@ -71,7 +71,7 @@ export async function startAgent(
   return child;
 }
 
-function agentArgs(options: AgentOptions): string[] {
+function agentArgs(options: DemoAgentOptions): string[] {
   const { name, ip, port, rpcPort, tags, join, handler } = options;
   const args = ["agent", "-node", name, "-bind", `${ip}:${port}`];
   args.push("-rpc-addr", `${ip}:${rpcPort}`);

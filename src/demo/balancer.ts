@@ -23,7 +23,7 @@ const answerTimeout: Millis = 5_000;
  * way, and these are finished. A backend that refuses the connection costs no request: the next one
  * is asked. One that breaks off later does, since nobody knows what it already did.
  */
-export class Balancer {
+export class BuiltinBalancer {
   readonly server: Server = createServer((incoming, response) => this.#serve(incoming, response));
   #backends: readonly Backend[] = [];
   #next = 0;
@@ -100,7 +100,7 @@ function refuse(response: ServerResponse, status: number, why: string): void {
  */
 export function runBalancer(args: readonly string[]): void {
   const [ip = "", port = "", statusPort = "", list = ""] = args;
-  const balancer = new Balancer();
+  const balancer = new BuiltinBalancer();
   const read = () => {
     try {
       balancer.use(parseBackendList(readFileSync(list, "utf8")));

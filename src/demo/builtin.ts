@@ -2,7 +2,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { shellQuoted } from "../base/shell-words.js";
 import type { Children } from "./children.js";
-import { ask, type Listen, type LoadBalancer, startBound } from "./load-balancer.js";
+import { ask, type DemoProxy, type Listen, startBound } from "./load-balancer.js";
 import { untilReady } from "./patience.js";
 import { demoProgram, packageRoot, type Workshop } from "./workshop.js";
 
@@ -11,7 +11,7 @@ export async function startBuiltin(
   children: Children,
   workshop: Workshop,
   listen: Listen,
-): Promise<LoadBalancer> {
+): Promise<DemoProxy> {
   const { ip, port, statusPort } = listen;
   const list = workshop.file("backends");
   writeFileSync(list, "");

@@ -1,7 +1,7 @@
 import { readComplaint, readNews, startAgent } from "./agent.js";
 import type { Children } from "./children.js";
-import { after, type Change, type Expectation } from "./expectation.js";
-import type { LoadBalancer } from "./load-balancer.js";
+import { after, type ClusterChange, type ExpectedServers } from "./expectation.js";
+import type { DemoProxy } from "./load-balancer.js";
 import type { Loopback } from "./loopback.js";
 import { WebNode, type WebNodePlace } from "./web-node.js";
 import type { Workshop } from "./workshop.js";
@@ -10,14 +10,14 @@ import type { Workshop } from "./workshop.js";
 const balancerHost = 10;
 
 /** What a user may ask for. Where a node goes is for the cluster to say. */
-export interface Step {
-  readonly kind: Change["kind"];
+export interface DemoStep {
+  readonly kind: ClusterChange["kind"];
   readonly name: string;
 }
 
 /** A step and where it happens. */
-export interface Plan {
-  readonly change: Change;
+export interface PlacedChange {
+  readonly change: ClusterChange;
   /** Of a node that starts. */
   readonly place: WebNodePlace | undefined;
 }
@@ -26,7 +26,7 @@ export interface ClusterParts {
   readonly children: Children;
   readonly workshop: Workshop;
   readonly loopback: Loopback;
-  readonly proxy: LoadBalancer;
+  readonly proxy: DemoProxy;
   /** SIGTERM, or what makes the agent leave that stands in for gossipd. */
   readonly leaveSignal: NodeJS.Signals;
   /** True if a name may return elsewhere soon after it failed. */
@@ -36,7 +36,7 @@ export interface ClusterParts {
 
 /** The nodes of the demo: what runs, what was stopped, and what the balancer should serve. */
 export class Cluster {
-  expected: Expectation = new Map();
+  expected: ExpectedServers = new Map();
   readonly #parts: ClusterParts;
   readonly #running = new Map<string, WebNode>();
   /** Nodes that are gone and may return, the last one last. */
@@ -90,7 +90,7 @@ export class Cluster {
   }
 
   /** Decides where `step` happens, and expects its outcome from now on. */
-  async plan(step: Step): Promise<Plan> {
+  async plan(step: DemoStep): Promise<PlacedChange> {
     const { kind, name } = step;
     if (kind === "stop" || kind === "kill") {
       this.expected = after(this.expected, { kind, name });
@@ -103,7 +103,7 @@ export class Cluster {
   }
 
   /** The part of a change that the balancer is to follow. */
-  async begin({ change, place }: Plan): Promise<void> {
+  async begin({ change, place }: PlacedChange): Promise<void> {
     const { children, workshop, leaveSignal, tell } = this.#parts;
     if (place !== undefined) {
       const node = await WebNode.start(children, workshop, place, this.#seed);
@@ -125,7 +125,7 @@ export class Cluster {
   }
 
   /** What may only be done once the balancer has followed, and sends `node` nothing any more. */
-  async finish({ change }: Plan): Promise<void> {
+  async finish({ change }: PlacedChange): Promise<void> {
     const node = this.#running.get(change.name);
     if (change.kind !== "stop" || node === undefined) return;
     this.#running.delete(change.name);

@@ -7,16 +7,16 @@ import { Cluster } from "./cluster.js";
 import { startHaproxy } from "./haproxy.js";
 import { Interactive } from "./interactive.js";
 import { Load } from "./load.js";
-import type { Listen, LoadBalancer } from "./load-balancer.js";
+import type { DemoProxy, Listen } from "./load-balancer.js";
 import { Loopback } from "./loopback.js";
 import { startNginx } from "./nginx.js";
 import type { DemoOptions, ProxyName } from "./options.js";
 import type { Phase } from "./phase.js";
 import { summary, verdict } from "./report.js";
-import type { Screen } from "./screen.js";
+import type { DemoScreen } from "./screen.js";
 import { firstNodes, runScript, scriptedSteps } from "./script.js";
 import { Stage } from "./stage.js";
-import type { Outcome } from "./tally.js";
+import type { RequestOutcome } from "./tally.js";
 import { keyWords } from "./wish.js";
 import { Workshop } from "./workshop.js";
 import { followFile, type LineChanges } from "./written-file.js";
@@ -36,14 +36,14 @@ const clients = { fresh: 6, kept: 6, pause: 30 } as const;
 /** One run: everything is started, shown, and taken away again. */
 export class Demo {
   readonly #options: DemoOptions;
-  readonly #screen: Screen;
+  readonly #screen: DemoScreen;
   readonly #children = new Children();
   #workshop: Workshop | undefined;
   #ending = false;
   /** What is to be undone, the last first. At most one for each part of the demo. */
   readonly #undo: (() => void)[] = [];
 
-  constructor(options: DemoOptions, screen: Screen) {
+  constructor(options: DemoOptions, screen: DemoScreen) {
     this.#options = options;
     this.#screen = screen;
   }
@@ -75,7 +75,7 @@ export class Demo {
     const stage = new Stage(cluster, proxy, this.#tell);
     this.#undo.push(() => stage.close());
     await stage.open(firstNodes);
-    const onOutcome = (outcome: Outcome) => stage.handleOutcome(outcome);
+    const onOutcome = (outcome: RequestOutcome) => stage.handleOutcome(outcome);
     const load = new Load({ ip, port, ...clients, onOutcome });
     this.#undo.push(() => load.stop());
     load.start();
@@ -149,7 +149,7 @@ async function startLoadBalancer(
   workshop: Workshop,
   listen: Listen,
   tell: (who: string, text: string) => void,
-): Promise<LoadBalancer> {
+): Promise<DemoProxy> {
   const installed = (wanted: ProxyName) =>
     name === wanted || name === "auto" ? workshop.find(wanted) : undefined;
   const haproxy = installed("haproxy");
@@ -172,7 +172,7 @@ function statusLine(
   cluster: Pick<Cluster, "running">,
   stage: Pick<Stage, "takeRecent" | "phases">,
   choice: { readonly chosen: string | undefined } | undefined,
-  screen: Pick<Screen, "paint" | "paintName">,
+  screen: Pick<DemoScreen, "paint" | "paintName">,
 ): string[] {
   const recent = stage.takeRecent();
   const names = new Set([...cluster.running, ...[...recent.answeredBy.keys()].sort()]);

@@ -1,17 +1,17 @@
 import type { Instant, Millis } from "../base/units.js";
 
 /** What the balancer should serve: the address (`ip:port`) of each web node, by name. */
-export type Expectation = ReadonlyMap<string, string>;
+export type ExpectedServers = ReadonlyMap<string, string>;
 
 /** What is done to the cluster. */
-export type Change =
+export type ClusterChange =
   | { readonly kind: "add"; readonly name: string; readonly address: string }
   | { readonly kind: "stop"; readonly name: string }
   | { readonly kind: "kill"; readonly name: string }
   | { readonly kind: "return"; readonly name: string; readonly address: string };
 
 /** What the balancer should serve once it has followed `change`. */
-export function after(expected: Expectation, change: Change): Expectation {
+export function after(expected: ExpectedServers, change: ClusterChange): ExpectedServers {
   const next = new Map(expected);
   switch (change.kind) {
     case "add":
@@ -26,7 +26,7 @@ export function after(expected: Expectation, change: Change): Expectation {
 }
 
 /** True if nobody needs to notice: the node could say what was coming. */
-export function isPlanned(change: Change): boolean {
+export function isPlanned(change: ClusterChange): boolean {
   return change.kind !== "kill";
 }
 
@@ -46,7 +46,7 @@ const handlerBound: Millis = 3_000;
  * the suspicion, which is at its minimum once the others have confirmed it (SWIM section 4.3,
  * Lifeguard).
  */
-export function settleBound(change: Change, members: number): Millis {
+export function settleBound(change: ClusterChange, members: number): Millis {
   const follow = lan.coalesce + handlerBound;
   if (isPlanned(change)) return follow + 6_000;
   const rounds = 2 * members - 3 + 1;
@@ -55,7 +55,7 @@ export function settleBound(change: Change, members: number): Millis {
 }
 
 /** In what `served` differs from `expected`, a sentence for each address; none if they are equal. */
-export function differences(expected: Expectation, served: readonly string[]): string[] {
+export function differences(expected: ExpectedServers, served: readonly string[]): string[] {
   const found: string[] = [];
   const known = new Set(expected.values());
   for (const [name, address] of expected) {
@@ -78,17 +78,17 @@ const silenceBound: Millis = 2_000;
  * (to settle), and from then on any other view is wrong. On the way it may not lose a backend that
  * has nothing to do with the change.
  */
-export class Watch {
-  readonly expected: Expectation;
+export class ExpectationWatch {
+  readonly expected: ExpectedServers;
   /** Sentences; a fault that lasts is told once. At most {@link faultLimit}. */
   readonly faults: string[] = [];
   settledAt: Instant | undefined;
   readonly began: Instant;
   readonly bound: Millis;
-  readonly #bystanders: Expectation;
+  readonly #bystanders: ExpectedServers;
   #lastHeard: Instant;
 
-  constructor(before: Expectation, expected: Expectation, began: Instant, bound: Millis) {
+  constructor(before: ExpectedServers, expected: ExpectedServers, began: Instant, bound: Millis) {
     this.expected = expected;
     this.#bystanders = new Map(
       [...expected].filter(([name, address]) => before.get(name) === address),

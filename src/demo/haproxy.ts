@@ -4,7 +4,7 @@ import { connect } from "node:net";
 import { join } from "node:path";
 import { shellQuoted } from "../base/shell-words.js";
 import type { Children } from "./children.js";
-import { type Listen, type LoadBalancer, startBound } from "./load-balancer.js";
+import { type DemoProxy, type Listen, startBound } from "./load-balancer.js";
 import { untilReady } from "./patience.js";
 import { packageRoot, type Workshop } from "./workshop.js";
 
@@ -14,7 +14,7 @@ export async function startHaproxy(
   children: Children,
   workshop: Workshop,
   listen: Listen,
-): Promise<LoadBalancer> {
+): Promise<DemoProxy> {
   const config = workshop.file("haproxy.cfg");
   const stats = workshop.file("stats.sock");
   const master = workshop.file("master.sock");

@@ -1,9 +1,9 @@
 import type { ReadStream } from "node:tty";
 import { reasonOf } from "../base/errors.js";
 import type { Millis } from "../base/units.js";
-import type { Cluster, Step } from "./cluster.js";
+import type { Cluster, DemoStep } from "./cluster.js";
 import { formatSeconds } from "./report.js";
-import type { Screen } from "./screen.js";
+import type { DemoScreen } from "./screen.js";
 import type { Stage } from "./stage.js";
 import { digits, keyLines, nodeName, readWish } from "./wish.js";
 
@@ -22,9 +22,9 @@ export class Interactive {
   #steps: Promise<void> = Promise.resolve();
   readonly #cluster: Cluster;
   readonly #stage: Stage;
-  readonly #screen: Screen;
+  readonly #screen: DemoScreen;
 
-  constructor(cluster: Cluster, stage: Stage, screen: Screen) {
+  constructor(cluster: Cluster, stage: Stage, screen: DemoScreen) {
     this.#cluster = cluster;
     this.#stage = stage;
     this.#screen = screen;
@@ -73,7 +73,7 @@ export class Interactive {
     for (const line of keyLines) this.#screen.tell("keys", line);
   }
 
-  #enqueue(step: Step): void {
+  #enqueue(step: DemoStep): void {
     if (this.#waiting >= waitingLimit) return;
     if (step.kind === "add") this.#awaited.add(step.name);
     this.#waiting += 1;
@@ -85,7 +85,7 @@ export class Interactive {
     });
   }
 
-  async #perform(step: Step): Promise<void> {
+  async #perform(step: DemoStep): Promise<void> {
     // Keys that were pressed in a hurry may ask for a node that is gone by now.
     const { running, gone } = this.#cluster;
     const from = step.kind === "return" ? gone : running;

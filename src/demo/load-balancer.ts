@@ -15,7 +15,7 @@ export interface Listen {
 }
 
 /** A load balancer that the demo started, and how to have it follow the cluster. */
-export interface LoadBalancer {
+export interface DemoProxy {
   /** `HAProxy 2.6.12`. */
   readonly title: string;
   /** The event handler for the agent beside it, and the environment that the handler needs. */

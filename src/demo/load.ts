@@ -1,7 +1,7 @@
 import { Agent, type IncomingMessage, request } from "node:http";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Millis } from "../base/units.js";
-import type { Outcome } from "./tally.js";
+import type { RequestOutcome } from "./tally.js";
 
 /** How long a client waits for an answer before it counts the request as lost. */
 const patience: Millis = 5_000;
@@ -15,7 +15,7 @@ export interface LoadOptions {
   readonly kept: number;
   /** How long each client pauses between an answer and its next request. */
   readonly pause: Millis;
-  readonly onOutcome: (outcome: Outcome) => void;
+  readonly onOutcome: (outcome: RequestOutcome) => void;
 }
 
 /**
@@ -54,7 +54,7 @@ export class Load {
     agent.destroy();
   }
 
-  #ask(agent: Agent, method: string): Promise<Outcome> {
+  #ask(agent: Agent, method: string): Promise<RequestOutcome> {
     const { ip: host, port } = this.#options;
     const began = performance.now();
     return new Promise((resolve) => {

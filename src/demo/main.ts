@@ -4,7 +4,7 @@ import { OperatorError } from "../base/errors.js";
 import { runBalancer } from "./balancer.js";
 import { Demo } from "./demo.js";
 import { helpText, parseOptions } from "./options.js";
-import { Screen } from "./screen.js";
+import { DemoScreen } from "./screen.js";
 import { runWebServer } from "./web-server.js";
 
 /** Runs the demo, or one of the two kinds of process that the demo starts from this same file. */
@@ -17,7 +17,7 @@ async function main(args: readonly string[]): Promise<void> {
     process.stdout.write(helpText);
     return;
   }
-  const demo = new Demo(options, new Screen(process.stdout));
+  const demo = new Demo(options, new DemoScreen(process.stdout));
   const interrupted = endWithProcess(demo);
   try {
     process.exitCode = await demo.run(process.stdin);

@@ -3,7 +3,7 @@ import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { shellQuoted } from "../base/shell-words.js";
 import type { Children } from "./children.js";
-import { ask, type Listen, type LoadBalancer, startBound } from "./load-balancer.js";
+import { ask, type DemoProxy, type Listen, startBound } from "./load-balancer.js";
 import { untilReady } from "./patience.js";
 import { packageRoot, type Workshop } from "./workshop.js";
 
@@ -16,7 +16,7 @@ export async function startNginx(
   children: Children,
   workshop: Workshop,
   listen: Listen,
-): Promise<LoadBalancer> {
+): Promise<DemoProxy> {
   const config = workshop.file("nginx.conf");
   const pidFile = workshop.file("nginx.pid");
   // What the program was built with is printed on stderr.

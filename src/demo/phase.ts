@@ -1,24 +1,24 @@
 import type { Millis } from "../base/units.js";
-import type { Watch } from "./expectation.js";
-import { type Outcome, Tally } from "./tally.js";
+import type { ExpectationWatch } from "./expectation.js";
+import { type RequestOutcome, RequestTally } from "./tally.js";
 
 /** One change and what came of it: what the balancer served, and what became of the requests. */
 export class Phase {
   readonly title: string;
   /** No request may fail. */
   readonly planned: boolean;
-  readonly watch: Watch;
-  readonly tally = new Tally();
+  readonly watch: ExpectationWatch;
+  readonly tally = new RequestTally();
   /** Requests that began after the balancer had settled, and failed. */
   lostLate = 0;
 
-  constructor(title: string, planned: boolean, watch: Watch) {
+  constructor(title: string, planned: boolean, watch: ExpectationWatch) {
     this.title = title;
     this.planned = planned;
     this.watch = watch;
   }
 
-  add(outcome: Outcome): void {
+  add(outcome: RequestOutcome): void {
     this.tally.add(outcome);
     const { settledAt } = this.watch;
     const late = settledAt !== undefined && outcome.began > settledAt;
@@ -48,7 +48,7 @@ export class Phase {
  * The phase to which a request belongs: the one in which it began, but one that was under way during
  * a crash belongs to that. `phases` are in their order; undefined if there are none.
  */
-export function phaseOf(outcome: Outcome, phases: readonly Phase[]): Phase | undefined {
+export function phaseOf(outcome: RequestOutcome, phases: readonly Phase[]): Phase | undefined {
   const ended = outcome.began + outcome.took;
   const first = Math.max(
     0,

@@ -2,16 +2,16 @@ import type { WriteStream } from "node:tty";
 import { stripVTControlCharacters } from "node:util";
 
 const styles = { bold: 1, dim: 2, inverse: 7, red: 31, green: 32, yellow: 33, blue: 34, cyan: 36 };
-export type Style = keyof typeof styles;
+export type LineStyle = keyof typeof styles;
 
 /** Styles for those that tell of the cluster; web nodes get one of the others by their number. */
-const nodeStyles: readonly Style[] = ["green", "yellow", "blue", "cyan"];
+const nodeStyles: readonly LineStyle[] = ["green", "yellow", "blue", "cyan"];
 
 /**
  * What the user sees: lines that tell what happens, and on a terminal a line at the bottom that says
  * how things are. Into a pipe or a file go the lines alone, without colours.
  */
-export class Screen {
+export class DemoScreen {
   readonly #out: WriteStream;
   readonly #isTerminal: boolean;
   readonly #began = performance.now();
@@ -22,7 +22,7 @@ export class Screen {
     this.#isTerminal = out.isTTY === true;
   }
 
-  paint(text: string, ...wanted: Style[]): string {
+  paint(text: string, ...wanted: LineStyle[]): string {
     if (!this.#isTerminal || process.env.NO_COLOR) return text;
     const codes = wanted.map((style) => styles[style]).join(";");
     return `\x1b[${codes}m${text}\x1b[0m`;

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Millis } from "../base/units.js";
-import type { Step } from "./cluster.js";
+import type { DemoStep } from "./cluster.js";
 import { type Stage, titleOf } from "./stage.js";
 
 /** How long the balancer is watched after each change, to see that its view stays right. */
@@ -13,8 +13,8 @@ export const firstNodes = ["web1", "web2", "web3"] as const;
  * What happens in a scripted run. A node that was killed returns as well if the agents are our own:
  * Serf gives its name to another address only once it has forgotten the old one, a minute or so later.
  */
-export function scriptedSteps(killedReturn: boolean): readonly Step[] {
-  const steps: Step[] = [
+export function scriptedSteps(killedReturn: boolean): readonly DemoStep[] {
+  const steps: DemoStep[] = [
     { kind: "add", name: "web4" },
     { kind: "stop", name: "web2" },
     { kind: "kill", name: "web3" },
@@ -26,7 +26,7 @@ export function scriptedSteps(killedReturn: boolean): readonly Step[] {
 /** Carries out `steps` one after the other, for as long as the balancer follows. */
 export async function runScript(
   stage: Stage,
-  steps: readonly Step[],
+  steps: readonly DemoStep[],
   tell: (who: string, text: string) => void,
 ): Promise<void> {
   await sleep(watchFor);

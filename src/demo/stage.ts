@@ -1,12 +1,12 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Instant, Millis } from "../base/units.js";
-import type { Cluster, Step } from "./cluster.js";
-import { isPlanned, settleBound, Watch } from "./expectation.js";
-import type { LoadBalancer } from "./load-balancer.js";
+import type { Cluster, DemoStep } from "./cluster.js";
+import { ExpectationWatch, isPlanned, settleBound } from "./expectation.js";
+import type { DemoProxy } from "./load-balancer.js";
 import { until } from "./patience.js";
 import { Phase, phaseOf } from "./phase.js";
 import { formatSeconds } from "./report.js";
-import { type Outcome, Tally } from "./tally.js";
+import { type RequestOutcome, RequestTally } from "./tally.js";
 
 /** How often the balancer is asked what it serves. */
 const lookEvery: Millis = 200;
@@ -25,14 +25,14 @@ export class Stage {
   /** One for each step so far, after the one in which the first nodes joined. */
   readonly phases: Phase[] = [];
   /** The outcomes since {@link takeRecent} was asked last. */
-  #recent = new Tally();
+  #recent = new RequestTally();
   readonly #lastAnswer = new Map<string, Instant>();
   readonly #cluster: Cluster;
-  readonly #proxy: LoadBalancer;
+  readonly #proxy: DemoProxy;
   readonly #tell: (who: string, text: string) => void;
   #observing = true;
 
-  constructor(cluster: Cluster, proxy: LoadBalancer, tell: (who: string, text: string) => void) {
+  constructor(cluster: Cluster, proxy: DemoProxy, tell: (who: string, text: string) => void) {
     this.#cluster = cluster;
     this.#proxy = proxy;
     this.#tell = tell;
@@ -45,7 +45,7 @@ export class Stage {
     const plans = await Promise.all(steps.map((step) => this.#cluster.plan(step)));
     const began = performance.now();
     const bound = settleBound({ kind: "add", name: "", address: "" }, names.length + 1);
-    const watch = new Watch(before, this.#cluster.expected, began, bound);
+    const watch = new ExpectationWatch(before, this.#cluster.expected, began, bound);
     const phase = new Phase(`${names.length} nodes`, true, watch);
     this.phases.push(phase);
     this.#observe();
@@ -54,13 +54,13 @@ export class Stage {
   }
 
   /** Carries out `step`; resolves when the balancer has followed, or had the time to. */
-  async perform(step: Step): Promise<Phase> {
+  async perform(step: DemoStep): Promise<Phase> {
     const before = this.#cluster.expected;
     const members = this.#cluster.members;
     const plan = await this.#cluster.plan(step);
     const { change } = plan;
     const bound = settleBound(change, members);
-    const watch = new Watch(before, this.#cluster.expected, performance.now(), bound);
+    const watch = new ExpectationWatch(before, this.#cluster.expected, performance.now(), bound);
     const phase = new Phase(titleOf(step), isPlanned(change), watch);
     this.phases.push(phase);
     await this.#cluster.begin(plan);
@@ -70,7 +70,7 @@ export class Stage {
     return phase;
   }
 
-  handleOutcome(outcome: Outcome): void {
+  handleOutcome(outcome: RequestOutcome): void {
     if (!this.#observing) return;
     phaseOf(outcome, this.phases)?.add(outcome);
     this.#recent.add(outcome);
@@ -78,9 +78,9 @@ export class Stage {
     else this.#tellLoss(outcome.why);
   }
 
-  takeRecent(): Tally {
+  takeRecent(): RequestTally {
     const taken = this.#recent;
-    this.#recent = new Tally();
+    this.#recent = new RequestTally();
     return taken;
   }
 
@@ -124,7 +124,7 @@ export class Stage {
 }
 
 /** A phase's title, by what is done in it. */
-export function titleOf({ kind, name }: Step): string {
+export function titleOf({ kind, name }: DemoStep): string {
   switch (kind) {
     case "add":
       return `add ${name}`;

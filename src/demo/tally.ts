@@ -1,7 +1,7 @@
 import type { Instant, Millis } from "../base/units.js";
 
 /** What became of one request. */
-export type Outcome =
+export type RequestOutcome =
   | {
       readonly kind: "answered";
       readonly began: Instant;
@@ -11,7 +11,7 @@ export type Outcome =
   | { readonly kind: "lost"; readonly began: Instant; readonly took: Millis; readonly why: string };
 
 /** Who answered how many requests, and what became of the others. */
-export class Tally {
+export class RequestTally {
   /** At most one entry per node of the demo. */
   readonly answeredBy = new Map<string, number>();
   /** One entry per distinct reason. */
@@ -20,7 +20,7 @@ export class Tally {
   lost = 0;
   slowest: Millis = 0;
 
-  add(outcome: Outcome): void {
+  add(outcome: RequestOutcome): void {
     this.slowest = Math.max(this.slowest, outcome.took);
     if (outcome.kind === "answered") {
       this.answered += 1;

@@ -1,18 +1,18 @@
-import type { Cluster, Step } from "./cluster.js";
+import type { Cluster, DemoStep } from "./cluster.js";
 
 /** The keys that choose a node by the number in its name. There are no more nodes than these. */
 export const digits = ["1", "2", "3", "4", "5", "6", "7", "8", "9"] as const;
 
 /** What a key asks for: a step, another choice, the end, or nothing that can be done. */
-export type Wish =
-  | { readonly kind: "step"; readonly step: Step }
+export type KeyWish =
+  | { readonly kind: "step"; readonly step: DemoStep }
   | { readonly kind: "choose"; readonly name: string }
   | { readonly kind: "help" }
   | { readonly kind: "quit" }
   | { readonly kind: "impossible"; readonly why: string };
 
 /** What the meaning of a key depends on. */
-export type Situation = Pick<Cluster, "running" | "gone"> & {
+export type DemoSituation = Pick<Cluster, "running" | "gone"> & {
   readonly chosen: string | undefined;
   /** The name for the next node that is added; undefined if each number has a node, or one that may return. */
   readonly nextName: string | undefined;
@@ -35,7 +35,7 @@ export const keyLines = [
 ];
 
 /** What the user wants with `key`; undefined if the key means nothing. Ctrl-C and Ctrl-D quit. */
-export function readWish(key: string, situation: Situation): Wish | undefined {
+export function readWish(key: string, situation: DemoSituation): KeyWish | undefined {
   const { running, gone, chosen, nextName } = situation;
   if (/^[1-9]$/.test(key)) {
     const name = nodeName(key);

@@ -3,10 +3,10 @@ import type { Bytes } from "../base/units.js";
 import type { Directory, FoundGroup } from "./directory.js";
 import { type Group, hashOf, type Place, type PlaceType } from "./group.js";
 import {
+  type DnsMessage,
+  type DnsQuestion,
   type Header,
   headerBytes,
-  type Message,
-  type Question,
   readHeader,
   readMessage,
 } from "./read-message.js";
@@ -50,7 +50,7 @@ const rcodes = {
 
 type Rcode = keyof typeof rcodes;
 
-export interface Answer {
+export interface DnsAnswer {
   readonly bytes: Buffer;
   readonly rcode: Rcode;
   readonly isTruncated: boolean;
@@ -76,7 +76,7 @@ const [plainBytes, unbrokenBytes, localBytes] = [512, 1_232, 8_192] as const;
 const classIn = 1;
 
 /** What `packet` is answered; undefined: nothing, as it asks nothing. */
-export function answer(packet: Bytes, asker: Asker, zone: Zone): Answer | undefined {
+export function answer(packet: Bytes, asker: Asker, zone: Zone): DnsAnswer | undefined {
   const header = readHeader(packet);
   // Two servers could answer each other for ever.
   if (header === undefined || header.isResponse) return undefined;
@@ -86,7 +86,7 @@ export function answer(packet: Bytes, asker: Asker, zone: Zone): Answer | undefi
   return written(header, message, replyTo(message, asker, room, zone), room);
 }
 
-function replyTo(message: Message | undefined, { ip }: Asker, room: number, zone: Zone): Said {
+function replyTo(message: DnsMessage | undefined, { ip }: Asker, room: number, zone: Zone): Said {
   const [question, ...others] = message?.questions ?? [];
   if (message === undefined || question === undefined || others.length > 0) {
     return { rcode: "FORMERR" };
@@ -106,7 +106,7 @@ interface Fit {
 }
 
 function lookUp(
-  { name, type }: Question,
+  { name, type }: DnsQuestion,
   fit: Fit,
   { directory, domain, random, ttl }: Zone,
 ): Said {
@@ -152,7 +152,7 @@ function lookUp(
   return { rcode: "NOERROR", isAuthoritative: true, isTruncated, answers };
 }
 
-interface Told {
+interface ChosenPlaces {
   readonly type: PlaceType;
   readonly places: readonly Place[];
   readonly isTruncated: boolean;
@@ -170,7 +170,7 @@ function tell(
   asked: TypeName | undefined,
   { ip, room }: Fit,
   random: Random,
-): Told | undefined {
+): ChosenPlaces | undefined {
   const type = placeTypeOf(asked, group);
   if (type === undefined) return undefined;
   const { suspected, well } = group.of(type);
@@ -225,7 +225,7 @@ function addressOf({ ip, target }: Place, ttl: number): DnsRecord {
   return { name: target, ttl, type: ip.length === 4 ? "A" : "AAAA", data: ip };
 }
 
-function roomFor(message: Message | undefined, { isLocal, protocol }: Asker): number {
+function roomFor(message: DnsMessage | undefined, { isLocal, protocol }: Asker): number {
   if (protocol === "tcp") return maxMessageBytes;
   if (message?.edns === undefined) return plainBytes;
   const most = isLocal ? localBytes : unbrokenBytes;
@@ -234,10 +234,10 @@ function roomFor(message: Message | undefined, { isLocal, protocol }: Asker): nu
 
 function written(
   { id, opcode, recursionDesired }: Header,
-  message: Message | undefined,
+  message: DnsMessage | undefined,
   said: Said,
   maxBytes: number,
-): Answer {
+): DnsAnswer {
   const { rcode, isAuthoritative = false, isEarly = false, isTruncated = false } = said;
   const code = rcodes[rcode];
   const flags =

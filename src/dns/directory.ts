@@ -4,7 +4,14 @@ import type { Bytes } from "../base/units.js";
 import type { LbMember } from "../lb/model.js";
 import { type Selector, selects } from "../lb/selector.js";
 import { claimTag, isHolding, parseClaim } from "../lb/vip/claim.js";
-import { defaultWeight, Group, hashOf, type Place, type Standing, standingOf } from "./group.js";
+import {
+  defaultWeight,
+  Group,
+  hashOf,
+  type NameStanding,
+  type Place,
+  standingOf,
+} from "./group.js";
 
 export interface Naming {
   /** In lower case, without a dot at its end. */
@@ -35,7 +42,7 @@ export interface FoundGroup {
  * What a name leads to. `foreign`: another server has to know. `unknown`: there is no such name, and none
  * below it. `zone`: the domain itself. `reverse`: the names of an address.
  */
-export type Found =
+export type NameLookup =
   | { readonly kind: "foreign" }
   | { readonly kind: "unknown" }
   | { readonly kind: "zone" }
@@ -81,7 +88,7 @@ export class Directory {
   }
 
   /** `name` in any case, without the dot at its end. */
-  find(name: string): Found {
+  find(name: string): NameLookup {
     const { domain } = this.#naming;
     const asked = name.toLowerCase();
     if (asked === domain) return { kind: "zone" };
@@ -91,7 +98,7 @@ export class Directory {
   }
 
   /** What a member is to the groups that it may belong to. */
-  standingOf(member: LbMember): Standing {
+  standingOf(member: LbMember): NameStanding {
     return standingOf(member, this.#nameOf);
   }
 
@@ -106,7 +113,7 @@ export class Directory {
   };
 
   /** `one.` before a name that leads to a group. */
-  #oneOf([first, ...labels]: readonly string[]): Found | undefined {
+  #oneOf([first, ...labels]: readonly string[]): NameLookup | undefined {
     const isLone = ["node", "addr", "ns"].includes(labels.at(-1) as string);
     if (first !== "one" || labels.length === 0 || isLone) return undefined;
     const found = this.#below(labels);
@@ -211,7 +218,7 @@ export class Directory {
     return seeds;
   }
 
-  #reverse(name: string): Found {
+  #reverse(name: string): NameLookup {
     const ip = reversedIp(name);
     const names = ip && this.#addresses().get(hexOf(ip));
     return names === undefined || names.length === 0

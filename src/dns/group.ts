@@ -21,7 +21,7 @@ export interface Place {
 }
 
 /** What a member is to those who ask for its group. */
-export interface Standing {
+export interface NameStanding {
   readonly member: LbMember;
   /** undefined: it is in no answer. */
   readonly place: Place | undefined;
@@ -36,7 +36,7 @@ export const defaultWeight = 100;
 export function standingOf(
   member: LbMember,
   nameOf: (member: LbMember, ip: Bytes) => string,
-): Standing {
+): NameStanding {
   const faults: string[] = [];
   const { name, suspected, tags } = member;
   const read = <T>(tag: string, check: (text: string) => Checked<T>): T | undefined => {
@@ -54,7 +54,7 @@ export function standingOf(
   if (own.fault !== undefined) faults.push(`address ${own.fault}`);
   const ip = parseIp(addressed ?? member.ip);
   const wish = wishOf(member, weight);
-  const isOut = (words: string): Standing => ({ member, place: undefined, words });
+  const isOut = (words: string): NameStanding => ({ member, place: undefined, words });
   if (wish !== "ready") return isOut(weight === 0 && wish === "draining" ? "weight 0" : wish);
   if (faults.length > 0 || ip === undefined) return isOut(faults.join("; "));
   const notes = [

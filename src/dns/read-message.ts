@@ -1,7 +1,7 @@
 import type { Bytes } from "../base/units.js";
 import { type DnsRecord, type TypeName, typeNumbers } from "./records.js";
 
-export interface Question {
+export interface DnsQuestion {
   readonly name: string;
   /** undefined: one of which there are no records here. */
   readonly type: TypeName | undefined;
@@ -15,8 +15,8 @@ export interface Asked {
   readonly bytes: Bytes;
 }
 
-export interface Message {
-  readonly questions: readonly Question[];
+export interface DnsMessage {
+  readonly questions: readonly DnsQuestion[];
   readonly asked: Asked;
   /** Of all sections, in order; those of unknown types are left out. */
   readonly records: readonly DnsRecord[];
@@ -48,7 +48,7 @@ export function readHeader(packet: Bytes): Header | undefined {
 }
 
 /** A whole message; undefined if it is none. Takes time in proportion to its length, whatever it says. */
-export function readMessage(packet: Bytes): Message | undefined {
+export function readMessage(packet: Bytes): DnsMessage | undefined {
   try {
     return new Reader(packet).read();
   } catch (thrown) {
@@ -74,16 +74,16 @@ class Reader {
   #at = headerBytes;
   /** Names to which others point, by where they begin: however many do, each is read once. */
   readonly #names = new Map<number, string>();
-  #edns: Message["edns"];
+  #edns: DnsMessage["edns"];
 
   constructor({ buffer, byteOffset, length }: Bytes) {
     this.#bytes = Buffer.from(buffer, byteOffset, length);
   }
 
-  read(): Message {
+  read(): DnsMessage {
     const counts = [4, 6, 8, 10].map((at) => this.#bytes.readUInt16BE(at));
     const [count = 0, ...others] = counts;
-    const questions: Question[] = [];
+    const questions: DnsQuestion[] = [];
     // More than there is room for end where the bytes end.
     for (let left = count; left > 0; left -= 1) questions.push(this.#question());
     const asked = { count, bytes: this.#bytes.subarray(headerBytes, this.#at) };
@@ -95,7 +95,7 @@ class Reader {
     return { questions, asked, records, edns: this.#edns };
   }
 
-  #question(): Question {
+  #question(): DnsQuestion {
     const name = this.#name();
     const type = typeNames.get(this.#number16());
     return { name, type, class: this.#number16() & 0x7fff };

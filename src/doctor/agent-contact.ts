@@ -5,7 +5,7 @@ import type { Setup } from "../observe/setup.js";
 import type { TopicName, Topics } from "../observe/topics.js";
 import type { RpcMember, Stats } from "../rpc/api.js";
 import { RpcClient, UnknownTopicError } from "../rpc/client.js";
-import type { AgentPlan, Examination } from "./examination.js";
+import type { Examination, PlannedAgent } from "./examination.js";
 import { Findings, type Found } from "./finding.js";
 import { Peers } from "./peers.js";
 
@@ -99,7 +99,11 @@ export async function reachAgent(examination: Examination): Promise<Reaching> {
 }
 
 /** `plan` is that of an agent that need not run yet. */
-function explainUnreached(message: string, plan: AgentPlan | undefined, findings: Findings): void {
+function explainUnreached(
+  message: string,
+  plan: PlannedAgent | undefined,
+  findings: Findings,
+): void {
   if (/auth/i.test(message)) {
     findings.fail(`it refuses us: ${message}`, {
       cause: "it was started with rpc_auth",
@@ -149,7 +153,7 @@ function targetOf(address: string | undefined): { host: string; port: number } |
 }
 
 /** A configuration that is given says so itself. */
-function openFindings({ isGiven }: AgentPlan, setup: Setup | undefined): Found {
+function openFindings({ isGiven }: PlannedAgent, setup: Setup | undefined): Found {
   const findings = new Findings("agent", "commands to the agent");
   if (!isGiven && setup?.isRpcOpen === true) {
     findings.warn("other machines command it without a token", {
@@ -189,7 +193,7 @@ function addressFindings(setup: Setup | undefined): Found {
 }
 
 /** The files may say something else by now than what the agent was started with. */
-function changedFindings(plan: AgentPlan, setup: Setup | undefined): Found {
+function changedFindings(plan: PlannedAgent, setup: Setup | undefined): Found {
   if (!plan.isGiven || setup === undefined || plan.handlerTexts.length === 0) return [];
   const findings = new Findings("restart", "handlers of the running agent");
   const running = new Set(setup.handlers);

@@ -20,7 +20,7 @@ export interface ApplicationQuestion {
  */
 export async function examineApplication(question: ApplicationQuestion): Promise<Found> {
   const { path, state } = question;
-  const words = wordsOf(state.command);
+  const words = commandWords(state.command);
   const lacks = new Findings("service", `application ${programOf(words)}`);
   await examineCommand(words, { path, folder: state.folder }, lacks);
   const own = new Findings("application", `application ${programOf(words)}`);
@@ -44,7 +44,7 @@ export function readPortTag(text: string | undefined): number | undefined {
 }
 
 /** Without the shell that is to run them. */
-function wordsOf(command: readonly string[]): readonly string[] {
+function commandWords(command: readonly string[]): readonly string[] {
   const [program = "", flag = "", script] = command;
   const isShell = /^(sh|bash|dash|ash)$/.test(basename(program)) && /^-\w*c$/.test(flag);
   return isShell && script !== undefined ? firstCommand(script).words : command;

@@ -3,7 +3,7 @@ import type { Reach } from "../observe/reach.js";
 import type { RpcMember } from "../rpc/api.js";
 import type { RpcClient } from "../rpc/client.js";
 import { Findings, type Found, operand } from "./finding.js";
-import { addressOfMember, type PeerAnswer, type Peers } from "./peers.js";
+import { addressOfMember, type Peers, type TimedAnswer } from "./peers.js";
 
 export interface ClusterQuestion {
   readonly agent: RpcClient;
@@ -175,7 +175,7 @@ async function examinePeers(question: ClusterQuestion): Promise<Found> {
 
 function examineInward(
   self: string,
-  answers: ReadonlyMap<string, PeerAnswer>,
+  answers: ReadonlyMap<string, TimedAnswer>,
   findings: Findings,
 ): void {
   const seen = [...answers].flatMap(([name, { answer }]) =>
@@ -240,7 +240,7 @@ async function examineOutward(
   return findings.orOk("TCP and UDP get through");
 }
 
-function examineClocks(answers: ReadonlyMap<string, PeerAnswer>): Found {
+function examineClocks(answers: ReadonlyMap<string, TimedAnswer>): Found {
   const findings = new Findings("clock", "clocks");
   for (const [name, { answer, askedAt, heardAt }] of answers) {
     // It read its clock at some time in between.
@@ -260,7 +260,7 @@ function examineClocks(answers: ReadonlyMap<string, PeerAnswer>): Found {
   return findings.all;
 }
 
-function examineViews(alive: number, answers: ReadonlyMap<string, PeerAnswer>): Found {
+function examineViews(alive: number, answers: ReadonlyMap<string, TimedAnswer>): Found {
   const findings = new Findings("split", "what others see");
   const odd = [...answers].filter(([, { answer }]) => answer.alive !== alive);
   if (odd.length === 0) findings.ok("as many members that are alive");

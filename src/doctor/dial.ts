@@ -4,17 +4,23 @@ import { networkInterfaces } from "node:os";
 import { canonicalIp } from "../base/address.js";
 
 /** `closed`: the connection stood and was cut at once, without a word. */
-export type Dialled = "answers" | "refused" | "silent" | "unreachable" | "closed" | "unknown host";
+export type DialResult =
+  | "answers"
+  | "refused"
+  | "silent"
+  | "unreachable"
+  | "closed"
+  | "unknown host";
 
 /** So long a connection stays open to see whether it is cut; services that speak first or wait are well. */
 const lookLonger = 60;
 
 /** What a connection to a service comes to; no byte is sent. */
-export function dial(host: string, port: number, timeout: number): Promise<Dialled> {
+export function dial(host: string, port: number, timeout: number): Promise<DialResult> {
   return new Promise((resolve) => {
     let stands = false;
     const socket = connect({ host, port });
-    const end = (dialled: Dialled): void => {
+    const end = (dialled: DialResult): void => {
       clearTimeout(timer);
       socket.destroy();
       resolve(dialled);
@@ -30,7 +36,7 @@ export function dial(host: string, port: number, timeout: number): Promise<Diall
   });
 }
 
-function byCode({ code }: NodeJS.ErrnoException): Dialled {
+function byCode({ code }: NodeJS.ErrnoException): DialResult {
   switch (code) {
     case "ECONNREFUSED":
       return "refused";

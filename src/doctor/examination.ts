@@ -5,7 +5,7 @@ import type { HandlerSetup } from "./handlers.js";
 
 /** What is to be looked at, and as whom. */
 export interface Examination {
-  readonly plan: AgentPlan;
+  readonly plan: PlannedAgent;
   readonly env: Readonly<Record<string, string | undefined>>;
   readonly folder: string;
   readonly proxyConfigs: readonly string[];
@@ -22,10 +22,10 @@ export interface Diagnosis {
 }
 
 /** Something that is looked at beside others, and what it is called if it is not finished in time. */
-export type Part = readonly [title: string, findings: Promise<Found>];
+export type ExaminedPart = readonly [title: string, findings: Promise<Found>];
 
 /** What an agent would be started with, and what only the agent's own code can make of it. */
-export interface AgentPlan {
+export interface PlannedAgent {
   /** Whether flags, files or variables say anything of the agent but where it takes commands. */
   readonly isGiven: boolean;
   /** A command with the flags that were given, to be typed again; those of a secret are not repeated. */

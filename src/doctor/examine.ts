@@ -10,7 +10,7 @@ import {
 } from "./agent-contact.js";
 import { examineOwn } from "./applications.js";
 import { examineCluster } from "./cluster.js";
-import type { AgentPlan, Diagnosis, Examination, Part } from "./examination.js";
+import type { Diagnosis, Examination, ExaminedPart, PlannedAgent } from "./examination.js";
 import { type Finding, Findings, type Found, pathWord } from "./finding.js";
 import { examineRuns } from "./handler-runs.js";
 import { examineHandler, type HandlerSetup } from "./handlers.js";
@@ -49,7 +49,7 @@ function addressed(finding: Finding, examination: Examination): Finding {
 }
 
 /** What comes of the parts until the time is over. */
-async function gather(parts: readonly Part[], timeout: number): Promise<Diagnosis> {
+async function gather(parts: readonly ExaminedPart[], timeout: number): Promise<Diagnosis> {
   const findings: Finding[] = [];
   const open = new Map(parts.map(([title], index) => [index, title]));
   let timer: NodeJS.Timeout | undefined;
@@ -79,18 +79,18 @@ async function orCutOff(title: string, part: Promise<Found>): Promise<Found> {
   }
 }
 
-function partsOf(examination: Examination, reaching: Reaching): readonly Part[] {
+function partsOf(examination: Examination, reaching: Reaching): readonly ExaminedPart[] {
   const { keepalived, plan, services, tries } = examination;
   const { findings, known } = reaching;
   const path = pathOf(examination, known);
   const folder = known.setup?.folder ?? examination.folder;
   const handlers = handlersOf(plan, known);
-  const parts: Part[] = [
+  const parts: ExaminedPart[] = [
     ["the configuration", Promise.resolve(configFindings(plan))],
     ["the agent", Promise.resolve(findings)],
     ["the application", examineOwn(known)],
     ...services.map(
-      (command): Part => [
+      (command): ExaminedPart => [
         `service ${command}`,
         examineService({
           command,
@@ -101,7 +101,10 @@ function partsOf(examination: Examination, reaching: Reaching): readonly Part[] 
       ],
     ),
     ...handlers.map(
-      (handler): Part => [`handler ${handler.script}`, examineHandler(handler, { folder, path })],
+      (handler): ExaminedPart => [
+        `handler ${handler.script}`,
+        examineHandler(handler, { folder, path }),
+      ],
     ),
   ];
   if (known.runs !== undefined) {
@@ -157,7 +160,7 @@ function pathOf({ env }: Examination, { setup }: Known): string {
 }
 
 /** Those of the running agent, or else those that it would have. */
-function handlersOf(plan: AgentPlan, { runs, setup, stats }: Known): readonly HandlerSetup[] {
+function handlersOf(plan: PlannedAgent, { runs, setup, stats }: Known): readonly HandlerSetup[] {
   if (runs !== undefined) return runs;
   if (setup !== undefined) return plan.parseHandlers(setup.handlers);
   if (plan.handlers.length > 0) return plan.handlers;
@@ -165,7 +168,7 @@ function handlersOf(plan: AgentPlan, { runs, setup, stats }: Known): readonly Ha
   return [...listed].map(([filter, script]) => ({ filters: [filter.replace(/:$/, "")], script }));
 }
 
-function configFindings({ faults, isGiven, warnings, withFlags }: AgentPlan): Found {
+function configFindings({ faults, isGiven, warnings, withFlags }: PlannedAgent): Found {
   const findings = new Findings("config", "configuration of the agent");
   for (const line of faults)
     findings.fail(line, { remedy: remedyOfConfig(line, withFlags("gossipd config show")) });
@@ -177,8 +180,8 @@ function configFindings({ faults, isGiven, warnings, withFlags }: AgentPlan): Fo
   return findings.all;
 }
 
-function portParts({ gossip, rpc }: AgentPlan): readonly Part[] {
-  const parts: Part[] = [];
+function portParts({ gossip, rpc }: PlannedAgent): readonly ExaminedPart[] {
+  const parts: ExaminedPart[] = [];
   if (gossip !== undefined && gossip.port !== 0) {
     parts.push([
       "ports of gossip",

@@ -12,7 +12,7 @@ import { readCommandLine } from "../lb/haproxy/start.js";
 import { type Owner, ownerOf, readListeners } from "../system/listeners.js";
 import { argumentsOf, startedAt } from "../system/processes.js";
 import { Findings, type Found } from "./finding.js";
-import type { Group, Inspection, ProxyQuestion } from "./inspection.js";
+import type { Inspection, ProxyQuestion, ServerGroup } from "./inspection.js";
 
 const socketTimeout = 3_000;
 
@@ -40,7 +40,7 @@ export async function inspectHaproxy(
 }
 
 /** For each backend its servers; none for one that may well have none. */
-function groupsOf(parsed: ConfigText, file: string): readonly Group[] {
+function groupsOf(parsed: ConfigText, file: string): readonly ServerGroup[] {
   const all = serversOf(parsed);
   return parsed.backends
     .filter(({ isOwn }) => isOwn)

@@ -23,7 +23,7 @@ export interface ProxyQuestion<Kind extends Exclude<ProxyKind, "command"> = "hap
 }
 
 /** Servers that share requests, as the file has them. */
-export interface Group {
+export interface ServerGroup {
   readonly name: string;
   /** Those that are to get requests. */
   readonly servers: readonly ServerPlace[];
@@ -41,5 +41,5 @@ export interface Inspection {
   findPlaces(): void;
   /** Whether it runs, and serves what the file says. */
   examineRunning(binary: string | undefined): Promise<Found>;
-  readonly groups: readonly Group[];
+  readonly groups: readonly ServerGroup[];
 }

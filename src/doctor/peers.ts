@@ -16,7 +16,7 @@ import { askMembers, collectAnswers } from "../rpc/ask-members.js";
 import type { RpcClient } from "../rpc/client.js";
 
 /** An answer with the times around it, by our own clock. */
-export interface PeerAnswer {
+export interface TimedAnswer {
   readonly answer: ReachAnswer;
   readonly askedAt: number;
   readonly heardAt: number;
@@ -78,7 +78,7 @@ export class Peers {
   }
 
   /** How others reach our own agent, by their names; those of Serf do not answer. */
-  async howWeAreReached(names: readonly string[]): Promise<ReadonlyMap<string, PeerAnswer>> {
+  async howWeAreReached(names: readonly string[]): Promise<ReadonlyMap<string, TimedAnswer>> {
     return await this.#reachAnswers({ node: this.#self }, names);
   }
 
@@ -124,8 +124,8 @@ export class Peers {
   async #reachAnswers(
     question: ReachQuestion,
     names: readonly string[],
-  ): Promise<ReadonlyMap<string, PeerAnswer>> {
-    const answers = new Map<string, PeerAnswer>();
+  ): Promise<ReadonlyMap<string, TimedAnswer>> {
+    const answers = new Map<string, TimedAnswer>();
     const asked = {
       name: reachQuery,
       payload: JSON.stringify(question),

@@ -17,7 +17,7 @@ import { sharesPaths } from "../system/processes.js";
 import type { Known } from "./agent-contact.js";
 import { Applications } from "./applications.js";
 import { examineBalancers, examineTold } from "./balancers.js";
-import type { AgentPlan, Examination, Part } from "./examination.js";
+import type { Examination, ExaminedPart, PlannedAgent } from "./examination.js";
 import { Findings, type Found, pathWord } from "./finding.js";
 import type { HandlerSetup } from "./handlers.js";
 import type { ProxyQuestion } from "./inspection.js";
@@ -33,10 +33,10 @@ export function proxyParts(
   known: Known,
   handlers: readonly HandlerSetup[],
   path: string,
-): readonly Part[] {
+): readonly ExaminedPart[] {
   const { members, self, setup } = known;
   const deps = serverDeps(plan, known);
-  const parts: Part[] = [];
+  const parts: ExaminedPart[] = [];
   const lb = lbOf(plan, setup);
   if (typeof lb === "string") parts.push(["the load balancer", examineUnread(lb, known)]);
   else if (lb !== undefined) {
@@ -96,7 +96,7 @@ async function examineUnread(reason: string, known: Known): Promise<Found> {
   return [...findings.all, ...told.flatMap(examineTold)];
 }
 
-function serverDeps(plan: AgentPlan, { members, peers, setup }: Known): ServerDeps {
+function serverDeps(plan: PlannedAgent, { members, peers, setup }: Known): ServerDeps {
   const ports = [setup?.bound ?? "", setup?.rpc ?? ""].map((one) =>
     Number(/:(\d+)$/.exec(one)?.[1]),
   );
@@ -118,7 +118,7 @@ function serverDeps(plan: AgentPlan, { members, peers, setup }: Known): ServerDe
 }
 
 /** What a file says that could not be read, as a text. */
-function lbOf(plan: AgentPlan, setup: Setup | undefined): LbConfig | string | undefined {
+function lbOf(plan: PlannedAgent, setup: Setup | undefined): LbConfig | string | undefined {
   if (plan.lb !== undefined || setup?.lbFile === undefined || setup.lbFile === null) return plan.lb;
   try {
     return readLbConfig(setup.lbFile);

@@ -1,14 +1,14 @@
 import { formatHostPort } from "../base/address.js";
 import type { PortState } from "../observe/reach.js";
 import {
-  type Listener,
+  type ListeningSocket,
   listenersAt,
   type Owner,
   ownerOf,
   readListeners,
 } from "../system/listeners.js";
 import type { Applications } from "./applications.js";
-import { addressOf, type Dialled, dial, isLocal } from "./dial.js";
+import { addressOf, type DialResult, dial, isLocal } from "./dial.js";
 import { Findings, type Found, operand } from "./finding.js";
 
 /** A server of a balancer, as its configuration has it. */
@@ -41,7 +41,7 @@ export interface ServerDeps {
 
 export interface Examined {
   readonly server: ServerPlace;
-  readonly dialled: Dialled;
+  readonly dialled: DialResult;
   /** The first fault is why it does not answer. */
   readonly findings: Found;
 }
@@ -74,7 +74,7 @@ export async function examineServers(
 /** What is the same for all servers. */
 interface Around {
   readonly deps: ServerDeps;
-  readonly listeners: readonly Listener[] | undefined;
+  readonly listeners: readonly ListeningSocket[] | undefined;
   /** Ports that servers are meant to have. */
   readonly known: ReadonlySet<number>;
 }
@@ -98,7 +98,7 @@ class Look {
     return { server: this.#server, dialled, findings: this.#findings.all };
   }
 
-  async #dial(): Promise<Dialled> {
+  async #dial(): Promise<DialResult> {
     const { host, port, where } = this.#server;
     const findings = this.#findings;
     const ip = await addressOf(host);
@@ -226,7 +226,7 @@ class Look {
   }
 
   /** What else listens at an address of this machine and may be the service. */
-  async #otherServices(here: readonly Listener[], ip: string): Promise<readonly OpenPort[]> {
+  async #otherServices(here: readonly ListeningSocket[], ip: string): Promise<readonly OpenPort[]> {
     const { deps, known } = this.#around;
     const specific = here.filter(
       ({ port }) =>

@@ -37,7 +37,7 @@ export interface RunOptions {
   readonly onExit?: (() => void) | undefined;
 }
 
-export interface RunResult {
+export interface ScriptResult {
   /** stdout and stderr as they were written, the last {@link outputBytes} of them. */
   readonly output: Bytes;
   /** How many bytes were written in all. */
@@ -64,7 +64,7 @@ const joined = 'exec /bin/sh -c "$0" 2>&1';
  */
 export class ScriptRun {
   /** Never rejects. */
-  readonly result: Promise<RunResult>;
+  readonly result: Promise<ScriptResult>;
   readonly #killGrace: Millis;
   readonly #tail = new OutputTail(outputBytes);
   readonly #child: Child;
@@ -114,7 +114,7 @@ export class ScriptRun {
     });
   }
 
-  async #toTheEnd(): Promise<RunResult> {
+  async #toTheEnd(): Promise<ScriptResult> {
     const { fault, signal, status } = await this.#child.ended;
     if (this.#isStopping && this.#child.signal(0)) await this.#killed;
     this.#isOver = true;

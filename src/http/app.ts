@@ -4,10 +4,10 @@ import { bodyLimit } from "hono/body-limit";
 import { Hono } from "hono/tiny";
 import { InvariantError, OperatorError, reasonOf } from "../base/errors.js";
 import { changingEndpoints } from "./changing.js";
-import type { Connection } from "./connection.js";
+import type { HttpConnection } from "./connection.js";
 import type { EventLog } from "./event-log.js";
 import type { EventStreams } from "./event-streams.js";
-import { type Endpoint, type HttpEnv, refuseWhileUnsent } from "./exchange.js";
+import { type HttpEndpoint, type HttpEnv, refuseWhileUnsent } from "./exchange.js";
 import { refuseStrangers, requireToken } from "./guard.js";
 import type { HttpHost } from "./host.js";
 import type { HttpLimits } from "./limits.js";
@@ -26,10 +26,10 @@ export interface AppParts {
 }
 
 /** Answers one request. */
-export type Answer = (
+export type AnswerRequest = (
   incoming: IncomingMessage,
   outgoing: ServerResponse,
-  connection: Connection,
+  connection: HttpConnection,
 ) => void;
 
 /** On every answer: nothing here is for caches, other pages, or guessing. */
@@ -44,7 +44,13 @@ const commonHeaders: Readonly<Record<string, string>> = {
 const alwaysAnswered = ["/healthz", "/readyz"];
 
 /** Each thing that can be asked for. */
-export function endpointsOf({ host, limits, log, page, streams }: AppParts): readonly Endpoint[] {
+export function endpointsOf({
+  host,
+  limits,
+  log,
+  page,
+  streams,
+}: AppParts): readonly HttpEndpoint[] {
   return [
     pageEndpoint(page ?? bundledPage),
     ...readingEndpoints(host),
@@ -54,7 +60,7 @@ export function endpointsOf({ host, limits, log, page, streams }: AppParts): rea
 }
 
 /** What answers requests; it is loaded with the first one. */
-export function openApp(parts: AppParts): Answer {
+export function openApp(parts: AppParts): AnswerRequest {
   const { host, limits } = parts;
   const app = new Hono<HttpEnv>();
   app.use(async (c, next) => {

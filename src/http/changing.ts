@@ -1,10 +1,10 @@
 import type { QueryRecord } from "../rpc/api.js";
-import { type Endpoint, type HttpContext, json } from "./exchange.js";
+import { type HttpContext, type HttpEndpoint, json } from "./exchange.js";
 import type { HttpHost } from "./host.js";
 import type { HttpLimits } from "./limits.js";
 import { askOf, refuseWithoutBalancer, withProgram } from "./reading.js";
 import { Refusal } from "./refusal.js";
-import { base64, payloadText, RequestBody, readText } from "./request-body.js";
+import { base64, JsonBody, payloadText, readText } from "./request-body.js";
 
 /** A longer one is for RPC clients. */
 const longestQuery = 60_000;
@@ -24,16 +24,16 @@ interface Answers {
 }
 
 /** What changes something in the cluster or the agent; each needs the token. */
-export function changingEndpoints(host: HttpHost, limits: HttpLimits): readonly Endpoint[] {
+export function changingEndpoints(host: HttpHost, limits: HttpLimits): readonly HttpEndpoint[] {
   let queries = 0;
-  const post = (path: string, answer: Endpoint["answer"]): Endpoint => ({
+  const post = (path: string, answer: HttpEndpoint["answer"]): HttpEndpoint => ({
     method: "POST",
     path,
     answer,
   });
   return [
     post("/v1/event", async (c) => {
-      const body = await RequestBody.read(c, ["name", "payload", "payloadBase64", "coalesce"]);
+      const body = await JsonBody.read(c, ["name", "payload", "payloadBase64", "coalesce"]);
       host.api.userEvent(body.required("name"), body.payload(), body.flag("coalesce", true));
       return json(c, { sent: true });
     }),
@@ -41,7 +41,7 @@ export function changingEndpoints(host: HttpHost, limits: HttpLimits): readonly 
       if (queries >= limits.queries) throw new Refusal(503, "too many queries are under way");
       queries += 1;
       try {
-        return json(c, await collectAnswers(host, c, await RequestBody.read(c, queryFields)));
+        return json(c, await collectAnswers(host, c, await JsonBody.read(c, queryFields)));
       } finally {
         queries -= 1;
       }
@@ -52,7 +52,7 @@ export function changingEndpoints(host: HttpHost, limits: HttpLimits): readonly 
       return json(c, { done: host.lbOrder(order) });
     }),
     post("/v1/handlers/rerun", async (c) => {
-      const body = await RequestBody.read(c, ["id", "script", "waitMillis"]);
+      const body = await JsonBody.read(c, ["id", "script", "waitMillis"]);
       const id = body.integer("id", 1, Number.MAX_SAFE_INTEGER);
       const script = body.text("script");
       const wait = body.integer("waitMillis", 0, longestQuery) ?? 0;
@@ -79,7 +79,7 @@ const queryFields = [
 ];
 
 /** Until the query is over, or the client goes away. */
-function collectAnswers(host: HttpHost, c: HttpContext, body: RequestBody): Promise<Answers> {
+function collectAnswers(host: HttpHost, c: HttpContext, body: JsonBody): Promise<Answers> {
   const timeout = body.integer("timeoutMillis", 1, longestQuery);
   const question = {
     name: body.required("name"),

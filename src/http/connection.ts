@@ -6,7 +6,7 @@ export interface Unsent {
 }
 
 /** What one client has under way. */
-export class Connection {
+export class HttpConnection {
   /** True for a Unix socket: who may open that may do everything. */
   readonly isTrusted: boolean;
   /** Requests without an answer, or with one that is not sent. */

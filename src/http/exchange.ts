@@ -1,13 +1,13 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Context } from "hono";
-import type { Connection } from "./connection.js";
+import type { HttpConnection } from "./connection.js";
 import { Refusal } from "./refusal.js";
 
 /** What stands behind a request in Hono's own form. */
 interface Exchange {
   readonly incoming: IncomingMessage;
   readonly outgoing: ServerResponse;
-  readonly connection: Connection;
+  readonly connection: HttpConnection;
 }
 
 export type HttpEnv = { readonly Bindings: Exchange };
@@ -15,7 +15,7 @@ export type HttpEnv = { readonly Bindings: Exchange };
 export type HttpContext = Context<HttpEnv>;
 
 /** One thing that clients can ask for. */
-export interface Endpoint {
+export interface HttpEndpoint {
   readonly method: "GET" | "POST";
   readonly path: string;
   /** Throws {@link Refusal} or OperatorError. */

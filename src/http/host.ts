@@ -18,7 +18,7 @@ export interface HttpHost {
   follow(sink: (entry: Entry) => void): Unsubscribe;
   /** The members as they are now, with what was measured of them. */
   describe(members: readonly RpcMember[]): readonly MemberInfo[];
-  readiness(): Readiness;
+  readiness(): AgentReadiness;
   /** Undefined: nothing is balanced. */
   lbStatus(): LbStatus | undefined;
   /** Carries an order out, which is a text of JSON; says in one line what was done. Throws OperatorError. */
@@ -26,7 +26,7 @@ export interface HttpHost {
   metrics(): Promise<MetricsText>;
 }
 
-export interface Readiness {
+export interface AgentReadiness {
   readonly joined: boolean;
   readonly settled: boolean;
   readonly leaving: boolean;

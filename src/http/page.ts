@@ -1,6 +1,6 @@
 import { createHash } from "node:crypto";
 import { readFileSync } from "node:fs";
-import type { Endpoint } from "./exchange.js";
+import type { HttpEndpoint } from "./exchange.js";
 import { Refusal } from "./refusal.js";
 
 /** In the bundle; beside the files of all commands. */
@@ -10,7 +10,7 @@ export const bundledPage = new URL("../page/page.html", import.meta.url);
  * The page, one file without anything to fetch. It is read anew for each visitor, who comes seldom, and
  * so it is in nobody's memory.
  */
-export function pageEndpoint(file: URL): Endpoint {
+export function pageEndpoint(file: URL): HttpEndpoint {
   return {
     method: "GET",
     path: "/",

@@ -3,15 +3,15 @@ import { programOf } from "../base/shell-words.js";
 import type { HandlerState } from "../observe/handler-run.js";
 import type { TopicName, Topics } from "../observe/topics.js";
 import { timed } from "./event-feed.js";
-import { type Endpoint, type HttpContext, json, textual } from "./exchange.js";
+import { type HttpContext, type HttpEndpoint, json, textual } from "./exchange.js";
 import type { HttpHost } from "./host.js";
 import { Parameters } from "./parameters.js";
 import { Refusal } from "./refusal.js";
 
 /** What clients can read: nothing of it changes anything. */
-export function readingEndpoints(host: HttpHost): readonly Endpoint[] {
+export function readingEndpoints(host: HttpHost): readonly HttpEndpoint[] {
   const ask = askOf(host);
-  const get = (path: string, answer: Endpoint["answer"]): Endpoint => ({
+  const get = (path: string, answer: HttpEndpoint["answer"]): HttpEndpoint => ({
     method: "GET",
     path,
     answer,

@@ -4,7 +4,7 @@ import type { HttpContext } from "./exchange.js";
 import { Refusal } from "./refusal.js";
 
 /** An object of JSON that a client sent, field by field. */
-export class RequestBody {
+export class JsonBody {
   readonly #fields: ReadonlyMap<string, unknown>;
 
   private constructor(fields: ReadonlyMap<string, unknown>) {
@@ -12,8 +12,8 @@ export class RequestBody {
   }
 
   /** Takes no other fields than those. Throws {@link Refusal}. */
-  static async read(c: HttpContext, known: readonly string[]): Promise<RequestBody> {
-    const body = new RequestBody(new Map(Object.entries(await readObject(c))));
+  static async read(c: HttpContext, known: readonly string[]): Promise<JsonBody> {
+    const body = new JsonBody(new Map(Object.entries(await readObject(c))));
     for (const key of body.#fields.keys()) {
       if (known.includes(key)) continue;
       throw new Refusal(

@@ -13,8 +13,8 @@ import { OperatorError, reasonOf } from "../base/errors.js";
 import { lateModule } from "../base/late-module.js";
 import { Places } from "../base/places.js";
 import { systemFault } from "../base/system-texts.js";
-import type { Answer, AppParts } from "./app.js";
-import { Connection, type Unsent } from "./connection.js";
+import type { AnswerRequest, AppParts } from "./app.js";
+import { HttpConnection, type Unsent } from "./connection.js";
 import { feedEvents } from "./event-feed.js";
 import { EventLog } from "./event-log.js";
 import { EventStreams } from "./event-streams.js";
@@ -32,7 +32,7 @@ export interface HttpServerOptions {
   /** The file of the page, instead of that of the bundle. */
   readonly page?: URL;
   /** For tests: loads what answers requests. */
-  readonly load?: () => Promise<{ readonly openApp: (parts: AppParts) => Answer }>;
+  readonly load?: () => Promise<{ readonly openApp: (parts: AppParts) => AnswerRequest }>;
 }
 
 /** For metrics. */
@@ -59,11 +59,11 @@ export class HttpServer {
   readonly #turns: Turns;
   readonly #unsent: Unsent = { bytes: 0 };
   readonly #answers: Record<string, number> = {};
-  readonly #connections = new Map<Socket, Connection>();
+  readonly #connections = new Map<Socket, HttpConnection>();
   readonly #servers: Server[] = [];
   readonly #endFeed: () => void;
   readonly #load: NonNullable<HttpServerOptions["load"]>;
-  #app: Promise<Answer> | undefined;
+  #app: Promise<AnswerRequest> | undefined;
 
   /** `connections`: as many may be open at each address. */
   constructor(host: HttpHost, connections: number, options: HttpServerOptions = {}) {
@@ -144,7 +144,7 @@ export class HttpServer {
       socket.destroy();
       return;
     }
-    this.#connections.set(socket, new Connection(socket, isTrusted, this.#unsent));
+    this.#connections.set(socket, new HttpConnection(socket, isTrusted, this.#unsent));
     socket.once("close", () => {
       this.#connections.delete(socket);
       places.leave(socket);
@@ -172,7 +172,7 @@ export class HttpServer {
   async #answer(
     incoming: IncomingMessage,
     outgoing: ServerResponse,
-    connection: Connection,
+    connection: HttpConnection,
   ): Promise<void> {
     try {
       this.#app ??= this.#loadApp();
@@ -187,7 +187,7 @@ export class HttpServer {
     }
   }
 
-  async #loadApp(): Promise<Answer> {
+  async #loadApp(): Promise<AnswerRequest> {
     const { openApp } = await this.#load();
     return openApp({
       host: this.#host,

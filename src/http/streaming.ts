@@ -1,12 +1,12 @@
 import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
 import type { EventLog, Resumption } from "./event-log.js";
 import { type EventStreams, streamHeaders } from "./event-streams.js";
-import type { Endpoint, HttpContext } from "./exchange.js";
+import type { HttpContext, HttpEndpoint } from "./exchange.js";
 import { Parameters } from "./parameters.js";
 import { Refusal } from "./refusal.js";
 
 /** What happens, as it happens (server-sent events). */
-export function eventsEndpoint(log: EventLog, streams: EventStreams): Endpoint {
+export function eventsEndpoint(log: EventLog, streams: EventStreams): HttpEndpoint {
   return {
     method: "GET",
     path: "/v1/events",

@@ -5,7 +5,7 @@ import type { Instant, Millis } from "../base/units.js";
 import type { BalancerConfig, CommandConfig } from "./config/config.js";
 import { findBlocks, replaceBlocks, withBlocksOf } from "./file/marker.js";
 import { renderTemplate } from "./file/template.js";
-import type { Desired, Observation, Plan, ServedServer, Server } from "./model.js";
+import type { Desired, ProxyObservation, ProxyPlan, ServedServer, Server } from "./model.js";
 import { FileRefused, type Proxy, type ProxyDeps } from "./proxy.js";
 import { programFailure, runProgram } from "./run-program.js";
 
@@ -34,7 +34,7 @@ class CommandProxy implements Proxy {
     this.#deps = deps;
   }
 
-  async observe(): Promise<Observation> {
+  async observe(): Promise<ProxyObservation> {
     const at = this.#deps.now();
     const { confirm } = this.#command;
     const { version, servers } = readLoaded(this.#deps.notes.read(key));
@@ -88,7 +88,7 @@ class CommandProxy implements Proxy {
     await run(argv, this.#config.checkTimeout);
   }
 
-  plan(_now: Instant, _desired: Desired, text: string, observed: Observation): Plan {
+  plan(_now: Instant, _desired: Desired, text: string, observed: ProxyObservation): ProxyPlan {
     const reload =
       observed.process === versionOf(text) ? undefined : "the program was not told of this content";
     return { steps: [], reload, waits: [], lookAgain: undefined };

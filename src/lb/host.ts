@@ -2,7 +2,7 @@ import type { Log } from "../base/log.js";
 import type { Instant, Millis } from "../base/units.js";
 import type { Applied } from "../observe/deed.js";
 import type { BalancerConfig, VirtualIpConfig } from "./config/config.js";
-import type { Desired, Observation, Plan } from "./model.js";
+import type { Desired, ProxyObservation, ProxyPlan } from "./model.js";
 import type { PolicyOrder, ProbeQuestion } from "./policy/decision.js";
 import type { Proxy, ProxyDeps } from "./proxy.js";
 import type { MovingAddress } from "./vip/interface-address.js";
@@ -50,8 +50,8 @@ export interface Preview {
   readonly before: string | undefined;
   readonly after: string;
   readonly desired: Desired;
-  readonly plan: Plan;
-  readonly observation: Observation;
+  readonly plan: ProxyPlan;
+  readonly observation: ProxyObservation;
 }
 
 /** What one balancer says of a node that wants to stop. `unknown`: the proxy cannot be asked. */

@@ -3,14 +3,14 @@ import type { Bytes } from "../base/units.js";
 import type { LbMember } from "./model.js";
 
 /** What the RPC tells of a member, as far as a load balancer needs it. */
-interface Told extends Pick<LbMember, "name" | "tags"> {
+interface ReportedMember extends Pick<LbMember, "name" | "tags"> {
   readonly addr: Bytes;
   readonly port: number;
   readonly status: string;
 }
 
 /** A member as the load balancer's part sees it. Over RPC nothing is known of suspicions. */
-export function lbMember({ name, addr, port, tags, status }: Told): LbMember {
+export function lbMember({ name, addr, port, tags, status }: ReportedMember): LbMember {
   const ip = formatIp(addr);
   return { name, ip, gossipPort: port, tags, status: statusOf(status), suspected: false };
 }

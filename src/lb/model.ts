@@ -78,7 +78,7 @@ export interface Pool {
 }
 
 /** A member that matches a pool and cannot be in it. */
-export interface Refusal {
+export interface MemberRefusal {
   readonly pool: string;
   readonly node: string;
   /** One line: what is wrong, and what would be right. */
@@ -110,7 +110,7 @@ export interface Desired {
   readonly pools: readonly Pool[];
   /** 12 hex digits of a hash over {@link pools}: equal everywhere for equal pools. */
   readonly version: string;
-  readonly refused: readonly Refusal[];
+  readonly refused: readonly MemberRefusal[];
   readonly holds: readonly Hold[];
   /** True if nothing may be written or applied now: there is no view yet (warm-up). */
   readonly frozen: boolean;
@@ -140,7 +140,7 @@ export interface ServedServer {
 }
 
 /** What the proxy said when it was asked. */
-export interface Observation {
+export interface ProxyObservation {
   readonly at: Instant;
   /** Why it cannot be asked, in one line; undefined if it answered. All else is empty then. */
   readonly trouble: string | undefined;
@@ -165,7 +165,7 @@ export interface Step {
 }
 
 /** How to get from what is served to what should be. */
-export interface Plan {
+export interface ProxyPlan {
   /** In the order in which they must be done, the urgent ones first. */
   readonly steps: readonly Step[];
   /** Why the file has to be loaded anew, in one line; undefined if it need not. */

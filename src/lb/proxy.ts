@@ -2,7 +2,7 @@ import { OperatorError } from "../base/errors.js";
 import type { Log } from "../base/log.js";
 import type { Instant } from "../base/units.js";
 import type { Manner } from "./manner.js";
-import type { Desired, Observation, Plan, Step } from "./model.js";
+import type { Desired, ProxyObservation, ProxyPlan, Step } from "./model.js";
 
 /**
  * The proxy tried to load its file and does not take it: its own verdict, and the only reason to roll back.
@@ -30,7 +30,7 @@ export class ProxyBusy extends OperatorError {}
  */
 export interface Proxy {
   /** Asks the proxy what it serves. That it cannot be asked is an answer, never an exception. */
-  observe(): Promise<Observation>;
+  observe(): Promise<ProxyObservation>;
 
   /** How it speaks to the servers of a pool, by what was seen last. undefined: plainly. */
   mannerOf?(pool: string): Manner;
@@ -40,7 +40,11 @@ export interface Proxy {
    * undefined if there is no file. Throws OperatorError: no markers, a template that fails, a value
    * that must not be there.
    */
-  render(current: string | undefined, desired: Desired, observed: Observation): Promise<string>;
+  render(
+    current: string | undefined,
+    desired: Desired,
+    observed: ProxyObservation,
+  ): Promise<string>;
 
   /**
    * The pools in whose place `text` has servers that get requests, no matter who wrote them; none of a file that a
@@ -67,7 +71,7 @@ export interface Proxy {
   check(staged: string, text: string, live: string | undefined): Promise<void>;
 
   /** How to get from `observed` to `desired`; `text` is what the file should hold. Does nothing yet. */
-  plan(now: Instant, desired: Desired, text: string, observed: Observation): Plan;
+  plan(now: Instant, desired: Desired, text: string, observed: ProxyObservation): ProxyPlan;
 
   /** Carries steps out, in their order. Throws OperatorError when the proxy refuses or cannot be reached. */
   perform(steps: readonly Step[]): Promise<void>;

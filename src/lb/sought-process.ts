@@ -4,13 +4,13 @@ import { entryOf, type ProcessEntry } from "../system/processes.js";
 /** How long until one that was not found is looked for again: doubled each time, up to the second. */
 const [firstPause, lastPause]: readonly [Millis, Millis] = [seconds(1), minutes(1)];
 
-export interface Found {
+export interface ProcessSearch {
   /** undefined: none was found. */
   readonly process: ProcessEntry | undefined;
 }
 
 /** What is known of a process, for as long as it runs; then another one is looked for. */
-export class SoughtProcess<Known extends Found> {
+export class SoughtProcess<Known extends ProcessSearch> {
   readonly #seek: () => Promise<Known>;
   readonly #now: () => Instant;
   #known: Known | undefined;
@@ -38,6 +38,6 @@ export class SoughtProcess<Known extends Found> {
   }
 }
 
-async function runs({ process }: Found): Promise<boolean> {
+async function runs({ process }: ProcessSearch): Promise<boolean> {
   return process !== undefined && (await entryOf(process.pid))?.id === process.id;
 }

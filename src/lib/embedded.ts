@@ -8,7 +8,7 @@ import type { AgentOptions } from "./agent-options.js";
 import { optionLayer } from "./option-layer.js";
 
 /** What the agent tells the program that started it. */
-export interface AgentHost {
+export interface Embedder {
   /** The agent is there; what it is asked from now on it answers, though the start goes on. */
   readonly began: (agent: Agent) => void;
   /** Stops it, unless that has happened; resolves when it is stopped. */
@@ -21,7 +21,7 @@ export interface AgentHost {
  * Starts an agent in this process, step by step as the command does, without what belongs to a
  * process: banner, signals, exit code. Rejects with {@link OperatorError}; nothing is left open then.
  */
-export async function startEmbedded(options: AgentOptions, host: AgentHost): Promise<Agent> {
+export async function startEmbedded(options: AgentOptions, host: Embedder): Promise<Agent> {
   const config = configOf(optionLayer(options));
   const { settings } = config;
   const logs = new Logs(settings.logLevel, lineSink(options.log));

@@ -7,7 +7,7 @@ import type { Observation } from "../swim/observation.js";
  */
 export type Deed =
   | Exclude<Observation, { readonly kind: "acked" }>
-  | Told
+  | EventTold
   | HandlerRan
   | Applied
   | Stalled
@@ -15,7 +15,7 @@ export type Deed =
   | Leaving;
 
 /** The handlers and event streams were told of members. Of more than {@link maxNamed} only the count is kept. */
-export interface Told {
+export interface EventTold {
   readonly kind: "told";
   readonly event:
     | "member-join"

@@ -3,7 +3,7 @@ import { counted } from "../base/phrases.js";
 import type { SelfInfo } from "./member-info.js";
 
 /** What a health check looks at. */
-export interface Standing {
+export interface HealthFacts {
   readonly name: string;
   /** The agent's tag of that name; empty if it has none. */
   readonly state: string;
@@ -12,7 +12,7 @@ export interface Standing {
 }
 
 /** What a health check says and ends with. */
-export interface Verdict {
+export interface HealthVerdict {
   /** 0: all is well. */
   readonly code: 0 | 1;
   /** One line. */
@@ -20,9 +20,9 @@ export interface Verdict {
 }
 
 /** Whether an agent is well; with `mustBeReady` also whether it takes traffic. */
-export function verdictOn(standing: Standing, mustBeReady: boolean): Verdict {
+export function verdictOn(standing: HealthFacts, mustBeReady: boolean): HealthVerdict {
   const fault = faultOf(standing, mustBeReady);
-  const words = fault === undefined ? `healthy: ${wordsOf(standing)}` : `not ${fault}`;
+  const words = fault === undefined ? `healthy: ${describeHealth(standing)}` : `not ${fault}`;
   return {
     code: fault === undefined ? 0 : 1,
     text: `${escapeControls(standing.name)} is ${escapeControls(words)}`,
@@ -30,7 +30,7 @@ export function verdictOn(standing: Standing, mustBeReady: boolean): Verdict {
 }
 
 /** What stands after "NAME is not"; undefined if all is well. */
-function faultOf({ self, state }: Standing, mustBeReady: boolean): string | undefined {
+function faultOf({ self, state }: HealthFacts, mustBeReady: boolean): string | undefined {
   if (self?.joined === false) {
     return "healthy: nobody whom it is to join has answered yet";
   }
@@ -43,7 +43,7 @@ function faultOf({ self, state }: Standing, mustBeReady: boolean): string | unde
   return undefined;
 }
 
-function wordsOf({ self, state }: Standing): string {
+function describeHealth({ self, state }: HealthFacts): string {
   const company =
     self === undefined ? "it answers" : `${counted(self.members.alive, "member")} alive`;
   const silence = self?.isolated === true ? ", but it hears nobody" : "";

@@ -1,8 +1,8 @@
 import type { Happening } from "./state.js";
-import { type Tone, wordsOf } from "./words.js";
+import { describeDeed, type Tone } from "./words.js";
 
 /** What happened in one part of the time that a strip shows. */
-export interface Slot {
+export interface TimeSlot {
   readonly from: number;
   readonly counts: Readonly<Record<Tone, number>>;
   readonly total: number;
@@ -23,7 +23,7 @@ export function slotsOf(
   now: number,
   span: number,
   count: number,
-): readonly Slot[] {
+): readonly TimeSlot[] {
   const width = span / count;
   // Slots begin at fixed times, or all of them would change with every second.
   const end = (Math.floor(now / width) + 1) * width;
@@ -36,7 +36,7 @@ export function slotsOf(
     // What came since `now` belongs to the newest.
     const slot = slots[Math.min(count - 1, Math.floor((at - (end - span)) / width))];
     if (slot === undefined) continue;
-    slot.counts[wordsOf(deed, "").tone] += 1;
+    slot.counts[describeDeed(deed, "").tone] += 1;
     slot.total += 1;
   }
   return slots;

@@ -2,7 +2,7 @@ import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { shown, span } from "./format.js";
 import { useNow } from "./hooks.js";
-import type { Connection } from "./state.js";
+import type { LinkState } from "./state.js";
 
 type Theme = "system" | "light" | "dark";
 
@@ -11,7 +11,7 @@ const key = "gossipd-theme";
 interface BarProps {
   /** Of the agent; undefined: not known yet. */
   readonly name: string | undefined;
-  readonly connection: Connection;
+  readonly connection: LinkState;
   readonly onRetry: () => void;
   readonly onLegend: () => void;
 }

@@ -10,7 +10,7 @@ import { useSize } from "./hooks.js";
 import { cellsFor, type Detail, lanesOf, mostLetters } from "./lanes.js";
 import { memo } from "./memo.js";
 import { rttOf } from "./order.js";
-import { countStandings, type Standing, standingOf } from "./standing.js";
+import { countStandings, type ShownStatus, standingOf } from "./standing.js";
 
 interface BoardProps {
   readonly members: readonly MemberInfo[];
@@ -131,7 +131,7 @@ function neighbour(
 
 interface CellProps {
   readonly name: string;
-  readonly standing: Standing;
+  readonly standing: ShownStatus;
   readonly detail: Detail;
   readonly own: boolean;
   readonly chosen: boolean;

@@ -1,11 +1,11 @@
 import type { JSX } from "preact";
-import type { Standing } from "./standing.js";
+import type { ShownStatus } from "./standing.js";
 
 /**
  * The sign of a standing, around 0,0. Each has a form of its own, for those who do not tell the colours
  * apart.
  */
-function Glyph({ standing, radius }: { standing: Standing; radius: number }): JSX.Element {
+function Glyph({ standing, radius }: { standing: ShownStatus; radius: number }): JSX.Element {
   const inner = radius * 0.42;
   switch (standing) {
     case "failed":
@@ -48,7 +48,7 @@ function Glyph({ standing, radius }: { standing: Standing; radius: number }): JS
 }
 
 /** The sign in a line of text. */
-export function StandingIcon({ standing }: { standing: Standing }): JSX.Element {
+export function StandingIcon({ standing }: { standing: ShownStatus }): JSX.Element {
   return (
     <svg class="icon" viewBox="-10 -10 20 20" aria-hidden="true">
       <Glyph standing={standing} radius={6.5} />

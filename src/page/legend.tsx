@@ -1,9 +1,9 @@
 import type { JSX } from "preact";
 import { useEffect, useRef } from "preact/hooks";
 import { StandingIcon } from "./glyph.js";
-import { type Standing, standings } from "./standing.js";
+import { type ShownStatus, standings } from "./standing.js";
 
-const meanings: Readonly<Record<Standing, string>> = {
+const meanings: Readonly<Record<ShownStatus, string>> = {
   alive: "answers this agent, or others say that it answers them",
   suspected: "does not answer; unless it does within seconds, it counts as failed",
   leaving: "said that it leaves, and tells the others",

@@ -8,7 +8,7 @@ import { StandingIcon } from "./glyph.js";
 import { useNow } from "./hooks.js";
 import { Sentence } from "./sentence.js";
 import { standingOf } from "./standing.js";
-import type { Change } from "./state.js";
+import type { LastChange } from "./state.js";
 import { Tags } from "./tags.js";
 import type { Part } from "./words.js";
 
@@ -16,7 +16,7 @@ interface DetailsProps {
   readonly member: MemberInfo;
   readonly self: SelfInfo;
   readonly times: readonly number[];
-  readonly change: Change | undefined;
+  readonly change: LastChange | undefined;
   readonly clockAhead: number;
   readonly onChoose: (name: string | undefined) => void;
   readonly onTag: (tag: string) => void;

@@ -9,7 +9,7 @@ import { ago, duration, shown } from "./format.js";
 import { StandingIcon } from "./glyph.js";
 import { useNow, useSize } from "./hooks.js";
 import { memo } from "./memo.js";
-import { type Column, rttOf, type Sorting, sorted } from "./order.js";
+import { rttOf, type SortColumn, type Sorting, sorted } from "./order.js";
 import { standingOf } from "./standing.js";
 import { Tags } from "./tags.js";
 
@@ -29,7 +29,7 @@ const rowHeights = { wide: 36, phone: 56 } as const;
 /** Rows above and below those that are seen, so that a quick scroll finds them drawn. */
 const spare = 4;
 
-const columns: readonly { readonly column: Column; readonly title: string }[] = [
+const columns: readonly { readonly column: SortColumn; readonly title: string }[] = [
   { column: "name", title: "Member" },
   { column: "standing", title: "Status" },
   { column: "role", title: "Role" },
@@ -124,16 +124,16 @@ export const MemberList = memo(function MemberList(props: ListProps): JSX.Elemen
   );
 });
 
-function sortingBy(column: Column, { column: before, descending }: Sorting): Sorting {
+function sortingBy(column: SortColumn, { column: before, descending }: Sorting): Sorting {
   return { column, descending: column === before && !descending };
 }
 
-function directionOf(column: Column, sorting: Sorting): "ascending" | "descending" | "none" {
+function directionOf(column: SortColumn, sorting: Sorting): "ascending" | "descending" | "none" {
   if (column !== sorting.column) return "none";
   return sorting.descending ? "descending" : "ascending";
 }
 
-function arrowOf(column: Column, sorting: Sorting): string {
+function arrowOf(column: SortColumn, sorting: Sorting): string {
   return { ascending: " ↑", descending: " ↓", none: "" }[directionOf(column, sorting)];
 }
 

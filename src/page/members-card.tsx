@@ -10,7 +10,7 @@ import { useNarrow } from "./hooks.js";
 import { arrangingTags } from "./lanes.js";
 import { MemberList } from "./member-list.js";
 import { everyone, fits, isNarrow, type Search } from "./search.js";
-import { countStandings, type Standing, standings } from "./standing.js";
+import { countStandings, type ShownStatus, standings } from "./standing.js";
 
 interface MembersProps {
   readonly members: readonly MemberInfo[];
@@ -41,7 +41,7 @@ export function MembersCard(props: MembersProps): JSX.Element {
     [members, search],
   );
   const counts = countStandings(members);
-  const toggle = (standing: Standing) => {
+  const toggle = (standing: ShownStatus) => {
     const others = search.standings.filter((one) => one !== standing);
     const isOn = others.length < search.standings.length;
     onSearch({ ...search, standings: isOn ? others : [...others, standing] });

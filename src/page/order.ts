@@ -1,11 +1,11 @@
 import type { MemberInfo } from "../observe/member-info.js";
-import { type Standing, standingOf } from "./standing.js";
+import { type ShownStatus, standingOf } from "./standing.js";
 
 /** A column of the list by which it can be sorted. */
-export type Column = "name" | "standing" | "role" | "address" | "rtt" | "heard";
+export type SortColumn = "name" | "standing" | "role" | "address" | "rtt" | "heard";
 
 export interface Sorting {
-  readonly column: Column;
+  readonly column: SortColumn;
   readonly descending: boolean;
 }
 
@@ -31,7 +31,7 @@ export function sorted(
   );
 }
 
-function compareBy(column: Column, sign: number, one: MemberInfo, other: MemberInfo): number {
+function compareBy(column: SortColumn, sign: number, one: MemberInfo, other: MemberInfo): number {
   switch (column) {
     case "name":
       return sign * compareNames(one, other);
@@ -51,7 +51,7 @@ function compareBy(column: Column, sign: number, one: MemberInfo, other: MemberI
 }
 
 /** Those first that somebody must look at. */
-const urgencies: Readonly<Record<Standing, number>> = {
+const urgencies: Readonly<Record<ShownStatus, number>> = {
   failed: 0,
   suspected: 1,
   leaving: 2,

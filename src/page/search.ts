@@ -1,10 +1,10 @@
 import type { MemberInfo } from "../observe/member-info.js";
-import { type Standing, standingOf } from "./standing.js";
+import { type ShownStatus, standingOf } from "./standing.js";
 
 /** What the members are narrowed to: all words must fit, and the standing be one of those; none: any. */
 export interface Search {
   readonly text: string;
-  readonly standings: readonly Standing[];
+  readonly standings: readonly ShownStatus[];
 }
 
 export const everyone: Search = { text: "", standings: [] };

@@ -11,7 +11,7 @@ export interface Happening {
   readonly deed: Deed;
 }
 
-export type Connection =
+export type LinkState =
   | { readonly kind: "connecting" }
   | { readonly kind: "live" }
   /** What is shown is of `since`; the next attempt is at `retryAt`. Both by the browser's clock. */
@@ -24,7 +24,7 @@ export type Connection =
 
 /** All that the page knows of the cluster. */
 export interface PageState {
-  readonly connection: Connection;
+  readonly connection: LinkState;
   /** undefined until the agent has answered for the first time. */
   readonly self: SelfInfo | undefined;
   readonly members: ReadonlyMap<string, MemberInfo>;
@@ -35,19 +35,19 @@ export interface PageState {
   /** Round-trip times of each member since the page was opened, at most {@link mostTimes}. */
   readonly times: ReadonlyMap<string, readonly number[]>;
   /** What changed of a member's tags and address while we looked, by the `seq` that told of it. */
-  readonly changes: ReadonlyMap<string, Change>;
+  readonly changes: ReadonlyMap<string, LastChange>;
   /** How far the agent's clock is ahead of the browser's, in milliseconds. */
   readonly clockAhead: number;
 }
 
 /** What a change of a member came to: `role: web → db`. */
-export interface Change {
+export interface LastChange {
   readonly at: number;
   readonly words: string;
 }
 
 export type Input =
-  | { readonly kind: "connection"; readonly connection: Connection }
+  | { readonly kind: "connection"; readonly connection: LinkState }
   | { readonly kind: "clock"; readonly ahead: number }
   | { readonly kind: "self"; readonly self: SelfInfo }
   /** Everybody: who is not in it is gone. */

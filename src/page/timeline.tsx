@@ -6,12 +6,12 @@ import { ago, clockTime, dayOf, shortened, shown } from "./format.js";
 import { useNow } from "./hooks.js";
 import { memo } from "./memo.js";
 import { Sentence } from "./sentence.js";
-import type { Change, Happening } from "./state.js";
-import { type Part, type Topic, type Words, wordsOf } from "./words.js";
+import type { Happening, LastChange } from "./state.js";
+import { type DeedWords, describeDeed, type Part, type Topic } from "./words.js";
 
 interface TimelineProps {
   readonly happenings: readonly Happening[];
-  readonly changes: ReadonlyMap<string, Change>;
+  readonly changes: ReadonlyMap<string, LastChange>;
   readonly self: string;
   /** Only what is about this member; undefined: all. */
   readonly about: string | undefined;
@@ -42,7 +42,10 @@ export const Timeline = memo(function Timeline(props: TimelineProps): JSX.Elemen
     [happenings, about],
   );
   const rows = useMemo(() => {
-    const told = related.map((happening) => ({ happening, words: wordsOf(happening.deed, self) }));
+    const told = related.map((happening) => ({
+      happening,
+      words: describeDeed(happening.deed, self),
+    }));
     return told
       .filter(({ words }) => topic === undefined || words.topic === topic)
       .filter(({ words }) => everyStep || topic !== undefined || words.tone !== "quiet")
@@ -115,7 +118,7 @@ function aboutMember(happenings: readonly Happening[], about: string): readonly 
 /** What was seen to change, where the record says only that something did. */
 function noteOf(
   { at, deed }: Happening,
-  changes: ReadonlyMap<string, Change>,
+  changes: ReadonlyMap<string, LastChange>,
   clockAhead: number,
 ): string {
   if (deed.kind !== "told" || deed.event !== "member-update" || deed.nodes.length !== 1) return "";
@@ -132,7 +135,7 @@ function dayBefore(newer: Happening | undefined, { at }: Happening): string {
 
 interface ItemProps {
   readonly happening: Happening;
-  readonly words: Words;
+  readonly words: DeedWords;
   readonly note: string;
   readonly day: string;
   readonly clockAhead: number;

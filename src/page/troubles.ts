@@ -7,7 +7,7 @@ import type { Happening, PageState } from "./state.js";
 import { members as named, type Part } from "./words.js";
 
 /** One line on how the cluster does. */
-export interface Finding {
+export interface HeadlineItem {
   readonly tone: "good" | "warn" | "bad";
   readonly parts: readonly Part[];
 }
@@ -25,12 +25,13 @@ export function findingsOf(
   { happenings, lb, self }: Known,
   members: readonly MemberInfo[],
   now?: number,
-): readonly Finding[] {
+): readonly HeadlineItem[] {
   const when = (at: number | undefined) =>
     now === undefined || at === undefined ? "" : ` ${ago(now - at)}`;
   const those = (standing: string) => members.filter((one) => standingOf(one) === standing);
-  const findings: Finding[] = [];
-  const add = (tone: Finding["tone"], ...parts: readonly Part[]) => findings.push({ tone, parts });
+  const findings: HeadlineItem[] = [];
+  const add = (tone: HeadlineItem["tone"], ...parts: readonly Part[]) =>
+    findings.push({ tone, parts });
 
   if (self?.isolated === true) add("bad", "This agent hears no other member: it may be cut off");
   else if (self?.joined === false) add("warn", "This agent has not found the others yet");

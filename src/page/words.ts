@@ -10,7 +10,7 @@ export type Tone = "bad" | "warn" | "good" | "info" | "quiet";
 /** A part of a sentence: text, or the name of a member that can be looked at. */
 export type Part = string | { readonly member: string };
 
-export interface Words {
+export interface DeedWords {
   readonly topic: Topic;
   readonly tone: Tone;
   readonly what: readonly Part[];
@@ -19,7 +19,7 @@ export interface Words {
 }
 
 /** What a deed says to people, seen by the agent `self`. */
-export function wordsOf(deed: Deed, self: string): Words {
+export function describeDeed(deed: Deed, self: string): DeedWords {
   const { kind } = deed;
   switch (kind) {
     case "probe":
@@ -58,7 +58,7 @@ function stranger(deed: never): string {
 
 type OfKind<Kind extends Deed["kind"]> = Extract<Deed, { readonly kind: Kind }>;
 
-function probe(deed: OfKind<"probe">): Words {
+function probe(deed: OfKind<"probe">): DeedWords {
   const { delay, helpers, nacks, node, outcome, took, tcp, unheard } = deed;
   const asked = members(helpers);
   switch (outcome) {
@@ -102,7 +102,7 @@ const tcpWords = {
 function suspicion(
   deed: OfKind<"suspected"> | OfKind<"confirmed"> | OfKind<"cleared"> | OfKind<"accused">,
   self: string,
-): Words {
+): DeedWords {
   switch (deed.kind) {
     case "suspected":
       return say(
@@ -145,7 +145,7 @@ function suspicion(
 function membership(
   deed: OfKind<"gone" | "appeared" | "moved" | "strayed" | "contested">,
   self: string,
-): Words {
+): DeedWords {
   switch (deed.kind) {
     case "gone": {
       if (deed.state === "left") {
@@ -207,7 +207,7 @@ const toldWords = {
   "member-reap": "forgotten",
 } as const;
 
-function told({ event, nodes, count }: OfKind<"told">): Words {
+function told({ event, nodes, count }: OfKind<"told">): DeedWords {
   const who = members(nodes, count);
   const what = toldWords[event];
   if (event === "member-update") {
@@ -224,7 +224,7 @@ function told({ event, nodes, count }: OfKind<"told">): Words {
   return say("handlers", "quiet", ["Told handlers: ", ...who, ` ${what}`], [event]);
 }
 
-function handler({ script, event, nodes, count, took, failure }: OfKind<"handler">): Words {
+function handler({ script, event, nodes, count, took, failure }: OfKind<"handler">): DeedWords {
   const cause: Part[] = [`for ${event}`];
   if (count > 0) cause.push(" of ", ...members(nodes, count));
   cause.push(`, took ${duration(took)}`);
@@ -233,7 +233,7 @@ function handler({ script, event, nodes, count, took, failure }: OfKind<"handler
     : say("handlers", "bad", [`Handler ${script} failed`], [`${failure}; `, ...cause]);
 }
 
-function applied(deed: OfKind<"applied">): Words {
+function applied(deed: OfKind<"applied">): DeedWords {
   const { balancer, way, took, cause, nodes, count, failure } = deed;
   const why: Part[] = [cause];
   if (count > 0) why.push(" (", ...members(nodes, count), ")");
@@ -252,7 +252,7 @@ function applied(deed: OfKind<"applied">): Words {
 
 function agent(
   deed: OfKind<"health"> | OfKind<"stalled"> | OfKind<"started"> | OfKind<"leaving">,
-): Words {
+): DeedWords {
   switch (deed.kind) {
     case "health":
       return deed.score === 0
@@ -283,7 +283,12 @@ const stallWords = {
   clock: "the wall clock jumped, as after a suspend",
 } as const;
 
-function say(topic: Topic, tone: Tone, what: readonly Part[], cause: readonly Part[] = []): Words {
+function say(
+  topic: Topic,
+  tone: Tone,
+  what: readonly Part[],
+  cause: readonly Part[] = [],
+): DeedWords {
   return { topic, tone, what, cause };
 }
 

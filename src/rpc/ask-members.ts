@@ -1,6 +1,6 @@
 import type { Bytes, Millis } from "../base/units.js";
 import type { QueryAnswer, RpcApi, RpcQuestion } from "./api.js";
-import type { RpcClient, RunningQuery } from "./client.js";
+import type { RemoteQuery, RpcClient } from "./client.js";
 
 /** A question to members, and whom to wait for. What is left out is asked of all, without conditions. */
 export interface Inquiry extends Partial<Omit<RpcQuestion, "name" | "payload">> {
@@ -78,7 +78,7 @@ export function queryWithin(
   api: Pick<RpcApi, "query">,
   question: RpcQuestion,
   sink: (answer: QueryAnswer) => void,
-): RunningQuery {
+): RemoteQuery {
   let conclude = (): void => {};
   const done = new Promise<void>((resolve) => {
     conclude = resolve;

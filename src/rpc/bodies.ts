@@ -2,7 +2,7 @@ import { sortedByKey } from "../base/compare-texts.js";
 import type { Bytes } from "../base/units.js";
 import type { RpcMember, Stats } from "./api.js";
 import { arrayHead, FramingError, Packed, packValues } from "./framing.js";
-import type { Body, FieldKind, Fields, FieldValues } from "./protocol.js";
+import type { Body, BodyFields, FieldKind, FieldValues } from "./protocol.js";
 
 const memberFields = {
   Addr: "bytes",
@@ -16,10 +16,10 @@ const memberFields = {
   ProtocolMin: "integer",
   Status: "text",
   Tags: "pairs",
-} as const satisfies Fields;
+} as const satisfies BodyFields;
 
 /** What msgpackr packs as the map that Serf would send for `body`. */
-export function encodeBody<F extends Fields>(fields: F, body: Body<F>): object {
+export function encodeBody<F extends BodyFields>(fields: F, body: Body<F>): object {
   const encoded: Record<string, unknown> = {};
   for (const name in fields) encoded[name] = encodeField(fields[name] as FieldKind, body[name]);
   return encoded;
@@ -49,7 +49,7 @@ const membersHead: Uint8Array = Buffer.concat([Buffer.of(0x81), packValues("Memb
  * Reads `value` as Serf reads a map into a struct: unknown keys are skipped, missing ones and nil
  * give zero values, and every width of integer will do. Throws FramingError on another type.
  */
-export function decodeBody<F extends Fields>(fields: F, value: unknown): Body<F> {
+export function decodeBody<F extends BodyFields>(fields: F, value: unknown): Body<F> {
   const map = value ?? new Map<unknown, unknown>();
   if (!(map instanceof Map)) throw new FramingError("expected a map");
   const body: Record<string, unknown> = {};
@@ -59,7 +59,7 @@ export function decodeBody<F extends Fields>(fields: F, value: unknown): Body<F>
 }
 
 /** The body with zero values, which follows an error. */
-export function zeroBody<F extends Fields>(fields: F): Body<F> {
+export function zeroBody<F extends BodyFields>(fields: F): Body<F> {
   return decodeBody(fields, undefined);
 }
 

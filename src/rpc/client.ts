@@ -13,12 +13,12 @@ import type {
   Stats,
 } from "./api.js";
 import { decodeBody } from "./bodies.js";
-import { Connection, type Follower, type RpcTarget } from "./connection.js";
+import { type Follower, RpcConnection, type RpcTarget } from "./connection.js";
 import { logRecord, type RequestBody, rpcErrors } from "./protocol.js";
 import { decodeAnswer, decodeEvent } from "./records.js";
 
 /** A query that the agent has taken. */
-export interface RunningQuery {
+export interface RemoteQuery {
   /** Ends it early; an agent of Serf's gives no heed to that. */
   readonly stop: () => Promise<void>;
   /** Resolves when nothing more comes; rejects with an OperatorError if the connection is over before. */
@@ -39,16 +39,16 @@ export class UnknownTopicError extends OperatorError {
  * the agent's error text, or says why there is no answer; after the latter the connection is over.
  */
 export class RpcClient {
-  readonly #connection: Connection;
+  readonly #connection: RpcConnection;
   /** Whether the agent is one of Serf's; undefined until that is asked for. */
   #isSerf: boolean | undefined;
 
   /** Dials, shakes hands and authenticates. */
   static async connect(target: RpcTarget): Promise<RpcClient> {
-    return new RpcClient(await Connection.open(target));
+    return new RpcClient(await RpcConnection.open(target));
   }
 
-  private constructor(connection: Connection) {
+  private constructor(connection: RpcConnection) {
     this.#connection = connection;
   }
 
@@ -134,7 +134,7 @@ export class RpcClient {
   }
 
   /** Asks the cluster; resolves when the agent has taken the query. `sink` gets what comes of it. */
-  async query(question: RpcQuestion, sink: (answer: QueryAnswer) => void): Promise<RunningQuery> {
+  async query(question: RpcQuestion, sink: (answer: QueryAnswer) => void): Promise<RemoteQuery> {
     const { timeouts } = this.#connection;
     const { timeout } = question;
     const collector = new Collector(sink);

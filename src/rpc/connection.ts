@@ -50,7 +50,7 @@ export interface Follower {
   end(reason: string): void;
 }
 
-export interface Answer<C extends CommandName> {
+export interface RpcAnswer<C extends CommandName> {
   /** Empty for success. */
   readonly error: string;
   /** With an error, it is only there for commands that say more in it. */
@@ -66,7 +66,7 @@ interface Pending {
 }
 
 /** The client's end of a connection: requests with their answers, and the records that follow some. */
-export class Connection {
+export class RpcConnection {
   readonly timeouts: RpcTimeouts;
   /** Resolves when the connection is over, with the reason. */
   readonly closed: Promise<string>;
@@ -82,10 +82,10 @@ export class Connection {
   #reason: string | undefined;
 
   /** Dials, shakes hands and authenticates. Throws OperatorError. */
-  static async open(target: RpcTarget): Promise<Connection> {
+  static async open(target: RpcTarget): Promise<RpcConnection> {
     const timeouts = { ...rpcTimeouts, ...target.timeouts };
     const socket = await dial(target.host, target.port, timeouts.connect);
-    const connection = new Connection(socket, timeouts);
+    const connection = new RpcConnection(socket, timeouts);
     try {
       await connection.call("handshake", { Version: rpcVersion });
       if (target.authKey !== "") await connection.call("auth", { AuthKey: target.authKey });
@@ -123,7 +123,7 @@ export class Connection {
     command: C,
     body: RequestBody<C>,
     patience: Millis,
-  ): Promise<Answer<C>> {
+  ): Promise<RpcAnswer<C>> {
     if (this.#reason !== undefined) throw new OperatorError(this.#reason);
     this.#lastSeq += 1;
     const seq = this.#lastSeq;
@@ -140,7 +140,7 @@ export class Connection {
       this.#pending.set(seq, {
         command,
         timer,
-        resolve: (answer) => resolve(answer as Answer<C>),
+        resolve: (answer) => resolve(answer as RpcAnswer<C>),
         reject,
       });
     });

@@ -8,12 +8,12 @@ export type Encode = () => Uint8Array;
  * The writing half of a connection, which never makes the agent wait.
  *
  * Responses are written at once: the connection reads no further request before its socket has
- * taken them. Records of subscriptions come when they like, so each {@link Feed} keeps some while
+ * taken them. Records of subscriptions come when they like, so each {@link OutletFeed} keeps some while
  * the socket is full, and drops the others.
  */
 export class Outlet {
   readonly #socket: Socket;
-  readonly #feeds = new Set<Feed>();
+  readonly #feeds = new Set<OutletFeed>();
   /** Records are held back until what is being done now is done. */
   #holds = false;
   /** Wakes who waits in {@link ready}: the session, which does one thing at a time. */
@@ -52,11 +52,11 @@ export class Outlet {
     });
   }
 
-  attach(feed: Feed): void {
+  attach(feed: OutletFeed): void {
     this.#feeds.add(feed);
   }
 
-  detach(feed: Feed): void {
+  detach(feed: OutletFeed): void {
     this.#feeds.delete(feed);
   }
 
@@ -99,7 +99,7 @@ export class Outlet {
 }
 
 /** The records of one subscription on their way to its client. */
-export class Feed {
+export class OutletFeed {
   readonly #outlet: Outlet;
   /** At most `capacity`, and a last one; what comes when it is full is dropped. */
   readonly #waiting: Encode[] = [];

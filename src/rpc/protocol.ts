@@ -28,12 +28,12 @@ export interface FieldValues {
 export type FieldKind = keyof FieldValues;
 
 /** The fields of a map in wire order, which is the byte order of their names. */
-export type Fields = Readonly<Record<string, FieldKind>>;
+export type BodyFields = Readonly<Record<string, FieldKind>>;
 
-export type Body<F extends Fields> = { readonly [Name in keyof F]: FieldValues[F[Name]] };
+export type Body<F extends BodyFields> = { readonly [Name in keyof F]: FieldValues[F[Name]] };
 
-export const requestHeader = { Command: "text", Seq: "sequence" } as const satisfies Fields;
-export const responseHeader = { Error: "text", Seq: "sequence" } as const satisfies Fields;
+export const requestHeader = { Command: "text", Seq: "sequence" } as const satisfies BodyFields;
+export const responseHeader = { Error: "text", Seq: "sequence" } as const satisfies BodyFields;
 
 const keyChange = {
   Keys: "nil",
@@ -41,9 +41,9 @@ const keyChange = {
   NumErr: "integer",
   NumNodes: "integer",
   NumResp: "integer",
-} as const satisfies Fields;
+} as const satisfies BodyFields;
 
-const keyList = { ...keyChange, Keys: "counts" } as const satisfies Fields;
+const keyList = { ...keyChange, Keys: "counts" } as const satisfies BodyFields;
 
 /**
  * Every command, as both ends see it: the fields of the body that follows the request's header, and
@@ -89,13 +89,13 @@ export const commands = {
   "use-key": { request: { Key: "text" }, response: keyChange },
 } as const satisfies Record<
   string,
-  { readonly request?: Fields; readonly response?: Fields | "sections" | "coordinate" }
+  { readonly request?: BodyFields; readonly response?: BodyFields | "sections" | "coordinate" }
 >;
 
 export type CommandName = keyof typeof commands;
 
 export type RequestBody<C extends CommandName> = (typeof commands)[C] extends {
-  readonly request: infer F extends Fields;
+  readonly request: infer F extends BodyFields;
 }
   ? Body<F>
   : undefined;
@@ -103,7 +103,7 @@ export type RequestBody<C extends CommandName> = (typeof commands)[C] extends {
 export type ResponseBody<C extends CommandName> = (typeof commands)[C] extends {
   readonly response: infer F;
 }
-  ? F extends Fields
+  ? F extends BodyFields
     ? Body<F>
     : F extends "sections"
       ? Stats
@@ -120,28 +120,28 @@ export function isCommandName(text: string): text is CommandName {
 }
 
 /** Records of the subscriptions; each follows a response header with the Seq of its request. */
-export const memberRecord = { Event: "text", Members: "members" } as const satisfies Fields;
+export const memberRecord = { Event: "text", Members: "members" } as const satisfies BodyFields;
 export const userRecord = {
   Coalesce: "flag",
   Event: "text",
   LTime: "integer",
   Name: "text",
   Payload: "bytes",
-} as const satisfies Fields;
+} as const satisfies BodyFields;
 export const queryRecord = {
   Event: "text",
   ID: "integer",
   LTime: "integer",
   Name: "text",
   Payload: "bytes",
-} as const satisfies Fields;
-export const logRecord = { Log: "text" } as const satisfies Fields;
+} as const satisfies BodyFields;
+export const logRecord = { Log: "text" } as const satisfies BodyFields;
 /** `Type` is ack, response or done. */
 export const answerRecord = {
   From: "text",
   Payload: "bytes",
   Type: "text",
-} as const satisfies Fields;
+} as const satisfies BodyFields;
 
 /** Errors that clients know by their text. */
 export const rpcErrors = {

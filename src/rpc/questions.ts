@@ -2,7 +2,7 @@ import { OperatorError } from "../base/errors.js";
 import { type Millis, nanosPerMilli } from "../base/units.js";
 import type { RpcQuestion, Unsubscribe } from "./api.js";
 import type { RpcHost } from "./host.js";
-import type { Feed } from "./outlet.js";
+import type { OutletFeed } from "./outlet.js";
 import { longestQuery, type RequestBody } from "./protocol.js";
 import { encodeAnswer, packRecord } from "./records.js";
 
@@ -20,11 +20,11 @@ interface Running {
 /** The queries that one client has asked and that are not over. */
 export class Questions {
   readonly #host: RpcHost;
-  readonly #newFeed: (seq: Sequence) => Feed;
+  readonly #newFeed: (seq: Sequence) => OutletFeed;
   /** At most `limits.runningQueries`. */
-  readonly #running = new Map<Feed, Running>();
+  readonly #running = new Map<OutletFeed, Running>();
 
-  constructor(host: RpcHost, newFeed: (seq: Sequence) => Feed) {
+  constructor(host: RpcHost, newFeed: (seq: Sequence) => OutletFeed) {
     this.#host = host;
     this.#newFeed = newFeed;
   }

@@ -3,7 +3,7 @@ import type { Bytes, Instant } from "../base/units.js";
 import type { RpcQuestion, StreamRecord } from "./api.js";
 import { encodeBody } from "./bodies.js";
 import type { RpcHost } from "./host.js";
-import { Feed, type Outlet } from "./outlet.js";
+import { type Outlet, OutletFeed } from "./outlet.js";
 import { logRecord, memberRecord, queryRecord, rpcErrors, userRecord } from "./protocol.js";
 import { Questions } from "./questions.js";
 import { packRecord } from "./records.js";
@@ -11,7 +11,7 @@ import { packRecord } from "./records.js";
 type Sequence = number | bigint;
 
 interface Subscription {
-  readonly feed: Feed;
+  readonly feed: OutletFeed;
   readonly unsubscribe: () => void;
 }
 
@@ -100,8 +100,8 @@ export class Subscriptions {
     this.#queries.clear();
   }
 
-  #feed(seq: Sequence): Feed {
-    return new Feed(this.#outlet, this.#host.limits.queuedRecords, (dropped, over) => {
+  #feed(seq: Sequence): OutletFeed {
+    return new OutletFeed(this.#outlet, this.#host.limits.queuedRecords, (dropped, over) => {
       const facts = { client: this.#client, seq, dropped };
       if (over) this.#host.counters.droppedRecords += dropped;
       this.#host.log.warn(

@@ -5,7 +5,7 @@ import type { LifeguardParts, Thoroughness, Timing } from "../swim/config.js";
 import type { MemberStore, PreparedEntries } from "../swim/member-store.js";
 import type { Keyring } from "../wire/keyring.js";
 import type { LamportTime } from "../wire/serf-messages.js";
-import type { Told } from "./events.js";
+import type { LastTold } from "./events.js";
 import type { MembershipRecord } from "./membership-record.js";
 import type { SnapshotState } from "./snapshot.js";
 
@@ -92,7 +92,7 @@ export interface SerfStores {
   /** What a push/pull says of {@link MembershipRecord.statusLtime}. */
   readonly ltimes: PreparedEntries;
   /** What users were told of each member. */
-  readonly told: Overlay<Told>;
+  readonly told: Overlay<LastTold>;
   /** What our clock shows at least. */
   readonly time: LamportTime;
 }

@@ -74,7 +74,7 @@ export type SerfOutput =
 export type Presence = "here" | "left" | "failed";
 
 /** The last that users were told of a member. */
-export interface Told {
+export interface LastTold {
   readonly presence: Presence;
   readonly member: Member;
 }

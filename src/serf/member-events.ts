@@ -4,7 +4,7 @@ import { Overlay } from "../base/overlay.js";
 import type { Instant } from "../base/units.js";
 import { CoalesceWindow } from "./coalescer.js";
 import type { SerfCounters } from "./counters.js";
-import type { Member, MemberEventKind, Presence, Told, VersionRange } from "./events.js";
+import type { LastTold, Member, MemberEventKind, Presence, VersionRange } from "./events.js";
 import type { SnapshotRecorder } from "./snapshot-recorder.js";
 import type { Ground } from "./surroundings.js";
 import { sameTags } from "./tags.js";
@@ -55,7 +55,7 @@ export class MemberEvents {
   readonly #parts: Needs;
   readonly #window: CoalesceWindow;
   /** What was told of each member; one that was told to be forgotten is not in it. */
-  readonly #told: Overlay<Told>;
+  readonly #told: Overlay<LastTold>;
   /** At most one for each member; emptied with every window. */
   readonly #seen = new Map<string, Seen>();
 
@@ -175,7 +175,7 @@ function follow(before: Seen | undefined, { kind, member }: MemberChange): Seen 
 }
 
 /** What to tell users, in order, so that they know what was seen. `known`: the last that they were told. */
-function newsOf(known: Told | undefined, seen: Seen): MemberChange[] {
+function newsOf(known: LastTold | undefined, seen: Seen): MemberChange[] {
   const { came, member, presence, went = "failed" } = seen;
   const joined = { kind: "member-join", member: asHere(member) } as const;
   if (known?.presence === "here") {
@@ -200,7 +200,7 @@ function newsOf(known: Told | undefined, seen: Seen): MemberChange[] {
   return presence === "left" ? [departure("left", known.member)] : cameAndWent;
 }
 
-function told({ kind, member }: MemberChange): Told {
+function told({ kind, member }: MemberChange): LastTold {
   const presence = kind === "member-leave" ? "left" : kind === "member-failed" ? "failed" : "here";
   return { presence, member };
 }

@@ -2,7 +2,7 @@ import type { Address } from "../base/address.js";
 import { intBelow } from "../base/random.js";
 import type { Bytes } from "../base/units.js";
 import { encodeSerfMessage } from "../wire/serf-codec.js";
-import type { QueryMessage, Relay } from "../wire/serf-messages.js";
+import type { QueryMessage, RelayMessage } from "../wire/serf-messages.js";
 import type { Member } from "./events.js";
 import type { SerfParts } from "./parts.js";
 
@@ -28,7 +28,7 @@ export class QueryReplies {
     const { ip, port, relayFactor, sourceNode } = query;
     if (!this.#send({ ip, port }, response)) return;
     if (relayFactor === 0 || this.#parts.membership.size < relayFactor + 1) return;
-    const relay: Relay = {
+    const relay: RelayMessage = {
       kind: "relay",
       destIp: ip,
       destPort: port,
@@ -40,7 +40,7 @@ export class QueryReplies {
   }
 
   /** Passes on what a member asked us to. */
-  forward(relay: Relay): void {
+  forward(relay: RelayMessage): void {
     if (!this.#send({ ip: relay.destIp, port: relay.destPort }, relay.message)) return;
     this.#parts.counters.relaysForwarded += 1;
   }

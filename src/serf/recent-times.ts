@@ -2,7 +2,7 @@ import type { LamportTime } from "../wire/serf-messages.js";
 import type { LamportClock } from "./lamport.js";
 
 /** Everything of one Lamport time, by what tells one thing from the other. */
-export interface Slot<T> {
+export interface LamportSlot<T> {
   readonly ltime: LamportTime;
   readonly entries: ReadonlyMap<string, T>;
 }
@@ -13,7 +13,7 @@ export interface Slot<T> {
  */
 export type Novelty = "new" | "duplicate" | "old" | "ignored" | "full";
 
-interface WeighedSlot<T> extends Slot<T> {
+interface WeighedSlot<T> extends LamportSlot<T> {
   readonly entries: Map<string, T>;
   weight: number;
 }
@@ -49,8 +49,8 @@ export class RecentTimes<T> {
   }
 
   /** The latest `count` times, as a ring of that length; a push/pull shows it to others. */
-  latest(count: number): (Slot<T> | undefined)[] {
-    const ring = new Array<Slot<T> | undefined>(count).fill(undefined);
+  latest(count: number): (LamportSlot<T> | undefined)[] {
+    const ring = new Array<LamportSlot<T> | undefined>(count).fill(undefined);
     const { time } = this.#clock;
     for (let ltime = Math.max(0, time - count); ltime < time; ltime += 1) {
       const slot = this.#slots[ltime % this.#length];

@@ -24,7 +24,7 @@ export type ProcessFault =
   | { readonly kind: "full-disk"; readonly node: number };
 
 /** What an operator does; it takes no time. */
-export type Action =
+export type OperatorAction =
   | {
       readonly kind: "event";
       readonly node: number;
@@ -61,7 +61,7 @@ export type Action =
  * One thing that is done to the group. It stands for itself: any step can be left out, and the others
  * still mean the same; one that is not possible (a leave of somebody who is down) does nothing.
  */
-export type Step = (NetworkFault | ProcessFault | Action) & {
+export type TrialStep = (NetworkFault | ProcessFault | OperatorAction) & {
   /** In virtual time, as {@link end}. */
   readonly begin: Instant;
   /** The same instant for what takes no time. */
@@ -69,13 +69,13 @@ export type Step = (NetworkFault | ProcessFault | Action) & {
 };
 
 /** The nodes that `step` does something to, as long as it lasts. */
-export function nodesOf(step: Step): readonly number[] {
+export function nodesOf(step: TrialStep): readonly number[] {
   if ("from" in step) return [...new Set([...step.from, ...step.to])];
   return "nodes" in step ? step.nodes : [step.node];
 }
 
 /** A step in one line, for those who look for what went wrong. */
-export function describeStep(step: Step): string {
+export function describeStep(step: TrialStep): string {
   const { begin, end, ...fault } = step;
   const time = (at: Instant): string => `${(at / 1_000).toFixed(1)}s`;
   const span = end === begin ? time(begin) : `${time(begin)} to ${time(end)}`;

@@ -56,7 +56,7 @@ export interface IntervalCounts {
 }
 
 /** When the failure of one member was known, after its anomaly began. */
-export interface Detection {
+export interface DetectionLatency {
   /** To anybody. */
   readonly first: Millis;
   /** To all that never had an anomaly. */
@@ -191,7 +191,7 @@ export function runThreshold(
   { concurrent, duration }: Omit<IntervalCell, "interval">,
   seed: number,
   size = groupSize,
-): readonly (Detection | undefined)[] {
+): readonly (DetectionLatency | undefined)[] {
   const experiment = new Experiment(configuration, anomaly, concurrent, seed, size);
   const { impaired, world } = experiment;
   const start = world.now;

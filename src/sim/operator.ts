@@ -5,7 +5,7 @@ import type { KeyChange } from "../serf/key-answers.js";
 import { plainQuestion } from "../serf/queries.js";
 import type { LamportTime } from "../wire/serf-messages.js";
 import { encodeText } from "../wire/text.js";
-import type { Action } from "./faults.js";
+import type { OperatorAction } from "./faults.js";
 import type { Process } from "./process.js";
 import { Violation } from "./violation.js";
 import type { World, WorldNode } from "./world.js";
@@ -91,7 +91,7 @@ export class Operator {
     );
   }
 
-  act(action: Exclude<Action, { readonly kind: "rotation" | "twin" }>): void {
+  act(action: Exclude<OperatorAction, { readonly kind: "rotation" | "twin" }>): void {
     const { process } = this.#world.node(action.node);
     if (process?.runs !== true || this.isLeaving(process)) return;
     const { serf } = process;

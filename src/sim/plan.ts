@@ -2,11 +2,11 @@ import { intBelow, type Random, SeededRandom } from "../base/random.js";
 import { hours, type Instant, type Millis, seconds } from "../base/units.js";
 import type { SerfConfig } from "../serf/config.js";
 import type { DiskFate } from "./disk.js";
-import type { Action, Comeback, ProcessFault, Step } from "./faults.js";
+import type { Comeback, OperatorAction, ProcessFault, TrialStep } from "./faults.js";
 import type { Conditions, Links, NetworkFault } from "./network.js";
 
 /** All that decides a simulation. */
-export interface Plan {
+export interface TrialPlan {
   readonly seed: number;
   readonly profile: "lan" | "wan" | "local";
   readonly encrypted: boolean;
@@ -15,7 +15,7 @@ export interface Plan {
   readonly nodes: readonly NodePlan[];
   /** From the start until everything heals. */
   readonly trouble: Millis;
-  readonly steps: readonly Step[];
+  readonly steps: readonly TrialStep[];
 }
 
 /** What all members are configured with alike; plans from before there was evidence do not name it. */
@@ -40,7 +40,7 @@ interface NodePlan {
   readonly offset: Instant;
 }
 
-type Kind = Step["kind"];
+type Kind = TrialStep["kind"];
 
 /** How often each kind is drawn into the mix of a seed. */
 const odds: Readonly<Record<Kind, number>> = {
@@ -74,7 +74,7 @@ const largeGroups = 40;
 const longTroubles = 12;
 
 /** The plan of a seed: each draws a mix of its own, of which a few kinds then happen often. */
-export function drawPlan(seed: number): Plan {
+export function drawPlan(seed: number): TrialPlan {
   const random = new SeededRandom(seed, 0xa1b);
   const large = intBelow(random, largeGroups) === 0;
   const long = intBelow(random, longTroubles) === 0 && !large;
@@ -143,7 +143,7 @@ interface StepFrame {
 }
 
 /** Each from chance of its own, so that one more or less does not change the others. */
-function drawStep(random: Random, { index, kinds, size, trouble }: StepFrame): Step {
+function drawStep(random: Random, { index, kinds, size, trouble }: StepFrame): TrialStep {
   const kind = pick(random, kinds);
   const begin = intBelow(random, trouble);
   const lasting = isAction(kind) ? 0 : 100 + Math.floor(trouble * random.next() * random.next());
@@ -180,7 +180,7 @@ function drawStep(random: Random, { index, kinds, size, trouble }: StepFrame): S
   }
 }
 
-function isAction(kind: Kind): kind is Action["kind"] {
+function isAction(kind: Kind): kind is OperatorAction["kind"] {
   return ["event", "burst", "query", "tags", "force-leave", "rotation", "twin"].includes(kind);
 }
 

@@ -13,7 +13,7 @@ const socketBufferBytes = 212_992;
 const maxUnsent = 65_536;
 
 /** What a process is begun with. */
-export interface Life {
+export interface ProcessParts {
   readonly node: { readonly index: number; readonly name: string; readonly address: Address };
   readonly serf: Serf;
   readonly clock: DriftingClock;
@@ -51,7 +51,7 @@ export class Process {
   /** What was about to send then: one for each periodic task, probe and relayed ping. */
   #held: TimerCallback[] = [];
 
-  constructor(life: Life) {
+  constructor(life: ProcessParts) {
     const { address, name } = life.node;
     this.node = life.node.index;
     this.name = name;

@@ -1,23 +1,23 @@
 import { describeStep } from "./faults.js";
-import { drawPlan, type Plan } from "./plan.js";
-import { type Outcome, simulate } from "./trial.js";
+import { drawPlan, type TrialPlan } from "./plan.js";
+import { simulate, type TrialOutcome } from "./trial.js";
 
 /** The last lines of the history that are shown with a failure. */
 const shownLines = 40;
 
 /** `plan` with only the steps of these numbers; with all if undefined. */
-export function withSteps(plan: Plan, numbers: readonly number[] | undefined): Plan {
+export function withSteps(plan: TrialPlan, numbers: readonly number[] | undefined): TrialPlan {
   if (numbers === undefined) return plan;
   return { ...plan, steps: plan.steps.filter((_, number) => numbers.includes(number)) };
 }
 
 /** The plan of a seed, of which only the steps with these numbers are made; all if undefined. */
-export function planOf(seed: number, numbers: readonly number[] | undefined): Plan {
+export function planOf(seed: number, numbers: readonly number[] | undefined): TrialPlan {
   return withSteps(drawPlan(seed), numbers);
 }
 
 /** The numbers of the fewest steps of a plan that still break `rule`. */
-function fewestSteps(plan: Plan, rule: string): readonly number[] {
+function fewestSteps(plan: TrialPlan, rule: string): readonly number[] {
   const all = plan.steps.map((_, number) => number);
   return minimise(all, (numbers) => simulate(withSteps(plan, numbers)).failure?.rule === rule);
 }
@@ -27,8 +27,8 @@ function fewestSteps(plan: Plan, rule: string): readonly number[] {
  * `which` is how the plan is named in it.
  */
 export function explain(
-  plan: Plan,
-  failure: NonNullable<Outcome["failure"]>,
+  plan: TrialPlan,
+  failure: NonNullable<TrialOutcome["failure"]>,
   which = `--seed ${plan.seed}`,
 ): string {
   const numbers = fewestSteps(plan, failure.rule);
@@ -53,7 +53,7 @@ export function explain(
 }
 
 /** A plan as a file that can be read: one line for each node and step. */
-export function formatPlan(plan: Plan): string {
+export function formatPlan(plan: TrialPlan): string {
   const lines = Object.entries(plan).map(([name, value]) => {
     const text = Array.isArray(value)
       ? `[${value.map((one) => `\n    ${JSON.stringify(one)}`).join()}\n  ]`

@@ -1,5 +1,5 @@
 import { type Random, shuffle } from "../base/random.js";
-import type { Audience } from "./spread.js";
+import type { SpreadAudience } from "./spread.js";
 
 /** How many members have which fate; all others stay. */
 export interface Fates {
@@ -18,7 +18,7 @@ export interface Roles {
   readonly stalled: readonly number[];
   /** Here from the beginning to the end; at least two. */
   readonly staying: readonly number[];
-  readonly audience: Audience;
+  readonly audience: SpreadAudience;
 }
 
 export function drawRoles(fates: Fates, random: Random): Roles {

@@ -2,7 +2,7 @@ import type { Address } from "../base/address.js";
 import { Overlay } from "../base/overlay.js";
 import type { Instant } from "../base/units.js";
 import type { SerfConfig, SerfStores } from "../serf/config.js";
-import type { Told } from "../serf/events.js";
+import type { LastTold } from "../serf/events.js";
 import { type MembershipRecord, memberOf, versionsOf } from "../serf/membership-record.js";
 import { encodeOwnTags } from "../serf/tags.js";
 import { type MemberRecord, type SwimMember, stateOf } from "../swim/member.js";
@@ -70,7 +70,7 @@ export class SerfRoster {
   readonly #swim: Roster;
   readonly #membership = new Map<string, MembershipRecord>();
   /** What users were told of each member. */
-  readonly #told = new Map<string, Told>();
+  readonly #told = new Map<string, LastTold>();
   /** When each member said last that it joins, as a push/pull has it. */
   readonly #ltimes: EncodedList;
 

@@ -12,7 +12,7 @@ import {
 } from "./quantiles.js";
 import type { PhaseName, ScenarioReport, TrafficSample } from "./scenario.js";
 import type { SpreadsReport } from "./spread.js";
-import type { Traffic } from "./traffic.js";
+import type { TrafficRate } from "./traffic.js";
 
 /** Several runs of one size, with different seeds. Times are in milliseconds. */
 export interface SizeSummary {
@@ -68,7 +68,7 @@ export interface DetectionSummary {
 }
 
 /** Per member and second. */
-type TrafficSummary = { readonly [Figure in keyof Traffic]: Range };
+type TrafficSummary = { readonly [Figure in keyof TrafficRate]: Range };
 
 /** `reports` are of one size, at least one. */
 export function summarise(reports: readonly [ScenarioReport, ...ScenarioReport[]]): SizeSummary {
@@ -145,7 +145,7 @@ function middleOf(curves: readonly Curve[]): Curve {
   );
 }
 
-function summariseTraffic(traffics: readonly Traffic[]): TrafficSummary {
+function summariseTraffic(traffics: readonly TrafficRate[]): TrafficSummary {
   return {
     packets: rangeOf(traffics.map(({ packets }) => packets)),
     udpBytes: rangeOf(traffics.map(({ udpBytes }) => udpBytes)),

@@ -6,7 +6,7 @@ import type { Conditions } from "./network.js";
 import type { ExcusedAlarms, JoinReport } from "./onlooker.js";
 import type { Fates } from "./roles.js";
 import type { SpreadReport, SpreadsReport } from "./spread.js";
-import type { Traffic } from "./traffic.js";
+import type { TrafficRate } from "./traffic.js";
 
 /** A group, what befalls it, and for how long it is watched. The same scenario gives the same report. */
 export interface Scenario extends Fates {
@@ -47,8 +47,8 @@ export interface ScenarioReport {
   readonly falseAlarms: FalseAlarmReport;
   readonly excusedAlarms: ExcusedAlarms;
   /** While nothing happened, and over all. */
-  readonly steady: Traffic;
-  readonly overall: Traffic;
+  readonly steady: TrafficRate;
+  readonly overall: TrafficRate;
   readonly timeline: readonly TrafficSample[];
   /** When what began; the faults are the last. */
   readonly phases: readonly { readonly name: PhaseName; readonly at: Instant }[];
@@ -56,7 +56,7 @@ export interface ScenarioReport {
 }
 
 /** What was sent per member and second in the time before `at`. */
-export interface TrafficSample extends Traffic {
+export interface TrafficSample extends TrafficRate {
   readonly at: Instant;
 }
 

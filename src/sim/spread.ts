@@ -2,7 +2,7 @@ import type { Instant, Millis } from "../base/units.js";
 import { type Curve, curveOf, quantile } from "./quantiles.js";
 
 /** Who is to hear of things: the members that are there from the beginning to the end. */
-export interface Audience {
+export interface SpreadAudience {
   /** By node: 1 if it belongs to it. */
   readonly flags: Uint8Array;
   readonly count: number;
@@ -31,7 +31,7 @@ export class Spread {
   #reached = 0;
 
   /** `source` knows it by itself. */
-  constructor(begun: Instant, { count, flags }: Audience, source: number) {
+  constructor(begun: Instant, { count, flags }: SpreadAudience, source: number) {
     this.begun = begun;
     this.#left = flags.slice();
     this.#times = new Float64Array(count - (flags[source] ?? 0));

@@ -31,7 +31,7 @@ const segmentBytes = 1_448;
  * ended resets its connections, one that stands still takes them and is silent, and behind a cut there
  * is nothing at all until the patience of one end is over.
  */
-export class Streams {
+export class SimulatedTcp {
   readonly #around: StreamSurroundings;
 
   constructor(surroundings: StreamSurroundings) {

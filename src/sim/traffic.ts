@@ -5,7 +5,7 @@ import type { World } from "./world.js";
 const packetHeaderBytes = 28;
 
 /** What a member sends on average, per second. */
-export interface Traffic {
+export interface TrafficRate {
   readonly packets: number;
   /** Of packets with the {@link packetHeaderBytes} around each. */
   readonly udpBytes: number;
@@ -16,7 +16,7 @@ export interface Traffic {
 }
 
 /** All that was sent so far, and for how long members were there for it, over all members. */
-interface Totals extends Traffic {
+interface Totals extends TrafficRate {
   readonly memberTime: Millis;
 }
 
@@ -55,7 +55,7 @@ export class TrafficMeter {
 }
 
 /** What was sent between two moments, per member and second. */
-export function trafficBetween(before: Totals, after: Totals): Traffic {
+export function trafficBetween(before: Totals, after: Totals): TrafficRate {
   const memberSeconds = Math.max(1, after.memberTime - before.memberTime) / 1_000;
   return {
     packets: (after.packets - before.packets) / memberSeconds,

@@ -7,17 +7,17 @@ import { acquainted } from "./acquaintance.js";
 import { disagreement } from "./agreement.js";
 import { identityOf } from "./checkers.js";
 import { Disturbances } from "./disturbances.js";
-import { describeStep, nodeName, nodesOf, type Step } from "./faults.js";
+import { describeStep, nodeName, nodesOf, type TrialStep } from "./faults.js";
 import { KeyCustody } from "./key-custody.js";
 import { Operator, type Saying } from "./operator.js";
-import type { Plan } from "./plan.js";
+import type { TrialPlan } from "./plan.js";
 import { DriftingClock, type Process } from "./process.js";
 import { Violation } from "./violation.js";
 import { Watch } from "./watch.js";
 import { type NodeConfig, World, type WorldNode, type WorldOptions } from "./world.js";
 
 /** How one simulation ended. */
-export interface Outcome {
+export interface TrialOutcome {
   /** 16 hexadecimal digits of all that happened. */
   readonly digest: string;
   /** The rule that was broken and how; undefined if all was well. */
@@ -46,23 +46,23 @@ const pairsInterval: Millis = seconds(5);
 const introduceInterval: Millis = seconds(60);
 
 /** Runs a plan: trouble first, then everything heals, and all have to agree. */
-export function simulate(plan: Plan, newSerf?: WorldOptions["newSerf"]): Outcome {
+export function simulate(plan: TrialPlan, newSerf?: WorldOptions["newSerf"]): TrialOutcome {
   return new Trial(plan, newSerf).run();
 }
 
 class Trial {
-  readonly #plan: Plan;
+  readonly #plan: TrialPlan;
   readonly #world: World;
   readonly #watch: Watch;
   readonly #operator: Operator;
   readonly #keys: KeyCustody | undefined;
   readonly #disturbances = new Disturbances();
   /** Those that are started when the plan wants another process of a name. */
-  readonly #twins = new Map<Step, WorldNode>();
+  readonly #twins = new Map<TrialStep, WorldNode>();
   /** Names that somebody had when all was healed. */
   readonly #namesHealed = new Set<string>();
 
-  constructor(plan: Plan, newSerf: WorldOptions["newSerf"]) {
+  constructor(plan: TrialPlan, newSerf: WorldOptions["newSerf"]) {
     this.#plan = plan;
     const { conditions, encrypted, profile, seed, settings, steps } = plan;
     const timing = profiles[profile];
@@ -84,8 +84,8 @@ class Trial {
     world.observer = this.#watch;
   }
 
-  run(): Outcome {
-    let failure: Outcome["failure"];
+  run(): TrialOutcome {
+    let failure: TrialOutcome["failure"];
     let healedAfter = 0;
     try {
       this.#arrange();
@@ -130,7 +130,7 @@ class Trial {
     return loss + duplication + reordering > 0;
   }
 
-  #begin(step: Step): void {
+  #begin(step: TrialStep): void {
     const { history, network, now } = this.#world;
     history.line(now, `begins: ${describeStep(step)}`);
     if (step.end > step.begin) this.#disturbances.begin(nodesOf(step));
@@ -169,7 +169,7 @@ class Trial {
     }
   }
 
-  #end(step: Step): void {
+  #end(step: TrialStep): void {
     const { history, network, now } = this.#world;
     history.line(now, `ends: ${describeStep(step)}`);
     this.#disturbances.end(now, nodesOf(step));
@@ -203,7 +203,7 @@ class Trial {
     }
   }
 
-  #startTwin(step: Step): void {
+  #startTwin(step: TrialStep): void {
     const node = this.#twins.get(step);
     if (node === undefined) return;
     this.#disturbances.strike(this.#world.now);
@@ -342,7 +342,7 @@ class Trial {
     return coalesce && delivery?.wasToldSince(name, ltime) === true;
   }
 
-  #planOf({ index, name }: WorldNode): Plan["nodes"][number] {
+  #planOf({ index, name }: WorldNode): TrialPlan["nodes"][number] {
     const { nodes } = this.#plan;
     // A twin is as the one that it is the twin of.
     const plan = nodes[index] ?? nodes.find((_, number) => nodeName(number) === name);
@@ -352,7 +352,7 @@ class Trial {
 }
 
 /** The user events that a plan has said, and the queries for its keys. */
-function countSaid(steps: readonly Step[]): number {
+function countSaid(steps: readonly TrialStep[]): number {
   const bursts = steps.map((step) => (step.kind === "burst" ? step.count : 0));
   const rotations = steps.filter(({ kind }) => kind === "rotation").length;
   return bursts.reduce((sum, count) => sum + count, 0) + 1_000 * rotations;

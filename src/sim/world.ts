@@ -14,7 +14,7 @@ import { History } from "./history.js";
 import { type Conditions, Network, quietConditions } from "./network.js";
 import { DriftingClock, Process } from "./process.js";
 import { SerfRoster } from "./roster.js";
-import { Streams } from "./streams.js";
+import { SimulatedTcp } from "./streams.js";
 
 /** What is the same for all nodes of a world, if a node is not started with something else. */
 export type NodeConfig = Partial<
@@ -104,7 +104,7 @@ export class World {
   observer: Observer | undefined;
   readonly #options: WorldOptions;
   readonly #events = new EventQueue<Item>();
-  readonly #streams: Streams;
+  readonly #streams: SimulatedTcp;
   readonly #random: SeededRandom;
   /** By the address as a number, wherever a node ever was. */
   readonly #nodesByAddress = new Map<number, WorldNode>();
@@ -114,7 +114,7 @@ export class World {
     this.#options = options;
     this.#random = new SeededRandom(seed, 0xf001);
     this.network = new Network(new SeededRandom(seed, 0xf002), conditions);
-    this.#streams = new Streams({
+    this.#streams = new SimulatedTcp({
       network: this.network,
       random: this.#random,
       now: () => this.now,

@@ -6,10 +6,10 @@ import type { profiles } from "../swim/config.js";
 export type ProfileName = keyof typeof profiles;
 
 /** One run; the profile is named, so that who asks for it needs nothing of the core. */
-export type Order = Omit<Scenario, "timing"> & { readonly profile: ProfileName };
+export type ScenarioOrder = Omit<Scenario, "timing"> & { readonly profile: ProfileName };
 
 /** Runs of one size, with different seeds; at least one. */
-export type SizeOrder = readonly [Order, ...Order[]];
+export type SizeOrder = readonly [ScenarioOrder, ...ScenarioOrder[]];
 
 export interface SizeResult {
   readonly summary: SizeSummary;
@@ -24,7 +24,7 @@ interface Cost {
 }
 
 /** What the worker says. */
-export type Message =
+export type WorkerMessage =
   | { readonly kind: "progress"; readonly progress: JobProgress }
   | { readonly kind: "result"; readonly results: readonly SizeResult[] };
 

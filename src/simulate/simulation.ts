@@ -1,6 +1,6 @@
 import { Worker } from "node:worker_threads";
 import { OperatorError } from "../base/errors.js";
-import type { JobProgress, Message, SizeOrder, SizeResult } from "./job.js";
+import type { JobProgress, SizeOrder, SizeResult, WorkerMessage } from "./job.js";
 import { memory } from "./units.js";
 
 const bytesPerMiB = 2 ** 20;
@@ -41,7 +41,7 @@ export async function simulate(
   try {
     return await new Promise((resolve, reject) => {
       signal.addEventListener("abort", () => reject(signal.reason));
-      worker.on("message", (message: Message) => {
+      worker.on("message", (message: WorkerMessage) => {
         if (message.kind === "result") resolve(message.results);
         else {
           running = message.progress.nodes;

@@ -4,7 +4,7 @@ import type { ScenarioReport } from "../sim/scenario.js";
 import { runScenario } from "../sim/scenario-run.js";
 import { summarise } from "../sim/scenario-summary.js";
 import { profiles } from "../swim/config.js";
-import type { Message, Order, SizeOrder, SizeResult } from "./job.js";
+import type { ScenarioOrder, SizeOrder, SizeResult, WorkerMessage } from "./job.js";
 
 /** How often is told how far we are, in milliseconds of real time. */
 const tellInterval = 100;
@@ -30,7 +30,7 @@ function runSize(size: SizeOrder): SizeResult {
   };
 }
 
-function runOne(order: Order): ScenarioReport {
+function runOne(order: ScenarioOrder): ScenarioReport {
   const { nodes, profile, seed, ...rest } = order;
   const work = workOf(order);
   const report = runScenario({ ...rest, nodes, seed, timing: profiles[profile] }, (share) => {
@@ -46,13 +46,13 @@ function runOne(order: Order): ScenarioReport {
   return report;
 }
 
-function tell(message: Message): void {
+function tell(message: WorkerMessage): void {
   assert(parentPort !== null, "this runs as a worker");
   parentPort.postMessage(message);
 }
 
 /** How much there is to do in a run, in no unit: when all join at once, all hear of all. */
-function workOf({ nodes, start }: Order): number {
+function workOf({ nodes, start }: ScenarioOrder): number {
   return start === "cold" ? nodes + nodes ** 2 / 100 : nodes;
 }
 

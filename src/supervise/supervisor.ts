@@ -75,7 +75,7 @@ export class Supervisor {
     return this.#status;
   }
 
-  get condition(): Condition {
+  get condition(): ApplicationCondition {
     const isRunning = this.#application !== undefined;
     const next = this.#nextStart;
     return {
@@ -218,7 +218,7 @@ export class Supervisor {
 }
 
 /** How an application fares under its supervisor. */
-export interface Condition {
+export interface ApplicationCondition {
   /** `waiting`: it has ended, and is started again. `ended`: it is not. */
   readonly phase: "running" | "waiting" | "ended";
   /** Of its process; null while there is none. */

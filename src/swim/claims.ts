@@ -1,6 +1,6 @@
 import { formatAddress, sameAddress, sameBytes } from "../base/address.js";
 import type { Bytes, Instant } from "../base/units.js";
-import type { Alive, Dead, MemberState, Suspect } from "../wire/swim-messages.js";
+import type { Alive, Dead, PushedMember, Suspect } from "../wire/swim-messages.js";
 import type { Asking } from "./asking.js";
 import { wholeLifeguard } from "./config.js";
 import { Conflicts } from "./conflicts.js";
@@ -12,12 +12,12 @@ import { nodeNameFault } from "./node-name.js";
 import type { Gone } from "./observation.js";
 import type { Parts } from "./parts.js";
 import {
+  type ClaimContext,
   departureOf,
   isSound,
   judgeAlive,
   judgeDead,
   judgeSuspect,
-  type Knowledge,
 } from "./precedence.js";
 import { minSuspicion } from "./scaling.js";
 import type { Sender } from "./sender.js";
@@ -75,7 +75,7 @@ export class Claims {
   }
 
   /** One member as the push/pull of another describes it. */
-  handleState(now: Instant, state: MemberState, source: ClaimSource): void {
+  handleState(now: Instant, state: PushedMember, source: ClaimSource): void {
     const { incarnation, node } = state;
     this.#self.heedForm(state, source);
     // What a suspicion or a departure is about, gossip does not say; here we are told that it is not us.
@@ -239,13 +239,13 @@ export class Claims {
     }
   }
 
-  #isRival(state: MemberState): boolean {
+  #isRival(state: PushedMember): boolean {
     const { local } = this.#parts;
     if (state.node !== local.name || this.#self.leaving) return false;
     return isSound({ ...state, kind: "alive" }) && !sameAddress(local.address, state);
   }
 
-  #meetRival(now: Instant, claim: Omit<MemberState, "node"> & Pick<Rival, "source">): void {
+  #meetRival(now: Instant, claim: Omit<PushedMember, "node"> & Pick<Rival, "source">): void {
     const { incarnation, ip, meta = nothing, port, source, state, versions } = claim;
     const address = { ip, port };
     this.#self.contested = true;
@@ -256,7 +256,7 @@ export class Claims {
   #knowledgeOf(
     now: Instant,
     name: string,
-  ): Knowledge & { readonly known: Readonly<MemberRecord> | undefined } {
+  ): ClaimContext & { readonly known: Readonly<MemberRecord> | undefined } {
     const { config, local, members } = this.#parts;
     const known = members.get(name);
     const gone = known !== undefined && isGone(known);

@@ -1,5 +1,5 @@
 /** What one member has found out itself about a suspect, and what it heard of others. */
-export interface Evidence {
+export interface CrashEvidence {
   /** Rounds since our own accusation in which a connection was refused and no ping was answered. */
   readonly rounds: number;
   /** Members other than us that accuse it, whatever their reason. */
@@ -28,7 +28,7 @@ const roundsForWitness = 2;
  * not that it is only our way that is wrong, as with a firewall between us two; in so small a group,
  * memberlist declares a member dead on one word as well.
  */
-export function isConclusive({ accusers, rounds }: Evidence, witnesses: Witnesses): boolean {
+export function isConclusive({ accusers, rounds }: CrashEvidence, witnesses: Witnesses): boolean {
   const { available, hoped } = witnesses;
   const possible = Math.max(0, Math.min(hoped, available));
   return accusers >= possible && rounds >= leastRounds + roundsForWitness * (hoped - possible);

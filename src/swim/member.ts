@@ -1,6 +1,6 @@
 import type { Address } from "../base/address.js";
 import type { Bytes, Instant } from "../base/units.js";
-import type { Alive, MemberState, RemoteState } from "../wire/swim-messages.js";
+import type { Alive, PushedMember, RemoteState } from "../wire/swim-messages.js";
 import type { Suspicion } from "./suspicion.js";
 
 /**
@@ -28,7 +28,7 @@ export function isGone(member: Pick<SwimMember, "state">): boolean {
 }
 
 /** As a push/pull describes it. */
-export function stateOf(member: SwimMember): MemberState {
+export function stateOf(member: SwimMember): PushedMember {
   const { address, incarnation, meta, name, state, versions } = member;
   return { node: name, incarnation, ip: address.ip, port: address.port, meta, state, versions };
 }

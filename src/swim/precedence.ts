@@ -14,7 +14,7 @@ export type SuspectVerdict = "ignore" | "accept" | "confirm" | "refute";
 export type DeadVerdict = "ignore" | "accept" | "refute";
 
 /** What decides besides the claim. */
-export interface Knowledge {
+export interface ClaimContext {
   /** What we hold of the member that the claim names. */
   readonly known: SwimMember | undefined;
   /** True if that is ourselves. */
@@ -47,7 +47,7 @@ export function isSound({ node, ip, meta, versions }: Alive): boolean {
 }
 
 /** memberlist state.go, aliveNode; what that calls a conflict is inquired into here. */
-export function judgeAlive(claim: Alive, knowledge: Knowledge): AliveVerdict {
+export function judgeAlive(claim: Alive, knowledge: ClaimContext): AliveVerdict {
   const { known, local, leaving, lapsed } = knowledge;
   if (local && leaving) return "ignore";
   // memberlist makes an entry for incarnation 0 that is dead at once; nobody can tell it from none.
@@ -77,7 +77,7 @@ function judgeAliveAboutUs(claim: Alive, known: SwimMember): AliveVerdict {
 }
 
 /** memberlist state.go, suspectNode. */
-export function judgeSuspect(claim: Suspect, { known, local }: Knowledge): SuspectVerdict {
+export function judgeSuspect(claim: Suspect, { known, local }: ClaimContext): SuspectVerdict {
   if (known === undefined || claim.incarnation < known.incarnation) return "ignore";
   if (known.state === "suspect") return "confirm";
   if (isGone(known)) return "ignore";
@@ -85,7 +85,7 @@ export function judgeSuspect(claim: Suspect, { known, local }: Knowledge): Suspe
 }
 
 /** memberlist state.go, deadNode. Whether it means failed or left is {@link departureOf}'s to say. */
-export function judgeDead(claim: Dead, { known, local, leaving }: Knowledge): DeadVerdict {
+export function judgeDead(claim: Dead, { known, local, leaving }: ClaimContext): DeadVerdict {
   if (known === undefined || claim.incarnation < known.incarnation) return "ignore";
   if (isGone(known)) return "ignore";
   return local && !leaving ? "refute" : "accept";

@@ -1,16 +1,12 @@
 import { type Address, formatAddress } from "../base/address.js";
 import type { Instant, Millis } from "../base/units.js";
-import type {
-  MemberState,
-  PushPull as PushPullMessage,
-  SentStreamMessage,
-} from "../wire/swim-messages.js";
+import type { PushedMember, PushPullMessage, SentStreamMessage } from "../wire/swim-messages.js";
 import type { Claims } from "./claims.js";
 import { wholeThoroughness } from "./config.js";
 import { isGone, stateOf } from "./member.js";
 import type { Parts } from "./parts.js";
 import { pushPullInterval } from "./scaling.js";
-import type { Outcome, Streams } from "./streams.js";
+import type { StreamOutcome, Streams } from "./streams.js";
 import type { Surge } from "./surge.js";
 import { findIncompatible, speakAlike, type Versioned } from "./versions.js";
 
@@ -119,7 +115,12 @@ export class PushPull {
     host.sendTimers.at(now + wait, (then) => this.#exchangeInTurn(then));
   }
 
-  #conclude(now: Instant, peer: Address, join: boolean, outcome: Outcome): string | undefined {
+  #conclude(
+    now: Instant,
+    peer: Address,
+    join: boolean,
+    outcome: StreamOutcome,
+  ): string | undefined {
     if (outcome.kind === "failure") return outcome.reason;
     const { message } = outcome;
     if (message.kind === "push-pull") return this.#merge(now, peer, { ...message, join }, join);
@@ -165,7 +166,7 @@ export class PushPull {
         userState,
       };
     }
-    const told: MemberState[] = [];
+    const told: PushedMember[] = [];
     for (const member of members.all()) {
       if (!held || member !== local) told.push(stateOf(member));
     }
@@ -178,6 +179,6 @@ export class PushPull {
   }
 }
 
-function versioned({ node, state, versions }: MemberState): Versioned {
+function versioned({ node, state, versions }: PushedMember): Versioned {
   return { name: node, state, versions };
 }

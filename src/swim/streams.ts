@@ -17,7 +17,7 @@ const maxInboundReading = 127;
 const maxInboundBytes = 64 * 1_048_576;
 
 /** How an exchange that we began ended: with what the other side sent, or with why it did not. */
-export type Outcome =
+export type StreamOutcome =
   | { readonly kind: "answer"; readonly message: StreamMessage }
   /** `refused` as in {@link Swim.streamClosed}. */
   | { readonly kind: "failure"; readonly reason: string; readonly refused?: boolean };
@@ -43,7 +43,7 @@ interface Exchange {
   readonly peer: Address;
   readonly reader: StreamReader;
   /** Present if and only if we dialled. */
-  readonly done: ((now: Instant, outcome: Outcome) => void) | undefined;
+  readonly done: ((now: Instant, outcome: StreamOutcome) => void) | undefined;
   stood: boolean;
   ended: boolean;
   receivedBytes: number;
@@ -78,7 +78,7 @@ export class Streams {
     to: Address,
     message: SentStreamMessage,
     deadline: Instant,
-    done: (now: Instant, outcome: Outcome) => void,
+    done: (now: Instant, outcome: StreamOutcome) => void,
   ): Dialled {
     const exchange = this.#begin(to, deadline, done);
     this.#parts.counters.streamsDialled += 1;
@@ -243,7 +243,7 @@ export class Streams {
   }
 }
 
-function outcomeOf(message: StreamMessage): Outcome {
+function outcomeOf(message: StreamMessage): StreamOutcome {
   if (message.kind !== "error") return { kind: "answer", message };
   return { kind: "failure", reason: `remote error: ${message.error}` };
 }

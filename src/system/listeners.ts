@@ -3,7 +3,7 @@ import { formatIp } from "../base/address.js";
 import { familyOf } from "./processes.js";
 
 /** A TCP socket that waits for connections. */
-export interface Listener {
+export interface ListeningSocket {
   /** As text; `0.0.0.0` and `::` are all addresses. */
   readonly ip: string;
   readonly port: number;
@@ -19,7 +19,7 @@ const maxOthers = 16;
 /** What listens on this machine, as the network namespace of a process shows it; undefined where that cannot be told. */
 export async function readListeners(
   pid: number | "self" = "self",
-): Promise<readonly Listener[] | undefined> {
+): Promise<readonly ListeningSocket[] | undefined> {
   const [four, six] = await Promise.all(
     ["tcp", "tcp6"].map((name) =>
       readFile(`/proc/${pid}/net/${name}`, "utf8").catch(() => undefined),
@@ -30,7 +30,7 @@ export async function readListeners(
 }
 
 /** The sockets in the state LISTEN of `/proc/net/tcp` or `/proc/net/tcp6` (proc(5)). */
-export function parseListeners(text: string): readonly Listener[] {
+export function parseListeners(text: string): readonly ListeningSocket[] {
   return text.split("\n").flatMap((line) => {
     const [, where = "", , state, , , , , , inode = ""] = line.trim().split(/\s+/);
     const [hex = "", port = ""] = where.split(":");
@@ -52,7 +52,7 @@ function readIp(hex: string): Uint8Array | undefined {
 
 /** Whether others reach something at a port, or at which ones else. */
 export function portStateOf(
-  listeners: readonly Listener[] | undefined,
+  listeners: readonly ListeningSocket[] | undefined,
   port: number,
 ): { port: number; listens: PortListening; others: readonly number[] } {
   if (listeners === undefined) return { port, listens: "unknown", others: [] };
@@ -65,11 +65,14 @@ export function portStateOf(
 }
 
 /** Those that would take a connection to `ip`. */
-export function listenersAt(listeners: readonly Listener[], ip: string): readonly Listener[] {
+export function listenersAt(
+  listeners: readonly ListeningSocket[],
+  ip: string,
+): readonly ListeningSocket[] {
   return listeners.filter((one) => one.ip === ip || one.ip === "0.0.0.0" || one.ip === "::");
 }
 
-function isLoopback({ ip }: Listener): boolean {
+function isLoopback({ ip }: ListeningSocket): boolean {
   // Only 127.0.0.1 itself: the other addresses of its net are where tests and demos put machines.
   return ip === "127.0.0.1" || ip === "::1";
 }
@@ -81,7 +84,7 @@ export interface Owner {
 }
 
 /** Whose a socket is; undefined if that is not for us to see. */
-export async function ownerOf({ inode }: Listener): Promise<Owner | undefined> {
+export async function ownerOf({ inode }: ListeningSocket): Promise<Owner | undefined> {
   const pids = await readdir("/proc").catch((): string[] => []);
   for (const pid of pids.map(Number).filter(Number.isSafeInteger)) {
     if (!(await socketsOf(pid))?.has(inode)) continue;
@@ -95,7 +98,7 @@ export async function ownerOf({ inode }: Listener): Promise<Owner | undefined> {
 const mostProcesses = 256;
 
 /** What a process and its children listen on; undefined where the system does not tell, as of other users. */
-export async function listenersOf(pid: number): Promise<readonly Listener[] | undefined> {
+export async function listenersOf(pid: number): Promise<readonly ListeningSocket[] | undefined> {
   const family = await familyOf(pid, mostProcesses);
   const [listeners, ...sockets] = await Promise.all([readListeners(), ...family.map(socketsOf)]);
   if (sockets.includes(undefined)) return undefined;

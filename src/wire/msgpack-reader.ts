@@ -24,7 +24,7 @@ export interface Named {
  * The fields of one Go struct, in the order of its declaration, which is what counts when a peer sends
  * the struct as an array.
  */
-export class Fields<Field extends Named> {
+export class StructFields<Field extends Named> {
   readonly declared: readonly Field[];
   /** In the order in which they are written, by byte; `head` is the name as it is written. */
   readonly written: readonly { readonly field: Field; readonly head: Bytes }[];
@@ -50,9 +50,11 @@ export class Fields<Field extends Named> {
   }
 }
 
-/** {@link Fields} by their names alone. */
-export function namesOf<Name extends string>(...names: Name[]): Fields<{ readonly name: Name }> {
-  return new Fields(names.map((name) => ({ name })));
+/** {@link StructFields} by their names alone. */
+export function namesOf<Name extends string>(
+  ...names: Name[]
+): StructFields<{ readonly name: Name }> {
+  return new StructFields(names.map((name) => ({ name })));
 }
 
 /** True if the name in `head` is what begins at `start`. */
@@ -109,7 +111,7 @@ export class Reader {
    * such field: {@link skip} it.
    */
   field<Field extends Named>(
-    fields: Fields<Field>,
+    fields: StructFields<Field>,
     struct: number,
     index: number,
   ): Field | undefined {

@@ -17,7 +17,7 @@ import type {
   QueryFilter,
   QueryMessage,
   QueryResponse,
-  Relay,
+  RelayMessage,
   SentSerfPushPull,
   SerfMessage,
   SerfPushPull,
@@ -176,14 +176,14 @@ const keyResponse = new Struct<KeyResponse>({
   primaryKey: ["PrimaryKey", text],
 });
 
-const udpAddress = new Struct<Pick<Relay, "destIp" | "destPort" | "destZone">>({
+const udpAddress = new Struct<Pick<RelayMessage, "destIp" | "destPort" | "destZone">>({
   destIp: ["IP", ip],
   destPort: ["Port", u16],
   destZone: ["Zone", text],
 });
 
 const relayHeader = new Struct<{
-  readonly address: Pick<Relay, "destIp" | "destPort" | "destZone">;
+  readonly address: Pick<RelayMessage, "destIp" | "destPort" | "destZone">;
   readonly destNode: string;
 }>({
   address: ["DestAddr", udpAddress],
@@ -191,7 +191,7 @@ const relayHeader = new Struct<{
 });
 
 /** The message stands behind the struct as it is. */
-const relay: Layout<Relay> = {
+const relay: Layout<RelayMessage> = {
   write(writer, one) {
     assert(one.message.length > 0, "a relayed message has a type byte");
     relayHeader.write(writer, { address: one, destNode: one.destNode });

@@ -94,7 +94,7 @@ export interface QueryResponse {
 }
 
 /** A message that `destNode` cannot be sent directly: the receiver passes `message` on. */
-export interface Relay {
+export interface RelayMessage {
   readonly kind: "relay";
   readonly destIp: Bytes;
   readonly destPort: number;
@@ -150,7 +150,7 @@ export type SerfMessage =
   | ConflictResponse
   | KeyRequest
   | KeyResponse
-  | Relay;
+  | RelayMessage;
 
 export type QueryFilter =
   | { readonly kind: "nodes"; readonly nodes: readonly string[] }

@@ -17,7 +17,7 @@ import {
   streamMessages,
   userHeader,
 } from "./swim-layouts.js";
-import type { MemberState, StreamMessage } from "./swim-messages.js";
+import type { PushedMember, StreamMessage } from "./swim-messages.js";
 
 /** Undefined if there is nothing to find. */
 export type FindKnown = () => KnownValues | undefined;
@@ -35,7 +35,7 @@ export class StreamBody {
   #header: PushPullHeader | undefined;
   #userBytes: number | undefined;
   /** What was listed and how much of it was kept: a state that is none of the four is passed over. */
-  readonly #members: MemberState[] = [];
+  readonly #members: PushedMember[] = [];
   #listed = 0;
   readonly #findKnown: FindKnown | undefined;
   #known: KnownValues | undefined;

@@ -13,7 +13,7 @@ import { type FindKnown, StreamBody } from "./stream-body.js";
 import { memberState, pushPullHeader, streamMessages, userHeader } from "./swim-layouts.js";
 import type {
   EncodedPushPull,
-  MemberState,
+  PushedMember,
   SentStreamMessage,
   StreamMessage,
 } from "./swim-messages.js";
@@ -197,7 +197,7 @@ function concat(head: Bytes, tail: Bytes): Bytes {
 }
 
 /** As a push/pull carries it. */
-export function encodeMemberState(member: MemberState): Bytes {
+export function encodeMemberState(member: PushedMember): Bytes {
   writer.start();
   memberState.write(writer, member);
   return writer.take();

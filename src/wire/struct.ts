@@ -1,4 +1,4 @@
-import { Fields, fieldCount, type Reader } from "./msgpack-reader.js";
+import { fieldCount, type Reader, StructFields } from "./msgpack-reader.js";
 import type { Writer } from "./msgpack-writer.js";
 
 /** How a value lies in MessagePack. */
@@ -37,7 +37,7 @@ interface Row {
  */
 export class Struct<Value extends object> implements FieldLayout<Value> {
   readonly absent: Value;
-  readonly #fields: Fields<Row>;
+  readonly #fields: StructFields<Row>;
   readonly #omits: boolean;
 
   constructor(rows: Rows<Value>) {
@@ -52,7 +52,7 @@ export class Struct<Value extends object> implements FieldLayout<Value> {
       }
     }
     this.absent = absent as Value;
-    this.#fields = new Fields(fields);
+    this.#fields = new StructFields(fields);
     this.#omits = fields.some(({ layout }) => layout.omits !== undefined);
   }
 

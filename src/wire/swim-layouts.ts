@@ -9,9 +9,9 @@ import type {
   Dead,
   ErrorMessage,
   IndirectPing,
-  MemberState,
   Nack,
   Ping,
+  PushedMember,
   RemoteState,
   Suspect,
 } from "./swim-messages.js";
@@ -76,7 +76,7 @@ export const userHeader = new Struct<{ readonly payloadBytes: number }>({
 const states: readonly RemoteState[] = ["alive", "suspect", "dead", "left"];
 
 /** Undefined is any number that is none of the four. */
-type AnyState = Omit<MemberState, "state"> & { readonly state: RemoteState | undefined };
+type AnyState = Omit<PushedMember, "state"> & { readonly state: RemoteState | undefined };
 
 export const memberState = new Struct<AnyState>({
   node: ["Name", text],
@@ -96,7 +96,7 @@ export const memberState = new Struct<AnyState>({
 });
 
 /** Undefined for a member in no state that memberlist knows: it passes over those. */
-export function readMemberState(reader: Reader): MemberState | undefined {
+export function readMemberState(reader: Reader): PushedMember | undefined {
   const member = memberState.read(reader);
-  return member.state === undefined ? undefined : (member as MemberState);
+  return member.state === undefined ? undefined : (member as PushedMember);
 }

@@ -84,7 +84,7 @@ export interface ErrorMessage {
 export type RemoteState = "alive" | "suspect" | "dead" | "left";
 
 /** One member as a push/pull describes it. */
-export interface MemberState {
+export interface PushedMember {
   readonly node: string;
   readonly incarnation: number;
   readonly ip: Bytes;
@@ -95,15 +95,15 @@ export interface MemberState {
 }
 
 /** The whole of what a member knows, exchanged over a stream. */
-export interface PushPull {
+export interface PushPullMessage {
   readonly kind: "push-pull";
   readonly join: boolean;
-  readonly members: readonly MemberState[];
+  readonly members: readonly PushedMember[];
   /** A view into what was received: who keeps it copies it. */
   readonly userState: Bytes;
 }
 
-/** A {@link PushPull} whose members are encoded already; as it is sent, never as it is read. */
+/** A {@link PushPullMessage} whose members are encoded already; as it is sent, never as it is read. */
 export interface EncodedPushPull {
   readonly kind: "encoded-push-pull";
   readonly join: boolean;
@@ -118,7 +118,7 @@ export interface EncodedPushPull {
 export type PacketMessage = Ping | IndirectPing | Ack | Nack | Alive | Suspect | Dead | UserMessage;
 
 /** What a stream may carry. */
-export type StreamMessage = PushPull | Ping | Ack | UserMessage | ErrorMessage;
+export type StreamMessage = PushPullMessage | Ping | Ack | UserMessage | ErrorMessage;
 
 /** What can be sent over a stream. */
 export type SentStreamMessage = StreamMessage | EncodedPushPull;

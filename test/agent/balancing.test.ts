@@ -9,7 +9,7 @@ import { OperatorError } from "../../src/base/errors.js";
 import { seconds } from "../../src/base/units.js";
 import type { LbConfig } from "../../src/lb/config/config.js";
 import { decodeLbConfig } from "../../src/lb/config/config-file.js";
-import type { Desired, Observation, Plan } from "../../src/lb/model.js";
+import type { Desired, ProxyObservation, ProxyPlan } from "../../src/lb/model.js";
 import type * as lb from "../../src/lb/proxy.js";
 import type { Member } from "../../src/serf/events.js";
 import { VirtualHost } from "../lb/support/virtual-host.js";
@@ -28,7 +28,7 @@ class NotedProxy implements lb.Proxy {
     this.#host = host;
   }
 
-  async observe(): Promise<Observation> {
+  async observe(): Promise<ProxyObservation> {
     const servers = (this.#served?.pools ?? []).flatMap((pool) =>
       pool.servers.map(({ admission, ip, node, port, weight }) => {
         const state = admission === "ready" ? ("ready" as const) : ("maint" as const);
@@ -57,7 +57,7 @@ class NotedProxy implements lb.Proxy {
 
   async check(): Promise<void> {}
 
-  plan(_now: number, desired: Desired): Plan {
+  plan(_now: number, desired: Desired): ProxyPlan {
     const reload = this.#served?.version === desired.version ? undefined : "other servers";
     return { steps: [], reload, waits: [], lookAgain: undefined };
   }

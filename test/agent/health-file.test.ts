@@ -4,7 +4,7 @@ import { existsSync, readFileSync, renameSync, rmSync, symlinkSync, writeFileSyn
 import { fileURLToPath } from "node:url";
 import { expect, onTestFinished, test } from "vitest";
 import { HealthFile } from "../../src/agent/health-file.js";
-import type { Standing } from "../../src/observe/health.js";
+import type { HealthFacts } from "../../src/observe/health.js";
 import { asOrdinaryUser } from "./ordinary-user.js";
 
 const launcher = fileURLToPath(new URL("../../docker/image/gossipd.sh", import.meta.url));
@@ -13,8 +13,8 @@ const launcher = fileURLToPath(new URL("../../docker/image/gossipd.sh", import.m
 const asks = { status: 127, stdout: "" };
 
 /** An agent with such a file, and what the image's launcher says. */
-function agent(given: Partial<Standing> = {}) {
-  let standing: Standing = { name: "web", state: "", self: undefined, ...given };
+function agent(given: Partial<HealthFacts> = {}) {
+  let standing: HealthFacts = { name: "web", state: "", self: undefined, ...given };
   const address = `127.0.0.1:${randomInt(2 ** 40)}`;
   const path = `/dev/shm/gossipd-health-${address}`;
   const env: NodeJS.ProcessEnv = { GOSSIPD_HEALTH_FILE: path };

@@ -3,9 +3,9 @@ import type { Server } from "node:http";
 import type { AddressInfo } from "node:net";
 import { afterEach, expect, test } from "vitest";
 import type { Backend } from "../../src/demo/backend-list.js";
-import { Balancer } from "../../src/demo/balancer.js";
+import { BuiltinBalancer } from "../../src/demo/balancer.js";
 import { Load } from "../../src/demo/load.js";
-import { Tally } from "../../src/demo/tally.js";
+import { RequestTally } from "../../src/demo/tally.js";
 import { createWebServer } from "../../src/demo/web-server.js";
 
 const ip = "127.0.0.1";
@@ -32,9 +32,9 @@ async function webServer(name: string): Promise<{ backend: Backend; server: Serv
 }
 
 /** A stream of requests through `balancer`, with a promise for each time that enough have come. */
-async function requestsThrough(balancer: Balancer) {
+async function requestsThrough(balancer: BuiltinBalancer) {
   const port = await listen(balancer.server);
-  const tally = new Tally();
+  const tally = new RequestTally();
   const waiting = new Set<() => void>();
   const load = new Load({
     ip,
@@ -71,7 +71,7 @@ test("no request is lost while backends come and go", async () => {
     await webServer("web2"),
     await webServer("web3"),
   ];
-  const balancer = new Balancer();
+  const balancer = new BuiltinBalancer();
   balancer.use([one.backend, two.backend]);
   const { tally, load, more, answersBy } = await requestsThrough(balancer);
   await Promise.all([more("web1"), more("web2")]);
@@ -91,7 +91,7 @@ test("a backend that refuses connections costs no request", async () => {
   const [one, dead] = [await webServer("web1"), await webServer("web2")];
   dead.server.close();
   await once(dead.server, "close");
-  const balancer = new Balancer();
+  const balancer = new BuiltinBalancer();
   balancer.use([dead.backend, one.backend]);
   const { tally, load, more } = await requestsThrough(balancer);
   await more("web1", 60);
@@ -100,7 +100,7 @@ test("a backend that refuses connections costs no request", async () => {
 });
 
 test("without a backend every request is refused, and counted as lost", async () => {
-  const balancer = new Balancer();
+  const balancer = new BuiltinBalancer();
   const { tally, load, until } = await requestsThrough(balancer);
   await until(() => tally.lost >= 30);
   await load.stop();
@@ -110,7 +110,7 @@ test("without a backend every request is refused, and counted as lost", async ()
 
 test("a request whose backend breaks off is lost, and only that", async () => {
   const [one, two] = [await webServer("web1"), await webServer("web2")];
-  const balancer = new Balancer();
+  const balancer = new BuiltinBalancer();
   balancer.use([one.backend, two.backend]);
   const { tally, load, more } = await requestsThrough(balancer);
   await more("web2");

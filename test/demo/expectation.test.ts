@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { after, differences, settleBound, Watch } from "../../src/demo/expectation.js";
+import { after, differences, ExpectationWatch, settleBound } from "../../src/demo/expectation.js";
 
 const three = new Map([
   ["web1", "127.0.0.11:1001"],
@@ -51,7 +51,7 @@ describe("a watch over the stop of web2", () => {
   const expected = after(three, { kind: "stop", name: "web2" });
   const right = [...expected.values()];
   const watch = (views: readonly (readonly [number, readonly string[] | undefined])[]) => {
-    const watched = new Watch(three, expected, 1_000, 5_000);
+    const watched = new ExpectationWatch(three, expected, 1_000, 5_000);
     for (const [now, served] of views) watched.observe(now, served);
     return { after: watched.settledAfter, faults: watched.faults };
   };

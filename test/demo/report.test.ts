@@ -1,13 +1,18 @@
 import { expect, test } from "vitest";
-import { type Expectation, Watch } from "../../src/demo/expectation.js";
+import { ExpectationWatch, type ExpectedServers } from "../../src/demo/expectation.js";
 import { Phase, phaseOf } from "../../src/demo/phase.js";
 import { summary, verdict } from "../../src/demo/report.js";
-import type { Outcome } from "../../src/demo/tally.js";
+import type { RequestOutcome } from "../../src/demo/tally.js";
 
-const nodes: Expectation = new Map([["web1", "127.0.0.11:1001"]]);
+const nodes: ExpectedServers = new Map([["web1", "127.0.0.11:1001"]]);
 
-const answered = (began: number, by: string): Outcome => ({ kind: "answered", began, took: 7, by });
-const lost = (began: number, took = 7): Outcome => ({
+const answered = (began: number, by: string): RequestOutcome => ({
+  kind: "answered",
+  began,
+  took: 7,
+  by,
+});
+const lost = (began: number, took = 7): RequestOutcome => ({
   kind: "lost",
   began,
   took,
@@ -16,7 +21,7 @@ const lost = (began: number, took = 7): Outcome => ({
 
 /** A phase that begins at `began` and settles half a second later. */
 function phase(title: string, planned: boolean, began: number): Phase {
-  const watch = new Watch(nodes, nodes, began, 5_000);
+  const watch = new ExpectationWatch(nodes, nodes, began, 5_000);
   watch.observe(began + 500, [...nodes.values()]);
   return new Phase(title, planned, watch);
 }
@@ -61,7 +66,7 @@ test("a crash may lose nothing once the balancer is rewired", () => {
 });
 
 test("a balancer that never settled is a fault", () => {
-  const never = new Phase("add web4", true, new Watch(nodes, nodes, 0, 5_000));
+  const never = new Phase("add web4", true, new ExpectationWatch(nodes, nodes, 0, 5_000));
   expect(verdict([never])).toEqual({
     right: false,
     lines: ["add web4: the balancer never served what it should"],

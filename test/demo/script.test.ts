@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { after, type Change, type Expectation } from "../../src/demo/expectation.js";
+import { after, type ClusterChange, type ExpectedServers } from "../../src/demo/expectation.js";
 import { firstNodes, scriptedSteps } from "../../src/demo/script.js";
 
 const variants = [
@@ -15,7 +15,7 @@ test.for(variants)(
   "each step is possible when its turn comes (killed ones return: $killedReturn)",
   ({ killedReturn, kinds, last }) => {
     const steps = scriptedSteps(killedReturn);
-    let expected: Expectation = new Map(
+    let expected: ExpectedServers = new Map(
       firstNodes.map((name, host) => [name, `127.0.0.${host}:1`]),
     );
     const gone = new Set<string>();
@@ -26,7 +26,7 @@ test.for(variants)(
       else expect(running, `${kind} ${name}`).toBe(false);
       if (kind === "return") expect(gone).toContain(name);
       if (kind === "stop" || (kind === "kill" && killedReturn)) gone.add(name);
-      const change: Change =
+      const change: ClusterChange =
         kind === "add" || kind === "return"
           ? { kind, name, address: `127.0.0.9:${turn}` }
           : { kind, name };

@@ -1,6 +1,6 @@
 import packet from "dns-packet";
 import { type Random, SeededRandom } from "../../src/base/random.js";
-import { type Answer, answer } from "../../src/dns/answer.js";
+import { answer, type DnsAnswer } from "../../src/dns/answer.js";
 import { Directory } from "../../src/dns/directory.js";
 import type { LbMember } from "../../src/lb/model.js";
 import { parseSelector } from "../../src/lb/selector.js";
@@ -42,7 +42,7 @@ const domain = "gossipd";
 const chance = new SeededRandom(1);
 
 /** As the bytes came. */
-export function ask(asked: Buffer, how: How = {}): Answer | undefined {
+export function ask(asked: Buffer, how: How = {}): DnsAnswer | undefined {
   const { ip = "10.0.9.9", isJoined = true, isLocal = false, protocol = "udp" } = how;
   const services = new Map(
     Object.entries(how.services ?? {}).map(([name, text]) => [name, parseSelector(text)]),

@@ -1,7 +1,7 @@
 import { onTestFinished } from "vitest";
 import { bareInfo } from "../../src/agent/answers/member-infos.js";
 import { OperatorError } from "../../src/base/errors.js";
-import type { HttpHost, Readiness } from "../../src/http/host.js";
+import type { AgentReadiness, HttpHost } from "../../src/http/host.js";
 import type { HttpLimits } from "../../src/http/limits.js";
 import { HttpServer } from "../../src/http/server.js";
 import { noCounts } from "../../src/lb/machine/counters.js";
@@ -210,7 +210,7 @@ export class ScriptedHost implements HttpHost {
   names: readonly string[] = [];
   token = "right";
   lb: LbStatus | undefined = balanced;
-  ready: Readiness = { joined: true, settled: true, leaving: false };
+  ready: AgentReadiness = { joined: true, settled: true, leaving: false };
   readonly #sinks = new Set<(entry: Entry) => void>();
   #seq = 0;
 
@@ -238,7 +238,7 @@ export class ScriptedHost implements HttpHost {
     return members.map(bareInfo);
   }
 
-  readiness(): Readiness {
+  readiness(): AgentReadiness {
     return this.ready;
   }
 

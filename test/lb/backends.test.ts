@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import type { PoolConfig } from "../../src/lb/config/config.js";
-import type { LbMember, Refusal } from "../../src/lb/model.js";
+import type { LbMember, MemberRefusal } from "../../src/lb/model.js";
 import { Candidates, rosterOf } from "../../src/lb/policy/backends.js";
 import { type MemberTraits, member, viewOf, webPool, webs } from "./support/policy.js";
 
@@ -9,7 +9,7 @@ function candidates(members: readonly LbMember[], pool: Partial<PoolConfig> = {}
 }
 
 const nodes = (found: Candidates): string[] => [...found.byKey.values()].map(({ node }) => node);
-const told = (refused: readonly Refusal[]): string[] =>
+const told = (refused: readonly MemberRefusal[]): string[] =>
   refused.map(({ node, reason }) => `${node}: ${reason}`);
 
 const hostile = [

@@ -10,7 +10,7 @@ import {
   topKeys,
   virtualIpKeys,
 } from "../../src/lb/config/config-keys.js";
-import { type Key, keyName, type Shape } from "../../src/lb/config/decode.js";
+import { type ConfigKey, keyName, type Shape } from "../../src/lb/config/decode.js";
 
 /** The reference of all keys as Markdown: a table for each object. */
 export function configReference(): string {
@@ -48,7 +48,7 @@ function table<T>(
   shape: Shape<T>,
   ...first: readonly string[][]
 ): string {
-  const rows = Object.entries<Key<unknown>>(shape).map(([field, key]) => {
+  const rows = Object.entries<ConfigKey<unknown>>(shape).map(([field, key]) => {
     const expects = key.kind.expects === "an object" ? "" : `; ${key.kind.expects}`;
     return [`\`${keyName(field, key)}\``, shownDefault(key), `${key.meaning}${note(expects)}`];
   });
@@ -66,7 +66,7 @@ function note(expects: string): string {
   return text === "" ? "" : ` (${text})`;
 }
 
-function shownDefault({ fallback, shownDefault }: Key<unknown>): string {
+function shownDefault({ fallback, shownDefault }: ConfigKey<unknown>): string {
   if (fallback === undefined) return "required";
   if (shownDefault === "{}") return "see below";
   return fallback() === undefined && shownDefault !== "false"

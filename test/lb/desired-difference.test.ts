@@ -1,16 +1,16 @@
 import { expect, test } from "vitest";
 import { servesDead } from "../../src/lb/machine/desired-difference.js";
-import type { Admission, Desired, Observation, ServedServer } from "../../src/lb/model.js";
+import type { Admission, Desired, ProxyObservation, ServedServer } from "../../src/lb/model.js";
 
 const desired = (admission: Admission): Desired =>
   ({
     pools: [{ name: "web", servers: [{ node: "a", ip: "10.0.0.1", port: 80, admission }] }],
   }) as unknown as Desired;
 
-const observed = (traits: Partial<ServedServer>): Observation =>
+const observed = (traits: Partial<ServedServer>): ProxyObservation =>
   ({
     servers: [{ pool: "web", name: "s01", ip: "10.0.0.1", port: 80, state: "ready", ...traits }],
-  }) as unknown as Observation;
+  }) as unknown as ProxyObservation;
 
 test.for<[string, Admission, Partial<ServedServer>, boolean]>([
   ["is out and gets requests", "out", {}, true],

@@ -8,7 +8,13 @@ import {
   type ServerLine,
 } from "../../src/lb/haproxy/server-lines.js";
 import { assignSlots } from "../../src/lb/haproxy/slots.js";
-import type { Admission, Cause, Observation, ServedServer, Server } from "../../src/lb/model.js";
+import type {
+  Admission,
+  Cause,
+  ProxyObservation,
+  ServedServer,
+  Server,
+} from "../../src/lb/model.js";
 import { HaproxyModel } from "./support/haproxy-model.js";
 import "../support/seed.js";
 
@@ -62,7 +68,7 @@ function plan({
   return planSlots(now, [pool], observation(served.map(running)), drains ?? new Map());
 }
 
-function observation(servers: readonly ServedServer[]): Observation {
+function observation(servers: readonly ServedServer[]): ProxyObservation {
   return { at: 0, trouble: undefined, process: "1@1", servers, lingering: 0 };
 }
 

@@ -2,7 +2,7 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import { type AddressInfo, createServer as createTcpServer } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { Prober } from "../../src/lb/machine/prober.js";
+import { ServiceProber } from "../../src/lb/machine/prober.js";
 import type { ProbeQuestion } from "../../src/lb/policy/decision.js";
 import { askService, probeService } from "../../src/lb/probe.js";
 import { VirtualHost } from "./support/virtual-host.js";
@@ -18,8 +18,8 @@ function proberOf(
   host: VirtualHost,
   ask: (question: ProbeQuestion) => Promise<boolean>,
   onChange = () => {},
-): Prober {
-  return new Prober({
+): ServiceProber {
+  return new ServiceProber({
     now: () => host.now(),
     timers: { at: (when, run) => host.after(when - host.now(), () => run(host.now())) },
     carryOut: (task, done) => {

@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
 import type { MemberInfo } from "../../src/observe/member-info.js";
-import { type Column, sorted } from "../../src/page/order.js";
+import { type SortColumn, sorted } from "../../src/page/order.js";
 import { fits, isNarrow } from "../../src/page/search.js";
-import { type Standing, standingOf } from "../../src/page/standing.js";
+import { type ShownStatus, standingOf } from "../../src/page/standing.js";
 import { memberInfo } from "../support/scripted-agent.js";
 
 const members: readonly MemberInfo[] = [
@@ -13,7 +13,7 @@ const members: readonly MemberInfo[] = [
   memberInfo("old", { status: "left", suspectedBy: ["web-9"], lastRttMillis: 9 }),
 ];
 
-test.for<[Partial<MemberInfo>, Standing]>([
+test.for<[Partial<MemberInfo>, ShownStatus]>([
   [{}, "alive"],
   [{ suspectedBy: ["a"] }, "suspected"],
   [{ status: "leaving", suspectedBy: ["a"] }, "suspected"],
@@ -25,7 +25,7 @@ test.for<[Partial<MemberInfo>, Standing]>([
 });
 
 describe("a search", () => {
-  test.for<[string, readonly Standing[], readonly string[]]>([
+  test.for<[string, readonly ShownStatus[], readonly string[]]>([
     ["", [], ["web-10", "web-9", "db-1", "db-2", "old"]],
     ["WEB", [], ["web-10", "web-9"]],
     ["role=web dc=w", [], ["web-9"]],
@@ -46,7 +46,7 @@ describe("a search", () => {
   });
 });
 
-test.for<[Column, boolean, readonly string[]]>([
+test.for<[SortColumn, boolean, readonly string[]]>([
   ["name", false, ["db-1", "db-2", "old", "web-9", "web-10"]],
   ["name", true, ["web-10", "web-9", "old", "db-2", "db-1"]],
   ["standing", false, ["db-1", "db-2", "old", "web-9", "web-10"]],

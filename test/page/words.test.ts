@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import type { Deed } from "../../src/observe/deed.js";
-import { plain, wordsOf } from "../../src/page/words.js";
+import { describeDeed, plain } from "../../src/page/words.js";
 
 const lost = {
   kind: "probe",
@@ -131,10 +131,10 @@ const told: readonly (readonly [Deed, string])[] = [
 ];
 
 test.for(told)("%# %o is told in words", ([deed, words]) => {
-  const { what, cause } = wordsOf(deed, "edge");
+  const { what, cause } = describeDeed(deed, "edge");
   expect([plain(what), plain(cause)].filter(Boolean).join(": ")).toBe(words);
 });
 
 test("a deed of a newer agent is told by its kind", () => {
-  expect(plain(wordsOf({ kind: "teleported" } as never, "edge").what)).toBe("teleported");
+  expect(plain(describeDeed({ kind: "teleported" } as never, "edge").what)).toBe("teleported");
 });

@@ -5,7 +5,7 @@ import { intBelow, SeededRandom } from "../../src/base/random.js";
 import { type Instant, type Millis, seconds } from "../../src/base/units.js";
 import type { BalancerConfig } from "../../src/lb/config/config.js";
 import { Balancer } from "../../src/lb/machine/balancer.js";
-import type { Outcome, Task } from "../../src/lb/machine/work.js";
+import type { Task, TaskOutcome } from "../../src/lb/machine/work.js";
 import type { LbMember } from "../../src/lb/model.js";
 import type { Process } from "../../src/sim/process.js";
 import { World, type WorldNode } from "../../src/sim/world.js";
@@ -255,7 +255,7 @@ export class BalancedWorld {
     this.#balancer?.update({ self: "lb1", members, health, joined: members.length > 1 }, 0);
   }
 
-  #carryOut(life: number, task: Task, done: (outcome: Outcome) => void): void {
+  #carryOut(life: number, task: Task, done: (outcome: TaskOutcome) => void): void {
     const isTroubled = this.world.now < this.#troubleUntil;
     const isLate = isTroubled && intBelow(this.#random, 4) === 0;
     const fate = isTroubled ? intBelow(this.#random, 4) : 3;
@@ -267,7 +267,7 @@ export class BalancedWorld {
   }
 
   /** By `fate` 0 it fails, and by 1 it only seems so, where that can be. */
-  #outcome(task: Task, fate: number): Outcome {
+  #outcome(task: Task, fate: number): TaskOutcome {
     const failure = { error: new OperatorError(`no answer to ${task.do}`) };
     const isChange = task.do === "perform" || task.do === "reload";
     if (task.do !== "probe" && task.do !== "observe" && fate === 0) return failure;

@@ -3,7 +3,7 @@ import type { Instant } from "../../src/base/units.js";
 import type { SerfEvent, SerfOutput } from "../../src/serf/events.js";
 import { Serf } from "../../src/serf/serf.js";
 import type { Holdings, SerfStats } from "../../src/serf/stats.js";
-import type { Plan } from "../../src/sim/plan.js";
+import type { TrialPlan } from "../../src/sim/plan.js";
 import { simulate } from "../../src/sim/trial.js";
 import type { SwimMember } from "../../src/swim/member.js";
 
@@ -12,7 +12,7 @@ type Parts = ConstructorParameters<typeof Serf>;
 const node = { startAt: 0, snapshot: true, rejoins: false, introduced: true, rate: 1, offset: 0 };
 
 /** Three members, to which little happens. */
-const plan: Plan = {
+const plan: TrialPlan = {
   seed: 5,
   profile: "local",
   encrypted: true,
@@ -260,7 +260,7 @@ test.for<{ what: string; serf: (...parts: Parts) => Serf; rule: string; text: st
 
 test("a member that takes others for failed for no reason is found out", () => {
   const at = 190_000;
-  const calm: Plan = {
+  const calm: TrialPlan = {
     ...plan,
     trouble: 200_000,
     steps: [

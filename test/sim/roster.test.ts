@@ -5,7 +5,7 @@ import { Roster } from "../../src/sim/roster.js";
 import { type MemberRecord, stateOf } from "../../src/swim/member.js";
 import { Members } from "../../src/swim/members.js";
 import { encodeMemberState, StreamReader, sealStream } from "../../src/wire/stream.js";
-import type { PushPull } from "../../src/wire/swim-messages.js";
+import type { PushPullMessage } from "../../src/wire/swim-messages.js";
 import { address, noBytes, stockVersions } from "../support/swim-host.js";
 
 const names = Array.from({ length: 12 }, (_, index) => `m${index}`);
@@ -133,9 +133,9 @@ test("what a table says of a roster in one piece is what it says of each member"
           { ...secrets, compression: false, nonce: () => noBytes },
         );
         const reader = new StreamReader(secrets, () => here.states?.known());
-        let read: PushPull | undefined;
+        let read: PushPullMessage | undefined;
         for (let from = 0; from < bytes.length; from += pieceBytes) {
-          read ??= reader.feed(bytes.slice(from, from + pieceBytes)) as PushPull | undefined;
+          read ??= reader.feed(bytes.slice(from, from + pieceBytes)) as PushPullMessage | undefined;
         }
         // What is not read is what we hold, word for word; all else is.
         const news = new Set(read?.members.map(({ node }) => node));

@@ -6,7 +6,7 @@ import { decodePacket, encodePacketMessage } from "../../src/wire/packet.js";
 import { decodeSerfMessage, encodeSerfMessage, encodeTags } from "../../src/wire/serf-codec.js";
 import type { SerfMessage, SerfPushPull } from "../../src/wire/serf-messages.js";
 import { StreamReader, sealStream } from "../../src/wire/stream.js";
-import type { MemberState, PacketMessage, StreamMessage } from "../../src/wire/swim-messages.js";
+import type { PacketMessage, PushedMember, StreamMessage } from "../../src/wire/swim-messages.js";
 import { type ClusterNode, type NodeOptions, SerfCluster } from "./serf-cluster.js";
 
 /** Versions of a stock agent. */
@@ -73,7 +73,7 @@ export class LoneSerf {
   }
 
   /** A peer begins a push/pull with `state` as Serf's part; returns Serf's part of the answer. */
-  exchange(state: SerfMessage, join = false, members: readonly MemberState[] = []): SerfPushPull {
+  exchange(state: SerfMessage, join = false, members: readonly PushedMember[] = []): SerfPushPull {
     const userState = encodeSerfMessage(state);
     const reply = this.#request({ kind: "push-pull", join, members, userState });
     assert(reply?.kind === "push-pull", "a push/pull is answered with one");

@@ -1,8 +1,8 @@
 import { readFileSync } from "node:fs";
-import type { Plan } from "../../src/sim/plan.js";
+import type { TrialPlan } from "../../src/sim/plan.js";
 
 /** A plan of test/fixtures/plans, as `npm run sim -- --seed N --save FILE` writes them. */
-export function planNamed(name: string): Plan {
+export function planNamed(name: string): TrialPlan {
   const file = new URL(`../fixtures/plans/${name}.json`, import.meta.url);
-  return JSON.parse(readFileSync(file, "utf8")) as Plan;
+  return JSON.parse(readFileSync(file, "utf8")) as TrialPlan;
 }

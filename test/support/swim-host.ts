@@ -15,8 +15,8 @@ import { decodePacket, encodePacketMessage } from "../../src/wire/packet.js";
 import { StreamReader, sealStream } from "../../src/wire/stream.js";
 import type {
   Alive,
-  MemberState,
   PacketMessage,
+  PushedMember,
   StreamMessage,
 } from "../../src/wire/swim-messages.js";
 import { RecordedMeter } from "./recorded-meter.js";
@@ -312,7 +312,7 @@ export function aliveClaim(name: string, changes: Partial<Alive> = {}): Alive {
 }
 
 /** The same member in a push/pull. */
-export function memberState(name: string, changes: Partial<MemberState> = {}): MemberState {
+export function memberState(name: string, changes: Partial<PushedMember> = {}): PushedMember {
   const { kind: _, ...claim } = aliveClaim(name);
   return { ...claim, state: "alive", ...changes };
 }

@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import { profiles, wholeThoroughness } from "../../src/swim/config.js";
 import type { JoinResult } from "../../src/swim/join.js";
 import { DecodeError } from "../../src/wire/errors.js";
-import type { MemberState, PushPull } from "../../src/wire/swim-messages.js";
+import type { PushedMember, PushPullMessage } from "../../src/wire/swim-messages.js";
 import {
   address,
   aliveClaim,
@@ -13,12 +13,15 @@ import {
   text,
 } from "../support/swim-host.js";
 
-function pushPull(members: MemberState[], changes: Partial<PushPull> = {}): PushPull {
+function pushPull(
+  members: PushedMember[],
+  changes: Partial<PushPullMessage> = {},
+): PushPullMessage {
   return { kind: "push-pull", join: false, members, userState: noBytes, ...changes };
 }
 
 function namesOf(message: unknown): string[] {
-  return (message as PushPull).members.map(({ node }) => node).sort();
+  return (message as PushPullMessage).members.map(({ node }) => node).sort();
 }
 
 describe("who is asked for an exchange", () => {
@@ -40,7 +43,7 @@ describe("who is asked for an exchange", () => {
     bench.receive("10.0.0.2:7946", { kind: "suspect", node: "m2", incarnation: 1, from: "x" });
     bench.receive("10.0.0.2:7946", { kind: "dead", node: "m3", incarnation: 1, from: "x" });
     bench.receive("10.0.0.2:7946", { kind: "dead", node: "m4", incarnation: 1, from: "m4" });
-    const { members } = bench.request(pushPull([])).reply as PushPull;
+    const { members } = bench.request(pushPull([])).reply as PushPullMessage;
     const states = members.map(({ node, state }) => `${node} ${state}`).sort();
     expect(states).toEqual(["m2 suspect", "m3 dead", "m4 left", "me alive"]);
     expect(members.every(({ versions }) => versions.length === 6)).toBe(true);
@@ -80,7 +83,7 @@ describe("who is asked for an exchange", () => {
 });
 
 describe("24: what the other side says becomes", () => {
-  test.for<{ state: MemberState["state"]; becomes: string }>([
+  test.for<{ state: PushedMember["state"]; becomes: string }>([
     { state: "alive", becomes: "alive 2" },
     { state: "suspect", becomes: "suspect 2" },
     { state: "dead", becomes: "suspect 2" },
@@ -245,6 +248,6 @@ describe("now and then", () => {
 });
 
 test("48: what we announce are the versions of the default agent", () => {
-  const { members } = SwimBench.started().request(pushPull([])).reply as PushPull;
+  const { members } = SwimBench.started().request(pushPull([])).reply as PushPullMessage;
   expect(members.map(({ versions }) => versions)).toEqual([stockVersions]);
 });

@@ -3,7 +3,13 @@ import { OperatorError } from "../../src/base/errors.js";
 import type { BalancerConfig } from "../../src/lb/config/config.js";
 import { decodeLbConfig } from "../../src/lb/config/config-file.js";
 import { openHaproxy } from "../../src/lb/haproxy/haproxy.js";
-import type { Admission, Desired, Observation, Plan, Server } from "../../src/lb/model.js";
+import type {
+  Admission,
+  Desired,
+  ProxyObservation,
+  ProxyPlan,
+  Server,
+} from "../../src/lb/model.js";
 import type { Notes, Proxy } from "../../src/lb/proxy.js";
 import { RecordedLog } from "../support/recorded-log.js";
 import { pause } from "../support/wait.js";
@@ -102,7 +108,7 @@ export class Rig {
     renameSync(staged, this.#place.config);
   }
 
-  async observe(): Promise<Observation> {
+  async observe(): Promise<ProxyObservation> {
     return await this.proxy.observe();
   }
 
@@ -118,7 +124,7 @@ export class Rig {
     renameSync(staged, this.#place.config);
   }
 
-  async plan(desired: Desired, text = this.text): Promise<Plan> {
+  async plan(desired: Desired, text = this.text): Promise<ProxyPlan> {
     return this.proxy.plan(performance.now(), desired, text, await this.observe());
   }
 

@@ -5,7 +5,7 @@ import { onTestFinished } from "vitest";
 import type { BalancerConfig } from "../../src/lb/config/config.js";
 import { decodeLbConfig } from "../../src/lb/config/config-file.js";
 import { ConfigStore } from "../../src/lb/file/config-store.js";
-import type { Desired, Observation, Pool, Server } from "../../src/lb/model.js";
+import type { Desired, Pool, ProxyObservation, Server } from "../../src/lb/model.js";
 import { openNginx } from "../../src/lb/nginx/nginx.js";
 import type { Notes, Proxy } from "../../src/lb/proxy.js";
 import { RecordedLog } from "../support/recorded-log.js";
@@ -104,7 +104,7 @@ export class KeptNginx {
   }
 
   /** One whole round; gives the observation after it. Throws as the steps do, having rolled back nothing. */
-  async apply(servers: readonly Server[]): Promise<Observation> {
+  async apply(servers: readonly Server[]): Promise<ProxyObservation> {
     const desired = desiredOf(servers);
     const before = await this.proxy.observe();
     const live = await this.store.read();

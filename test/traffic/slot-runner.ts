@@ -16,7 +16,7 @@ import {
 } from "../../src/lb/haproxy/server-lines.js";
 import { assignSlots } from "../../src/lb/haproxy/slots.js";
 import { RuntimeSocket } from "../../src/lb/haproxy/sockets.js";
-import type { Admission, Cause, Observation, Server } from "../../src/lb/model.js";
+import type { Admission, Cause, ProxyObservation, Server } from "../../src/lb/model.js";
 import { ask, type Haproxy, readMaster } from "./support/haproxy.js";
 import { waitUntil } from "./support/waiting.js";
 
@@ -52,7 +52,7 @@ export class SlotRunner {
     return parseServerLines(block?.lines ?? []);
   }
 
-  observe(): Promise<Observation> {
+  observe(): Promise<ProxyObservation> {
     return observeHaproxy(this.socket, () => performance.now(), [this.#pool()]);
   }
 

@@ -16,7 +16,7 @@ import {
 } from "../../src/wire/serf-codec.js";
 import type { QueryMessage, SerfPushPull } from "../../src/wire/serf-messages.js";
 import { StreamReader, type StreamSealing, sealStream } from "../../src/wire/stream.js";
-import type { Alive, PacketMessage, Ping, PushPull } from "../../src/wire/swim-messages.js";
+import type { Alive, PacketMessage, Ping, PushPullMessage } from "../../src/wire/swim-messages.js";
 import { capturedKey, concat, hex, loadCaptures, loadVectors, unhex } from "./vectors.js";
 
 /*
@@ -277,7 +277,12 @@ describe("conformance", () => {
   });
 
   test("17. a push/pull in clear is answered with an encrypted err frame", () => {
-    const pushPull: PushPull = { kind: "push-pull", join: true, members: [], userState: none };
+    const pushPull: PushPullMessage = {
+      kind: "push-pull",
+      join: true,
+      members: [],
+      userState: none,
+    };
     const reader = new StreamReader({ keyring, label: "", dialled: false });
     let answer: Uint8Array | undefined;
     try {

@@ -2,12 +2,12 @@ import { describe, expect, test } from "vitest";
 import { InvariantError } from "../../src/base/errors.js";
 import { DecodeError } from "../../src/wire/errors.js";
 import {
-  Fields,
   fieldCount,
   maxLtime,
   maxU8,
   maxU32,
   Reader,
+  StructFields,
 } from "../../src/wire/msgpack-reader.js";
 import { Writer } from "../../src/wire/msgpack-writer.js";
 import { hex, loadVectors, unhex } from "./vectors.js";
@@ -250,7 +250,7 @@ function readTexts(reader: Reader): string[] | undefined {
   return count === undefined ? undefined : Array.from({ length: count }, () => reader.text());
 }
 
-const vFields = new Fields([{ name: "V" }]);
+const vFields = new StructFields([{ name: "V" }]);
 
 /** A struct with one field V, as the table has it; what V was read as last. */
 function readV(input: Uint8Array, read: (reader: Reader) => unknown): unknown {
@@ -340,7 +340,7 @@ describe("the reader", () => {
   });
 
   test("takes the fields of an array by position and passes over those it does not know", () => {
-    const fields = new Fields([{ name: "First" }, { name: "Second" }]);
+    const fields = new StructFields([{ name: "First" }, { name: "Second" }]);
     const read = (input: string): (string | undefined)[] => {
       const reader = new Reader(unhex(input));
       const struct = reader.struct();

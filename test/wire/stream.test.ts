@@ -6,7 +6,7 @@ import { AuthenticationError, DecodeError } from "../../src/wire/errors.js";
 import { Keyring } from "../../src/wire/keyring.js";
 import { addLabel } from "../../src/wire/label.js";
 import { StreamReader, type StreamSecrets, sealStream } from "../../src/wire/stream.js";
-import type { PushPull, StreamMessage } from "../../src/wire/swim-messages.js";
+import type { PushPullMessage, StreamMessage } from "../../src/wire/swim-messages.js";
 import { capturedKey, concat, hex, unhex } from "./vectors.js";
 import "../support/seed.js";
 
@@ -24,7 +24,7 @@ const member = (node: string, meta: Uint8Array | undefined) => ({
   versions: unhex("010502020505"),
 });
 
-const pushPull: PushPull = {
+const pushPull: PushPullMessage = {
   kind: "push-pull",
   join: true,
   members: Array.from({ length: 20 }, (_, index) =>
@@ -123,7 +123,7 @@ describe("a message on a stream", () => {
       },
     );
     const text = hex(bytes).replace("a5537461746500", "a5537461746504");
-    const message = new StreamReader(clear).feed(unhex(text)) as PushPull;
+    const message = new StreamReader(clear).feed(unhex(text)) as PushPullMessage;
     expect(message.members.map(({ node }) => node)).toEqual(["b"]);
   });
 });

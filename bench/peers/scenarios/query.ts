@@ -1,4 +1,4 @@
-import type { RunningQuery } from "#rpc/client.js";
+import type { RemoteQuery } from "#rpc/client.js";
 import type { GroupScenario } from "../scenario.js";
 import { holds, pause } from "../waiting.js";
 
@@ -28,7 +28,7 @@ export const query: GroupScenario = {
         timeout: timeoutMillis,
       };
       const begin = performance.now();
-      const running: RunningQuery = await asker.rpc.query(question, (answer) => {
+      const running: RemoteQuery = await asker.rpc.query(question, (answer) => {
         if (answer.kind !== "ack" || acks.has(answer.from)) return;
         acks.add(answer.from);
         last = performance.now();

@@ -3,7 +3,7 @@ import { lateModule } from "../../base/late-module.js";
 import type { Naming } from "../../dns/directory.js";
 import type { Selector } from "../../lb/selector.js";
 import { parsePortAddress } from "../net/http-addresses.js";
-import { parseRange, type Range } from "../net/ip-ranges.js";
+import { type IpRange, parseRange } from "../net/ip-ranges.js";
 import type { Settings } from "./settings.js";
 
 /** How the names of the members are answered for. */
@@ -12,7 +12,7 @@ export interface DnsPlan extends Naming {
   /** In whole seconds. */
   readonly ttl: number;
   /** Empty: this machine and private networks. */
-  readonly allow: readonly Range[];
+  readonly allow: readonly IpRange[];
 }
 
 /** A part of a name that others can ask for. */

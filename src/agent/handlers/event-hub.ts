@@ -1,4 +1,4 @@
-import { maxNamed, type Told } from "../../observe/deed.js";
+import { type EventTold, maxNamed } from "../../observe/deed.js";
 import type { Member, MemberEvent, SerfEvent } from "../../serf/events.js";
 import { HandlerJournal } from "../journal/handler-journal.js";
 import { Recovery } from "../journal/recovery.js";
@@ -26,7 +26,7 @@ export interface EventHubOptions extends Omit<HandlersOptions, "journal"> {
   /** All members that are remembered, sorted by name; undefined while they are not all there is. */
   readonly members: () => readonly Member[] | undefined;
   /** Records an event before handlers and clients hear of it. */
-  readonly note?: (deed: Told) => void;
+  readonly note?: (deed: EventTold) => void;
   /** Where runs are on record; by default in memory alone. */
   readonly journal?: HandlerJournal;
 }
@@ -152,7 +152,7 @@ export class EventHub {
   }
 }
 
-function toldOf({ kind: event, members }: MemberEvent): Told {
+function toldOf({ kind: event, members }: MemberEvent): EventTold {
   const nodes = members.slice(0, maxNamed).map(({ name }) => name);
   return { kind: "told", event, nodes, count: members.length };
 }

@@ -25,7 +25,7 @@ export const queueLimits: QueueLimits = {
 };
 
 /** One thing to tell of one member. */
-export interface Change {
+export interface QueuedChange {
   readonly kind: MemberEventKind;
   readonly member: Member;
   /** For updates: the member as the handler knows it. */
@@ -60,7 +60,7 @@ export class HandlerQueue {
   readonly #wants: (event: SerfEvent) => boolean;
   readonly #limits: QueueLimits;
   /** By member name, in the order of their places. At most {@link QueueLimits.members}. */
-  readonly #changes = new Map<string, Waiting<readonly Change[]>>();
+  readonly #changes = new Map<string, Waiting<readonly QueuedChange[]>>();
   /** At most {@link QueueLimits.messages}. */
   readonly #messages: Waiting<Message>[] = [];
   #payloadBytes = 0;
@@ -119,7 +119,7 @@ export class HandlerQueue {
    * True if something waits that makes `failed` pointless. That is then told of the member as the handler knows
    * it, which is as it was before `failed`.
    */
-  #makesPointless(failed: Change): boolean {
+  #makesPointless(failed: QueuedChange): boolean {
     const waiting = this.#changes.get(failed.member.name);
     const next = waiting?.item.find((later) => supersedes(later, failed));
     if (waiting === undefined || next === undefined) return false;
@@ -173,8 +173,8 @@ export class HandlerQueue {
   }
 
   /** One event of the kind that is due for the first member, for all members for which it is. */
-  #takeChanges(first: readonly Change[]): MemberEvent {
-    const kind = (first[0] as Change).kind;
+  #takeChanges(first: readonly QueuedChange[]): MemberEvent {
+    const kind = (first[0] as QueuedChange).kind;
     const members: Member[] = [];
     const before = new Map<string, Member>();
     for (const [name, { place, item }] of this.#changes) {
@@ -190,23 +190,23 @@ export class HandlerQueue {
   }
 }
 
-function changeOf({ before, kind }: MemberEvent, member: Member): Change {
+function changeOf({ before, kind }: MemberEvent, member: Member): QueuedChange {
   return { kind, member, before: before?.get(member.name) };
 }
 
-function isLoss({ kind }: Change): boolean {
+function isLoss({ kind }: QueuedChange): boolean {
   return kind !== "member-join" && kind !== "member-update";
 }
 
 /** True if a handler that will be told `later` of a member need not be told `earlier`; see {@link mergeChange}. */
-function supersedes(later: Change, earlier: Change): boolean {
+function supersedes(later: QueuedChange, earlier: QueuedChange): boolean {
   if (earlier.kind === "member-update") return true;
   if (earlier.kind === "member-join") return later.kind !== "member-update";
   return later.kind === earlier.kind;
 }
 
 /** `later` as it is told to a handler that was never told `earlier`. */
-function toldAfter(earlier: Change, later: Change): Change {
+function toldAfter(earlier: QueuedChange, later: QueuedChange): QueuedChange {
   const known = isLoss(earlier) ? earlier.member : earlier.before;
   if (known === undefined || later.kind === "member-join") return later;
   return isLoss(later) ? { ...later, member: known } : { ...later, before: known };
@@ -229,7 +229,11 @@ function toldAfter(earlier: Change, later: Change): Change {
  * An event that the handler does not listen to (`wanted` is false) still lends its newer data to a
  * waiting join.
  */
-function mergeChange(waiting: readonly Change[], next: Change, wanted: boolean): readonly Change[] {
+function mergeChange(
+  waiting: readonly QueuedChange[],
+  next: QueuedChange,
+  wanted: boolean,
+): readonly QueuedChange[] {
   const last = waiting.at(-1);
   if (next.kind === "member-update" && last?.kind === "member-join") {
     return [...waiting.slice(0, -1), { kind: "member-join", member: next.member }];

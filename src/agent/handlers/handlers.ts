@@ -5,8 +5,8 @@ import { type Bytes, type Instant, type Millis, seconds } from "../../base/units
 import { type HandlerNews, handlerEnvironment, handlerInput } from "../../handler/handler-input.js";
 import {
   type RunLimits,
-  type RunResult,
   runLimits,
+  type ScriptResult,
   ScriptRun,
 } from "../../handler/handler-runner.js";
 import type { Member, QueryEvent, SerfEvent } from "../../serf/events.js";
@@ -267,7 +267,7 @@ export class Handlers {
     return { id, isOk };
   }
 
-  #conclude(script: string, event: HandlerNews, result: RunResult): void {
+  #conclude(script: string, event: HandlerNews, result: ScriptResult): void {
     const { journal, log } = this.#options;
     const output = Buffer.from(result.output);
     this.#counters.runs += 1;

@@ -6,7 +6,7 @@ import { OperatorError } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 import { Places } from "../../base/places.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
-import { type Answer, type Asker, answer, type Zone } from "../../dns/answer.js";
+import { type Asker, answer, type DnsAnswer, type Zone } from "../../dns/answer.js";
 import { systemCode, systemReason } from "../disk/system-errors.js";
 import type { schedule } from "../timers.js";
 import { isLoopback } from "./ip-ranges.js";
@@ -50,8 +50,8 @@ export interface DnsFigures {
 type Tell = (bytes: Buffer) => void;
 
 interface Waiting {
-  readonly ask: () => Answer | undefined;
-  readonly tell: (answer: Answer) => void;
+  readonly ask: () => DnsAnswer | undefined;
+  readonly tell: (answer: DnsAnswer) => void;
   readonly cancel: () => void;
 }
 
@@ -162,10 +162,10 @@ export class DnsServer {
     }
     if (this.#isTooMuch()) return;
     const asker: Asker = { ip, protocol, isLocal };
-    const ask = (): Answer | undefined => answer(packet, asker, zone());
+    const ask = (): DnsAnswer | undefined => answer(packet, asker, zone());
     const said = ask();
     if (said === undefined) return;
-    const tell = ({ bytes, isTruncated, rcode }: Answer): void => {
+    const tell = ({ bytes, isTruncated, rcode }: DnsAnswer): void => {
       const key = `${protocol} ${rcode}`;
       this.#answers.set(key, (this.#answers.get(key) ?? 0) + 1);
       if (isTruncated) this.#truncated += 1;

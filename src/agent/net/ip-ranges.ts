@@ -2,7 +2,7 @@ import { parseIp, unmapped } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
 import type { Bytes } from "../../base/units.js";
 
-export interface Range {
+export interface IpRange {
   readonly ip: Bytes;
   readonly bits: number;
 }
@@ -40,12 +40,12 @@ export function isUnspecified(ip: Bytes): boolean {
   return unmapped(ip).every((byte) => byte === 0);
 }
 
-function ranges(...texts: string[]): Range[] {
+function ranges(...texts: string[]): IpRange[] {
   return texts.map(parseRange);
 }
 
 /** Reads `10.0.0.0/8`, or one address. Throws {@link OperatorError}. */
-export function parseRange(text: string): Range {
+export function parseRange(text: string): IpRange {
   const [, address = "", length] = /^([^/]*)(?:\/(\d{1,3}))?$/.exec(text) ?? [];
   const ip = parseIp(address);
   const bits = Number(length ?? 8 * (ip?.length ?? 0));
@@ -53,12 +53,12 @@ export function parseRange(text: string): Range {
   throw new OperatorError(`${text} is no address and no network such as 10.0.0.0/8`);
 }
 
-export function isIn(list: readonly Range[], address: Bytes): boolean {
+export function isIn(list: readonly IpRange[], address: Bytes): boolean {
   const ip = unmapped(address);
   return list.some((range) => range.ip.length === ip.length && sharesPrefix(range, ip));
 }
 
-function sharesPrefix({ ip, bits }: Range, other: Bytes): boolean {
+function sharesPrefix({ ip, bits }: IpRange, other: Bytes): boolean {
   const whole = bits >> 3;
   for (let index = 0; index < whole; index += 1) if (ip[index] !== other[index]) return false;
   const rest = bits & 7;

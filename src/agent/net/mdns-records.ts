@@ -1,7 +1,7 @@
 import { type Address, unmapped } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
 import type { Bytes } from "../../base/units.js";
-import type { Question } from "../../dns/read-message.js";
+import type { DnsQuestion } from "../../dns/read-message.js";
 import type { DnsRecord } from "../../dns/records.js";
 
 /** What one packet may say at most of members: a thousand do not fit. */
@@ -67,7 +67,7 @@ export class MdnsAnswers {
   }
 
   /** Empty if the question is none for us. */
-  to({ name, type }: Pick<Question, "name" | "type">): readonly DnsRecord[] {
+  to({ name, type }: Pick<DnsQuestion, "name" | "type">): readonly DnsRecord[] {
     const asked = comparable(name);
     const wants = (record: DnsRecord): boolean => type === "ANY" || type === record.type;
     switch (asked) {

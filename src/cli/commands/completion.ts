@@ -1,6 +1,6 @@
 import { OperatorError } from "../../base/errors.js";
 import { UsageError } from "../argv.js";
-import type { Command, Entry } from "../command.js";
+import type { Command, CommandEntry } from "../command.js";
 import { bashScript } from "../completion/bash.js";
 import { fishScript } from "../completion/fish.js";
 import { type Outline, outlineOf } from "../completion/outline.js";
@@ -25,7 +25,7 @@ const epilogue = `To enable it, once for the shell at hand or for every new one:
          gossipd completion fish > ~/.config/fish/completions/gossipd.fish`;
 
 /** Of all the commands that are given, this one included. */
-export function completionCommand(entries: readonly Entry[]): Command {
+export function completionCommand(entries: readonly CommandEntry[]): Command {
   return {
     name: "completion",
     usage: "bash|zsh|fish",

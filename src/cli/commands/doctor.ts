@@ -13,7 +13,7 @@ import { formatAddress, formatIp, parseIp } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
 import { shellWord } from "../../base/shell-words.js";
 import { seconds } from "../../base/units.js";
-import type { AgentPlan } from "../../doctor/examination.js";
+import type { PlannedAgent } from "../../doctor/examination.js";
 import { examine } from "../../doctor/examine.js";
 import type { HandlerSetup } from "../../doctor/handlers.js";
 import type { Arguments, Command, OptionSpec, Terminal } from "../command.js";
@@ -108,7 +108,7 @@ export const doctorCommand: Command = {
 /** How long a ping to a member to join may take. */
 const probeTimeout = seconds(1);
 
-async function planOf(args: Arguments, terminal: Terminal): Promise<AgentPlan> {
+async function planOf(args: Arguments, terminal: Terminal): Promise<PlannedAgent> {
   const given = givenToAgent(args, terminal);
   const { config, faults } = await checkConfig(given);
   const { origins, settings } = config;

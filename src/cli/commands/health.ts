@@ -1,6 +1,6 @@
 import { formatDuration } from "../../base/duration.js";
 import { type Millis, seconds } from "../../base/units.js";
-import { type Standing, verdictOn } from "../../observe/health.js";
+import { type HealthFacts, verdictOn } from "../../observe/health.js";
 import { type RpcClient, UnknownTopicError } from "../../rpc/client.js";
 import { UsageError } from "../argv.js";
 import type { Command } from "../command.js";
@@ -43,7 +43,7 @@ export const healthCommand: Command = {
   },
 };
 
-async function lookAt(agent: RpcClient): Promise<Standing> {
+async function lookAt(agent: RpcClient): Promise<HealthFacts> {
   const stats = await agent.stats();
   const name = stats.get("agent")?.get("name") ?? "";
   const state = stats.get("tags")?.get("state") ?? "";

@@ -10,7 +10,7 @@ import { escapeControls } from "../output.js";
 import { connectAgent, interrupted, rpcOptions } from "../rpc-options.js";
 import { StatusLine } from "../status-line.js";
 import { AgreeCondition } from "../wait/agree-condition.js";
-import type { Condition, Finding } from "../wait/condition.js";
+import type { Condition, ConditionState } from "../wait/condition.js";
 import { LbCondition } from "../wait/lb-condition.js";
 import { MembersCondition } from "../wait/members-condition.js";
 import { SettledCondition } from "../wait/settled-condition.js";
@@ -132,7 +132,7 @@ class Wait {
     const asksAll = this.#conditions.some(
       (one) => one instanceof AgreeCondition || one instanceof LbCondition,
     );
-    const feed = new AgentFeed<readonly Finding[]>({
+    const feed = new AgentFeed<readonly ConditionState[]>({
       connect: () => this.#connect(),
       read: (agent) => this.#look(agent),
       interval: asksAll ? askingInterval : interval,
@@ -176,8 +176,8 @@ class Wait {
   }
 
   /** Conditions after one that does not hold are not looked at. */
-  async #look(agent: RpcClient): Promise<readonly Finding[]> {
-    const findings: Finding[] = [];
+  async #look(agent: RpcClient): Promise<readonly ConditionState[]> {
+    const findings: ConditionState[] = [];
     for (const condition of this.#conditions) {
       const finding = await condition.look(agent);
       findings.push(finding);
@@ -186,7 +186,7 @@ class Wait {
     return findings;
   }
 
-  #take(findings: readonly Finding[]): void {
+  #take(findings: readonly ConditionState[]): void {
     const missing = findings.find(({ holds }) => !holds);
     const words = missing?.words ?? findings.map((one) => one.words).join(", ");
     this.#say(words, missing === undefined);

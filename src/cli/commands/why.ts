@@ -7,7 +7,7 @@ import type { RpcClient } from "../../rpc/client.js";
 import type { Command } from "../command.js";
 import { escapeWord, formatOption, outputFormat } from "../output.js";
 import { introduce, rpcOptions, unlessInterrupted, withAgent } from "../rpc-options.js";
-import { Inquiry } from "../why/inquiry.js";
+import { WhyInquiry } from "../why/inquiry.js";
 import { isExplained, jsonReport, textReport, type WhyReport } from "../why/report.js";
 
 const defaultSince: Millis = hours(1);
@@ -51,7 +51,7 @@ export const whyCommand: Command = {
 
 async function askWhy(agent: RpcClient, node: string, since: Millis): Promise<WhyReport> {
   const members = await introduce("Error retrieving members", () => agent.members());
-  const inquiry = new Inquiry(agent, node, since);
+  const inquiry = new WhyInquiry(agent, node, since);
   const hearing = await introduce("Error sending query", () => inquiry.hear(members));
   const known = members.find(({ name }) => name === node);
   if (known === undefined && !hearing.accounts.some((account) => tellsOf(account, node))) {

@@ -1,5 +1,5 @@
 import type { ValueHint } from "../../base/value-hint.js";
-import type { Command, Entry, OptionSpec } from "../command.js";
+import type { Command, CommandEntry, OptionSpec } from "../command.js";
 
 /** What can be typed after the program's name, as the shells' scripts are written from it. */
 export interface Outline {
@@ -19,7 +19,10 @@ export interface OutlinedCommand {
 }
 
 /** The outline of these commands: what they parse is what is completed. */
-export async function outlineOf(program: string, entries: readonly Entry[]): Promise<Outline> {
+export async function outlineOf(
+  program: string,
+  entries: readonly CommandEntry[],
+): Promise<Outline> {
   const commands = entries.map(async ({ load, name, summary }) =>
     outlineCommand(name, summary, await load()),
   );

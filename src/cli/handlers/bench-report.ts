@@ -4,7 +4,7 @@ import { runLimits } from "../../handler/handler-runner.js";
 import type { Environment } from "../../system/process-group.js";
 import { escapeControls } from "../output.js";
 import type { BenchReport } from "./bench.js";
-import type { FileChange } from "./folder-state.js";
+import type { ChangedFile } from "./folder-state.js";
 import type { PutBack } from "./put-back.js";
 import { outputText } from "./text.js";
 import type { Trial } from "./trial.js";
@@ -152,7 +152,7 @@ function hint({ exitStatus, isTimedOut }: Trial): string {
   return "";
 }
 
-async function fileText({ after, before, change, path }: FileChange): Promise<string> {
+async function fileText({ after, before, change, path }: ChangedFile): Promise<string> {
   const head = `  ${change}: ${escapeControls(path)}\n`;
   const isKnown =
     (before !== undefined || change === "created") && (after !== undefined || change === "removed");

@@ -19,7 +19,7 @@ import {
 import type { Member, SerfEvent } from "../../serf/events.js";
 import type { Environment } from "../../system/process-group.js";
 import { CommandRecord } from "./command-record.js";
-import { changesBetween, type FileChange, folderState } from "./folder-state.js";
+import { type ChangedFile, changesBetween, folderState } from "./folder-state.js";
 import {
   bearsTraces,
   findMishandling,
@@ -47,14 +47,14 @@ export interface BenchTask {
 }
 
 /** What a script is given. */
-export interface Given {
+export interface ScriptInput {
   readonly environment: Environment;
   readonly stdin: Bytes;
 }
 
 export interface BenchReport {
   readonly trial: Trial;
-  readonly files: readonly FileChange[];
+  readonly files: readonly ChangedFile[];
   /** Paths that it wrote to and that are in none of the folders. */
   readonly outside: readonly string[];
   /** Undefined if that was not tried. */
@@ -67,7 +67,7 @@ export interface BenchReport {
 const maxScriptBytes = 262_144;
 
 /** Exactly what the agent would give to the script. */
-export function givenTo({ environment, rpcAddress, self, told }: BenchTask): Given {
+export function givenTo({ environment, rpcAddress, self, told }: BenchTask): ScriptInput {
   return {
     environment: handlerEnvironment(told, self, inheritedEnvironment(environment, rpcAddress)),
     stdin: handlerInput(told),

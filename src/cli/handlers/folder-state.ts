@@ -26,7 +26,7 @@ export interface FileState {
 export type FolderState = ReadonlyMap<string, FileState>;
 
 /** What happened to a file between two moments. */
-export interface FileChange {
+export interface ChangedFile {
   readonly path: string;
   readonly change: "created" | "changed" | "removed" | "mode changed";
   /** Undefined where that is no text, or too large. */
@@ -57,7 +57,7 @@ export function folderState(folders: readonly string[]): FolderState {
 }
 
 /** Sorted by path. */
-export function changesBetween(before: FolderState, after: FolderState): readonly FileChange[] {
+export function changesBetween(before: FolderState, after: FolderState): readonly ChangedFile[] {
   const paths = [...new Set([...before.keys(), ...after.keys()])].sort();
   return paths.flatMap((path) => changeOf(path, before.get(path), after.get(path)) ?? []);
 }
@@ -111,7 +111,7 @@ function changeOf(
   path: string,
   before: FileState | undefined,
   after: FileState | undefined,
-): FileChange | undefined {
+): ChangedFile | undefined {
   const texts = { before: textOf(before), after: textOf(after) };
   if (before === undefined) return { path, change: "created", ...texts };
   if (after === undefined) return { path, change: "removed", ...texts };

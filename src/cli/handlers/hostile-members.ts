@@ -1,5 +1,5 @@
 import type { Member } from "../../serf/events.js";
-import type { FileChange } from "./folder-state.js";
+import type { ChangedFile } from "./folder-state.js";
 import { made } from "./members-file.js";
 
 /** Words that no script has of its own. */
@@ -33,7 +33,7 @@ export function withHostileMembers(members: readonly Member[], value: string): r
 }
 
 /** True if all that is new in a file tells that it was made of hostile members. */
-export function bearsTraces({ after = "", before = "" }: FileChange): boolean {
+export function bearsTraces({ after = "", before = "" }: ChangedFile): boolean {
   const old = new Set(before.split("\n"));
   const added = after.split("\n").filter((line) => line !== "" && !old.has(line));
   const traces = [first, second, "x7member"];

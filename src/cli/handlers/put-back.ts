@@ -10,8 +10,8 @@ import {
 import { tmpdir } from "node:os";
 import { basename, dirname, join } from "node:path";
 import {
+  type ChangedFile,
   changesBetween,
-  type FileChange,
   type FileState,
   type FolderState,
   isSameFile,
@@ -32,7 +32,7 @@ export interface RunChanges {
   /** When the script had ended, in milliseconds since 1970. */
   readonly endedAt: number;
   /** True if the script is known to have made a change. Of the others a copy is kept. */
-  readonly isOwn: (change: FileChange) => boolean;
+  readonly isOwn: (change: ChangedFile) => boolean;
 }
 
 /**
@@ -65,7 +65,7 @@ export function putBack({ after, before, endedAt, isOwn }: RunChanges): PutBack 
 
 /** Why a file cannot be put back. */
 function obstacle(
-  { change, path }: FileChange,
+  { change, path }: ChangedFile,
   old: FileState | undefined,
   changed: FileState | undefined,
   endedAt: number,

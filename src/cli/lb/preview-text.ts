@@ -1,5 +1,5 @@
 import type { Preview } from "../../lb/host.js";
-import type { Hold, Refusal } from "../../lb/model.js";
+import type { Hold, MemberRefusal } from "../../lb/model.js";
 import { escapeControls, escapeWord } from "../output.js";
 
 /** Whether a pass would write the file or do anything to the proxy. */
@@ -38,6 +38,6 @@ export function holdText({ pool, kind, nodes, reason }: Omit<Hold, "until">): st
   return `${pool}: ${kind}${whom}: ${reason}`;
 }
 
-export function refusalText({ pool, node, reason }: Refusal): string {
+export function refusalText({ pool, node, reason }: MemberRefusal): string {
   return `${pool}: ${node}: ${reason}`;
 }

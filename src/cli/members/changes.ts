@@ -4,7 +4,7 @@ import type { RpcMember } from "../../rpc/api.js";
 import { sortedPairs } from "../output.js";
 
 /** What became of one member between two lists. */
-export interface MemberChange {
+export interface ListedChange {
   readonly member: RpcMember;
   /** `gone`: it is not in the list any more, forgotten or not wanted. */
   readonly what: "new" | "changed" | "gone";
@@ -16,10 +16,10 @@ export interface MemberChange {
 export function memberChanges(
   before: readonly RpcMember[],
   after: readonly RpcMember[],
-): MemberChange[] {
+): ListedChange[] {
   const old = new Map(before.map((one) => [one.name, one]));
   const present = new Set(after.map(({ name }) => name));
-  const changes: MemberChange[] = [];
+  const changes: ListedChange[] = [];
   for (const member of after) {
     const known = old.get(member.name);
     if (known === undefined) {

@@ -9,7 +9,7 @@ import { type Cell, cut, tableLines } from "../live/table.js";
 import { escapeControls, escapeWord } from "../output.js";
 import { connectAgent, interrupted, introduce } from "../rpc-options.js";
 import { compareTrouble } from "../top/order.js";
-import { type MemberChange, memberChanges } from "./changes.js";
+import { type ListedChange, memberChanges } from "./changes.js";
 import { type MemberListing, memberObject, memberRow, membersText, readMembers } from "./list.js";
 
 /** How often the members are read without an event: agents tell of changes up to 3 s late. */
@@ -82,7 +82,7 @@ class Lines {
 
   close(): void {}
 
-  #lineOf(at: number, isFirst: boolean, change: MemberChange, listing: MemberListing): string {
+  #lineOf(at: number, isFirst: boolean, change: ListedChange, listing: MemberListing): string {
     const { member, what, words } = change;
     if (this.#format === "text") {
       return `${clockText(at, at)}  ${escapeWord(member.name)}  ${escapeControls(words)}\n`;

@@ -41,14 +41,14 @@ function otherText({ nodes, differences, partial }: OtherView): string {
     !partial && differences.every(({ remembered }) => remembered) ? "remembers:" : "differs:  ";
   const rows = differences
     .slice(0, maxShown)
-    .map((one) => ["", escapeWord(one.member), escapeControls(wordsOf(one))]);
+    .map((one) => ["", escapeWord(one.member), escapeControls(describeDifference(one))]);
   const more = differences.length - rows.length;
   const least = partial ? "at least " : "";
   const rest = more > 0 || partial ? `  and ${least}${counted(more, "difference")} more\n` : "";
   return `${label}  ${names}\n${layOut(rows)}\n${rest}`;
 }
 
-function wordsOf({ what, here, there }: ViewDifference): string {
+function describeDifference({ what, here, there }: ViewDifference): string {
   if (what === "status") return `${there ?? "unknown"} there, ${here ?? "unknown"} here`;
   if (here === null || there === null) return `${what} differ`;
   return `${what} ${there || "none"} there, ${here || "none"} here`;

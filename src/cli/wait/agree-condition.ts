@@ -8,14 +8,14 @@ import type { RpcClient } from "../../rpc/client.js";
 import { escapeWord } from "../output.js";
 import { introduce } from "../rpc-options.js";
 import { askPeers } from "../view/ask-peers.js";
-import type { Condition, Finding } from "./condition.js";
+import type { Condition, ConditionState } from "./condition.js";
 
 /** Names in one line. */
 const maxNamed = 5;
 
 /** All members that can tell see the same members present as the agent. */
 export class AgreeCondition implements Condition {
-  async look(agent: RpcClient): Promise<Finding> {
+  async look(agent: RpcClient): Promise<ConditionState> {
     const members = await introduce("Error retrieving members", () => agent.members());
     const alive = members.filter(({ status }) => status === "alive").map(({ name }) => name);
     const { answered, differing } = await differingFrom(agent, members, alive);

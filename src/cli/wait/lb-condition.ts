@@ -5,7 +5,7 @@ import { escapeControls } from "../output.js";
 import { introduce } from "../rpc-options.js";
 import { askPeers } from "../view/ask-peers.js";
 import { differingFrom, differingWords, listed } from "./agree-condition.js";
-import type { Condition, Finding } from "./condition.js";
+import type { Condition, ConditionState } from "./condition.js";
 
 const anyBalancer = new Map([[balancerTag, "."]]);
 
@@ -14,7 +14,7 @@ const anyBalancer = new Map([[balancerTag, "."]]);
  * same as it. Of a balancer beside an agent of Serf the latter cannot be told.
  */
 export class LbCondition implements Condition {
-  async look(agent: RpcClient): Promise<Finding> {
+  async look(agent: RpcClient): Promise<ConditionState> {
     const members = await introduce("Error retrieving members", () => agent.members());
     const asked = members
       .filter(({ status, tags }) => status === "alive" && tags.has(balancerTag))

@@ -2,7 +2,7 @@ import type { MemberFilter } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { escapeControls } from "../output.js";
 import { introduce } from "../rpc-options.js";
-import type { Condition, Finding } from "./condition.js";
+import type { Condition, ConditionState } from "./condition.js";
 
 /** As many members as are wanted match. */
 export class MembersCondition implements Condition {
@@ -16,7 +16,7 @@ export class MembersCondition implements Condition {
     this.#exactly = exactly;
   }
 
-  async look(agent: RpcClient): Promise<Finding> {
+  async look(agent: RpcClient): Promise<ConditionState> {
     const found = await introduce("Error retrieving members", () =>
       agent.membersFiltered(this.#filter),
     );

@@ -4,7 +4,7 @@ import type { RpcMember } from "../../rpc/api.js";
 import { type RpcClient, UnknownTopicError } from "../../rpc/client.js";
 import { memberChanges } from "../members/changes.js";
 import { introduce } from "../rpc-options.js";
-import type { Condition, Finding } from "./condition.js";
+import type { Condition, ConditionState } from "./condition.js";
 
 /** How long the members have to stand still where the agent does not tell by itself. */
 const stillTime: Millis = seconds(2);
@@ -23,7 +23,7 @@ export class SettledCondition implements Condition {
     this.#now = now;
   }
 
-  async look(agent: RpcClient): Promise<Finding> {
+  async look(agent: RpcClient): Promise<ConditionState> {
     if (this.#knowsItself) {
       try {
         return findingOf(await introduce("Error querying agent", () => ask(agent)));
@@ -35,7 +35,7 @@ export class SettledCondition implements Condition {
     return await this.#watch(agent);
   }
 
-  async #watch(agent: RpcClient): Promise<Finding> {
+  async #watch(agent: RpcClient): Promise<ConditionState> {
     const members = await introduce("Error retrieving members", () => agent.members());
     if (this.#members === undefined || memberChanges(this.#members, members).length > 0) {
       this.#since = this.#now();
@@ -50,7 +50,7 @@ function ask(agent: RpcClient): Promise<SelfInfo> {
   return agent.ask("self", {});
 }
 
-function findingOf({ isolated, joined, members, settled }: SelfInfo): Finding {
+function findingOf({ isolated, joined, members, settled }: SelfInfo): ConditionState {
   if (settled) return { holds: true, words: "settled" };
   let why = "the members have just changed";
   if (!joined) why = "it has not joined yet";

@@ -38,7 +38,7 @@ interface Teller {
 }
 
 /** Asks all members what they saw of one. */
-export class Inquiry {
+export class WhyInquiry {
   readonly #agent: RpcClient;
   readonly #node: string;
   readonly #within: Millis;

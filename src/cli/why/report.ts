@@ -3,7 +3,7 @@ import type { Millis } from "../../base/units.js";
 import type { WallTime } from "../../observe/chronicle.js";
 import { sayRow } from "../../observe/why/deed-rows.js";
 import { type Explained, type Explanation, explain } from "../../observe/why/explain.js";
-import { type Style, Words } from "../../observe/why/verdict.js";
+import { type WordStyle, Words } from "../../observe/why/verdict.js";
 import { clockText } from "../clock-text.js";
 import { escapeControls, escapeWord, layOut, toJson } from "../output.js";
 import type { Hearing } from "./inquiry.js";
@@ -28,7 +28,7 @@ const rowNames = 3;
 const rowNamesLength = 30;
 
 export function textReport(report: WhyReport, all: boolean): string {
-  const style: Style = { name: escapeWord, clock: (at) => clockText(at, report.now) };
+  const style: WordStyle = { name: escapeWord, clock: (at) => clockText(at, report.now) };
   const words = new Words(style);
   const explanation = explain(report.node, report.hearing.accounts, words);
   const parts = [

@@ -6,14 +6,14 @@ import { readTextFile } from "../../files/read-text.js";
 import type { BalancerConfig, LbConfig, PoolConfig, ProxyConfig, ProxyKind } from "./config.js";
 import { balancerKeys, maxBalancers, type poolKeys, proxyKeys, topKeys } from "./config-keys.js";
 import {
+  ConfigPlace,
   type Decoded,
-  type Fields,
+  type DecodedKeys,
   isWord,
   type Kind,
   keyNames,
   list,
   oneOf,
-  Place,
   readShape,
   refuseUnknown,
   shown,
@@ -24,8 +24,8 @@ import { guessKind } from "./proxy-kind.js";
 /** At most so many faults are told at once. */
 const maxFaults = 50;
 
-type PoolKeys = Fields<typeof poolKeys>;
-type CommonKeys = Fields<typeof balancerKeys>;
+type PoolKeys = DecodedKeys<typeof poolKeys>;
+type CommonKeys = DecodedKeys<typeof balancerKeys>;
 
 const kinds = Object.keys(proxyKeys) as ProxyKind[];
 
@@ -74,7 +74,7 @@ function parse(path: string): unknown {
  */
 export function decodeLbConfig(value: unknown, where: string, folder = process.cwd()): LbConfig {
   const faults: string[] = [];
-  const config = readConfig(value, new Place("", folder, faults));
+  const config = readConfig(value, new ConfigPlace("", folder, faults));
   if (config !== wrong && faults.length === 0) return config;
   const lines = faults.slice(0, maxFaults).map((fault) => `${where}: ${fault}`);
   if (faults.length > maxFaults)
@@ -82,7 +82,7 @@ export function decodeLbConfig(value: unknown, where: string, folder = process.c
   throw new OperatorError(lines.join("\n"));
 }
 
-function readConfig(value: unknown, place: Place): Decoded<LbConfig> {
+function readConfig(value: unknown, place: ConfigPlace): Decoded<LbConfig> {
   if (!isObject(value))
     return place.refuse(`${shown(value)} is no object, {"balancers": [...]} is one`);
   refuseUnknown(value, [...keyNames(topKeys), "balancers"], place);
@@ -105,7 +105,7 @@ function readConfig(value: unknown, place: Place): Decoded<LbConfig> {
 function refuseDoubles<Field extends string>(
   items: readonly Readonly<Record<Field, string>>[],
   field: Field,
-  place: Place,
+  place: ConfigPlace,
 ): void {
   const first = new Map<string, number>();
   for (const [index, item] of items.entries()) {
@@ -143,7 +143,7 @@ const balancerKind: Kind<BalancerConfig> = {
 function kindOf(
   value: Readonly<Record<string, unknown>>,
   common: Decoded<CommonKeys>,
-  place: Place,
+  place: ConfigPlace,
 ): Decoded<ProxyKind> {
   const given = present(value, "kind");
   if (given !== undefined) return oneOf(...kinds).read(given, place.key("kind"));
@@ -166,7 +166,7 @@ function kindOf(
 function refuseForeign(
   value: Readonly<Record<string, unknown>>,
   kind: ProxyKind,
-  place: Place,
+  place: ConfigPlace,
 ): void {
   const own = ["kind", ...keyNames(balancerKeys), ...keyNames<unknown>(proxyKeys[kind])];
   const rest: Record<string, unknown> = {};
@@ -182,13 +182,17 @@ function refuseForeign(
 function readProxy(
   kind: ProxyKind,
   value: Readonly<Record<string, unknown>>,
-  place: Place,
+  place: ConfigPlace,
 ): Decoded<ProxyConfig> {
   const fields = readShape<object>(proxyKeys[kind], value, place);
   return fields === wrong ? wrong : ({ ...fields, kind } as ProxyConfig);
 }
 
-function balancerOf(common: CommonKeys, proxy: ProxyConfig, place: Place): Decoded<BalancerConfig> {
+function balancerOf(
+  common: CommonKeys,
+  proxy: ProxyConfig,
+  place: ConfigPlace,
+): Decoded<BalancerConfig> {
   const { governor, damping } = common;
   const poolsPlace = place.key("pools");
   const pools = common.pools.map((pool, index) => poolOf(pool, poolsPlace.item(index)));
@@ -206,7 +210,7 @@ function balancerOf(common: CommonKeys, proxy: ProxyConfig, place: Place): Decod
   return { ...common, name: common.name ?? proxy.kind, proxy, pools: pools as PoolConfig[] };
 }
 
-function poolOf(pool: PoolKeys, place: Place): Decoded<PoolConfig> {
+function poolOf(pool: PoolKeys, place: ConfigPlace): Decoded<PoolConfig> {
   const { probe } = pool;
   const name = pool.name ?? nameOf(pool);
   if (name === undefined) {

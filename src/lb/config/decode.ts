@@ -11,7 +11,7 @@ export const wrong: unique symbol = Symbol("wrong");
 export type Decoded<T> = T | typeof wrong;
 
 /** Where a value stands in a configuration, and where to note what is wrong with it. */
-export class Place {
+export class ConfigPlace {
   /** `balancers[0].pools`; empty for the whole. */
   readonly path: string;
   /** Relative paths begin here. */
@@ -24,12 +24,12 @@ export class Place {
     this.#faults = faults;
   }
 
-  key(key: string): Place {
+  key(key: string): ConfigPlace {
     const plain = /^[\w-]+$/.test(key) ? key : shown(key);
     return this.#inner(this.path === "" ? plain : `${this.path}.${plain}`);
   }
 
-  item(index: number): Place {
+  item(index: number): ConfigPlace {
     return this.#inner(`${this.path}[${index}]`);
   }
 
@@ -39,8 +39,8 @@ export class Place {
     return wrong;
   }
 
-  #inner(path: string): Place {
-    return new Place(path, this.folder, this.#faults);
+  #inner(path: string): ConfigPlace {
+    return new ConfigPlace(path, this.folder, this.#faults);
   }
 }
 
@@ -59,13 +59,13 @@ function bracketsOf(value: object): string {
 export interface Kind<T> {
   /** What is right, for people: `a port, 1 to 65535`. */
   readonly expects: string;
-  read(value: unknown, place: Place): Decoded<T>;
+  read(value: unknown, place: ConfigPlace): Decoded<T>;
   /** How a value is written in JSON, for the reference of the keys; undefined: as it is. */
   write?(value: T): unknown;
 }
 
 /** One key of an object: what may stand there, what counts if nothing does, and what it is for. */
-export interface Key<T> {
+export interface ConfigKey<T> {
   /** In JSON, if it is not the field's name in snake case. */
   readonly name: string | undefined;
   readonly kind: Pick<Kind<T>, "expects" | "read">;
@@ -78,20 +78,20 @@ export interface Key<T> {
 }
 
 /** The keys of an object that becomes a `T`, one for each field. */
-export type Shape<T> = { readonly [Field in keyof T]-?: Key<T[Field]> };
+export type Shape<T> = { readonly [Field in keyof T]-?: ConfigKey<T[Field]> };
 
 /** What becomes of an object with the keys of a shape. */
-export type Fields<Keys> = {
-  readonly [Field in keyof Keys]: Keys[Field] extends Key<infer T> ? T : never;
+export type DecodedKeys<Keys> = {
+  readonly [Field in keyof Keys]: Keys[Field] extends ConfigKey<infer T> ? T : never;
 };
 
 /** A key whose meaning is still to be said. */
 interface NewKey<T> {
-  /** `name` as for {@link Key}. */
-  describe(meaning: string, name?: string): Key<T>;
+  /** `name` as for {@link ConfigKey}. */
+  describe(meaning: string, name?: string): ConfigKey<T>;
 }
 
-function newKey<T>(rest: Omit<Key<T>, "meaning" | "name">): NewKey<T> {
+function newKey<T>(rest: Omit<ConfigKey<T>, "meaning" | "name">): NewKey<T> {
   return { describe: (meaning, name) => ({ ...rest, meaning, name }) };
 }
 
@@ -114,24 +114,24 @@ export function written<T>(kind: Kind<T>, value: T): unknown {
 }
 
 /** The name in JSON of `field` with this key. */
-export function keyName(field: string, { name }: Pick<Key<unknown>, "name">): string {
+export function keyName(field: string, { name }: Pick<ConfigKey<unknown>, "name">): string {
   return name ?? field.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
 }
 
 /** The names of all keys of a shape. */
 export function keyNames<T>(shape: Shape<T>): string[] {
-  return Object.entries<Key<unknown>>(shape).map(([field, key]) => keyName(field, key));
+  return Object.entries<ConfigKey<unknown>>(shape).map(([field, key]) => keyName(field, key));
 }
 
 /** Reads what `shape` describes from an object; gives heed to no other key. */
 export function readShape<T>(
   shape: Shape<T>,
   object: Readonly<Record<string, unknown>>,
-  place: Place,
+  place: ConfigPlace,
 ): Decoded<T> {
   const fields: Record<string, unknown> = {};
   let isRight = true;
-  for (const [field, key] of Object.entries<Key<unknown>>(shape)) {
+  for (const [field, key] of Object.entries<ConfigKey<unknown>>(shape)) {
     const name = keyName(field, key);
     const value = present(object, name);
     const read =
@@ -142,7 +142,7 @@ export function readShape<T>(
   return isRight ? (fields as T) : wrong;
 }
 
-function absent(key: Key<unknown>, place: Place): unknown {
+function absent(key: ConfigKey<unknown>, place: ConfigPlace): unknown {
   return key.fallback === undefined
     ? place.refuse(`is missing; ${key.kind.expects} would be right`)
     : key.fallback();
@@ -152,7 +152,7 @@ function absent(key: Key<unknown>, place: Place): unknown {
 export function refuseUnknown(
   object: Readonly<Record<string, unknown>>,
   known: readonly string[],
-  place: Place,
+  place: ConfigPlace,
 ): Decoded<undefined> {
   let outcome: Decoded<undefined>;
   for (const key of Object.keys(object)) {

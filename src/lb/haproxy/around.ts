@@ -2,7 +2,7 @@ import { isDeepStrictEqual } from "node:util";
 import type { Instant } from "../../base/units.js";
 import { KnownText } from "../file/known-text.js";
 import { SoughtProcess } from "../sought-process.js";
-import type { Surroundings } from "./config-text.js";
+import type { ConfigSurroundings } from "./config-text.js";
 import { filesOf, findStart, type HaproxyStart, unknownStart } from "./start.js";
 
 /** Knows how the HAProxy behind a file was started and what it loads beside that, and sees when either changes. */
@@ -12,7 +12,7 @@ export class AroundHaproxy {
   #start: HaproxyStart;
   #files: readonly KnownText[] = [];
   #own = 0;
-  #surroundings: Surroundings = { before: [], after: [], variables: process.env };
+  #surroundings: ConfigSurroundings = { before: [], after: [], variables: process.env };
 
   constructor(file: string, now: () => Instant) {
     this.#file = file;
@@ -26,7 +26,7 @@ export class AroundHaproxy {
   }
 
   /** As seen by the last {@link look}; the same object for as long as nothing in it changes. */
-  get surroundings(): Surroundings {
+  get surroundings(): ConfigSurroundings {
     return this.#surroundings;
   }
 

@@ -4,7 +4,7 @@ import { OperatorError } from "../../base/errors.js";
 import type { ConfigText, Directive } from "./config-text.js";
 
 /** One TCP address of a `bind` line. */
-export interface BindAddress {
+export interface ListenAddress {
   /** An address or a name; `0.0.0.0` and `::` are all of the machine's. */
   readonly host: string;
   readonly port: number;
@@ -21,7 +21,7 @@ const untried = /^(unix|abns|abnsz|fd|sockpair|udp[46]?|quic[46]|uxst|rhttp)@|^\
 const elsewhere = ["transparent", "interface", "namespace"];
 
 /** What HAProxy would listen on by this line, as far as we can try it. */
-export function bindAddresses({ words, line }: Directive): readonly BindAddress[] {
+export function bindAddresses({ words, line }: Directive): readonly ListenAddress[] {
   if (words.slice(2).some((word) => elsewhere.includes(word))) return [];
   const ipv6Only = !words.includes("v4v6");
   return (words[1] ?? "").split(",").flatMap((written) => {
@@ -157,14 +157,14 @@ const faultTexts: Readonly<Record<string, string>> = {
 };
 
 /** HAProxy itself has it: a new process shares it with the old one. */
-function overlaps(one: BindAddress, other: BindAddress): boolean {
+function overlaps(one: ListenAddress, other: ListenAddress): boolean {
   const isAny = (host: string): boolean => host === "0.0.0.0" || host === "::";
   return (
     one.port === other.port && (one.host === other.host || isAny(one.host) || isAny(other.host))
   );
 }
 
-function faultOf({ host, port, ipv6Only }: BindAddress): Promise<string | undefined> {
+function faultOf({ host, port, ipv6Only }: ListenAddress): Promise<string | undefined> {
   return new Promise((resolve) => {
     const server = createServer((socket) => socket.destroy());
     server.once("error", (error: NodeJS.ErrnoException) => resolve(error.code));

@@ -7,7 +7,7 @@ import type { AroundHaproxy } from "./around.js";
 /** What is worth a line of an error; the rest repeats it. */
 const mostLines = 3;
 
-export interface CheckQuestion {
+export interface HaproxyCheck {
   readonly binary: string;
   /** What it is called for people. */
   readonly file: string;
@@ -18,7 +18,7 @@ export interface CheckQuestion {
 }
 
 /** Asks HAProxy itself whether a file is right where it is loaded. Throws OperatorError with its words. */
-export async function checkFile(question: CheckQuestion): Promise<void> {
+export async function checkFile(question: HaproxyCheck): Promise<void> {
   const { around, binary, file, staged, timeout } = question;
   const { folder: cwd, variables: env } = around.start;
   const argv = [binary, "-c", ...around.filesWith(staged).flatMap((path) => ["-f", path])];

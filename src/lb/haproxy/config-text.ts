@@ -41,7 +41,7 @@ const sectionKeywords: ReadonlySet<string> = new Set(
 );
 
 /** What gives a file its meaning beside its text. */
-export interface Surroundings {
+export interface ConfigSurroundings {
   /** The texts of the files that HAProxy loads before this one, and after it. */
   readonly before: readonly string[];
   readonly after: readonly string[];
@@ -56,13 +56,13 @@ export interface Surroundings {
  */
 export class ConfigText {
   readonly text: string;
-  readonly surroundings: Partial<Surroundings>;
+  readonly surroundings: Partial<ConfigSurroundings>;
   readonly sections: readonly Section[];
   /** As they were asked for last. */
   #places: { readonly pools: readonly string[]; readonly found: readonly PoolPlace[] } | undefined;
 
   /** Without more HAProxy loads this text alone, with our own variables. */
-  constructor(text: string, surroundings: Partial<Surroundings> = {}) {
+  constructor(text: string, surroundings: Partial<ConfigSurroundings> = {}) {
     this.text = text;
     this.surroundings = surroundings;
     this.sections = readSections(text, {
@@ -198,7 +198,7 @@ interface Draft extends Section {
 }
 
 /** As one text: what a file defines counts in all that are loaded after it. */
-function readSections(text: string, { before, after, variables }: Surroundings): Draft[] {
+function readSections(text: string, { before, after, variables }: ConfigSurroundings): Draft[] {
   const sections: Draft[] = [];
   const known: Record<string, string | undefined> = { ...variables };
   for (const one of before) addSections(sections, one, known, false);

@@ -7,7 +7,7 @@ import type { BalancerConfig, HaproxyConfig } from "../config/config.js";
 import { KnownText } from "../file/known-text.js";
 import { replaceBlocks, withBlocksOf } from "../file/marker.js";
 import type { Manner } from "../manner.js";
-import type { Desired, Observation, Plan, Step } from "../model.js";
+import type { Desired, ProxyObservation, ProxyPlan, Step } from "../model.js";
 import type { Proxy, ProxyDeps } from "../proxy.js";
 import { hashOf } from "../text-hash.js";
 import { AroundHaproxy } from "./around.js";
@@ -16,7 +16,7 @@ import { checkFile } from "./check.js";
 import { mannerWith, serversOf } from "./config-servers.js";
 import { ConfigText, type PoolPlace } from "./config-text.js";
 import { checkDescriptors, neededDescriptors } from "./descriptors.js";
-import { Loaded } from "./loaded.js";
+import { LoadedNotes } from "./loaded.js";
 import {
   defaultsOf,
   type LineKind,
@@ -50,7 +50,7 @@ class Haproxy implements Proxy {
   readonly #settings: HaproxyConfig;
   readonly #deps: ProxyDeps;
   readonly #pools: readonly string[];
-  readonly #loaded: Loaded;
+  readonly #loaded: LoadedNotes;
   readonly #file: KnownText;
   readonly #around: AroundHaproxy;
   readonly #running: RunningHaproxy;
@@ -75,13 +75,13 @@ class Haproxy implements Proxy {
     this.#settings = settings;
     this.#deps = deps;
     this.#pools = config.pools.map(({ name }) => name);
-    this.#loaded = new Loaded(deps.notes);
+    this.#loaded = new LoadedNotes(deps.notes);
     this.#file = new KnownText(config.file);
     this.#around = new AroundHaproxy(config.file, deps.now);
     this.#running = new RunningHaproxy(settings, deps, this.#around, config.file);
   }
 
-  async observe(): Promise<Observation> {
+  async observe(): Promise<ProxyObservation> {
     try {
       await this.#around.look();
       const seen = await this.#file.read();
@@ -115,7 +115,7 @@ class Haproxy implements Proxy {
   async render(
     current: string | undefined,
     desired: Desired,
-    observed: Observation,
+    observed: ProxyObservation,
   ): Promise<string> {
     const { file, template } = this.#config;
     const config = current === undefined ? undefined : this.#parse(current);
@@ -194,7 +194,7 @@ class Haproxy implements Proxy {
     checkDescriptors(neededDescriptors(known.running, before, next), known.limit, file);
   }
 
-  plan(now: Instant, desired: Desired, text: string, observed: Observation): Plan {
+  plan(now: Instant, desired: Desired, text: string, observed: ProxyObservation): ProxyPlan {
     if (observed.trouble !== undefined) {
       const waits = [observed.trouble];
       return { steps: [], reload: undefined, waits, lookAgain: undefined };
@@ -294,7 +294,7 @@ class Haproxy implements Proxy {
   }
 
   /** Why the process that serves has to load this text; undefined if it has done so already. */
-  #staleness(config: ConfigText, { process }: Observation): string | undefined {
+  #staleness(config: ConfigText, { process }: ProxyObservation): string | undefined {
     const { failedReloads } = this.#running;
     if (failedReloads > 0) {
       return `the last reload failed (${failedReloads} in a row), and HAProxy would end with its process`;
@@ -310,7 +310,7 @@ class Haproxy implements Proxy {
    * Whether the file is newer than a process of which it is not known what it has loaded. One that began after the
    * file was written has loaded it, also if another program started it.
    */
-  #isNewer(config: ConfigText, modified: number, { process }: Observation): boolean {
+  #isNewer(config: ConfigText, modified: number, { process }: ProxyObservation): boolean {
     if (this.#loaded.by(process) !== undefined) return false;
     // The start comes in whole seconds: in that second itself it cannot be told.
     const started = 1_000 * Number(process.split("@")[1] || Number.NaN);

@@ -17,7 +17,7 @@ const key = "haproxy loaded";
  * Remembers what the process that serves has loaded, since HAProxy cannot be asked for that: so it is
  * seen whether the file has to be loaded anew, also after a start of ours, and when another program loaded it last.
  */
-export class Loaded {
+export class LoadedNotes {
   readonly #notes: Notes;
 
   constructor(notes: Notes) {

@@ -1,7 +1,7 @@
 import { canonicalIp } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
 import type { Instant } from "../../base/units.js";
-import type { Observation, ServedServer } from "../model.js";
+import type { ProxyObservation, ServedServer } from "../model.js";
 import { byPoolAndName } from "../model.js";
 import { processOf, stateRows, statRows } from "./answers.js";
 import type { ServerLine } from "./server-lines.js";
@@ -23,7 +23,7 @@ export async function observeHaproxy(
   socket: RuntimeSocket,
   now: () => Instant,
   pools: readonly RuntimePool[],
-): Promise<Observation> {
+): Promise<ProxyObservation> {
   try {
     const answers = await socket.ask(questionsAbout(pools));
     return readObservation(now(), pools, answers);
@@ -47,7 +47,7 @@ export function readObservation(
   at: Instant,
   pools: readonly RuntimePool[],
   answers: readonly string[],
-): Observation {
+): ProxyObservation {
   const backends = backendsOf(pools);
   const byBackend = new Map(
     backends.map((name, index) => [
@@ -165,11 +165,11 @@ const mostAsked = 8;
  * to drain: `Proxy is disabled.` is all they answer to that, measured on 2.6.)
  */
 export async function withOldWorkers(
-  seen: Observation,
+  seen: ProxyObservation,
   master: MasterSocket,
   pids: readonly number[],
   backends: ReadonlyMap<string, string>,
-): Promise<Observation> {
+): Promise<ProxyObservation> {
   const isLeaving = ({ state }: ServedServer): boolean => state !== "ready";
   if (pids.length === 0 || !seen.servers.some(isLeaving)) return seen;
   const counts = new Map<string, number>();

@@ -1,5 +1,5 @@
 import type { Millis } from "../../base/units.js";
-import type { Observation, Plan, ServedServer } from "../model.js";
+import type { ProxyObservation, ProxyPlan, ServedServer } from "../model.js";
 import type { PlannedPool } from "./runtime-plan.js";
 import type { ServerLine } from "./server-lines.js";
 
@@ -12,9 +12,9 @@ const lookAgain: Millis = 250;
  */
 export function planReload(
   pools: readonly PlannedPool[],
-  observed: Observation,
+  observed: ProxyObservation,
   stale: string | undefined,
-): Plan {
+): ProxyPlan {
   const served = new Map(observed.servers.map((server) => [keyOf(server.pool, server), server]));
   const different = pools.flatMap(({ pool, lines }) =>
     lines.flatMap((line) => {

@@ -1,6 +1,6 @@
 import { OperatorError, reasonOf } from "../../base/errors.js";
 import type { HaproxyConfig } from "../config/config.js";
-import type { Observation } from "../model.js";
+import type { ProxyObservation } from "../model.js";
 import type { ProxyDeps } from "../proxy.js";
 import { fieldOf } from "./answers.js";
 import type { AroundHaproxy } from "./around.js";
@@ -68,7 +68,7 @@ export class RunningHaproxy {
   async observe(
     config: ConfigText | undefined,
     places: readonly PoolPlace[],
-  ): Promise<Observation> {
+  ): Promise<ProxyObservation> {
     try {
       const [seen, master] = await Promise.all([this.#ask(config, places), this.#askMaster()]);
       this.#masterState = master;
@@ -101,7 +101,10 @@ export class RunningHaproxy {
   }
 
   /** By the runtime socket; without one only which process serves can be seen. */
-  async #ask(config: ConfigText | undefined, places: readonly PoolPlace[]): Promise<Observation> {
+  async #ask(
+    config: ConfigText | undefined,
+    places: readonly PoolPlace[],
+  ): Promise<ProxyObservation> {
     const stats = this.stats(config);
     if (stats !== undefined) {
       const pools = places.map(({ pool, section, lines }) => ({

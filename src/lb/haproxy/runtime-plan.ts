@@ -1,7 +1,13 @@
 import { counted } from "../../base/phrases.js";
 import type { Instant, Millis } from "../../base/units.js";
-import type { Observation, Plan, ServedServer, Step } from "../model.js";
-import { type Action, decide, endAgainAfter, isEmptying, patienceWith } from "./runtime-verdict.js";
+import type { ProxyObservation, ProxyPlan, ServedServer, Step } from "../model.js";
+import {
+  decide,
+  endAgainAfter,
+  isEmptying,
+  patienceWith,
+  type SlotAction,
+} from "./runtime-verdict.js";
 import { type PlannedPool, refusedOption, type Slot, slotsOf } from "./runtime-wishes.js";
 import type { ServerLine } from "./server-lines.js";
 
@@ -10,7 +16,7 @@ export type { PlannedPool } from "./runtime-wishes.js";
 /** Since when servers are being emptied, by pool, name and address. At most one per server of a pool. */
 export type Drains = ReadonlyMap<string, Instant>;
 
-export interface RuntimePlan extends Plan {
+export interface RuntimePlan extends ProxyPlan {
   /** To be given to the next call, if this plan is carried out. */
   readonly drains: Drains;
 }
@@ -27,7 +33,7 @@ export interface RuntimePlan extends Plan {
 export function planSlots(
   now: Instant,
   pools: readonly PlannedPool[],
-  observed: Observation,
+  observed: ProxyObservation,
   drains: Drains,
 ): RuntimePlan {
   if (observed.trouble !== undefined) {
@@ -69,7 +75,7 @@ function planPool(
 ): PoolPlan {
   const served = servers.filter((server) => server.pool === pool.pool);
   const slots = slotsOf(pool, served);
-  const actions: Action[] = [];
+  const actions: SlotAction[] = [];
   const waits: string[] = [];
   const clocks = new Map<string, Instant>();
   let lookAgain = Number.POSITIVE_INFINITY;
@@ -116,8 +122,8 @@ function planPool(
 function heldBack(
   pool: PlannedPool,
   slots: readonly Slot[],
-  actions: readonly Action[],
-): readonly Action[] {
+  actions: readonly SlotAction[],
+): readonly SlotAction[] {
   const wanted = pool.desired.servers.some(
     ({ admission, weight }) => admission === "ready" && weight > 0,
   );
@@ -138,9 +144,9 @@ function heldBack(
 function inOrder(
   pool: PlannedPool,
   slots: readonly Slot[],
-  actions: readonly Action[],
-): readonly Action[] {
-  const ranks: Readonly<Record<Action["kind"], number>> = pool.exclusive
+  actions: readonly SlotAction[],
+): readonly SlotAction[] {
+  const ranks: Readonly<Record<SlotAction["kind"], number>> = pool.exclusive
     ? { cut: 0, stop: 1, admit: 2, weight: 3, end: 4, tidy: 5, delete: 6 }
     : { admit: 0, weight: 1, cut: 2, stop: 3, end: 4, tidy: 5, delete: 6 };
   const sorted = [...actions].sort((one, other) => ranks[one.kind] - ranks[other.kind]);
@@ -160,8 +166,8 @@ function inOrder(
 function reloadReason(
   pool: PlannedPool,
   slots: readonly Slot[],
-  actions: readonly Action[],
-  held: readonly Action[],
+  actions: readonly SlotAction[],
+  held: readonly SlotAction[],
   served: readonly ServedServer[],
 ): string | undefined {
   const running = new Set(served.map((server) => server.name));
@@ -194,7 +200,7 @@ function refusalOf(pool: PlannedPool, missing: readonly ServerLine[]): string | 
   return `${pool.pool}: only the file can give a server the option "${option}"`;
 }
 
-function isUsefulAdmission({ kind, slot: { wish } }: Action): boolean {
+function isUsefulAdmission({ kind, slot: { wish } }: SlotAction): boolean {
   return kind === "admit" && wish.kind === "ready" && wish.server.weight > 0;
 }
 
@@ -202,7 +208,7 @@ function givesService(server: ServedServer): boolean {
   return server.state === "ready" && server.weight > 0;
 }
 
-function stepOf(pool: PlannedPool, { slot, what, urgent, commands }: Action): Step {
+function stepOf(pool: PlannedPool, { slot, what, urgent, commands }: SlotAction): Step {
   return { words: `${pool.pool}/${slot.served.name}: ${what}`, urgent, commands };
 }
 

@@ -7,7 +7,7 @@ import type { PlannedPool, Slot } from "./runtime-wishes.js";
  * `admit`: begins to give it requests. `stop`: gives it no new ones. `cut`: ends those under way as
  * well. `end` and `tidy` concern one that gets no new ones: what is under way ends; there is nothing.
  */
-export interface Action {
+export interface SlotAction {
   readonly kind: "admit" | "weight" | "stop" | "cut" | "end" | "tidy" | "delete";
   readonly slot: Slot;
   readonly what: string;
@@ -15,9 +15,9 @@ export interface Action {
   readonly urgent: boolean;
 }
 
-export type Verdict =
+export type SlotVerdict =
   | { readonly kind: "done" }
-  | { readonly kind: "act"; readonly action: Action }
+  | { readonly kind: "act"; readonly action: SlotAction }
   | { readonly kind: "wait"; readonly why: string };
 
 /** A server that could not be deleted yet is tried again. */
@@ -32,15 +32,15 @@ export function patienceWith(pool: PlannedPool, { wish }: Slot): Millis {
 }
 
 /** `age` is how long it has been emptying, `known` whether that began in an earlier round. */
-export function decide(pool: PlannedPool, slot: Slot, age: Millis, known: boolean): Verdict {
+export function decide(pool: PlannedPool, slot: Slot, age: Millis, known: boolean): SlotVerdict {
   const { served, wish } = slot;
   const name = `${pool.backend}/${served.name}`;
   const act = (
-    kind: Action["kind"],
+    kind: SlotAction["kind"],
     what: string,
     commands: readonly string[],
     urgent = false,
-  ): Verdict => ({ kind: "act", action: { kind, slot, what, commands, urgent } });
+  ): SlotVerdict => ({ kind: "act", action: { kind, slot, what, commands, urgent } });
   const stays = served.ip === slot.ip && served.port === slot.port;
   // In maintenance this also closes the connections that requests left behind (measured): without any
   // under way none is left that leads to the former address.
@@ -98,7 +98,7 @@ export function decide(pool: PlannedPool, slot: Slot, age: Millis, known: boolea
  * HAProxy deletes a server only without a connection, and connections that requests left behind after
  * the maintenance began are closed only on the way into it, a moment later.
  */
-function removal(name: string, slot: Slot, age: Millis, known: boolean): Verdict {
+function removal(name: string, slot: Slot, age: Millis, known: boolean): SlotVerdict {
   if (known && age < deleteAgainAfter) return { kind: "wait", why: "to be deleted" };
   const state = `set server ${name} state`;
   const purge = (slot.served.idle ?? 0) > 0;

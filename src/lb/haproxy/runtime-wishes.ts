@@ -135,7 +135,7 @@ const unfit = /[^\x21-\x7e]|[;\\#"']|<</;
 
 /** The option of a line that `add server` refuses; undefined if there is none. */
 export function refusedOption(line: ServerLine, defaults: string): string | undefined {
-  return wordsOf(line, defaults).find((word) => refusedKeywords.has(word) || unfit.test(word));
+  return optionWords(line, defaults).find((word) => refusedKeywords.has(word) || unfit.test(word));
 }
 
 /**
@@ -147,7 +147,7 @@ export function refusedOption(line: ServerLine, defaults: string): string | unde
  * at -1 of 3 (measured).
  */
 function additionOf(name: string, line: ServerLine, defaults: string): readonly string[] {
-  const words = wordsOf(line, defaults);
+  const words = optionWords(line, defaults);
   const missing = pooling.filter(([keyword]) => !words.includes(keyword)).flat();
   const id = line.id === undefined ? [] : ["id", `${line.id}`];
   const weight = line.weight === undefined ? [] : ["weight", `${line.weight}`];
@@ -159,6 +159,6 @@ function additionOf(name: string, line: ServerLine, defaults: string): readonly 
 }
 
 /** Of a weight in the defaults nothing must be left: the line's own comes after it, and counts. */
-function wordsOf({ options }: ServerLine, defaults: string): readonly string[] {
+function optionWords({ options }: ServerLine, defaults: string): readonly string[] {
   return `${defaults} ${options}`.split(/\s+/).filter((word) => word !== "");
 }

@@ -14,7 +14,7 @@ import { Agenda } from "./agenda.js";
 import { type Counters, noCounts } from "./counters.js";
 import { difference, wantsSame } from "./desired-difference.js";
 import { Governor } from "./governor.js";
-import { Prober } from "./prober.js";
+import { ServiceProber } from "./prober.js";
 import { Round, type RoundResult, rounded } from "./round.js";
 import { ServiceRecord } from "./service-record.js";
 import { Sync } from "./sync.js";
@@ -88,7 +88,7 @@ export class Balancer {
   readonly #governor: Governor;
   readonly #counters: Counters = noCounts();
   readonly #timers = new TimerQueue();
-  readonly #prober: Prober;
+  readonly #prober: ServiceProber;
   readonly #sync: Sync;
   readonly #report: BalancerReport;
   readonly #record = new ServiceRecord();
@@ -119,7 +119,7 @@ export class Balancer {
     const { carryOut, notes, proxy } = own;
     this.#policy = this.#recall(shared.config);
     this.#governor = new Governor(config.governor, config.name);
-    this.#prober = new Prober({
+    this.#prober = new ServiceProber({
       now: () => host.now(),
       timers: this.#timers,
       carryOut: (task, done) =>

@@ -1,4 +1,4 @@
-import type { Admission, Desired, Observation, ServedServer, Server } from "../model.js";
+import type { Admission, Desired, ProxyObservation, ServedServer, Server } from "../model.js";
 
 const rank: Readonly<Record<Admission, number>> = { out: 0, drain: 1, ready: 2 };
 
@@ -46,7 +46,7 @@ export function tempered(planned: Desired, newest: Desired): Desired {
 }
 
 /** Whether the proxy gives requests to a server that is to be out at once. */
-export function servesDead(desired: Desired, { servers }: Observation): boolean {
+export function servesDead(desired: Desired, { servers }: ProxyObservation): boolean {
   return desired.pools.some(({ name, servers: wanted }) =>
     wanted.some(
       ({ admission, ip, port }) =>
@@ -71,7 +71,7 @@ export function wantsSame(before: Desired | undefined, after: Desired): boolean 
 }
 
 /** Whether the proxy serves the same as before, as far as the status tells of it. */
-export function servesSame(one: Observation, other: Observation): boolean {
+export function servesSame(one: ProxyObservation, other: ProxyObservation): boolean {
   return (
     one.trouble === other.trouble &&
     one.process === other.process &&

@@ -1,6 +1,6 @@
 import { OperatorError, reasonOf } from "../../base/errors.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
-import type { Desired, Observation } from "../model.js";
+import type { Desired, ProxyObservation } from "../model.js";
 import { hashOf } from "../text-hash.js";
 import type { Round, SyncParts } from "./round.js";
 import { ask, type Work } from "./work.js";
@@ -187,7 +187,11 @@ export class FileChange {
   }
 
   /** How another program or the operator changed what is ours in the file, in one line; undefined: not at all. */
-  *differs(desired: Desired, observed: Observation, isSettled: boolean): Work<string | undefined> {
+  *differs(
+    desired: Desired,
+    observed: ProxyObservation,
+    isSettled: boolean,
+  ): Work<string | undefined> {
     const { config, host } = this.#parts;
     const text = this.#text;
     if (this.#own === undefined || (text !== undefined && hashOf(text) === this.#own))
@@ -205,7 +209,7 @@ export class FileChange {
   }
 
   /** undefined if it cannot be rendered: the next round says why. */
-  *#rendered(text: string, desired: Desired, observed: Observation): Work<string | undefined> {
+  *#rendered(text: string, desired: Desired, observed: ProxyObservation): Work<string | undefined> {
     try {
       return yield* ask("render", text, desired, observed);
     } catch {

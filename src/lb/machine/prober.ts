@@ -48,7 +48,7 @@ export interface ProberParts {
 }
 
 /** Finds out whether services answer, as long as the policy wants to know. */
-export class Prober implements ProbeAnswers {
+export class ServiceProber implements ProbeAnswers {
   readonly #parts: ProberParts;
   /** At most {@link maxServices}. */
   readonly #services = new Map<string, Service>();

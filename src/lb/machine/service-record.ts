@@ -1,5 +1,5 @@
 import type { DrainAnswer } from "../host.js";
-import type { Observation } from "../model.js";
+import type { ProxyObservation } from "../model.js";
 
 /**
  * Remembers which nodes old workers may still serve, so that nobody stops under their last requests.
@@ -8,11 +8,11 @@ import type { Observation } from "../model.js";
  * pool, and does not say which servers it uses.
  */
 export class ServiceRecord {
-  #last: Observation | undefined;
+  #last: ProxyObservation | undefined;
   /** At most as many as the pools had servers since the last time without old workers. */
   readonly #oldOnes = new Set<string>();
 
-  note(observed: Observation): void {
+  note(observed: ProxyObservation): void {
     if (observed.trouble !== undefined) return;
     if (this.#last !== undefined && this.#last.process !== observed.process) {
       for (const { node, state, inUse } of this.#last.servers) {
@@ -24,7 +24,10 @@ export class ServiceRecord {
   }
 
   /** Whether `node` may stop, by what was observed last. */
-  drained(node: string, observed: Observation | undefined): Pick<DrainAnswer, "state" | "inUse"> {
+  drained(
+    node: string,
+    observed: ProxyObservation | undefined,
+  ): Pick<DrainAnswer, "state" | "inUse"> {
     if (observed === undefined || observed.trouble !== undefined) {
       return { state: "unknown", inUse: 0 };
     }

@@ -1,7 +1,7 @@
 import { OperatorError, reasonOf } from "../../base/errors.js";
 import { type Millis, seconds } from "../../base/units.js";
 import type { Preview } from "../host.js";
-import type { Desired, Hold, Observation, Plan, Step } from "../model.js";
+import type { Desired, Hold, ProxyObservation, ProxyPlan, Step } from "../model.js";
 import { FileRefused, ProxyBusy } from "../proxy.js";
 import { reasonLine } from "../values.js";
 import { servesDead, servesSame, tempered } from "./desired-difference.js";
@@ -22,8 +22,8 @@ const maxSame = 2;
 /** One step: what was seen, what is to be done by that, and what of it was done. */
 interface Seen {
   readonly goal: Desired;
-  readonly observed: Observation;
-  readonly plan: Plan;
+  readonly observed: ProxyObservation;
+  readonly plan: ProxyPlan;
   readonly steps: readonly Step[];
 }
 
@@ -39,7 +39,7 @@ export class Sync {
   readonly #parts: SyncParts;
   readonly #turn = new Turn();
   readonly #file: FileChange;
-  #observed: Observation | undefined;
+  #observed: ProxyObservation | undefined;
   /** The process that was seen last; undefined after a start and after a reload of ours. */
   #process: string | undefined;
   #applied: string | undefined;
@@ -61,7 +61,7 @@ export class Sync {
   }
 
   /** What the proxy serves; the same object until that changes, undefined before it was asked. */
-  get observed(): Observation | undefined {
+  get observed(): ProxyObservation | undefined {
     return this.#observed;
   }
 
@@ -210,7 +210,7 @@ export class Sync {
     return yield* this.#apply(round, desired, text);
   }
 
-  #wouldDo(desired: Desired, text: string, observed: Observation): RoundResult {
+  #wouldDo(desired: Desired, text: string, observed: ProxyObservation): RoundResult {
     const plan = this.#plan(desired, text, observed);
     const what = text === this.#file.text ? [] : ["write the file"];
     what.push(...plan.steps.map(({ words }) => words));
@@ -356,23 +356,23 @@ export class Sync {
     this.#owes = undefined;
   }
 
-  #plan(desired: Desired, text: string, observed: Observation): Plan {
+  #plan(desired: Desired, text: string, observed: ProxyObservation): ProxyPlan {
     return this.#parts.proxy.plan(this.#parts.host.now(), desired, text, observed);
   }
 
   /** What was done just now is not seen yet. */
-  #lookAfter({ steps, lookAgain }: Pick<Plan, "steps" | "lookAgain">): void {
+  #lookAfter({ steps, lookAgain }: Pick<ProxyPlan, "steps" | "lookAgain">): void {
     this.#lookAgain = steps.length > 0 ? this.#parts.config.governor.quiet : lookAgain;
   }
 
-  *#observe(): Work<Observation> {
+  *#observe(): Work<ProxyObservation> {
     const seen = yield* ask("observe");
     if (this.#observed === undefined || !servesSame(this.#observed, seen)) this.#observed = seen;
     return seen;
   }
 
   /** What is not as it was left, in one line; counted and logged once until all is well again. */
-  *#differs(observed: Observation): Work<string | undefined> {
+  *#differs(observed: ProxyObservation): Work<string | undefined> {
     if (observed.trouble !== undefined) return observed.trouble;
     const { config, counters, host } = this.#parts;
     const desired = this.#newest();
@@ -393,7 +393,7 @@ export class Sync {
     return what;
   }
 
-  #strays(desired: Desired, observed: Observation): string | undefined {
+  #strays(desired: Desired, observed: ProxyObservation): string | undefined {
     const text = this.#file.text;
     if (text === undefined) return undefined;
     if (this.#isQuiet(desired)) return undefined;

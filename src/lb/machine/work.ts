@@ -1,4 +1,4 @@
-import type { Desired, Observation, Step } from "../model.js";
+import type { Desired, ProxyObservation, Step } from "../model.js";
 import type { ProbeQuestion } from "../policy/decision.js";
 
 /**
@@ -7,14 +7,14 @@ import type { ProbeQuestion } from "../policy/decision.js";
  */
 export interface Tasks {
   /** Asks the proxy what it serves. */
-  observe(): Observation;
+  observe(): ProxyObservation;
   perform(steps: readonly Step[]): void;
   /** Has the proxy load the file, as {@link Proxy.reload} does. */
   reload(desired: Desired, text: string): void;
   /** The configuration file as it is; undefined if there is none. */
   read(): string | undefined;
   /** The text that the file should have in place of `current`. */
-  render(current: string | undefined, desired: Desired, observed: Observation): string;
+  render(current: string | undefined, desired: Desired, observed: ProxyObservation): string;
   /** Writes a text beside the file, and gives its path. */
   stage(text: string): string;
   /** Has the checker look at what was staged; `current` is in the file. */
@@ -41,10 +41,10 @@ export type Task = {
   };
 }[keyof Tasks];
 
-export type Outcome = { readonly value: unknown } | { readonly error: unknown };
+export type TaskOutcome = { readonly value: unknown } | { readonly error: unknown };
 
 /** Has a task done and calls `done` once, later. */
-export type CarryOut = (task: Task, done: (outcome: Outcome) => void) => void;
+export type CarryOut = (task: Task, done: (outcome: TaskOutcome) => void) => void;
 
 /** Waits for something inside the balancer: calls `goOn` once, later. */
 type Wait = (goOn: () => void) => void;
@@ -71,7 +71,7 @@ export function begin<T>(
   done: (result: T) => void,
   failed: (error: unknown) => void = thrown,
 ): void {
-  const goOn = (outcome: Outcome): void => {
+  const goOn = (outcome: TaskOutcome): void => {
     let next: IteratorResult<Task | Wait, T>;
     try {
       next = "error" in outcome ? work.throw(outcome.error) : work.next(outcome.value);

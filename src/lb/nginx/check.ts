@@ -7,7 +7,7 @@ import { behindLinks, readBytes, realDisk } from "../file/disk.js";
 import { programFailure, runProgram } from "../run-program.js";
 import { exchanged } from "./includes.js";
 
-export interface CheckQuestion {
+export interface NginxCheck {
   readonly binary: string;
   /** The file that is to be replaced, and the one that is to replace it. */
   readonly file: string;
@@ -22,7 +22,7 @@ export interface CheckQuestion {
  * gets a main file whose includes lead to the staged one, and links to all that lies beside the live
  * main file, for what is named relative to it. Throws OperatorError with nginx's words.
  */
-export async function checkNginx(question: CheckQuestion): Promise<void> {
+export async function checkNginx(question: NginxCheck): Promise<void> {
   const file = await behindLinks(realDisk, question.file);
   const mainFile = await behindLinks(realDisk, question.mainFile);
   if (file === mainFile && dirname(question.staged) === dirname(mainFile)) {
@@ -38,7 +38,7 @@ export async function checkNginx(question: CheckQuestion): Promise<void> {
 }
 
 async function privateMain(
-  { staged, mainFile: named }: CheckQuestion,
+  { staged, mainFile: named }: NginxCheck,
   folder: string,
   file: string,
   mainFile: string,
@@ -67,7 +67,7 @@ async function privateMain(
   return copy(main);
 }
 
-async function test(question: CheckQuestion, mainFile: string): Promise<void> {
+async function test(question: NginxCheck, mainFile: string): Promise<void> {
   const { binary, timeout, staged, file } = question;
   const argv = [binary, "-t", "-q", "-c", mainFile];
   const failure = programFailure(argv, { timeout }, await runProgram(argv, { timeout }));

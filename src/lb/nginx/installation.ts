@@ -12,7 +12,7 @@ import {
 import type { NginxConfig } from "../config/config.js";
 import { behindLinks, readBytes, realDisk } from "../file/disk.js";
 import { programFailure, runProgram } from "../run-program.js";
-import type { Found } from "../sought-process.js";
+import type { ProcessSearch } from "../sought-process.js";
 import { exchanged } from "./includes.js";
 
 /** Where an nginx has its things. */
@@ -119,7 +119,7 @@ async function readBuild(binary: string, timeout: Millis): Promise<Build | undef
 }
 
 /** How a running nginx was started, as far as that changes what a file means. */
-export interface NginxStart extends Found {
+export interface NginxStart extends ProcessSearch {
   /** undefined: another one is in its place by now. */
   readonly program: string | undefined;
   /** Its main file; undefined: not known. */

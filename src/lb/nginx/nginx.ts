@@ -9,7 +9,7 @@ import { KnownText } from "../file/known-text.js";
 import { findBlocks, markersOf, replaceBlocks, withBlocksOf } from "../file/marker.js";
 import { renderTemplate } from "../file/template.js";
 import type { Manner } from "../manner.js";
-import type { Desired, Observation, Plan, ServedServer } from "../model.js";
+import type { Desired, ProxyObservation, ProxyPlan, ServedServer } from "../model.js";
 import { byPoolAndName } from "../model.js";
 import type { Proxy, ProxyDeps } from "../proxy.js";
 import { SoughtProcess } from "../sought-process.js";
@@ -27,7 +27,7 @@ const generationBlock = "generation";
 /** A worker started so long after the file was changed has surely read it as it is. */
 const clockSlack: Millis = 100;
 
-/** `isOutdated`: as in an {@link Observation}. */
+/** `isOutdated`: as in an {@link ProxyObservation}. */
 type Found = Loaded & { readonly isOutdated?: boolean };
 
 /** While old workers finish: how often they are looked at. */
@@ -48,7 +48,7 @@ class Nginx implements Proxy {
   readonly #pools: readonly string[];
   readonly #loaded: LoadedByWorkers;
   /** What an observation found loaded, which has no place in it. */
-  readonly #found = new WeakMap<Observation, Loaded>();
+  readonly #found = new WeakMap<ProxyObservation, Loaded>();
   readonly #sought: SoughtProcess<NginxStart>;
   readonly #file: KnownText;
   /** The file as it was seen last. */
@@ -67,7 +67,7 @@ class Nginx implements Proxy {
     this.#file = new KnownText(file);
   }
 
-  async observe(): Promise<Observation> {
+  async observe(): Promise<ProxyObservation> {
     try {
       const text = await readText(this.#file);
       if (text !== this.#text) this.#manners.clear();
@@ -77,7 +77,7 @@ class Nginx implements Proxy {
       const loaded: Found =
         this.#loaded.of(processes.workers) ?? (await this.#lookedUp(processes, text));
       const old = this.#loaded.lingering(processes.workers, loaded.servers);
-      const observation: Observation = {
+      const observation: ProxyObservation = {
         at: this.#deps.now(),
         trouble: undefined,
         process: nameOf(processes, loaded),
@@ -151,7 +151,7 @@ class Nginx implements Proxy {
     await checkNginx({ binary, file, staged, mainFile, timeout });
   }
 
-  plan(_now: Instant, _desired: Desired, text: string, observed: Observation): Plan {
+  plan(_now: Instant, _desired: Desired, text: string, observed: ProxyObservation): ProxyPlan {
     const waits = observed.servers
       .filter(({ inUse }) => inUse > 0)
       .map(({ pool, name, node, inUse }) => {
@@ -182,7 +182,7 @@ class Nginx implements Proxy {
     await confirmGeneration(url, text, Math.max(0, end - performance.now()));
   }
 
-  #reasonToReload(text: string, observed: Observation): string | undefined {
+  #reasonToReload(text: string, observed: ProxyObservation): string | undefined {
     if (observed.trouble !== undefined) return undefined;
     const loaded = this.#found.get(observed)?.generation;
     if (loaded === this.#generation(text)) return undefined;

@@ -3,7 +3,7 @@ import type { Instant, Millis } from "../../base/units.js";
 import type { GuardConfig, PoolConfig } from "../config/config.js";
 import type { Admission, Cause, Hold, Server } from "../model.js";
 import { DeathRule, type Lost } from "./death.js";
-import { Inquiry } from "./inquiry.js";
+import { ServiceInquiry } from "./inquiry.js";
 import {
   type Look,
   lighter,
@@ -12,7 +12,7 @@ import {
   patienceFor,
   serverOf,
 } from "./pool-decision.js";
-import { type Entry, type PoolEntries, wishUnder } from "./pool-entries.js";
+import { type PoolEntries, type PoolEntry, wishUnder } from "./pool-entries.js";
 import { takenOut } from "./suspicion.js";
 
 /**
@@ -44,8 +44,8 @@ export class Admissions {
   readonly #parts: SharedPoolParts;
   readonly #entries: PoolEntries;
   readonly #disputed: ReadonlySet<Lost>;
-  readonly #alive: readonly Entry[];
-  readonly #inquiry: Inquiry;
+  readonly #alive: readonly PoolEntry[];
+  readonly #inquiry: ServiceInquiry;
   readonly #deadlines: Instant[] = [];
   #flapping = false;
   #serves = false;
@@ -54,17 +54,17 @@ export class Admissions {
     parts: SharedPoolParts,
     look: Look,
     entries: PoolEntries,
-    leavers: ReadonlySet<Entry>,
+    leavers: ReadonlySet<PoolEntry>,
   ) {
     this.look = look;
     this.#parts = parts;
     this.#entries = entries;
-    this.#inquiry = new Inquiry(parts.pool, look.probes);
+    this.#inquiry = new ServiceInquiry(parts.pool, look.probes);
     this.death = new DeathRule(parts.pool, parts.guard, look, this.#inquiry);
     const held = this.held();
     const lost: Lost[] = [];
     const disputed = new Set<Lost>();
-    const alive: Entry[] = [];
+    const alive: PoolEntry[] = [];
     for (const entry of entries.all()) {
       if (leavers.has(entry)) continue;
       if (!isLost(entry)) alive.push(entry);
@@ -94,7 +94,7 @@ export class Admissions {
 
   admit(): PoolDecision {
     const servers = new Map<string, Server>();
-    const put = (entry: Entry, admission: Admission, cause: Cause): void => {
+    const put = (entry: PoolEntry, admission: Admission, cause: Cause): void => {
       servers.set(entry.key, serverOf(entry.endpoint, admission, cause));
     };
     const held = this.held();
@@ -153,10 +153,10 @@ export class Admissions {
   }
 
   /** New servers whose service has not answered yet. An answer that never comes admits them. */
-  #pending(): ReadonlySet<Entry> {
+  #pending(): ReadonlySet<PoolEntry> {
     const { look } = this;
     const { probe } = this.#parts.pool;
-    const pending = new Set<Entry>();
+    const pending = new Set<PoolEntry>();
     if (probe === undefined) return pending;
     for (const entry of this.#alive) {
       if (entry.admitted || entry.forced) continue;
@@ -176,7 +176,7 @@ export class Admissions {
   }
 
   /** A new one that was asked a moment ago: its answer will be here before a round could list it. */
-  #isJustAsked(entry: Entry): boolean {
+  #isJustAsked(entry: PoolEntry): boolean {
     const { probe } = this.#parts.pool;
     if (entry.listed || probe === undefined || entry.askedSince === undefined) return false;
     const end = entry.askedSince + probe.timeout;
@@ -186,7 +186,7 @@ export class Admissions {
   }
 
   /** Those who flap, the worst first, and no more than leaves enough. */
-  #damped(proven: readonly Entry[], holds: Hold[]): ReadonlySet<Entry> {
+  #damped(proven: readonly PoolEntry[], holds: Hold[]): ReadonlySet<PoolEntry> {
     const { damping, now } = this.look;
     const flapping = proven.flatMap((entry) => {
       if (entry.forced) return [];
@@ -214,7 +214,7 @@ export class Admissions {
     return new Set(out.map(({ entry }) => entry));
   }
 
-  #suspended(ready: readonly Entry[]): ReadonlySet<string> {
+  #suspended(ready: readonly PoolEntry[]): ReadonlySet<string> {
     const { awareness, candidates, isolated } = this.look;
     const { maxSuspects, onSuspect, probe } = this.#parts.pool;
     // An agent that is slow or alone finds all others silent.
@@ -237,7 +237,7 @@ export class Admissions {
   }
 
   /** Those who failed and are not held: out, until their sessions are ended for sure. */
-  #listDead(put: (entry: Entry, admission: Admission, cause: Cause) => void): void {
+  #listDead(put: (entry: PoolEntry, admission: Admission, cause: Cause) => void): void {
     const { guard, pool } = this.#parts;
     const { now } = this.look;
     for (const entry of this.#entries.all()) {
@@ -316,7 +316,7 @@ export class Admissions {
 
   #hold(
     kind: Hold["kind"],
-    entries: readonly Entry[],
+    entries: readonly PoolEntry[],
     reason: string,
     until: Instant | undefined,
   ): Hold {
@@ -341,7 +341,7 @@ export class Admissions {
     return until !== undefined;
   }
 
-  #isUnheard({ heard, loss }: Entry): boolean {
+  #isUnheard({ heard, loss }: PoolEntry): boolean {
     return !heard && loss?.reason === "vanished" && loss.phase === "held";
   }
 
@@ -350,6 +350,6 @@ export class Admissions {
   }
 }
 
-function isLost(entry: Entry): entry is Lost {
+function isLost(entry: PoolEntry): entry is Lost {
   return entry.loss !== undefined;
 }

@@ -1,7 +1,7 @@
 import { compareTexts } from "../../base/compare-texts.js";
 import { stateOf } from "../../base/member-state.js";
 import type { PoolConfig } from "../config/config.js";
-import type { LbMember, Refusal, View } from "../model.js";
+import type { LbMember, MemberRefusal, View } from "../model.js";
 import { selects } from "../selector.js";
 import {
   type Checked,
@@ -87,7 +87,7 @@ class RosterMember {
 }
 
 /** The members of a view in one order, whatever order they came in; one per name. */
-export interface Roster {
+export interface MemberIndex {
   readonly byName: ReadonlyMap<string, RosterMember>;
   readonly self: string;
 }
@@ -96,7 +96,7 @@ export interface Roster {
 export function rosterOf(
   { members, self }: View,
   evicted: ReadonlySet<string> = new Set(),
-): Roster {
+): MemberIndex {
   const sorted = [...members].sort(
     (one, other) =>
       compareTexts(one.name, other.name) ||
@@ -123,14 +123,14 @@ const maxRefusals = 100;
 export class Candidates {
   /** By {@link keyOf}; in the order of names. */
   readonly byKey: ReadonlyMap<string, Candidate>;
-  readonly refused: readonly Refusal[];
-  readonly #roster: Roster;
+  readonly refused: readonly MemberRefusal[];
+  readonly #roster: MemberIndex;
   readonly #nodes: ReadonlySet<string>;
   readonly #taken: ReadonlySet<string>;
   readonly #refusedNodes: ReadonlySet<string>;
   readonly #replaced: ReadonlySet<string>;
 
-  private constructor(roster: Roster, sorting: Sorting) {
+  private constructor(roster: MemberIndex, sorting: Sorting) {
     this.#roster = roster;
     this.byKey = new Map(sorting.accepted.map((candidate) => [keyOf(candidate), candidate]));
     this.refused = sorting.refusals;
@@ -140,7 +140,7 @@ export class Candidates {
     this.#replaced = sorting.replaced;
   }
 
-  static of(pool: PoolConfig, roster: Roster): Candidates {
+  static of(pool: PoolConfig, roster: MemberIndex): Candidates {
     return new Candidates(roster, new Sorter(pool, roster).sort());
   }
 
@@ -163,7 +163,7 @@ export class Candidates {
 
 interface Sorting {
   readonly accepted: readonly Candidate[];
-  readonly refusals: readonly Refusal[];
+  readonly refusals: readonly MemberRefusal[];
   readonly refusedNodes: ReadonlySet<string>;
   readonly replaced: ReadonlySet<string>;
   /** Addresses of members that are alive. */
@@ -180,12 +180,12 @@ interface Ranked {
 /** Sorts the members that match a pool into candidates and refusals. */
 class Sorter {
   readonly #pool: PoolConfig;
-  readonly #roster: Roster;
-  readonly #refusals: Refusal[] = [];
+  readonly #roster: MemberIndex;
+  readonly #refusals: MemberRefusal[] = [];
   readonly #refusedNodes = new Set<string>();
   readonly #replaced = new Set<string>();
 
-  constructor(pool: PoolConfig, roster: Roster) {
+  constructor(pool: PoolConfig, roster: MemberIndex) {
     this.#pool = pool;
     this.#roster = roster;
   }

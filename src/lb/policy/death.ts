@@ -1,10 +1,10 @@
 import type { Instant } from "../../base/units.js";
 import type { GuardConfig, PoolConfig } from "../config/config.js";
-import type { Inquiry, Trace } from "./inquiry.js";
+import type { ServiceInquiry, Trace } from "./inquiry.js";
 import type { Look } from "./pool-decision.js";
-import type { Entry, Loss } from "./pool-entries.js";
+import type { PoolEntry, ServerLoss } from "./pool-entries.js";
 
-export type Lost = Entry & { readonly loss: Loss };
+export type Lost = PoolEntry & { readonly loss: ServerLoss };
 
 /**
  * The one rule on whether a server of a pool is dead whose member the group lost.
@@ -17,9 +17,9 @@ export class DeathRule {
   readonly #pool: PoolConfig;
   readonly #guard: GuardConfig;
   readonly #look: Look;
-  readonly #inquiry: Inquiry;
+  readonly #inquiry: ServiceInquiry;
 
-  constructor(pool: PoolConfig, guard: GuardConfig, look: Look, inquiry: Inquiry) {
+  constructor(pool: PoolConfig, guard: GuardConfig, look: Look, inquiry: ServiceInquiry) {
     this.#pool = pool;
     this.#guard = guard;
     this.#look = look;

@@ -4,7 +4,7 @@ import type { Instant, Millis } from "../../base/units.js";
 import type { GuardConfig, PoolConfig } from "../config/config.js";
 import type { Admission, Cause, Hold, Server } from "../model.js";
 import { type Candidate, type Endpoint, keyOf } from "./backends.js";
-import { Inquiry } from "./inquiry.js";
+import { ServiceInquiry } from "./inquiry.js";
 import {
   type Look,
   lingerFor,
@@ -67,7 +67,7 @@ export class ExclusivePool implements PoolPolicy {
   decide(look: Look): PoolDecision {
     const { candidates } = look;
     const holds: Hold[] = [];
-    const inquiry = new Inquiry(this.#parts.pool, look.probes);
+    const inquiry = new ServiceInquiry(this.#parts.pool, look.probes);
     const deadlines: Instant[] = [];
     const servers = new Map<string, Server>();
     this.#noteFailed(look);
@@ -148,7 +148,7 @@ export class ExclusivePool implements PoolPolicy {
     };
   }
 
-  #promote(look: Look, winner: Candidate, inquiry: Inquiry): void {
+  #promote(look: Look, winner: Candidate, inquiry: ServiceInquiry): void {
     const before = this.#current;
     const isAnother = before !== undefined && keyOf(before.endpoint) !== keyOf(winner);
     if (isAnother) this.#retire(look.now, before.endpoint);
@@ -169,7 +169,7 @@ export class ExclusivePool implements PoolPolicy {
   }
 
   /** What remains of the last primary when nobody takes its place; undefined: it goes as in a drain. */
-  #keep(look: Look, inquiry: Inquiry, deadlines: Instant[]): Server | undefined {
+  #keep(look: Look, inquiry: ServiceInquiry, deadlines: Instant[]): Server | undefined {
     const current = this.#current;
     if (current === undefined || current.gone) return undefined;
     const { candidates, heardBy, isolated, now } = look;

@@ -6,7 +6,7 @@ import {
   type ProbeAnswers,
   type ProbeQuestion,
 } from "./decision.js";
-import type { Entry } from "./pool-entries.js";
+import type { PoolEntry } from "./pool-entries.js";
 
 /**
  * What is at the address of a member that the group calls failed.
@@ -18,7 +18,7 @@ import type { Entry } from "./pool-entries.js";
 export type Trace = "unknown" | "silent" | "stranger" | "service";
 
 /** What one pool asks in one decision. */
-export class Inquiry {
+export class ServiceInquiry {
   readonly #pool: PoolConfig;
   readonly #probes: ProbeAnswers;
   readonly #questions = new Map<string, ProbeQuestion>();
@@ -45,7 +45,7 @@ export class Inquiry {
   }
 
   /** `agentPort`: where the agent listens at the same address, if that is known. */
-  trace({ endpoint, loss, mark }: Entry, agentPort: number | undefined): Trace {
+  trace({ endpoint, loss, mark }: PoolEntry, agentPort: number | undefined): Trace {
     const answer = this.service(endpoint);
     if (answer !== "yes") return answer === "no" ? "silent" : "unknown";
     const found = this.mark(endpoint);

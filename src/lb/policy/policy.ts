@@ -4,7 +4,7 @@ import { OperatorError } from "../../base/errors.js";
 import { isObject } from "../../base/json-object.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { BalancerConfig, PoolConfig } from "../config/config.js";
-import type { Hold, Pool, Refusal, Server, View } from "../model.js";
+import type { Hold, MemberRefusal, Pool, Server, View } from "../model.js";
 import { hashOf } from "../text-hash.js";
 import { oneLine } from "../values.js";
 import { Candidates, rosterOf } from "./backends.js";
@@ -75,7 +75,7 @@ export class Policy {
     const { endedAt } = this.#warmUp;
     const frozen = endedAt === undefined;
     const pools: Pool[] = [];
-    const refused: Refusal[] = [];
+    const refused: MemberRefusal[] = [];
     const holds: Hold[] = [];
     const questions = new Map<string, ProbeQuestion>();
     const deadlines = [this.#warmUp.deadline, this.#overrides.expire(now), this.#tenancy.deadline];

@@ -10,7 +10,7 @@ import { type Look, lingerFor } from "./pool-decision.js";
  * A server that is gone, and not as planned. `vanished`: nobody knows of its member; `refused`: its
  * values are wrong now; `left`: the last one, that left and is kept all the same.
  */
-export interface Loss {
+export interface ServerLoss {
   reason: "failed" | "vanished" | "refused" | "left";
   readonly at: Instant;
   /** `fresh`: not judged yet. `held`: served all the same. `released`: it is out. */
@@ -27,7 +27,7 @@ export interface Loss {
 }
 
 /** A server that the pool has, or had a moment ago. */
-export interface Entry {
+export interface PoolEntry {
   readonly key: string;
   endpoint: Endpoint;
   /** It was ever in the pool; false if its member was failed already when we first heard of it. */
@@ -48,7 +48,7 @@ export interface Entry {
   silent: boolean;
   /** The operator wants it ready. */
   forced: boolean;
-  loss: Loss | undefined;
+  loss: ServerLoss | undefined;
 }
 
 /** Losses so close together are one incident: what is held, is held as it was before the first. */
@@ -57,7 +57,7 @@ export const incidentTime: Millis = 60_000;
 /** What {@link PoolEntries.follow} found besides. */
 export interface Departures {
   /** Those that are about to leave the pool as planned, sorted by key. */
-  readonly leavers: readonly Entry[];
+  readonly leavers: readonly PoolEntry[];
 }
 
 /**
@@ -68,11 +68,11 @@ export class PoolEntries {
   readonly recent: RecentMaximum;
   readonly #pool: PoolConfig;
   readonly #window: Millis;
-  readonly #byKey = new Map<string, Entry>();
+  readonly #byKey = new Map<string, PoolEntry>();
   /** Whom the last decision listed, those who drain included. */
   #listed: ReadonlySet<string> = new Set();
 
-  constructor(pool: PoolConfig, window: Millis, restored: readonly Entry[]) {
+  constructor(pool: PoolConfig, window: Millis, restored: readonly PoolEntry[]) {
     this.#pool = pool;
     this.#window = window;
     for (const entry of restored) this.#byKey.set(entry.key, entry);
@@ -80,7 +80,7 @@ export class PoolEntries {
     this.recent = new RecentMaximum(window, counted.length);
   }
 
-  all(): Iterable<Entry> {
+  all(): Iterable<PoolEntry> {
     return this.#byKey.values();
   }
 
@@ -91,7 +91,7 @@ export class PoolEntries {
 
   /** Brings the entries up to date with the members, and finds who is lost. */
   follow(look: Look): Departures {
-    const leavers: Entry[] = [];
+    const leavers: PoolEntry[] = [];
     for (const entry of this.#byKey.values()) {
       const candidate = look.candidates.byKey.get(entry.key);
       if (candidate === undefined) this.#miss(entry, look, leavers);
@@ -106,7 +106,7 @@ export class PoolEntries {
   }
 
   /** It goes as planned: nothing was lost. */
-  depart(now: Instant, entry: Entry): void {
+  depart(now: Instant, entry: PoolEntry): void {
     const { loss, served } = entry;
     const counts =
       loss?.phase !== "released" || (!loss.final && loss.releasedAt + this.#window > now);
@@ -130,7 +130,7 @@ export class PoolEntries {
       });
   }
 
-  #meet(entry: Entry, candidate: Candidate, look: Look, leavers: Entry[]): void {
+  #meet(entry: PoolEntry, candidate: Candidate, look: Look, leavers: PoolEntry[]): void {
     entry.heard = true;
     entry.forced = look.override(entry.endpoint.node) === "ready";
     switch (wishUnder(look, candidate)) {
@@ -154,7 +154,7 @@ export class PoolEntries {
     }
   }
 
-  #miss(entry: Entry, look: Look, leavers: Entry[]): void {
+  #miss(entry: PoolEntry, look: Look, leavers: PoolEntry[]): void {
     const { now, candidates } = look;
     const { loss } = entry;
     // Whatever is done to the old server would be done to the new one.
@@ -186,7 +186,7 @@ export class PoolEntries {
     }
   }
 
-  #vanish(entry: Entry, look: Look): void {
+  #vanish(entry: PoolEntry, look: Look): void {
     const { loss } = entry;
     if (!entry.heard) {
       if (loss?.phase === "released") this.depart(look.now, entry);
@@ -247,13 +247,13 @@ export function wishUnder(look: Look, { node, wish }: Candidate): Wish {
   }
 }
 
-export function release(loss: Loss, now: Instant, final: boolean): void {
+export function release(loss: ServerLoss, now: Instant, final: boolean): void {
   loss.phase = "released";
   loss.releasedAt = now;
   if (final) loss.final = true;
 }
 
-export function newLoss(reason: Loss["reason"], now: Instant): Loss {
+export function newLoss(reason: ServerLoss["reason"], now: Instant): ServerLoss {
   return {
     reason,
     at: now,
@@ -266,7 +266,7 @@ export function newLoss(reason: Loss["reason"], now: Instant): Loss {
   };
 }
 
-function lose(entry: Entry, now: Instant, reason: Loss["reason"]): void {
+function lose(entry: PoolEntry, now: Instant, reason: ServerLoss["reason"]): void {
   if (entry.loss === undefined) entry.loss = { ...newLoss(reason, now), silent: entry.silent };
   else if (entry.loss.reason !== "left" || reason === "failed") entry.loss.reason = reason;
 }
@@ -277,9 +277,9 @@ export function restoreEntries(
   now: Instant,
   elapsed: Millis,
   remembered: unknown,
-): readonly Entry[] {
+): readonly PoolEntry[] {
   if (!Array.isArray(remembered)) return [];
-  const entries = new Map<string, Entry>();
+  const entries = new Map<string, PoolEntry>();
   for (const item of remembered.slice(0, 2 * pool.maxServers)) {
     if (!isObject(item)) continue;
     const endpoint = readEndpoint(item);
@@ -323,7 +323,7 @@ export function readEndpoint(item: unknown): Endpoint | undefined {
   };
 }
 
-function readLoss(item: unknown, then: Instant): Loss | undefined {
+function readLoss(item: unknown, then: Instant): ServerLoss | undefined {
   if (!isObject(item)) return undefined;
   const reason = (["failed", "vanished", "refused", "left"] as const).find(
     (known) => known === item.reason,

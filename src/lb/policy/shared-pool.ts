@@ -4,10 +4,10 @@ import { Admissions, type SharedPoolParts } from "./admissions.js";
 import { leastServers } from "./guard.js";
 import type { Look, PoolDecision, PoolPolicy } from "./pool-decision.js";
 import {
-  type Entry,
   incidentTime,
   newLoss,
   PoolEntries,
+  type PoolEntry,
   release,
   restoreEntries,
 } from "./pool-entries.js";
@@ -61,7 +61,7 @@ export class SharedPool implements PoolPolicy {
   }
 
   /** Decides which losses are believed. */
-  #judge(round: Admissions, leavers: readonly Entry[]): void {
+  #judge(round: Admissions, leavers: readonly PoolEntry[]): void {
     const { death, look, lost, present } = round;
     const left = present + round.answering;
     const { guard } = this.#parts;
@@ -120,7 +120,7 @@ export class SharedPool implements PoolPolicy {
   }
 
   /** Who leaves goes, unless nobody would be left and that was not asked for. */
-  #keepLast(round: Admissions, leavers: readonly Entry[]): void {
+  #keepLast(round: Admissions, leavers: readonly PoolEntry[]): void {
     const { look } = round;
     const kept = [...this.#entries.all()].filter(({ loss }) => loss?.reason === "left");
     const candidates = [...new Set([...kept, ...leavers])];
@@ -150,7 +150,7 @@ export class SharedPool implements PoolPolicy {
 }
 
 /** Who was kept before is kept on; who has not stopped yet is better than who has. */
-function preference({ loss }: Entry): number {
+function preference({ loss }: PoolEntry): number {
   if (loss?.reason === "left") return 2;
   return loss === undefined ? 1 : 0;
 }

@@ -1,7 +1,7 @@
 import { compareTexts } from "../../base/compare-texts.js";
 
 /** A server that gets requests and whose member is suspected. */
-export interface Suspect {
+export interface SuspectedServer {
   readonly key: string;
   /** It is out for its suspicion already. */
   readonly already: boolean;
@@ -15,7 +15,7 @@ export interface Suspect {
  * first, so that a new suspicion moves nobody but its own member.
  */
 export function takenOut(
-  suspects: readonly Suspect[],
+  suspects: readonly SuspectedServer[],
   ready: number,
   share: number,
 ): ReadonlySet<string> {

@@ -5,7 +5,7 @@ import type { LbHost } from "../host.js";
 import type { Counters } from "../machine/counters.js";
 import type { Round, RoundResult } from "../machine/round.js";
 import type { Sync } from "../machine/sync.js";
-import type { Desired, Refusal } from "../model.js";
+import type { Desired, MemberRefusal } from "../model.js";
 import type { Decision } from "../policy/decision.js";
 import type { Audit } from "./audit.js";
 import { PoolTable, ServedNodes } from "./pool-status.js";
@@ -270,7 +270,7 @@ export class BalancerReport {
 }
 
 /** The members that match and are not served, as far as that is decided. */
-function waitingIn({ frozen, pools }: Desired): readonly Refusal[] {
+function waitingIn({ frozen, pools }: Desired): readonly MemberRefusal[] {
   if (frozen) return [];
   return pools.flatMap(({ name: pool, servers }) =>
     servers.flatMap((server) => {

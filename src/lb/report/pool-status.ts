@@ -1,6 +1,6 @@
 import { compareTexts } from "../../base/compare-texts.js";
 import { keyOf } from "../machine/desired-difference.js";
-import type { Desired, Observation, ServedServer, Server } from "../model.js";
+import type { Desired, ProxyObservation, ServedServer, Server } from "../model.js";
 import type { PoolStatus, ServerStatus } from "./status.js";
 
 /** Puts what is wanted, written and served side by side, and remembers since when it is so. */
@@ -18,7 +18,7 @@ export class PoolTable {
     at: string,
     desired: Desired | undefined,
     text: string | undefined,
-    observed: Observation | undefined,
+    observed: ProxyObservation | undefined,
   ): readonly PoolStatus[] {
     const question = [desired, text, observed];
     if (question.some((one, index) => one !== this.#last.question[index])) {
@@ -31,7 +31,7 @@ export class PoolTable {
     at: string,
     desired: Desired | undefined,
     text: string | undefined,
-    observed: Observation | undefined,
+    observed: ProxyObservation | undefined,
   ): readonly PoolStatus[] {
     const since = new Map<string, { readonly signature: string; readonly at: string }>();
     const addresses = this.#addresses(text ?? "");
@@ -73,7 +73,7 @@ export class PoolTable {
   }
 }
 
-function byPool(observed: Observation | undefined): ReadonlyMap<string, ServedServer[]> {
+function byPool(observed: ProxyObservation | undefined): ReadonlyMap<string, ServedServer[]> {
   const pools = new Map<string, ServedServer[]>();
   for (const server of observed?.servers ?? []) {
     const pool = pools.get(server.pool);
@@ -131,7 +131,7 @@ export class ServedNodes {
   #told: ReadonlyMap<string, string> = new Map();
 
   /** Sorted; they count as told then. None while the proxy cannot be asked. */
-  take(observed: Observation | undefined): readonly string[] {
+  take(observed: ProxyObservation | undefined): readonly string[] {
     if (observed === undefined || observed.trouble !== undefined) return [];
     const before = this.#told;
     const now = served(observed);
@@ -142,7 +142,7 @@ export class ServedNodes {
 }
 
 /** What each node gets: how much in which pool, or only the rest of what it had. */
-function served({ servers }: Observation): ReadonlyMap<string, string> {
+function served({ servers }: ProxyObservation): ReadonlyMap<string, string> {
   const shares = new Map<string, string>();
   for (const { ip, node, pool, port, state, weight } of servers) {
     if (node === undefined || state === "maint") continue;

@@ -1,5 +1,5 @@
 import { type Instant, type Millis, minutes } from "../../base/units.js";
-import type { Refusal } from "../model.js";
+import type { MemberRefusal } from "../model.js";
 
 /** A member that was told of is not told of again for so long, whatever it says meanwhile. */
 const pause: Millis = minutes(1);
@@ -16,7 +16,7 @@ export class RefusalLog {
   readonly #told = new Map<string, { readonly at: Instant; readonly reason: string }>();
 
   /** Those of `refused` that are to be told of now. */
-  take(now: Instant, refused: readonly Refusal[]): readonly Refusal[] {
+  take(now: Instant, refused: readonly MemberRefusal[]): readonly MemberRefusal[] {
     const present = new Set(refused.map(keyOf));
     let recent = 0;
     for (const [key, { at }] of this.#told) {
@@ -35,6 +35,6 @@ export class RefusalLog {
   }
 }
 
-function keyOf({ pool, node }: Refusal): string {
+function keyOf({ pool, node }: MemberRefusal): string {
   return `${pool}\n${node}`;
 }

@@ -28,7 +28,7 @@ const preferenceTime: Millis = seconds(30);
 const failurePause: Millis = seconds(10);
 
 /** What a node knows when it decides. */
-export interface Situation {
+export interface ElectionInput {
   readonly view: View;
   /** Its proxies can be asked. */
   readonly isFit: boolean;
@@ -41,7 +41,7 @@ export interface Situation {
 }
 
 /** What is to be done; `reason` is for people, one line. */
-export type Verdict =
+export type ElectionVerdict =
   | { readonly kind: "take"; readonly term: number; readonly reason: string }
   | { readonly kind: "drop"; readonly reason: string }
   | { readonly kind: "hold"; readonly claim: Claim; readonly reason: string }
@@ -131,7 +131,7 @@ export class Election {
     this.#preferredUntil = Number.NEGATIVE_INFINITY;
   }
 
-  decide(now: Instant, situation: Situation): Verdict {
+  decide(now: Instant, situation: ElectionInput): ElectionVerdict {
     const { view } = situation;
     this.#isCutOff = this.#electorate.look(now, view);
     this.#losses = this.#losses.filter((at) => now - at < lossMemory);
@@ -146,7 +146,7 @@ export class Election {
       : this.#standBy(now, situation, others);
   }
 
-  #keep(now: Instant, situation: Situation, others: readonly Claimant[]): Verdict {
+  #keep(now: Instant, situation: ElectionInput, others: readonly Claimant[]): ElectionVerdict {
     const { self } = situation.view;
     this.#openSince = undefined;
     this.#adopt(situation.view, others);
@@ -190,22 +190,22 @@ export class Election {
     else if (isFree) this.#term = termAfter(others.map(({ term }) => term));
   }
 
-  #isGladToLose(now: Instant, situation: Situation): boolean {
+  #isGladToLose(now: Instant, situation: ElectionInput): boolean {
     const isAsked = now < this.#partingUntil;
     return isAsked || this.#term === 0 || reasonToYield(situation) !== undefined;
   }
 
-  #lose(now: Instant, reason: string): Verdict {
+  #lose(now: Instant, reason: string): ElectionVerdict {
     this.#losses.push(now);
     return { kind: "drop", reason };
   }
 
-  #held(stand: "holds" | "yields", reason: string): Verdict {
+  #held(stand: "holds" | "yields", reason: string): ElectionVerdict {
     const { address } = this.#config;
     return { kind: "hold", claim: { address, stand, term: this.#term }, reason };
   }
 
-  #standBy(now: Instant, situation: Situation, others: readonly Claimant[]): Verdict {
+  #standBy(now: Instant, situation: ElectionInput, others: readonly Claimant[]): ElectionVerdict {
     this.#supersededSince = undefined;
     const unsettled = "waits to know the members";
     if (this.#joinedAt === undefined) {
@@ -232,7 +232,7 @@ export class Election {
     return { kind: "take", term, reason: open.reason };
   }
 
-  #reasonNotToTake(now: Instant, situation: Situation): string | undefined {
+  #reasonNotToTake(now: Instant, situation: ElectionInput): string | undefined {
     if (this.#isCutOff) return "fewer than half of the members are seen from here";
     if (now < this.#failedUntil) return "the address could not be put on the interface";
     return reasonToYield(situation);
@@ -247,7 +247,7 @@ export class Election {
 
   /** Why the address is free to be taken, or else why it is not. */
   #opening(
-    { silence, holderSilence }: Situation,
+    { silence, holderSilence }: ElectionInput,
     others: readonly Claimant[],
     stand: "ready" | "held",
   ): { readonly reason: string } | { readonly reason: undefined; readonly instead: string } {
@@ -287,7 +287,7 @@ export class Election {
     }).length;
   }
 
-  #waits(stand: "ready" | "held" | "unfit", reason: string): Verdict {
+  #waits(stand: "ready" | "held" | "unfit", reason: string): ElectionVerdict {
     const { address } = this.#config;
     return { kind: "stand by", claim: { address, stand, term: this.#term }, reason };
   }
@@ -316,7 +316,7 @@ function mayTake({ claim, member }: Pick<Claimant, "claim" | "member">): boolean
 }
 
 /** Why this node should not have the address; undefined if it may. */
-function reasonToYield({ isFit, view }: Situation): string | undefined {
+function reasonToYield({ isFit, view }: ElectionInput): string | undefined {
   if (!isFit) return "the proxy here cannot be asked";
   const own = view.members.find(({ name }) => name === view.self);
   if (own === undefined || stateOf(own.tags) === "ready") return undefined;

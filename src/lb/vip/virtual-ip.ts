@@ -6,7 +6,7 @@ import type { View } from "../model.js";
 import type { ProbeQuestion } from "../policy/decision.js";
 import type { VirtualIpStatus } from "../report/status.js";
 import { type Claim, claimTag, formatClaim, isHolding, parseClaim } from "./claim.js";
-import { Election, type Verdict } from "./election.js";
+import { Election, type ElectionVerdict } from "./election.js";
 import type { MovingAddress } from "./interface-address.js";
 
 /** After it was taken the address is announced again: a packet may be lost, a neighbour may be deaf for 1 s. */
@@ -42,7 +42,7 @@ export class VirtualIp {
   readonly #isFit: () => boolean;
   readonly #changed: () => void;
   #view: View | undefined;
-  #verdict: Verdict | undefined;
+  #verdict: ElectionVerdict | undefined;
   #trouble: string | undefined;
   #claimed = "";
   #since: string;
@@ -193,7 +193,7 @@ export class VirtualIp {
     this.#holderSilence = holderAnswers ? 0 : this.#holderSilence + 1;
   }
 
-  async #take({ term, reason }: Verdict & { kind: "take" }): Promise<void> {
+  async #take({ term, reason }: ElectionVerdict & { kind: "take" }): Promise<void> {
     const { log } = this.#host;
     const from = this.#election.holder?.name;
     this.#isActing = true;
@@ -263,7 +263,7 @@ export class VirtualIp {
     this.#host.claim(text);
   }
 
-  #see(verdict: Verdict): void {
+  #see(verdict: ElectionVerdict): void {
     const before = stateOf(this.#verdict);
     const isNews = before !== stateOf(verdict) || this.#verdict?.reason !== verdict.reason;
     this.#verdict = verdict;
@@ -293,7 +293,7 @@ export class VirtualIp {
   }
 }
 
-function stateOf(verdict: Verdict | undefined): VirtualIpStatus["state"] {
+function stateOf(verdict: ElectionVerdict | undefined): VirtualIpStatus["state"] {
   switch (verdict?.kind) {
     case undefined:
       return "waiting";
@@ -308,6 +308,6 @@ function stateOf(verdict: Verdict | undefined): VirtualIpStatus["state"] {
   }
 }
 
-function verdictTerm(verdict: Verdict | undefined): number | null {
+function verdictTerm(verdict: ElectionVerdict | undefined): number | null {
   return verdict?.kind === "hold" ? verdict.claim.term : null;
 }

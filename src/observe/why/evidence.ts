@@ -6,7 +6,7 @@ import type { Account, Loss } from "./account.js";
 import { beginOf, type Episode, type Seen } from "./episode.js";
 
 /** A fact of one kind with who tells it. */
-export interface Told<K extends Deed["kind"]> {
+export interface Testimony<K extends Deed["kind"]> {
   readonly from: string;
   readonly at: WallTime;
   readonly times: number;
@@ -39,17 +39,17 @@ export class Evidence {
   }
 
   /** Facts of one kind, oldest first. */
-  all<const K extends Deed["kind"]>(kind: K): Told<K>[] {
+  all<const K extends Deed["kind"]>(kind: K): Testimony<K>[] {
     return this.episode.seen.flatMap((seen) => toldOf(seen, kind));
   }
 
   /** What others found by probes of their own with this outcome. */
-  probes(outcome: TroubledProbe["outcome"]): Told<"probe">[] {
+  probes(outcome: TroubledProbe["outcome"]): Testimony<"probe">[] {
     return this.all("probe").filter(({ deed }) => deed.outcome === outcome);
   }
 
   /** Probes in vain whose ping over TCP came to this. */
-  lost(...tcp: readonly TroubledProbe["tcp"][]): Told<"probe">[] {
+  lost(...tcp: readonly TroubledProbe["tcp"][]): Testimony<"probe">[] {
     return this.probes("lost").filter(({ deed }) => tcp.includes(deed.tcp));
   }
 
@@ -103,7 +103,7 @@ export class Evidence {
   }
 
   /** When `account` itself stood still during the episode, or just before. */
-  stallsOf(account: Account): Told<"stalled">[] {
+  stallsOf(account: Account): Testimony<"stalled">[] {
     const { begin, end } = this.episode;
     return account.facts
       .filter((fact) => fact.at >= begin - 2_000 && beginOf(fact) <= end)
@@ -145,7 +145,7 @@ export class Evidence {
   }
 
   /** The first time that it heard it was accused, if nobody heard its answer. */
-  get answerInVain(): Told<"accused"> | undefined {
+  get answerInVain(): Testimony<"accused"> | undefined {
     const { goneAt } = this;
     if (goneAt === undefined) return undefined;
     return this.all("accused").find(({ at, deed }) => {
@@ -169,7 +169,7 @@ export class Evidence {
   }
 }
 
-function toldOf<const K extends Deed["kind"]>({ fact, from }: Seen, kind: K): Told<K>[] {
+function toldOf<const K extends Deed["kind"]>({ fact, from }: Seen, kind: K): Testimony<K>[] {
   const { at, deed, times } = fact;
   return isOf(deed, kind) ? [{ from, at, times, deed }] : [];
 }

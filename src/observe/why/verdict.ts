@@ -50,7 +50,7 @@ export interface Verdict {
 }
 
 /** How names and times are written. */
-export interface Style {
+export interface WordStyle {
   name(name: string): string;
   clock(at: WallTime): string;
 }
@@ -63,9 +63,9 @@ const maxNames = 5;
 
 /** Parts of sentences. */
 export class Words {
-  readonly #style: Style;
+  readonly #style: WordStyle;
 
-  constructor(style: Style) {
+  constructor(style: WordStyle) {
     this.#style = style;
   }
 

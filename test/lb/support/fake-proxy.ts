@@ -1,6 +1,12 @@
 import { OperatorError } from "../../../src/base/errors.js";
 import type { Instant, Millis } from "../../../src/base/units.js";
-import type { Desired, Observation, Plan, ServedServer, Step } from "../../../src/lb/model.js";
+import type {
+  Desired,
+  ProxyObservation,
+  ProxyPlan,
+  ServedServer,
+  Step,
+} from "../../../src/lb/model.js";
 import { FileRefused, type Proxy, ProxyBusy } from "../../../src/lb/proxy.js";
 
 type Verb = "observe" | "render" | "check" | "perform" | "reload";
@@ -88,13 +94,13 @@ export class FakeProxy implements Proxy {
     this.#load(text);
   }
 
-  async observe(): Promise<Observation> {
+  async observe(): Promise<ProxyObservation> {
     await this.#call("observe");
     return this.observeNow();
   }
 
   /** As the others that end in `Now`: what the call comes to, for a simulation that has delays of its own. */
-  observeNow(): Observation {
+  observeNow(): ProxyObservation {
     const at = this.#host.now();
     if (this.isAway) {
       return { at, trouble: "the socket refuses", process: "", servers: [], lingering: 0 };
@@ -145,7 +151,7 @@ export class FakeProxy implements Proxy {
     if (bad !== undefined) throw new OperatorError(`checker: unknown keyword '${bad}'`);
   }
 
-  plan(_now: Instant, desired: Desired, text: string, observed: Observation): Plan {
+  plan(_now: Instant, desired: Desired, text: string, observed: ProxyObservation): ProxyPlan {
     const steps: Step[] = [];
     const waits: string[] = [];
     if (!this.#runtime) {

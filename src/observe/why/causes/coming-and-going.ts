@@ -1,5 +1,5 @@
 import type { WallTime } from "../../chronicle.js";
-import type { Evidence, Told } from "../evidence.js";
+import type { Evidence, Testimony } from "../evidence.js";
 import type { Rule, Verdict, Words } from "../verdict.js";
 
 /** By so much times that two members tell may be out of order. */
@@ -200,7 +200,7 @@ export const joined: Rule = (evidence, words) => {
   };
 };
 
-function departures(evidence: Evidence): (Told<"leaving"> | Told<"gone">)[] {
+function departures(evidence: Evidence): (Testimony<"leaving"> | Testimony<"gone">)[] {
   const own = evidence.all("leaving");
   const heard = evidence
     .all("gone")
@@ -231,7 +231,7 @@ function moveOf(evidence: Evidence): Move | undefined {
 }
 
 /** Others knew it before this start. */
-function wasThereBefore(evidence: Evidence, { at: start }: Told<"started">): boolean {
+function wasThereBefore(evidence: Evidence, { at: start }: Testimony<"started">): boolean {
   const { episode, node, others } = evidence;
   const signs = episode.seen.some(
     ({ fact, from }) => from !== node && fact.at < start - clockFault,

@@ -1,6 +1,6 @@
 import { compareTexts } from "../../../base/compare-texts.js";
 import type { Account } from "../account.js";
-import type { Evidence, Told } from "../evidence.js";
+import type { Evidence, Testimony } from "../evidence.js";
 import type { Rule } from "../verdict.js";
 import { answersBefore } from "./process.js";
 
@@ -129,7 +129,7 @@ export const hostGone: Rule = (evidence, words) => {
   };
 };
 
-function isBarred(tcp: Told<"probe">["deed"]["tcp"]): boolean {
+function isBarred(tcp: Testimony<"probe">["deed"]["tcp"]): boolean {
   return tcp === "unreachable" || tcp === "untried";
 }
 

@@ -1,5 +1,5 @@
 import type { Loss } from "../account.js";
-import type { Evidence, Told } from "../evidence.js";
+import type { Evidence, Testimony } from "../evidence.js";
 import type { Rule, Verdict, Words } from "../verdict.js";
 
 /** One member alone did not get through, and others did meanwhile: it is the way between these two. */
@@ -95,7 +95,7 @@ function ofOne(
   evidence: Evidence,
   words: Words,
   only: string,
-  troubled: readonly Told<"probe">[],
+  troubled: readonly Testimony<"probe">[],
 ): Verdict {
   const [name, other] = [words.name(evidence.node), words.name(only)];
   const because = reasons(troubled, words);
@@ -123,7 +123,7 @@ function ofOne(
   };
 }
 
-function reasons(troubled: readonly Told<"probe">[], words: Words): string[] {
+function reasons(troubled: readonly Testimony<"probe">[], words: Words): string[] {
   const who = words.names(troubled.map(({ from }) => from));
   const helped = troubled.filter(({ deed }) => deed.outcome === "helped");
   const helpers = helped.flatMap(({ deed }) => deed.helpers);
@@ -142,7 +142,7 @@ function reasons(troubled: readonly Told<"probe">[], words: Words): string[] {
   ];
 }
 
-function sum(told: readonly Told<"probe">[]): number {
+function sum(told: readonly Testimony<"probe">[]): number {
   return told.reduce((count, { times }) => count + times, 0);
 }
 

@@ -1,4 +1,4 @@
-import type { Evidence, Told } from "../evidence.js";
+import type { Evidence, Testimony } from "../evidence.js";
 import type { Rule, Words } from "../verdict.js";
 
 /** Its host says that nobody listens there. */
@@ -120,7 +120,7 @@ export const slow: Rule = (evidence, words) => {
  * True if it stood still for most of the time that it was not heard: short stalls are common on a busy
  * machine, and no cause of a long silence.
  */
-function explainsSilence(stalls: readonly Told<"stalled">[], evidence: Evidence): boolean {
+function explainsSilence(stalls: readonly Testimony<"stalled">[], evidence: Evidence): boolean {
   const { silence } = evidence;
   if (silence === undefined) {
     // Nobody missed it. If acks were lost on one path only, that is no stall either.
@@ -166,6 +166,6 @@ export function answersBefore(evidence: Evidence, words: Words): string[] {
   ];
 }
 
-function firstLost(evidence: Evidence): Told<"probe"> | undefined {
+function firstLost(evidence: Evidence): Testimony<"probe"> | undefined {
   return evidence.probes("lost")[0];
 }
