@@ -57,7 +57,7 @@ RUN echo 'gossipd:x:7946:7946::/var/lib/gossipd:/usr/sbin/nologin' >> /etc/passw
     && install -d -o 7946 -g 7946 /var/lib/gossipd
 USER 7946:7946
 EXPOSE 7946/tcp 7946/udp
-# Who copies gossipd into an image of their own writes this line there, too.
+# An image that copies gossipd needs this line, too.
 HEALTHCHECK --interval=5s --timeout=5s --start-period=30s CMD ["gossipd", "health"]
 ENTRYPOINT ["gossipd"]
 CMD ["agent"]

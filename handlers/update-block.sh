@@ -23,7 +23,7 @@ export cfg
 new=$cfg.gossipd-new old=$cfg.gossipd-old lock=$cfg.gossipd-lock
 [ -w "${cfg%/*}/" ] || die "cannot write to ${cfg%/*}"
 
-# One run at a time. The lock names its owner. When that is dead or had ten minutes (somebody else may
+# One run at a time. The lock names its owner. When that is dead or had ten minutes (another process may
 # have its number now), the lock is taken away, by one only of those who wait.
 tries=0
 until ln -s $$ "$lock" 2>/dev/null; do

@@ -29,7 +29,7 @@ services:
       NODE_OPTIONS: --max-semi-space-size=1
     volumes:
       - ${AUTOSCALE_CONFIG:-./autoscale.json}:/etc/autoscale/autoscale.json:ro
-      # Whoever may write here is root on the host: nothing else of this container is reached from outside
+      # A program that may write here is root on the host: nothing else of this container is reached from outside
       # but pages to read.
       - ${DOCKER_SOCKET:-/var/run/docker.sock}:/var/run/docker.sock
     ports:

@@ -1,5 +1,5 @@
 # Alert rules for gossipd. Those about the whole cluster come once, those about one agent once per agent.
-# severity: `page` wants somebody now, `ticket` can wait until morning.
+# severity: `page` wants an operator now, `ticket` can wait until morning.
 groups:
   - name: gossipd-cluster
     rules:
@@ -89,7 +89,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.instance }} gets gossip that it cannot open"
-          description: "Somebody sends with another key or without one, or for another cluster. `gossipd keys -list` says which members have which keys."
+          description: "A peer sends with another key or without one, or for another cluster. `gossipd keys -list` says which members have which keys."
 
       - alert: GossipdEventLoopSlow
         expr: gossipd_event_loop_delay_seconds{percentile="99"} > 0.2
@@ -198,7 +198,7 @@ groups:
         expr: increase(gossipd_balancer_drift_total[1h]) > 3
         labels: { severity: ticket }
         annotations:
-          summary: "Somebody else changes the proxy of balancer {{ $labels.balancer }} of {{ $labels.instance }}"
+          summary: "Another program changes the proxy of balancer {{ $labels.balancer }} of {{ $labels.instance }}"
           description: "It was put right several times in an hour. Another tool writes the same file or socket."
 
       - alert: GossipdReloadsOften

@@ -1,4 +1,4 @@
-# Set these in .env before anybody else can reach it:
+# Set these in .env before others can reach it:
 #   GOSSIP_KEY (docker run --rm gossipd keygen), POSTGRES_PASSWORD, REPLICATION_PASSWORD, IMAGES_PASSWORD
 
 x-gossip: &gossip

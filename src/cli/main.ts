@@ -21,7 +21,7 @@ export async function start(): Promise<void> {
   if (process.pid === 1) (await import("./pid-one.js")).leavePidOne();
   const err = new StandardOutput(process.stderr, () => {});
   const out = new StandardOutput(process.stdout, (error) => {
-    // Who reads our output may stop early (`members | head -1`); then there is nobody left to tell.
+    // The reader of our output may stop early (`members | head -1`); then there is nobody left to tell.
     if (!("code" in error && error.code === "EPIPE")) {
       err.write(`gossipd: cannot write to standard output: ${systemFault(error)}\n`);
     }
@@ -167,7 +167,7 @@ async function showUsage(mistake: string, command: Command, terminal: Terminal):
   terminal.out(shortHelp(terminal.program, command, mistake));
 }
 
-/** A line that asks whether one of `known` was meant, or nothing; loaded when somebody mistyped. */
+/** A line that asks whether one of `known` was meant, or nothing; loaded after a typing mistake. */
 async function meant(given: string, known: readonly string[], prefix: string): Promise<string> {
   const { suggest } = await import("../base/suggest.js");
   const near = suggest(given, known);

@@ -104,7 +104,7 @@ ${folders}
   server {
     listen ${ip}:${port};
     # A reload closes the connections that are idle, and with them a request that is just coming in:
-    # whoever is to lose none must have no connection that waits for a next request.
+    # a client that is to lose none must have no connection that waits for a next request.
     keepalive_timeout 0;
     location / {
       proxy_pass http://web;

@@ -205,7 +205,7 @@ function startOf(ring: readonly Place[], ip: string): number {
   return low;
 }
 
-/** Who asks for anything gets addresses (RFC 8482 section 4.1). */
+/** A question for ANY gets addresses (RFC 8482 section 4.1). */
 function placeTypeOf(type: TypeName | undefined, group: Group): PlaceType | undefined {
   if (type === "A" || type === "AAAA" || type === "SRV") return type;
   if (type !== "ANY") return undefined;

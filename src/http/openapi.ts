@@ -393,7 +393,7 @@ export const openapi = {
           version: text,
           startedAt: time,
           joined: said(
-            "False while there is somebody to join, and nobody has told of the others yet.",
+            "False while there is a seed to join, and no member has told of the others yet.",
             flag,
           ),
           settled: said(
@@ -488,7 +488,7 @@ export const openapi = {
         }),
       ),
       QueryEvent: said(
-        "Event `query`: somebody asked the cluster.",
+        "Event `query`: a member asked the cluster.",
         record({ at: time, name: text, ltime: integer }),
       ),
       Reset: said(

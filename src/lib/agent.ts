@@ -66,7 +66,7 @@ export class Agent {
    * file cannot be read, or none of `join` answers; then nothing is left running.
    */
   static async start(options: AgentOptions = {}): Promise<Agent> {
-    // Who imports this but talks to another process does not load what only a member needs.
+    // A program that imports this but talks to another process does not load what only a member needs.
     const { startEmbedded } = await import("./embedded.js");
     const listeners = new Listeners();
     const life = new Life();

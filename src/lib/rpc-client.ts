@@ -211,7 +211,7 @@ export class RpcClient {
     return repliesTo(async (sink) => {
       const question = questionOf(name, payload, options);
       const { stop, done } = await this.#connection.query(question, sink);
-      // Who leaves the loop does not care whether the agent heard of it.
+      // A caller that leaves the loop does not care whether the agent heard of it.
       return { stop: () => void stop().catch(() => {}), done };
     });
   }

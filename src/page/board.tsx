@@ -141,7 +141,7 @@ interface CellProps {
 
 const Cell = memo(function Cell(props: CellProps): JSX.Element {
   const { name, standing, detail, own, chosen, note, onChoose } = props;
-  // Among dots, those have a name that somebody must look at.
+  // Among dots, those have a name that the operator must look at.
   const isDot = detail === "dot" && standing !== "failed" && standing !== "suspected";
   return (
     <div

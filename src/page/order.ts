@@ -50,7 +50,7 @@ function compareBy(column: SortColumn, sign: number, one: MemberInfo, other: Mem
   }
 }
 
-/** Those first that somebody must look at. */
+/** Those first that the operator must look at. */
 const urgencies: Readonly<Record<ShownStatus, number>> = {
   failed: 0,
   suspected: 1,

@@ -1,6 +1,6 @@
 import type { MemberInfo } from "../observe/member-info.js";
 
-/** What a member is to those who look at the page: its status, and whether somebody suspects it. */
+/** What a member is to those who look at the page: its status, and whether it is suspected. */
 export type ShownStatus = "alive" | "suspected" | "leaving" | "left" | "failed";
 
 /** In the order in which they are counted. */

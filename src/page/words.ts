@@ -93,7 +93,7 @@ function probe(deed: OfKind<"probe">): DeedWords {
 const tcpWords = {
   acked: "TCP answered",
   silent: "TCP connects and stays silent, as with a stopped process",
-  closed: "TCP connects and is ended without an answer, as by somebody else who listens there",
+  closed: "TCP connects and is ended without an answer, as by another program that listens there",
   refused: "TCP is refused: nobody listens there",
   unreachable: "TCP cannot reach it",
   untried: "",

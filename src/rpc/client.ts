@@ -251,7 +251,7 @@ class Collector implements Follower {
       this.#resolve = resolve;
       this.#reject = reject;
     });
-    // Who loses interest in a query is not to be told of its end.
+    // A caller that stops a query is not told of its end.
     this.done.catch(() => {});
   }
 

@@ -34,7 +34,7 @@ export class RpcServer {
   readonly #server: Server;
   /** At most `limits.connections`. */
   readonly #sessions = new Map<Socket, Session>();
-  /** Who has neither shaken hands nor shown the token makes way for others. */
+  /** A client that has neither shaken hands nor shown the token makes way for others. */
   readonly #places: Places<Socket>;
   /** How many clients may still be told of at info, see {@link tellInterval}; at most {@link maxTellings}. */
   #tellings = maxTellings;

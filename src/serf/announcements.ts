@@ -27,8 +27,8 @@ export class Announcements {
    * Says that `node`, which may be us, leaves. `finished` is called when that was gossiped as often as
    * it is going to be, at once if nobody is there to hear it.
    *
-   * Serf looks for listeners that do not leave, when it holds `node` for leaving already: of two members,
-   * the one that is still here is not told, and so held for leaving for ever.
+   * Serf looks for listeners that do not leave, when it treats `node` as leaving already: of two members,
+   * the one that is still here is not told, and so treated as leaving for ever.
    */
   announceLeave(now: Instant, node: string, prune: boolean, finished: () => void): void {
     const { broadcasts, clocks, membership } = this.#parts;
@@ -56,12 +56,12 @@ export class Announcements {
   }
 
   /**
-   * Tells a member that we hold it for leaving, later than anything that was heard: if it stays it says
-   * so to all. Serf lets it be held for leaving as long as it is here.
+   * Tells a member that we treat it as leaving, later than anything that was heard: if it stays it says
+   * so to all. Serf lets it be treated as leaving as long as it is here.
    */
   remind({ address, name }: Member): void {
     const { clocks, log, swim } = this.#parts;
-    log.debug({ member: name }, "telling a member that we hold it for leaving");
+    log.debug({ member: name }, "telling a member that we treat it as leaving");
     const { time: ltime } = clocks.member;
     const intent: LeaveIntent = { kind: "leave", ltime, node: name, prune: false };
     swim.sendUser(address, encodeSerfMessage(intent));

@@ -82,7 +82,7 @@ export class UserState {
    *
    * A member that we have not met may have come back when we meet it, and others who
    * have met it since still tell that time. So for us it left one time before: whatever else was said
-   * by then is older, and nobody who is here is held for leaving because of it, as in Serf.
+   * by then is older, and nobody who is here is treated as leaving because of it, as in Serf.
    *
    * Others who are alive, also to SWIM now that it has heard the other side, came back and the other
    * side has missed it. Serf takes them for leaving from then on, which nobody contradicts, since they
@@ -109,7 +109,7 @@ export class UserState {
     }
   }
 
-  /** Who was pruned and turns out to be here, to SWIM and to others, is unknown no longer. */
+  /** A member that was pruned and turns out to be here, to SWIM and to others, is unknown no longer. */
   #meetAgain(now: Instant, node: string): void {
     const { membership, swim } = this.#parts;
     if (membership.get(node) !== undefined) return;

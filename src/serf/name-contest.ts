@@ -34,7 +34,7 @@ interface Contest {
 }
 
 /**
- * Two members answer by our name, and we are one of them: the members vote on who is the right one. Who loses
+ * Two members answer by our name, and we are one of them: the members vote on who is the right one. The loser
  * ends itself.
  */
 export class NameContest {

@@ -9,7 +9,7 @@ import { plainQuestion, type Queries, type RunningQuery } from "./queries.js";
 
 type Needs = SerfParts & { readonly queries: Queries };
 
-/** Asks all members where they believe us to be. Who bears our name itself does not answer. */
+/** Asks all members where they believe us to be. A member with our name does not answer. */
 export class NamePoll {
   readonly #parts: Needs;
 

@@ -31,7 +31,7 @@ export class Reaper {
   }
 
   /**
-   * Who leaves has left before the next look, or is dead. One that stays may be held for leaving by few,
+   * A member that leaves has left before the next look, or is dead. One that stays may be treated as leaving by few,
    * of whom it does not know: they heard of the leave of its life before, or an operator said it at the
    * Lamport time of its own join.
    */

@@ -5,7 +5,7 @@ import type { Rival } from "../swim/delegate.js";
 /** Addresses that our name was heard at; beyond, the one that was met first is forgotten. */
 const maxRivals = 16;
 
-/** Who has met other members for less than this may have met a rival by joining. */
+/** An agent that has known other members for less than this may have met a rival by joining. */
 const newcomerTime = seconds(10);
 
 /** How long an address that was silent is not asked again for gossip that we have overridden. */

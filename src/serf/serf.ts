@@ -393,7 +393,7 @@ export class Serf {
     return this.#swim.queuedClaims;
   }
 
-  /** How many members SWIM holds for what. */
+  /** How many members are in each state of SWIM. */
   instances(): Readonly<Record<RemoteState, number>> {
     return this.#swim.instances();
   }

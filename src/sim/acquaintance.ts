@@ -3,7 +3,7 @@ import type { Process } from "./process.js";
 
 /**
  * The processes that know of each other, directly or through others, in groups: within one nobody needs
- * to be told where the others are, between two nobody could find out. Who is held for left is looked
+ * to be told where the others are, between two nobody could find out. A member seen as left is looked
  * for by nobody, and who is held elsewhere is not found. A process `remembers` for a while after it was
  * started: it looks for those that its disk tells of.
  */

@@ -13,7 +13,7 @@ export interface Expectation {
 
 /**
  * What some live views have different from the truth or from each other; undefined if nothing. All
- * that are here are held for alive, where they are and with their tags; about those that are gone all
+ * that are here are seen as alive, where they are and with their tags; about those that are gone all
  * say the same, or nothing, if they came later.
  */
 export function disagreement({ here, nodes, tags }: Expectation): string | undefined {

@@ -29,7 +29,7 @@ interface Seen {
 
 /**
  * Incarnations never fall in a view. They may where the rules say that an old claim counts again: of a
- * member that moved, and of one that was gone for longer than anybody gossips to the dead.
+ * member that moved, and of one that was gone for longer than members gossip to the dead.
  */
 export class IncarnationCheck {
   readonly #seen = new Map<string, Seen>();
@@ -150,7 +150,7 @@ const mostHeld: readonly (readonly [
   ["namesTold", (names) => 2 * names],
 ];
 
-/** A member holds itself for alive until it leaves. */
+/** A member sees itself as alive until it leaves. */
 export function checkSelf({ name, serf }: Watched): void {
   if (serf.state !== "alive") return;
   for (const member of serf.swimMembers()) {

@@ -33,7 +33,7 @@ export class Disturbances {
     return now - (this.#endedAt.get(node) ?? Number.NEGATIVE_INFINITY) >= time;
   }
 
-  /** True if nothing was wrong with anybody for so long. */
+  /** True if nothing was wrong with any member for so long. */
   sparesAll(now: Instant, time: Millis): boolean {
     return this.#anyActive === 0 && now - this.#allEndedAt >= time;
   }

@@ -26,7 +26,7 @@ export class FalseAlarms {
     this.#believed.set(viewer, believed);
   }
 
-  /** `viewer` holds `member` for alive again. */
+  /** `viewer` sees `member` as alive again. */
   refute(now: Instant, viewer: number, member: number): void {
     const believed = this.#believed.get(viewer);
     const since = believed?.get(member);

@@ -32,7 +32,7 @@ export type OperatorAction =
       readonly bytes: number;
       readonly coalesce: boolean;
     }
-  /** So many events at once, possibly more than anybody remembers. */
+  /** So many events at once, possibly more than members remember. */
   | {
       readonly kind: "burst";
       readonly node: number;
@@ -59,7 +59,7 @@ export type OperatorAction =
 
 /**
  * One thing that is done to the group. It stands for itself: any step can be left out, and the others
- * still mean the same; one that is not possible (a leave of somebody who is down) does nothing.
+ * still mean the same; one that is not possible (a leave of a member that is down) does nothing.
  */
 export type TrialStep = (NetworkFault | ProcessFault | OperatorAction) & {
   /** In virtual time, as {@link end}. */

@@ -9,7 +9,7 @@ import type { World } from "./world.js";
 /** Before an operation that some have not done is tried again. */
 const retryInterval: Millis = seconds(5);
 
-/** Who was asked to tell the group may have ended: after this another one is. */
+/** The member that was asked to tell the group may have ended: after this another one is. */
 const patience: Millis = seconds(30);
 
 /** What is done one after the other, each to all, when another key is to be used. */
@@ -33,7 +33,7 @@ export type KeyCommand = (
 
 /**
  * The keys of an encrypted group and its operator, who keeps to the rule: a key is used when all have
- * it, and removed when all use the next one. Who was down meanwhile, and has a ring on its disk that
+ * it, and removed when all use the next one. A member that was down meanwhile, and has a ring on its disk that
  * is of no use any more, is given another before it starts.
  */
 export class KeyCustody {

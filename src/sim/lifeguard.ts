@@ -57,7 +57,7 @@ export interface IntervalCounts {
 
 /** When the failure of one member was known, after its anomaly began. */
 export interface DetectionLatency {
-  /** To anybody. */
+  /** To any member. */
   readonly first: Millis;
   /** To all that never had an anomaly. */
   readonly full: Millis;

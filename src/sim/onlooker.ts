@@ -20,7 +20,7 @@ export interface JoinReport {
 
 /** What members held wrongly of others that were not quite well. */
 export interface ExcusedAlarms {
-  /** Stalled members that somebody declared failed, which they nearly were; and to how many it was told. */
+  /** Stalled members that another declared failed, which they nearly were; and to how many it was told. */
   readonly stalledMembers: number;
   readonly stalledViews: number;
   /** Members that left and were taken for failed. */
@@ -43,7 +43,7 @@ export class Onlooker implements Observer {
   readonly #world: World;
   readonly #indices = new Map<string, number>();
   readonly #stalled: ReadonlySet<number>;
-  /** By viewer: how many members it holds for alive. */
+  /** By viewer: how many members it sees as alive. */
   readonly #known: Uint32Array;
   readonly #complete: Uint8Array;
   /** When views were complete for the first time; sorted. */

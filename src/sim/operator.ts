@@ -35,7 +35,7 @@ interface Promised {
   times: number;
 }
 
-/** Who reaches nobody tries for ever, and each attempt may take a while. */
+/** A member that reaches no other tries for ever, and each attempt may take a while. */
 const joinTime: Millis = seconds(60);
 
 /** Gives the commands, and keeps in mind what has to come of them. */
@@ -47,7 +47,7 @@ export class Operator {
   readonly #random: Random;
   readonly #promised: Promised[] = [];
   /**
-   * The event clocks of those that have joined somebody, or were the first, at that moment: they want
+   * The event clocks of those that have joined another, or were the first, at that moment: they want
    * to hear of nothing that was said before.
    */
   readonly #joined = new Map<Process, LamportTime>();
@@ -115,7 +115,7 @@ export class Operator {
       }
       case "force-leave": {
         const { name } = this.#world.node(action.target);
-        // Who is declared to have left before it joins may join at a Lamport time from before.
+        // A member declared to have left before it joins may join at a Lamport time from before.
         if (!serf.members().some((member) => member.name === name)) return;
         this.#feed(process, "force-leave", (now, done) =>
           serf.forceLeave(now, name, action.prune, done),
@@ -136,7 +136,7 @@ export class Operator {
     );
   }
 
-  /** A command of which somebody who is here still waits for the end. */
+  /** A command for whose end a living member still waits. */
   unkept(here: readonly Process[]): string | undefined {
     for (const { by, since, times, what } of this.#promised) {
       if (what === "join" && this.#world.now - since < joinTime) continue;

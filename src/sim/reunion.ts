@@ -197,7 +197,7 @@ const removed = -1;
 
 /**
  * Draws seeds that tie all members together: most often a few that all others know, and which need not know
- * anybody themselves; or else each has the one before it, or any other. Some seeds have been removed for good.
+ * any member themselves; or else each has the one before it, or any other. Some seeds have been removed for good.
  */
 function drawSeeds(random: Random, members: number): SeedGraph {
   const seeds: number[][][] = Array.from({ length: members }, () => []);

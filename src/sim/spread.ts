@@ -8,7 +8,7 @@ export interface SpreadAudience {
   readonly count: number;
 }
 
-/** How soon something was known; undefined where it did not come so far while anybody watched. */
+/** How soon something was known; undefined where it did not come so far while the group was watched. */
 export interface SpreadReport {
   /** How many should have heard of it, and how many of them did not. */
   readonly audience: number;

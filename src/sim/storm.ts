@@ -24,7 +24,7 @@ export interface StormOptions {
 
 /** How a storm went; times since the last one has started. */
 export interface StormReport {
-  /** When all saw all; infinite if that took longer than anybody waits. */
+  /** When all saw all; infinite if that took longer than the run waits. */
   readonly convergedAfter: Millis;
   /** When each saw all, the first of them first. */
   readonly completeAfter: readonly Millis[];

@@ -39,7 +39,7 @@ const steadyTime: Millis = seconds(15);
 
 const lookInterval: Millis = seconds(1);
 
-/** How often is looked at who holds whom for failed while there is trouble. */
+/** How often the views of failed members are checked while there is trouble. */
 const pairsInterval: Millis = seconds(5);
 
 /** How often groups that have forgotten each other are told of each other once all is well. */
@@ -59,7 +59,7 @@ class Trial {
   readonly #disturbances = new Disturbances();
   /** Those that are started when the plan wants another process of a name. */
   readonly #twins = new Map<TrialStep, WorldNode>();
-  /** Names that somebody had when all was healed. */
+  /** Names that were in use when all was healed. */
   readonly #namesHealed = new Set<string>();
 
   constructor(plan: TrialPlan, newSerf: WorldOptions["newSerf"]) {
@@ -309,7 +309,7 @@ class Trial {
     );
   }
 
-  /** Who gives up a name leaves it to another. */
+  /** A member that gives up a name leaves it to another. */
   #lostName(here: readonly Process[]): string | undefined {
     const names = new Set(here.map(({ name }) => name));
     for (const name of this.#namesHealed) {
@@ -319,8 +319,8 @@ class Trial {
   }
 
   /**
-   * Once anybody who is still here was told of an event, all must be that were here all the time, unless
-   * more was said since than anybody remembers.
+   * Once a member that is still here was told of an event, all must be that were here all the time, unless
+   * more was said since than members remember.
    */
   #unheard(here: readonly Process[]): string | undefined {
     const times = here.map(({ serf }) => serf.stats().eventTime);

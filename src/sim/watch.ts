@@ -19,7 +19,7 @@ import type { Observer, World } from "./world.js";
 /** Groups larger than this are looked at now and then only: a look costs as much as the group is large. */
 const smallGroup = 40;
 
-/** Who takes a name from another was here so shortly before at least: time to vote, and to end. */
+/** A member that takes another's name was here so shortly before at least: time to vote, and to end. */
 const rivalTime: Millis = 30_000;
 
 /** Who had no trouble for so long is not to blame for what comes of it. */
@@ -32,7 +32,7 @@ interface Look {
   readonly sequence: MemberSequence;
   /** When it was given an input last, in virtual time. */
   lastAt: Instant;
-  /** Since when it holds a name for gone, at each look at all pairs. */
+  /** Since when it sees a name as gone, at each look at all pairs. */
   readonly goneSince: Map<string, Instant>;
 }
 
@@ -133,7 +133,7 @@ export class Watch implements Observer {
 
   /**
    * Also while others are in trouble: who is here, and was spared for long, as its viewer was and half
-   * of the group, is not held for failed all that time. To be called now and then.
+   * of the group, is not seen as failed all that time. To be called now and then.
    */
   lookAtPairs(): void {
     const { now } = this.#world;
@@ -185,7 +185,7 @@ export class Watch implements Observer {
 }
 
 /**
- * After so long without any fault nobody has reason to hold a member for failed: the longest suspicion
+ * After so long without any fault no member has reason to see another as failed: the longest suspicion
  * of a small group, and a few exchanges.
  */
 function calmTime(timing: Timing): Millis {

@@ -18,7 +18,7 @@ export interface Page {
 
 /**
  * A page that needs nothing but itself: script, style and figures are in it, and its policy keeps it
- * from asking anybody for anything. `assets` is the folder with the built script and style.
+ * from loading anything. `assets` is the folder with the built script and style.
  */
 export function htmlPage(page: Page, assets: URL): string {
   const script = readFileSync(new URL("page.js", assets), "utf8");

@@ -66,7 +66,7 @@ function joinPlot(summaries: readonly SizeSummary[]): Plot {
 function knownPlot(summaries: readonly SizeSummary[]): Plot {
   return overTime(
     "Who knows of a crash",
-    "Share of the living members that hold a crashed one for failed, over all that crashed.",
+    "Share of the living members that see a crashed one as failed, over all that crashed.",
     { ...seconds, label: "seconds since the crash" },
     percent("members that know, %"),
     summaries.flatMap(({ hostsLost, killed, nodes }, colour) => [

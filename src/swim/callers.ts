@@ -11,10 +11,10 @@ import type { Sender } from "./sender.js";
 const patience: Millis = seconds(1);
 
 /**
- * Learns from who pings us. Members ping members: who does not hold us for what we hold them for is
+ * Learns from who pings us. Members ping members: one whose view of us differs from ours of it is
  * told so, where memberlist waits for a push/pull, which comes by chance.
  *
- * - A member that we hold for gone is here: it was restarted, or its group has become one with ours. It
+ * - A member that we treat as gone is here: it was restarted, or its group has become one with ours. It
  *   hears what we believe, and refutes it.
  * - A member that we do not know takes us for who was here before our restart. We ask it for the others.
  */

@@ -24,7 +24,7 @@ export interface Delegate {
   ackPayload(now: Instant): Bytes | undefined;
   /** A direct ping of `member` was acked in time. */
   handleRoundTrip(now: Instant, member: SwimMember, rtt: Millis, payload: Bytes | undefined): void;
-  /** `payload` is a view: who keeps it copies it. */
+  /** `payload` is a view: copy it to keep it. */
   handleUserMessage(now: Instant, payload: Bytes): void;
   /** False if {@link takeBroadcasts} has nothing to give; when it gets something, {@link Swim.noteBroadcast}. */
   hasBroadcasts(): boolean;

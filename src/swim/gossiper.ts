@@ -21,7 +21,7 @@ const turnsInRound = 3;
 
 /**
  * Sends what is new to a few members at a time (SWIM section 4.1): to our {@link Neighbours} first, and
- * beside and after them to whoever it is.
+ * beside and after them to any member.
  *
  * memberlist draws all by chance, and lets what is new wait for the next turn: at each member that
  * passes it on, so that the time to reach all is nearly all waiting. Here the first copies go as soon as
@@ -139,7 +139,7 @@ export class Gossiper {
 }
 
 /**
- * A member that failed may hear that it is held for dead and refute, if it is told for a while; one
+ * A member that failed may hear that it is treated as dead and refute, if it is told for a while; one
  * that left does not care.
  */
 function hears(member: SwimMember, now: Instant, graceTime: number): boolean {

@@ -2,7 +2,7 @@ import type { Instant } from "../base/units.js";
 
 /**
  * Whether it is we who are cut off: a member that hears nobody at all, neither those that it pings nor
- * those that it asks for help nor anybody else, can tell that of others from its own silence only by
+ * those that it asks for help nor any other, can tell that of others from its own silence only by
  * waiting. So it tells no member whom it suspects then, takes that back as soon as it hears one, and
  * lets no suspicion run out before the longest time. That is all the time that Lifeguard takes when
  * nobody confirms, so the survivor of a group finds the others' failure as soon as it always did.

@@ -25,7 +25,7 @@ export class Members {
   /** PMin, PMax, PCur, DMin, DMax, DCur of all members that there ever were; undefined if they differ. */
   #commonVersions: Bytes | undefined;
   #versionsDiffer = false;
-  /** Who is before it was probed in this round. */
+  /** The members before it were probed in this round. */
   #cursor = 0;
   #here: number;
   readonly #random: Random;
@@ -107,7 +107,7 @@ export class Members {
    * memberlist 0.2.2 forgets the dead after the grace time and keeps those that left for ever: names
    * of short-lived members pile up, and with them the size of the group that timeouts and copies grow
    * with. Newer ones forget both; then a member that comes back through a member that has forgotten it
-   * is not told that others still hold it for gone, and those ignore its first incarnation. Here
+   * is not told that others still treat it as gone, and those ignore its first incarnation. Here
    * nobody ignores it after the grace time ({@link judgeAlive}), and all tell it for much longer.
    */
   nextToProbe(

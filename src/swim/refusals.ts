@@ -47,7 +47,7 @@ type Answer = "refusal" | "ack" | "none";
  *
  * - A member whose ping was not answered in time and which refused two connections of the prober, half
  *   a timeout apart, is accused at once, and some others are told at once: an ordinary suspect claim.
- * - Who hears of a suspicion from an accuser itself, or by chance when from anybody, looks for itself:
+ * - A member that hears of a suspicion from its accuser, or by chance from another, looks for itself:
  *   a ping that tells the suspect, so that it can refute, and a connection. If that is refused, and the
  *   ping not answered, it accuses as well: an ordinary confirmation. So a handful looks, in a group of
  *   any size, and each once, after a random wait.

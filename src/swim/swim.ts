@@ -135,7 +135,7 @@ export class Swim {
     return this.#parts.members.all();
   }
 
-  /** How many members we hold for what. */
+  /** How many members are in each state. */
   instances(): Readonly<Record<RemoteState, number>> {
     const counts = { alive: 0, suspect: 0, dead: 0, left: 0 };
     for (const { state } of this.members()) counts[state] += 1;

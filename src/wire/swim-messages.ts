@@ -32,7 +32,7 @@ export interface IndirectPing extends PingSource {
 export interface Ack {
   readonly kind: "ack";
   readonly seq: number;
-  /** A view into what was received: who keeps it copies it. */
+  /** A view into what was received: copy it to keep it. */
   readonly payload: Bytes | undefined;
 }
 
@@ -72,7 +72,7 @@ export interface Dead {
 /** A message of the layer above; in a packet the payload has no length of its own. */
 interface UserMessage {
   readonly kind: "user";
-  /** A view into what was received: who keeps it copies it. */
+  /** A view into what was received: copy it to keep it. */
   readonly payload: Bytes;
 }
 
@@ -99,7 +99,7 @@ export interface PushPullMessage {
   readonly kind: "push-pull";
   readonly join: boolean;
   readonly members: readonly PushedMember[];
-  /** A view into what was received: who keeps it copies it. */
+  /** A view into what was received: copy it to keep it. */
   readonly userState: Bytes;
 }
 

@@ -34,7 +34,7 @@ export const text: FieldLayout<string> = {
   read: (reader) => reader.text(),
 };
 
-/** A view into what was received: who keeps it copies it. */
+/** A view into what was received: copy it to keep it. */
 export const payload: FieldLayout<Bytes | undefined> = {
   absent: undefined,
   write: (writer, value) => writer.bytes(value),

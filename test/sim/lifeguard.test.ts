@@ -42,7 +42,7 @@ describe("members that are blocked again and again", () => {
   });
 
   test(
-    "flapping: refutations get through, and no healthy member is held for failed (SEED=1)",
+    "flapping: refutations get through, and no healthy member is seen as failed (SEED=1)",
     patience,
     () => {
       const flapStorm: IntervalCell = { concurrent: 8, duration: 2_048, interval: 1 };

@@ -70,7 +70,7 @@ test.skipIf(SEED !== undefined)(
 
 // Plans of seeds that found something.
 test.for([
-  // Who came back at the Lamport time of its leave was held for leaving by those who met it then.
+  // Who came back at the Lamport time of its leave was treated as leaving by those who met it then.
   "at-the-time-of-its-leave",
   // So was one that came back, was suspected by those who met it, and refuted.
   "back-suspected-and-refuted",

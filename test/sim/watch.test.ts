@@ -105,7 +105,7 @@ test("views that are right agree", () => {
 
 test.for<{ what: string; spoil: (watched: Watched) => void; text: string }>([
   {
-    what: "who is here and held for failed",
+    what: "who is here and seen as failed",
     spoil: ({ world }) => {
       world.pause(world.node(2));
       world.run(minutes(1));
@@ -121,7 +121,7 @@ test.for<{ what: string; spoil: (watched: Watched) => void; text: string }>([
     text: "n1 holds n4 for unknown, and it is here",
   },
   {
-    what: "who is gone and held for alive",
+    what: "who is gone and seen as alive",
     spoil: ({ world }) => world.crash(world.node(2)),
     text: "n1 holds n3 for alive, and it is gone",
   },
@@ -177,7 +177,7 @@ test("two live processes of one name are no agreement", () => {
   expect(acquainted(here).map((group) => group.length)).toEqual([processes.length, 1]);
 });
 
-test("who is held for failed for long although it and its viewer were spared is found", () => {
+test("who is seen as failed for long although it and its viewer were spared is found", () => {
   const { world, watch, disturbances } = watched(4);
   world.observer = undefined;
   world.crash(world.node(3));

@@ -32,7 +32,7 @@ function exchangesAfter(bench: SwimBench, time: Millis): number {
   return bench.swim.counters.pushPulls;
 }
 
-test("a member that we hold for gone hears so when it pings us", () => {
+test("a member that we treat as gone hears so when it pings us", () => {
   const bench = start();
   bench.receive(caller, aliveClaim("m2", { incarnation: 4 }));
   bench.receive(caller, { kind: "dead", node: "m2", incarnation: 4, from: "m3" });

@@ -10,7 +10,7 @@ import { LoadWindow } from "./load-window.ts";
  * Measures the load of one pool.
  *
  * At the balancers, since there all of it comes by: what servers tell of themselves is bounded by what they
- * can do, so that a pool that is far too small looks just full. Whoever is an alive member with a tag
+ * can do, so that a pool that is far too small looks just full. Each alive member with a tag
  * `balancer` is asked, and one that does not answer leaves the load unknown.
  */
 export class LoadMeter {

@@ -148,7 +148,7 @@ export class Pool {
       this.#putOff(now);
       this.#stop(container, `was not ready within ${this.#options.service.startTimeout / 1_000} s`);
     }
-    // Who sees nobody else is cut off itself, and who sees many lost probably is: one at a time.
+    // A controller that sees no other member is cut off itself, and probably so if many are lost: one at a time.
     const lost = servers.find(({ phase }) => phase === "lost");
     const sees = members().filter(({ status }) => status === "alive").length;
     if (lost && sees > 1 && count(servers, "stopping") === 0) {

@@ -74,7 +74,7 @@ export class Servers {
     } else if (wasAlive) {
       return member?.status === "failed" ? "lost" : "away";
     }
-    // Here are also those whose address and name somebody had who is gone.
+    // Here are also those with the address and name of a member that is gone.
     if (phase === "late") return "late";
     return phase === "starting" && now - since >= this.#startTimeout ? "late" : "starting";
   }

@@ -9,7 +9,7 @@ const work = 200;
 
 const server = createServer({ keepAliveTimeout: 75_000 }, async (request, response) => {
   request.resume();
-  // Whoever asks only whether it is well must not have to wait for the work.
+  // A health check must not have to wait for the work.
   if (request.url !== "/healthz") await sleep(work);
   response.setHeader("content-type", "text/plain");
   response.setHeader("x-served-by", host);

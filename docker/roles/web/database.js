@@ -8,7 +8,7 @@ const patience = 15_000;
 const oneTry = 2_000;
 
 /**
- * The images, behind two addresses: one for whoever takes writes, one for whoever reads.
+ * The images, behind two addresses: one for writes, one for reads.
  *
  * While a primary is replaced its connections break, new ones are refused, and the next may still be a
  * replica. All of that passes, so writes are repeated: under the same id, and as a write each time, so that
@@ -96,7 +96,7 @@ const passing = [
   /^57P0/, // it shuts down, has crashed, or is starting
   /^53/, // it has too many connections, or no memory
   /^25006$/, // it is a replica
-  /^40/, // somebody else was in the way
+  /^40/, // another transaction was in the way
   /^(23505|42P07)$/, // two apps make the table at the same time
 ];
 

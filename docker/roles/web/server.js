@@ -70,7 +70,7 @@ async function upload(request, response) {
 async function show(id, response) {
   const image = await images.find(id);
   if (image === undefined) return refuse(response, 404, "no such image");
-  // What somebody has uploaded must not run here.
+  // What a user has uploaded must not run here.
   response.setHeader("content-security-policy", "default-src 'none'; sandbox");
   response.setHeader("cache-control", "public, max-age=31536000, immutable");
   send(response, 200, image.type, image.bytes);

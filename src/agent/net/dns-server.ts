@@ -253,5 +253,5 @@ export class DnsServer {
   }
 }
 
-/** Who has asked may be gone. */
+/** The client may be gone. */
 function ignore(): void {}

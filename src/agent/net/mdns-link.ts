@@ -179,7 +179,7 @@ function answerTo(packet: Buffer, from: RemoteInfo, answers: MdnsAnswers): Buffe
   const message = readMessage(packet);
   const records = new Set(message?.questions.flatMap((one) => answers.to(one)));
   if (message === undefined || records.size === 0) return undefined;
-  // Who asks from another port does not know of multicast: it wants its question back (RFC 6762, 6.7).
+  // A client that asks from another port does not know of multicast: it wants its question back (RFC 6762, 6.7).
   const isPlain = from.port !== port;
   return writeMessage({
     id: isPlain ? header.id : 0,

@@ -45,7 +45,7 @@ export class TcpStreams {
   readonly #server: Server;
   readonly #texts: IpTexts;
   readonly #limits: TcpLimits;
-  /** Who dialled us. Who has said all, and was told all, or has not said anything whole yet, may be a stranger. */
+  /** The peers that dialled us. One that has said all, and was told all, or has not said anything whole yet, may be a stranger. */
   readonly #places: Places<Socket>;
   readonly bound: BoundTo;
   #handler: StreamHandler | undefined;

@@ -14,7 +14,7 @@ export const memberFamilies: readonly Family[] = [
   ),
   gauge(
     "gossipd_members_suspected",
-    "Members that somebody suspects of having failed",
+    "Members that are suspected of having failed",
     ({ serf }) => serf.instances().suspect,
   ),
   counters(
@@ -32,7 +32,7 @@ export const memberFamilies: readonly Family[] = [
   ),
   gauge(
     "gossipd_joined",
-    "1 if the members that are seen are all there is, 0 while there is somebody to join",
+    "1 if the members that are seen are all there is, 0 while there is a seed to join",
     ({ isJoined }) => Number(isJoined()),
   ),
   gauge(

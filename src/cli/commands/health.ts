@@ -13,7 +13,7 @@ export const healthCommand: Command = {
   name: "health",
   usage: "[options]",
   about:
-    "Says in one line whether the local agent is well, for a container's HEALTHCHECK and for probes: it answers, it has joined somebody if it was told whom to join, and its tag state is not 'starting', so that the application which it runs has passed its checks. The exit code is 0 if so, otherwise 1. That members fail or that nobody is heard any more is no fault of this one: it stays healthy.",
+    "Says in one line whether the local agent is well, for a container's HEALTHCHECK and for probes: it answers, it has joined a member if it was told whom to join, and its tag state is not 'starting', so that the application which it runs has passed its checks. The exit code is 0 if so, otherwise 1. That members fail or that nobody is heard any more is no fault of this one: it stays healthy.",
   options: [
     {
       flag: "ready",

@@ -103,7 +103,7 @@ export const membersCommand: Command = {
   },
 };
 
-/** Who is gone has no place in a table of hosts, unless asked for. */
+/** A member that is gone has no place in a table of hosts, unless asked for. */
 function hostsFilter(filter: MemberFilter, args: Arguments): MemberFilter {
   return args.text("format") === "hosts" && filter.status === ""
     ? { ...filter, status: "alive" }

@@ -137,7 +137,7 @@ export function givenText(environment: Environment, stdin: Bytes): string {
   return `Environment, beside what the agent itself was given:\n${own.join("")}${input}`;
 }
 
-/** So long output is open only if somebody holds it. */
+/** So long output is open only if a process holds it. */
 const longHeld: Millis = 250;
 
 /** It ended by itself and well, and yet had to be told to end. */

@@ -62,7 +62,7 @@ export function changesBetween(before: FolderState, after: FolderState): readonl
   return paths.flatMap((path) => changeOf(path, before.get(path), after.get(path)) ?? []);
 }
 
-/** Which file it is, and when anybody last touched it. */
+/** Which file it is, and when it was last touched. */
 export type FileStamp = Pick<FileState, "inode" | "size" | "changedAt" | "touchedAt">;
 
 /** Undefined if there is nothing at `path`, or nothing that may be seen. */

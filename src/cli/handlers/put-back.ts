@@ -37,7 +37,7 @@ export interface RunChanges {
 
 /**
  * Makes files what they were before a script ran. Others write into the same folders: what changed after the
- * script's end is theirs and left. What changed during the run can be anybody's, so that nothing is lost
+ * script's end is theirs and left. What changed during the run can be any program's, so that nothing is lost
  * unless the script is known to write there. Files whose content is not known are left.
  */
 export function putBack({ after, before, endedAt, isOwn }: RunChanges): PutBack {

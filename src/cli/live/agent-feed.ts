@@ -105,7 +105,7 @@ export class AgentFeed<T> {
     if (!this.#isOver) await new Promise((resolve) => setTimeout(resolve, shortestPause));
   }
 
-  /** Until somebody wakes us, or has done so already. */
+  /** Until a caller wakes us, or has done so already. */
   #pause(time: Millis): Promise<void> {
     if (this.#isWoken) return Promise.resolve();
     return new Promise((resolve) => {

@@ -36,7 +36,7 @@ function open({ onKey, onResize }: ScreenUser): () => void {
     for (const [signal, handler] of handlers) process.off(signal, handler);
     stdout.write(leave);
   };
-  // Whoever stopped us, the shell then, has taken the terminal over in between.
+  // The shell that stopped us has taken the terminal over in between.
   const resume = (): void => {
     stdin.setRawMode(true);
     stdout.write(enter);

@@ -75,7 +75,7 @@ export const poolKeys = {
   ),
   weightTag: standard(tag, "weight").describe("The tag with the weight of a member, 0 to 256."),
   requiredTags: standard(list(tag, 0, 32), []).describe(
-    "Tags that the template prints. Who lacks one, or has one that is not one printable word of at most 256 characters without quotes and the like, is refused; without this a template that prints it fails for all.",
+    "Tags that the template prints. A member that lacks one, or has one that is not one printable word of at most 256 characters without quotes and the like, is refused; without this a template that prints it fails for all.",
   ),
   includeSelf: standard(toggle, false).describe(
     "Whether the balancer's own member may be a server.",

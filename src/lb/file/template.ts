@@ -213,7 +213,7 @@ function serverModel({ node, ip, port, weight, admission, tags }: Server) {
   };
 }
 
-/** Who has not the tag that a template wants, and what to do about it: one member stops all others. */
+/** Which member lacks the tag that a template wants, and what to do about it: one member stops all others. */
 function lackOf({ pools }: Desired, fault: string): string {
   const [, tag] = /undefined variable: .*?\btags\.([A-Za-z_][\w.-]*)$/.exec(fault) ?? [];
   if (tag === undefined) return "";

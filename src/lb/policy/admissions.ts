@@ -285,7 +285,7 @@ export class Admissions {
     }
     if (left.length > 0) {
       const reason =
-        "left, and nobody else is there: kept until somebody joins or an operator accepts it (allow_empty would let it go)";
+        "left, and nobody else is there: kept until a member joins or an operator accepts it (allow_empty would let it go)";
       holds.push(this.#hold("last server", left, reason, undefined));
     }
     if (lost.length === 0) return holds;

@@ -329,7 +329,7 @@ class Sorter {
   }
 }
 
-/** Who is at home at an address has more of a right to it, then who serves there; then the first by name. */
+/** An address goes to the member that lives there, then to one that serves there, then to the first by name. */
 function claimOf({ atHome, candidate }: Ranked): number {
   return (atHome ? 2 : 0) + (candidate.wish === "ready" ? 1 : 0);
 }

@@ -138,7 +138,7 @@ export class PoolEntries {
         entry.endpoint = candidate;
         entry.served = true;
         if (!candidate.suspected) entry.silent = false;
-        // Who was out proves itself again; who was held never stopped serving.
+        // A server that was out proves itself again; one that was held never stopped serving.
         if (entry.loss?.phase === "released") entry.admitted = this.#pool.probe === undefined;
         entry.loss = undefined;
         return;

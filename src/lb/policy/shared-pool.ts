@@ -119,7 +119,7 @@ export class SharedPool implements PoolPolicy {
     for (const { loss } of held) release(loss, now, false);
   }
 
-  /** Who leaves goes, unless nobody would be left and that was not asked for. */
+  /** A member that leaves goes, unless no server would be left and that was not asked for. */
   #keepLast(round: Admissions, leavers: readonly PoolEntry[]): void {
     const { look } = round;
     const kept = [...this.#entries.all()].filter(({ loss }) => loss?.reason === "left");
@@ -149,7 +149,7 @@ export class SharedPool implements PoolPolicy {
   }
 }
 
-/** Who was kept before is kept on; who has not stopped yet is better than who has. */
+/** A server that was kept before stays; one that still runs is better than one that stopped. */
 function preference({ loss }: PoolEntry): number {
   if (loss?.reason === "left") return 2;
   return loss === undefined ? 1 : 0;

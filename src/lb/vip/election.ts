@@ -7,7 +7,7 @@ import { Electorate } from "./electorate.js";
 /** So many checks in a row have to fail: one may be lost with a packet. */
 const fall = 2;
 
-/** Who is second in line waits so long for the first, and so on: not all see the same at the same time. */
+/** The second in line waits so long for the first, and so on: not all see the same at the same time. */
 const perRank: Millis = seconds(1);
 
 /**

@@ -112,7 +112,7 @@ function takeSide(against: Set<string>, { from, fact }: Seen): void {
       against.delete(from);
       return;
     case "started":
-      // Who begins anew thinks ill of nobody; of itself it never did.
+      // An agent that starts again suspects no member, and it never suspected itself.
       against.delete(from);
       return;
     default:

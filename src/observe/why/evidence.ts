@@ -85,7 +85,7 @@ export class Evidence {
     );
   }
 
-  /** The last ping that was answered in time before `moment`, by anybody's. */
+  /** The last ping that was answered in time before `moment`, of any member. */
   lastAnswer(
     moment: WallTime,
   ): { readonly from: string; readonly at: WallTime; readonly rtt: Millis } | undefined {

@@ -54,7 +54,7 @@ export function timelineOf(accounts: readonly Account[]): Row[] {
 function sharedKey({ deed }: Fact): string | undefined {
   switch (deed.kind) {
     case "suspected":
-      // Who keeps it to itself shares it with nobody.
+      // A member that keeps its suspicion to itself tells no other.
       return deed.unheard ? undefined : `suspected ${deed.incarnation} ${deed.by}`;
     case "confirmed":
       return `confirmed ${deed.by}`;

@@ -43,7 +43,7 @@ export const accuserAtFault: Rule = (evidence, words) => {
     evidence.probes("lost").some(({ deed }) => deed.unheard);
   const others = evidence.others.filter(({ from }) => from !== only);
   if (!deaf && losses.length < 2) return undefined;
-  // Whoever is left alone cannot tell its own fault from that of all others.
+  // A member that is left alone cannot tell its own fault from that of all others.
   if (others.length === 0 && evidence.own === undefined && !evidence.episode.over) return undefined;
   return {
     ...fault,

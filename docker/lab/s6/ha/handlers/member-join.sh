@@ -1,3 +1,3 @@
 #!/bin/sh
-# Somebody came, or has other tags.
+# A member came, or has other tags.
 exec /handlers/update.sh

@@ -1,3 +1,3 @@
 #!/bin/sh
-# Somebody left, or failed.
+# A member left, or failed.
 exec /handlers/update.sh
