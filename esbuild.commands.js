@@ -97,6 +97,8 @@ const late = {
         loads.set(name, load);
         return "";
       });
+    const [early] = /^var .* = require\('node:.*$/m.exec(declared) ?? [];
+    if (early !== undefined) this.error(`${early} would slow every start: import it by names`);
     if (loads.size === 0) return undefined;
     const names = [...loads.keys()];
     const used = declared.replaceAll(

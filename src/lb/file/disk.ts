@@ -1,5 +1,15 @@
 import type { Stats } from "node:fs";
-import * as promises from "node:fs/promises";
+import {
+  lstat,
+  mkdir,
+  open,
+  readdir,
+  readlink,
+  realpath,
+  rename,
+  rm,
+  stat,
+} from "node:fs/promises";
 import { basename, dirname, resolve } from "node:path";
 import { OperatorError } from "../../base/errors.js";
 import { systemFault } from "../../base/system-texts.js";
@@ -8,12 +18,9 @@ import { systemFault } from "../../base/system-texts.js";
  * What is used of a disk. Not its blocking functions: a disk that takes a second to sync must not keep
  * the agent from answering probes. Tests make each of them fail.
  */
-export type Disk = Pick<
-  typeof promises,
-  "lstat" | "mkdir" | "open" | "readdir" | "readlink" | "realpath" | "rename" | "rm" | "stat"
->;
+export type Disk = typeof realDisk;
 
-export const realDisk: Disk = promises;
+export const realDisk = { lstat, mkdir, open, readdir, readlink, realpath, rename, rm, stat };
 
 /** No file that is read here is larger, however it came there. */
 const maxFileBytes = 16 * 1024 * 1024;
