@@ -7,7 +7,7 @@ import type { AgentPart } from "./part.js";
 import { schedule } from "./timers.js";
 
 /** Names the file that health checks without flags may read in place of asking the agent; the image sets it. */
-const variable = "GOSSIPD_HEALTH_FILE";
+export const healthFileVariable = "GOSSIPD_HEALTH_FILE";
 
 const renewal: Millis = seconds(2);
 
@@ -42,9 +42,9 @@ export class HealthFile implements AgentPart {
 
   /** For the file that the environment names; undefined if it names none. */
   static of(env: NodeJS.ProcessEnv, parts: HealthFileParts): HealthFile | undefined {
-    const path = env[variable];
+    const path = env[healthFileVariable];
     // Neither handlers nor applications are to write there.
-    delete env[variable];
+    delete env[healthFileVariable];
     return path === undefined || path === "" ? undefined : new HealthFile(path, parts);
   }
 

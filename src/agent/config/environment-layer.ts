@@ -5,6 +5,7 @@ import { isObject, parseJson } from "../../base/json-object.js";
 import { suggest } from "../../base/suggest.js";
 import { unquoted } from "../../base/unquoted.js";
 import type { Environment } from "../../system/process-group.js";
+import { healthFileVariable } from "../health-file.js";
 import { attempt, type Refuse } from "./faults.js";
 import type { Layer } from "./merge.js";
 import { type Option, options, type Settings, takesCommands, type Values } from "./settings.js";
@@ -154,12 +155,12 @@ const knownVariables: ReadonlySet<string> = new Set(
 );
 
 /**
- * True if a variable looks like one of ours and is not. What handlers/log.sh reads is left out, and so
- * is what Kubernetes sets for services that are called gossipd or gossipd-something.
+ * True if a variable looks like one of ours and is not. Left out are what handlers/log.sh reads, what the image
+ * sets, and what Kubernetes sets for services that are called gossipd or gossipd-something.
  */
 export function isUnknownVariable(name: string, value: string): boolean {
   if (!name.startsWith(prefix) || knownVariables.has(name)) return false;
-  if (name === "GOSSIPD_EVENT_LOG") return false;
+  if (name === "GOSSIPD_EVENT_LOG" || name === healthFileVariable) return false;
   if (/^GOSSIPD_(\w+_)?(SERVICE_(HOST|PORT)|PORT_\d)/.test(name)) return false;
   return !(/^GOSSIPD_(\w+_)?PORT$/.test(name) && /^(tcp|udp|sctp):\/\//.test(value));
 }

@@ -204,9 +204,10 @@ describe("the environment", () => {
     ]);
   });
 
-  test("what handlers read and what Kubernetes sets is not warned of", () => {
+  test("what handlers read and what the image or Kubernetes sets is not warned of", () => {
     const { warnings } = configOf({
       GOSSIPD_EVENT_LOG: "/x",
+      GOSSIPD_HEALTH_FILE: "/x",
       GOSSIPD_SERVICE_HOST: "10.0.0.1",
       GOSSIPD_SERVICE_PORT_RPC: "7373",
       GOSSIPD_PORT: "tcp://10.0.0.1:7946",
