@@ -38,10 +38,12 @@ RUN npm pack --ignore-scripts --silent --pack-destination /tmp \
     && (cp /usr/local/LICENSE /out/lib/gossipd/licences/node || true) \
     && strip -o /out/lib/gossipd/node /usr/local/bin/node
 COPY docker/image/gossipd.sh /out/bin/gossipd
+COPY docker/image/start.cjs /out/lib/gossipd/
+COPY docker/image/compile.sh ./
 # Compiled once here, not at each start.
 ARG SOURCE_DATE_EPOCH=0
 RUN cp -a /out/. /usr/local/ \
-    && for command in version 'agent -h' 'run -h' 'members -h' 'health -h'; do gossipd $command > /dev/null 2>&1 || true; done \
+    && ./compile.sh \
     && cp -a /usr/local/lib/gossipd/. /out/lib/gossipd/ \
     && find /out -exec touch -h -d "@$SOURCE_DATE_EPOCH" {} +
 

@@ -56,10 +56,10 @@ export function install(major: string): Installation {
   const launcher = readFileSync(join(root, "docker/image/gossipd.sh"), "utf8");
   writeFileSync(gossipd, launcher.replace(/^home=.*$/m, `home=${home}`));
   chmodSync(gossipd, 0o755);
-  // Compiled beforehand, as in the image.
-  for (const command of ["version", "agent -h", "members -h", "health -h"]) {
-    execFileSync(gossipd, command.split(" "), { stdio: "ignore" });
-  }
+  cpSync(join(root, "docker/image/start.cjs"), join(home, "start.cjs"));
+  run("env", `PATH=${folder}/bin:${process.env.PATH}`, join(root, "docker/image/compile.sh"));
+  // Pages of a file that is not on the disk yet would count as a process's own.
+  run("sync", node);
   return {
     gossipd,
     node,

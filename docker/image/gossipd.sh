@@ -2,7 +2,6 @@
 # Starts gossipd on its own Node.js. As a container's main process it runs under tini, which reaps what
 # handlers and applications leave behind: Node.js reaps only what it has started itself.
 home=/usr/local/lib/gossipd
-program=$home/node_modules/gossipd/bin/gossipd.js
 
 # The agent writes here how it is (src/agent/health-file.ts). /dev/shm can be written in read-only containers, too.
 address=${SERF_RPC_ADDR:-${GOSSIPD_RPC_ADDR:-}}
@@ -27,7 +26,8 @@ case $* in
   agent* | run*) export GOSSIPD_HEALTH_FILE="$health" ;;
 esac
 
-# One thread that compiles instead of several, each of which would keep memory of its own.
-set -- "$home/node" --no-concurrent-recompilation "$program" "$@"
+# One thread compiles and collects garbage: each further one would keep memory of its own. Most other flags of V8
+# cost 25 ms at each start, as Node.js then compiles its own modules again.
+set -- "$home/node" --no-concurrent-recompilation --single-threaded-gc "$home/start.cjs" "$@"
 [ $$ -ne 1 ] || exec "$home/tini" -- "$@"
 exec "$@"

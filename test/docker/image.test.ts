@@ -52,6 +52,20 @@ describe("what is in the image", () => {
     expect(processes).toBe("tini");
   });
 
+  test("its user starts from the compiled code, and without a warning", async () => {
+    const home = "/usr/local/lib/gossipd";
+    const watch = `const vm = require("node:vm");
+      vm.Script = class extends vm.Script {
+        constructor(...given) { super(...given); console.log("rejected:", this.cachedDataRejected); }
+      };
+      process.argv.push("gossipd", "-h");
+      require("${home}/start.cjs");`;
+    const host = await hosts.start("plain");
+    expect(await host.exec(`${home}/node`, "-e", watch)).toContain("rejected: false");
+    await waitUntil("it is well", async () => (await host.tries("gossipd", "health")).isWell);
+    expect(await host.logs()).not.toContain("Warning");
+  });
+
   test("it needs neither a writable file system nor a capability", async () => {
     const host = await hosts.start("bare", {
       flags: ["--read-only", "--cap-drop", "ALL", "--security-opt", "no-new-privileges"],

@@ -1,0 +1,14 @@
+#!/bin/sh
+# Does with the gossipd on the PATH what containers do most, and keeps the code that this compiles (start.cjs). Each
+# command adds to what the ones before have left.
+set -eu
+export GOSSIPD_RPC_ADDR=127.79.46.1:17373
+keeping() { KEEP_GOSSIPD_CODE=yes gossipd "$@" > /dev/null; }
+
+gossipd agent -node seed -bind 127.79.46.1:17946 > /dev/null &
+trap 'kill "$!"; wait' EXIT
+gossipd wait -members 1 -timeout 60s > /dev/null
+GOSSIPD_RPC_ADDR=127.79.46.2:17373 keeping run -node member -bind 127.79.46.2:17946 -retry-join 127.79.46.1:17946 \
+  -log-level err -- env -u KEEP_GOSSIPD_CODE gossipd wait -members 2 -timeout 60s
+keeping members
+keeping members -format json -tag role=web -status alive
