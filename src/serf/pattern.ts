@@ -43,9 +43,21 @@ export class PatternCache {
   }
 }
 
+/** Letters, digits and dots, anchored or not: nothing in it repeats or branches, so nothing can take long. */
+const plainExpression = /^\^?[\w.-]{0,64}\$?$/;
+
+/**
+ * Throws what RE2 objects to. Most expressions are a name or a role, and each drain asks all members with one.
+ * These do without RE2, which would cost every agent 2 MB from then on.
+ */
+export function compilePattern(expression: string): Pattern {
+  if (!plainExpression.test(expression)) return RE2JS.compile(expression);
+  return new RegExp(expression.replaceAll(".", "[^\\n]"), "u");
+}
+
 function compile(expression: string): Pattern | undefined {
   try {
-    return RE2JS.compile(expression);
+    return compilePattern(expression);
   } catch {
     // Whatever RE2 objects to, the expression is not one that we can match.
     return undefined;

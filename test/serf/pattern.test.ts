@@ -1,6 +1,8 @@
 import fc from "fast-check";
+import { RE2JS } from "re2js";
 import { expect, test } from "vitest";
-import { expressionCost, PatternCache } from "../../src/serf/pattern.js";
+import { compilePattern, expressionCost, PatternCache } from "../../src/serf/pattern.js";
+import "../support/seed.js";
 
 test.for([
   { expression: "^web$", text: "web", matches: true },
@@ -76,4 +78,18 @@ test("whatever a peer sends is refused or compiled", () => {
       expect(typeof (pattern?.test("aab1") ?? false)).toBe("boolean");
     }),
   );
+});
+
+test("a plain expression does without RE2, and matches as RE2 would", () => {
+  const of = (...units: string[]) => fc.string({ unit: fc.constantFrom(...units), maxLength: 3 });
+  const expressions = fc
+    .tuple(fc.constantFrom("", "^"), of("a", "-", "."), fc.constantFrom("", "$"))
+    .map((parts) => parts.join(""));
+  const texts = of("a", "A", "-", "\n", "\r", "\u2028", "\u{1f600}", "\udc80");
+  const alike = fc.property(expressions, texts, (expression, text) => {
+    const pattern = compilePattern(expression);
+    expect(pattern).toBeInstanceOf(RegExp);
+    expect(pattern.test(text)).toBe(RE2JS.compile(expression).test(text));
+  });
+  fc.assert(alike, { numRuns: 2_000 });
 });

@@ -1,7 +1,7 @@
-import { RE2JS } from "re2js";
 import { OperatorError, reasonOf } from "../../base/errors.js";
 import type { MemberFilter, RpcMember } from "../../rpc/api.js";
 import type { Member } from "../../serf/events.js";
+import { compilePattern } from "../../serf/pattern.js";
 import type { Serf } from "../../serf/serf.js";
 
 /**
@@ -98,7 +98,7 @@ function anchored(what: string, text: string): (value: string) => boolean {
     throw new OperatorError(`Failed to compile regex for ${what}: too long`);
   }
   try {
-    const pattern = RE2JS.compile(`^${text}$`);
+    const pattern = compilePattern(`^${text}$`);
     return (value) => pattern.test(value);
   } catch (error) {
     // The compiler throws nothing but its complaints about the pattern.
