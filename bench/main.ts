@@ -1,5 +1,7 @@
 import { benchCodec } from "./codec.js";
 import { benchCost, costUsage } from "./cost/run.js";
+import { benchDns } from "./dns.js";
+import { benchRest } from "./lb/rest.js";
 import { benchLb, lbUsage } from "./lb/run.js";
 import { benchLifeguard, lifeguardUsage } from "./lifeguard/run.js";
 import { benchObserve, observeUsage } from "./observe.js";
@@ -9,6 +11,8 @@ import { benchStorm, stormUsage } from "./storm/run.js";
 
 const usage = `usage: npm run bench -- codec
        npm run bench -- simulator
+       npm run bench -- dns
+       npm run bench -- lb-rest
        npm run bench -- peers [--only NAME,...] [--agents 10,50] [--rounds N] [--json FILE] [--markdown]
 ${costUsage}${observeUsage}${lbUsage}${stormUsage}${lifeguardUsage}`;
 
@@ -20,6 +24,12 @@ switch (what) {
     break;
   case "cost":
     await benchCost(args);
+    break;
+  case "dns":
+    await benchDns();
+    break;
+  case "lb-rest":
+    await benchRest();
     break;
   case "lb":
     await benchLb(args);

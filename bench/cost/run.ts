@@ -159,7 +159,7 @@ class CostRun {
   /** What members that an agent hears of add to its memory. */
   async #taken(kind: Kind, size: number): Promise<void> {
     const ip = freshNet();
-    const crowd = new Crowd(ip(2), size);
+    const crowd = new Crowd([ip(2)], size);
     const agent = await BenchAgent.start({ kind, name: "n1", ip: ip(1) });
     try {
       await crowd.open();

@@ -20,36 +20,33 @@ const sealing: StreamSealing = {
 };
 
 /**
- * Members that do not exist, all at one address: an agent that is told of them finds them there, for
- * whoever of them is asked answers, and so they stay alive in its view.
+ * Members that do not exist, shared out over some addresses. Each ping there is answered, so they stay alive in the
+ * view of an agent that is told of them.
  */
 export class Crowd {
-  readonly #ip: string;
+  readonly #ips: readonly string[];
   readonly #size: number;
-  readonly #udp: Socket = createSocket("udp4");
-  readonly #tcp: Server = createServer((socket) => {
-    socket.on("error", () => {});
-    socket.destroy();
-  });
+  readonly #sockets: (Socket | Server)[] = [];
 
-  constructor(ip: string, size: number) {
-    this.#ip = ip;
+  constructor(ips: readonly string[], size: number) {
+    this.#ips = ips;
     this.#size = size;
   }
 
   async open(): Promise<void> {
-    this.#udp.on("message", (packet, { address, port }) => {
-      const frame = openPacket(packet, { keyring: undefined, label: "" });
-      for (const message of decodePacket(frame).messages) {
-        if (message.kind !== "ping") continue;
-        const { seq } = message;
-        const ack = encodePacketMessage({ kind: "ack", seq, payload: undefined });
-        this.#udp.send(ack, port, address);
-      }
-    });
-    this.#udp.bind(gossipPort, this.#ip);
-    this.#tcp.listen(gossipPort, this.#ip);
-    await Promise.all([once(this.#udp, "listening"), once(this.#tcp, "listening")]);
+    for (const ip of this.#ips) {
+      const udp = createSocket("udp4", (packet, { address, port }) => {
+        const frame = openPacket(packet, { keyring: undefined, label: "" });
+        for (const message of decodePacket(frame).messages) {
+          if (message.kind !== "ping") continue;
+          const ack = encodePacketMessage({ kind: "ack", seq: message.seq, payload: undefined });
+          udp.send(ack, port, address);
+        }
+      });
+      const tcp = createServer((socket) => socket.on("error", () => {}).destroy());
+      this.#sockets.push(udp.bind(gossipPort, ip), tcp.listen(gossipPort, ip));
+      await Promise.all([once(udp, "listening"), once(tcp, "listening")]);
+    }
   }
 
   /** Tells the agent at `ip` of all, as a member does that exchanges its state. */
@@ -78,8 +75,7 @@ export class Crowd {
   }
 
   close(): void {
-    this.#udp.close();
-    this.#tcp.close();
+    for (const socket of this.#sockets) socket.close();
   }
 
   #member(index: number): PushedMember {
@@ -91,7 +87,7 @@ export class Crowd {
     return {
       node: `made-up-${index}`,
       incarnation: 1,
-      ip: Uint8Array.from(this.#ip.split("."), Number),
+      ip: Uint8Array.from((this.#ips[index % this.#ips.length] as string).split("."), Number),
       port: gossipPort,
       meta: encodeTags(tags, 5),
       state: "alive",

@@ -41,7 +41,7 @@ export const members: LoneScenario = {
 
 async function measure(kind: Kind, size: number): Promise<readonly Sample[]> {
   const ip = freshNet();
-  const crowd = new Crowd(ip(2), size);
+  const crowd = new Crowd([ip(2)], size);
   const agent = await BenchAgent.start({ kind, name: "n1", ip: ip(1) });
   try {
     await crowd.open();

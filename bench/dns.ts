@@ -1,0 +1,67 @@
+import { createSocket } from "node:dgram";
+import { once } from "node:events";
+import { encode } from "dns-packet";
+import { BenchAgent, freshNet } from "./peers/bench-agent.js";
+import { endChildrenAtExit } from "./peers/children.js";
+import { Crowd } from "./peers/crowd.js";
+import { cpuOf } from "./peers/proc.js";
+import { pause } from "./peers/waiting.js";
+
+const port = 8_600;
+const members = 10;
+const seconds = 20;
+
+/** Questions a second: just within the agent's limit, and far beyond it. */
+const cases = [
+  { type: "A", rate: 9_000 },
+  { type: "SRV", rate: 9_000 },
+  { type: "A", rate: 40_000 },
+] as const;
+
+/** What answers cost an agent on loopback, and how late its timers come meanwhile. */
+export async function benchDns(): Promise<void> {
+  endChildrenAtExit();
+  process.stdout.write(
+    "| type | questions/s | answers/s | % of a core | loop delay, p99 ms |\n|---|---:|---:|---:|---:|\n",
+  );
+  for (const { rate, type } of cases) {
+    const ip = freshNet();
+    const args = [`-dns-addr=${ip(1)}:${port}`];
+    const agent = await BenchAgent.start({ kind: "gossipd", name: "n1", ip: ip(1), args });
+    const crowd = new Crowd(
+      Array.from({ length: members }, (_, index) => ip(index + 2)),
+      members,
+    );
+    await crowd.open();
+    await crowd.enter(agent.ip);
+    const before = cpuOf(agent.pid);
+    const answers = await ask(
+      agent.ip,
+      encode({ questions: [{ name: "web.gossipd", type }] }),
+      rate,
+    );
+    const percent = (cpuOf(agent.pid) - before) / (10 * seconds);
+    const { p99 } = (await agent.rpc.ask("self", {})).loopDelayMillis;
+    const cells = [type, rate, Math.round(answers / seconds), percent.toFixed(), p99];
+    process.stdout.write(`| ${cells.join(" | ")} |\n`);
+    crowd.close();
+    await agent.end();
+  }
+}
+
+/** Resolves with the number of answers that had all members. */
+async function ask(ip: string, question: Buffer, rate: number): Promise<number> {
+  let answers = 0;
+  const socket = createSocket("udp4", (answer) => {
+    if (answer.readUInt16BE(6) === members) answers += 1;
+  });
+  socket.connect(port, ip);
+  await once(socket, "connect");
+  const began = performance.now();
+  for (let sent = 0; sent < rate * seconds; await pause(1)) {
+    const due = Math.min((performance.now() - began) / 1_000, seconds) * rate;
+    for (; sent < due; sent += 1) socket.send(question);
+  }
+  socket.close();
+  return answers;
+}
