@@ -91,20 +91,40 @@ export class MemoryRelease implements AgentPart {
   }
 }
 
+const major = Number.parseInt(process.versions.node, 10);
+
+/** The flags below were measured with these, and save 2 MB. Another V8 may complain of them. */
+const tunable: ReadonlySet<number> = new Set([24, 26]);
+let isTuned = false;
+
 /** Those of this process. */
 export const processMemory: Pick<MemoryReleaseParts, "collect" | "heldBytes"> = {
   heldBytes: () => {
     const { malloced_memory, total_physical_size } = getHeapStatistics();
     return total_physical_size + malloced_memory;
   },
-  // V8 has it for tests, in contexts that are made while the flag is set.
   collect: () => {
-    setFlagsFromString("--expose-gc");
-    const collect: (how?: object) => void = runInNewContext("gc");
-    // Compiled code is kept for one set of flags.
-    setFlagsFromString("--no-expose-gc");
-    // A plain collection keeps free pages, but Node.js 20 knows no other that is thorough.
-    if (process.versions.node.startsWith("20.")) collect();
-    else collect({ type: "major", execution: "sync", flavor: "last-resort" });
+    if (isTuned || !tunable.has(major)) {
+      collectAll();
+      return;
+    }
+    isTuned = true;
+    // The code of the start does not run again, and goes with this collection rather than with the sixth.
+    setFlagsFromString("--bytecode-old-age=1");
+    collectAll();
+    // Young garbage goes before it has touched all pages of its space. Given at the start, this flag would make
+    // V8 refuse all code that was compiled beforehand.
+    setFlagsFromString("--bytecode-old-age=6 --minor-gc-task-trigger=10");
   },
 };
+
+/** V8 has it for tests, in contexts that are made while the flag is set. */
+function collectAll(): void {
+  setFlagsFromString("--expose-gc");
+  const collect: (how?: object) => void = runInNewContext("gc");
+  // Compiled code is kept for one set of flags.
+  setFlagsFromString("--no-expose-gc");
+  // A plain collection keeps free pages, but Node.js 20 knows no other that is thorough.
+  if (major === 20) collect();
+  else collect({ type: "major", execution: "sync", flavor: "last-resort" });
+}
