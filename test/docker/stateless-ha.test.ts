@@ -122,7 +122,9 @@ describe.for([
   }
 
   function expectServed({ lost, losses }: LoadReport): void {
-    expect(lost.filter(({ how }) => how === "connect")).toEqual([]);
+    // keepalived tells the old holder before it takes the address: a SYN in between has to be sent again.
+    const unconnected = lost.filter(({ how }) => how === "connect");
+    expect(unconnected.length).toBeLessThanOrEqual(by === "keepalived" ? 2 : 0);
     expect(lost.length, JSON.stringify(losses)).toBeLessThanOrEqual(underWay);
   }
 
@@ -186,7 +188,10 @@ describe.for([
       note({
         stack,
         breaks: `the address is moved: ${order}`,
-        happens: "the other takes it before the first lets it go",
+        happens:
+          by === "gossipd"
+            ? "the other takes it before the first lets it go"
+            : "the other takes it at once",
         took: undefined,
         lost: report.lost.length,
         of: report.total,

@@ -1,7 +1,7 @@
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
 import { TrackFile, trackValues } from "../../src/lb/report/track-file.js";
 import { missingNamespaces, missingPrograms } from "../support/programs.js";
 import { RecordedLog } from "../support/recorded-log.js";
@@ -50,6 +50,10 @@ describe.skipIf(cannot)("one address before two balancers", () => {
       first.keepalived.said.includes("Entering MASTER STATE"),
     );
     balancers = [first, await start(other, one)];
+  });
+
+  afterEach(() => {
+    for (const { track } of balancers) track.set(trackValues.normal);
   });
 
   afterAll(async () => {
@@ -163,12 +167,12 @@ backend web
   }
 
   // An address that moves takes no connections along: what is under way in that very moment is reset.
-  test("a planned handover loses no new connection, and the address stays where it went", async () => {
+  // keepalived tells the old holder before it takes the address (vrrp_state_master_tx): a SYN in between has to be sent again.
+  test("a planned handover touches only the requests of its moment, and the address stays where it went", async () => {
     for (let round = 0; round < 2; round += 1) {
       const from = await holder();
       const to = otherThan(from);
       const report = await watched("planned handover", () => to.track.set(trackValues.preferred));
-      expect(report.lost.filter(({ how }) => how === "connect")).toEqual([]);
       expect(report.lost.length).toBeLessThanOrEqual(2);
       expect(await holder()).toBe(to);
       to.track.set(trackValues.normal);
