@@ -89,9 +89,9 @@ function lookingHands(
 ): Pick<Hands, "observe" | "read" | "render" | "probe"> {
   const known = new KnownText(file);
   return {
-    observe: async () => {
+    observe: async (only) => {
       try {
-        return await limited(proxy.observe(), askLimit, "asking the proxy", host);
+        return await limited(proxy.observe(only), askLimit, "asking the proxy", host);
       } catch (error) {
         const trouble = reasonLine(error);
         return { at: host.now(), trouble, process: "", servers: [], lingering: 0 };

@@ -29,8 +29,11 @@ export class ProxyBusy extends OperatorError {}
  * servers that the proxy has there.
  */
 export interface Proxy {
-  /** Asks the proxy what it serves. That it cannot be asked is an answer, never an exception. */
-  observe(): Promise<ProxyObservation>;
+  /**
+   * Asks the proxy what it serves. That it cannot be asked is an answer, never an exception. If only the
+   * process is asked for, the servers may be left out.
+   */
+  observe(only?: "process"): Promise<ProxyObservation>;
 
   /** How it speaks to the servers of a pool, by what was seen last. undefined: plainly. */
   mannerOf?(pool: string): Manner;

@@ -1,4 +1,5 @@
 import { describe, expect, test } from "vitest";
+import type { LbMember } from "../../src/lb/model.js";
 import { servingBalancer, settleTime, VirtualBalancer } from "./support/virtual-balancer.js";
 
 /** What virtual time a change may take that waits for nothing: views are put together for 5 ms. */
@@ -251,6 +252,49 @@ describe("what goes wrong is said, and ends without an operator", () => {
     expect(world.status.counters.failures).toBeLessThanOrEqual(12);
     const lines = world.host.log.at("error").filter((one) => one === "balancer is not in step");
     expect(lines).toHaveLength(1);
+  });
+});
+
+describe("at rest", () => {
+  async function largePool(): Promise<VirtualBalancer> {
+    const world = await servingBalancer(["web1"]);
+    const first = world.members.get("web1") as LbMember;
+    for (let index = 2; index <= 1_000; index += 1) {
+      const name = `web${index}`;
+      world.members.set(name, { ...first, name, ip: `10.1.${index >> 7}.${1 + (index & 127)}` });
+    }
+    world.tell();
+    await world.host.advance(1_000);
+    expect(world.proxy.ready).toHaveLength(1_000);
+    return world;
+  }
+
+  test("a server that was admitted is not probed again", async () => {
+    const [pool] = sampleBalancerPools();
+    const probe = { path: undefined, timeout: 200, tries: 1 };
+    const world = await servingBalancer(["web1"], { pools: [{ ...pool, probe }] });
+    const before = world.probed.length;
+    world.set("web2");
+    await world.host.advance(60_000);
+    expect(world.probed.slice(before)).toEqual(["10.0.0.2"]);
+  });
+
+  test("1,000 servers are listed every ten seconds, which finds a change by hand", async () => {
+    const world = await largePool();
+    const before = world.proxy.listings;
+    await world.host.advance(15_000);
+    expect(world.proxy.listings - before).toBe(1);
+    expect(world.status.counters.drift).toBe(0);
+    world.proxy.server("web7").state = "maint";
+    await world.host.advance(10_000);
+    expect(world.proxy.ready).toHaveLength(1_000);
+  });
+
+  test("that their proxy is gone is seen by the next look", async () => {
+    const world = await largePool();
+    world.proxy.isAway = true;
+    await world.host.advance(2_100);
+    expect(world.status.ok).toBe(false);
   });
 });
 

@@ -81,7 +81,7 @@ class Haproxy implements Proxy {
     this.#running = new RunningHaproxy(settings, deps, this.#around, config.file);
   }
 
-  async observe(): Promise<ProxyObservation> {
+  async observe(only?: "process"): Promise<ProxyObservation> {
     try {
       await this.#around.look();
       const seen = await this.#file.read();
@@ -90,7 +90,7 @@ class Haproxy implements Proxy {
       const places = config === undefined ? [] : this.#placesIn(config);
       // In a file that lost its markers: HAProxy serves what it loaded, so no member is out.
       if (places.length > 0) this.#seen = places;
-      const observed = await this.#running.observe(config, this.#seen);
+      const observed = await this.#running.observe(config, only === "process" ? [] : this.#seen);
       if (observed.process !== this.#process) this.#around.lookAnew();
       this.#process = observed.process;
       if (observed.trouble !== undefined || config === undefined) return observed;

@@ -1,5 +1,5 @@
 import { OperatorError, reasonOf } from "../../base/errors.js";
-import { type Millis, seconds } from "../../base/units.js";
+import { type Instant, type Millis, seconds } from "../../base/units.js";
 import type { Preview } from "../host.js";
 import type { Desired, Hold, ProxyObservation, ProxyPlan, Step } from "../model.js";
 import { FileRefused, ProxyBusy } from "../proxy.js";
@@ -18,6 +18,9 @@ const maxLooks = 40;
 
 /** So often the same steps may be planned in one round, before the proxy counts as one that refuses. */
 const maxSame = 2;
+
+/** Between rounds a proxy is asked for no more servers than this: a pool of 1,000 every ten seconds. */
+const serversPerSecond = 100;
 
 /** One step: what was seen, what is to be done by that, and what of it was done. */
 interface Seen {
@@ -40,6 +43,7 @@ export class Sync {
   readonly #turn = new Turn();
   readonly #file: FileChange;
   #observed: ProxyObservation | undefined;
+  #observedAt: Instant = 0;
   /** The process that was seen last; undefined after a start and after a reload of ours. */
   #process: string | undefined;
   #applied: string | undefined;
@@ -156,7 +160,7 @@ export class Sync {
    */
   *look(): Work<string | undefined> {
     try {
-      const observed = yield* this.#observe();
+      const observed = yield* this.#glance();
       if (this.#isPassing) return undefined;
       yield* this.#file.read();
       return yield* this.#differs(observed);
@@ -365,8 +369,20 @@ export class Sync {
     this.#lookAgain = steps.length > 0 ? this.#parts.config.governor.quiet : lookAgain;
   }
 
+  /** Between rounds. Of a large pool mostly only whether the same process still answers. */
+  *#glance(): Work<ProxyObservation> {
+    const count = this.#observed?.servers.length ?? 0;
+    const dueAt = this.#observedAt + seconds(count / serversPerSecond);
+    if (count <= serversPerSecond || this.#parts.host.now() >= dueAt) return yield* this.#observe();
+    const seen = yield* ask("observe", "process");
+    const known = this.#observed;
+    const isSame = seen.trouble === undefined && seen.process === known?.process;
+    return isSame ? { ...seen, servers: known.servers } : yield* this.#observe();
+  }
+
   *#observe(): Work<ProxyObservation> {
     const seen = yield* ask("observe");
+    this.#observedAt = this.#parts.host.now();
     if (this.#observed === undefined || !servesSame(this.#observed, seen)) this.#observed = seen;
     return seen;
   }

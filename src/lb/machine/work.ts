@@ -7,7 +7,7 @@ import type { ProbeQuestion } from "../policy/decision.js";
  */
 export interface Tasks {
   /** Asks the proxy what it serves. */
-  observe(): ProxyObservation;
+  observe(only?: "process"): ProxyObservation;
   perform(steps: readonly Step[]): void;
   /** Has the proxy load the file, as {@link Proxy.reload} does. */
   reload(desired: Desired, text: string): void;

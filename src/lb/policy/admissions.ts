@@ -160,7 +160,7 @@ export class Admissions {
     if (probe === undefined) return pending;
     for (const entry of this.#alive) {
       if (entry.admitted || entry.forced) continue;
-      const answer = this.#inquiry.service(entry.endpoint);
+      const answer = this.#inquiry.serviceOnce(entry.endpoint);
       if (answer === "yes") {
         entry.admitted = true;
         entry.mark = this.#inquiry.mark(entry.endpoint);

@@ -38,6 +38,13 @@ export class ServiceInquiry {
     return probe === undefined ? "unknown" : this.#ask({ pool: name, ip, port, probe });
   }
 
+  /** The same, where one yes is enough: the service is not asked again after it. */
+  serviceOnce({ ip, port }: Pick<Endpoint, "ip" | "port">): ProbeAnswer {
+    const { name, probe } = this.#pool;
+    const known = probe && this.#probes.answer({ pool: name, ip, port, probe });
+    return known === "yes" ? known : this.service({ ip, port });
+  }
+
   /** What tells the service there from others; undefined: nothing that is known. */
   mark({ ip, port }: Pick<Endpoint, "ip" | "port">): string | undefined {
     const { name, probe } = this.#pool;

@@ -37,6 +37,8 @@ export class FakeProxy implements Proxy {
   readonly taking = new Map<Verb, Millis>();
   readonly performed: string[] = [];
   reloads: Instant[] = [];
+  /** How often it was asked for its servers. */
+  listings = 0;
   lingering = 0;
   isAway = false;
   /** It loads its file already, as somebody told it to. */
@@ -94,8 +96,10 @@ export class FakeProxy implements Proxy {
     this.#load(text);
   }
 
-  async observe(): Promise<ProxyObservation> {
+  async observe(only?: "process"): Promise<ProxyObservation> {
     await this.#call("observe");
+    if (only === "process") return { ...this.observeNow(), servers: [] };
+    this.listings += 1;
     return this.observeNow();
   }
 

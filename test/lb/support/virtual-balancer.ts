@@ -27,6 +27,7 @@ export class VirtualBalancer {
   readonly members = new Map<string, LbMember>();
   /** Services that do not answer probes. */
   readonly silent = new Set<string>();
+  readonly probed: string[] = [];
   /** Something in the status is another than before. */
   onChange: () => void = () => {};
   readonly config: BalancerConfig;
@@ -59,7 +60,10 @@ export class VirtualBalancer {
       wallClock: () => this.host.wallClock(),
       after: (delay: Millis, run: () => void) => this.host.after(delay, run),
       noteRound: (round: Applied) => this.rounds.push(round),
-      probe: async ({ ip }: ProbeQuestion) => !this.silent.has(ip),
+      probe: async ({ ip }: ProbeQuestion) => {
+        this.probed.push(ip);
+        return !this.silent.has(ip);
+      },
     };
     const shared = {
       config,
