@@ -173,10 +173,10 @@ describe.skipIf(unable).for(waysToBelieve)(
           await found(false, all.slice(0, halves.length));
         }
         tell(`held: ${holds().join(", ") || "none"}; in service: ${await stage.served()}`);
-        const before = stream.lost;
+        const since = performance.now();
         await stream.more(200);
-        // The checks, or the members, have told it by now.
-        expect(stream.lost).toBe(before);
+        // The checks, or the members, have told it by now. What was sent before may still run out of time.
+        expect(stream.report().lost.filter(({ sent }) => sent >= since)).toEqual([]);
       } finally {
         for (const host of halves) network.plug(host, true);
         await stream.stop();
