@@ -11,7 +11,7 @@ const calm: Millis = seconds(3);
 const period: Millis = minutes(5);
 
 /** What is worth a collection. */
-const worthBytes = 1.5 * 2 ** 20;
+const worthBytes = 0.75 * 2 ** 20;
 
 /** For an ack, after which no probe waits for a second; a member that is alone gets none. */
 const patience: Millis = seconds(3);

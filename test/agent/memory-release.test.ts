@@ -74,11 +74,11 @@ test("little garbage is left alone, and what has gathered slowly is found", () =
   const { collections, memory, pass, release } = process();
   release.begin();
   pass(minutes(1));
-  memory.held += megabyte;
+  memory.held += megabyte / 2;
   release.changed();
   pass(minutes(8));
   expect(collections).toHaveLength(1);
-  memory.held += megabyte;
+  memory.held += megabyte / 2;
   pass(minutes(6));
   expect(collections).toHaveLength(2);
 });
