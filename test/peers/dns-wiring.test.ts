@@ -8,7 +8,16 @@ import { missingNamespaces, missingPrograms } from "../support/programs.js";
 import { until } from "../support/wait.js";
 import { type Host, Network } from "../traffic/support/network.js";
 
-const programs = ["dnsmasq", "unbound", "musl-gcc", "go", "nginx"];
+const programs = [
+  "dnsmasq",
+  "unbound",
+  "musl-gcc",
+  "go",
+  "nginx",
+  "caddy",
+  "java",
+  "systemd-resolved",
+];
 const skipped = missingPrograms(...programs).length > 0 || missingNamespaces() !== undefined;
 
 const both = "10.77.0.11 10.77.0.12";
@@ -48,6 +57,20 @@ func main() {
     fmt.Println(ips[0], one.Port)
   }
 }`;
+
+const javaProgram = `class Names {
+  public static void main(String[] names) throws Exception {
+    for (var one : java.net.InetAddress.getAllByName(names[0])) System.out.println(one.getHostAddress());
+  }
+}`;
+
+/** With a /run of its own. Started as root it would look for a user that only its package makes. */
+const resolved = `mount -t tmpfs none /run
+install -d -o nobody /run/systemd/resolve /run/systemd/resolved.conf.d
+printf '%s\\n' '[Resolve]' DNS=127.0.0.1:8600 'Domains=~gossipd' DNSSEC=no \\
+  FallbackDNS= LLMNR=no MulticastDNS=no >/run/systemd/resolved.conf.d/gossipd.conf
+rights=+net_bind_service,+net_raw,+setpcap
+SYSTEMD_LOG_LEVEL=warning exec setpriv --reuid nobody --inh-caps $rights --ambient-caps $rights systemd-resolved`;
 
 describe.skipIf(skipped)("programs and resolvers find members by name, as docs/dns.md says", () => {
   const folder = mkdtempSync(join(tmpdir(), "gossipd-dns-"));
@@ -128,7 +151,11 @@ describe.skipIf(skipped)("programs and resolvers find members by name, as docs/d
     expect(said("./go-names", "web")).toBe("10.77.0.11 10.77.0.12 8080 8080");
   });
 
-  test("dnsmasq and unbound, also right after a change", async () => {
+  test("Java", () => {
+    expect(said("java", file("Names.java", javaProgram), "web.gossipd")).toBe(both);
+  });
+
+  test("dnsmasq, unbound and systemd-resolved, also right after a change", async () => {
     const rebind = ["--stop-dns-rebind", "--rebind-domain-ok=/gossipd/"];
     const forward = ["--no-resolv", "--server=/gossipd/127.0.0.1#8600"];
     run(
@@ -159,14 +186,15 @@ remote-control:
   control-enable: no
 `;
     run("unbound", "-d", "-c", file("unbound.conf", config));
-    const servers = ["127.0.0.1:5301", "127.0.0.1:5302"];
+    run("unshare", "--mount", "sh", "-ec", resolved);
+    const servers = ["127.0.0.1:5301", "127.0.0.1:5302", "127.0.0.53:53"];
     for (const server of servers) {
       await until(`${server} answers`, () => found(server) === both, { last: () => found(server) });
       expect(found(server, "web2.node.gossipd")).toBe("10.77.0.12");
     }
     await agents[0]?.cli(["maint", "web2"]);
     await until("the agent knows", () => found("127.0.0.1:8600") === "10.77.0.11");
-    expect(servers.map((server) => found(server))).toEqual(["10.77.0.11", "10.77.0.11"]);
+    expect(servers.map((server) => found(server))).toEqual(servers.map(() => "10.77.0.11"));
     await agents[0]?.cli(["ready", "web2"]);
   });
 
@@ -184,11 +212,42 @@ http {
   }
 }`;
     run("nginx", "-c", file("nginx.conf", config));
-    const ask = `fetch("http://127.0.0.1:8081/").then((answer) => answer.text()).then(console.log, () => {})`;
-    const seen = new Set<string>();
-    await until("both answer", () => seen.add(said(process.execPath, "-e", ask)).size > 1);
-    expect([...seen].filter(Boolean).sort().join(" ")).toBe(both);
+    expect(await serversBehind(8_081)).toBe(both);
   });
+
+  test("Caddy, which takes the ports from SRV records", async () => {
+    const config = `{
+  admin off
+  log {
+    level error
+  }
+}
+http://127.0.0.1:8082 {
+  reverse_proxy {
+    dynamic srv _web._tcp.gossipd {
+      refresh 1s
+      resolvers 127.0.0.1:8600
+    }
+    transport http {
+      resolvers 127.0.0.1:8600
+    }
+  }
+}`;
+    file("Caddyfile", config);
+    run("env", `HOME=${folder}`, "caddy", "run");
+    expect(await serversBehind(8_082)).toBe(both);
+  });
+
+  /** The first two answers that differ, of the proxy at `port`. */
+  async function serversBehind(port: number): Promise<string> {
+    const ask = `fetch("http://127.0.0.1:${port}/").then((answer) => answer.text()).then(console.log, () => {})`;
+    const seen = new Set<string>();
+    await until("both answer", () => {
+      seen.add(said(process.execPath, "-e", ask)).delete("");
+      return seen.size > 1;
+    });
+    return [...seen].sort().join(" ");
+  }
 
   test("a new member, by SRV records", async () => {
     const late = await start(
