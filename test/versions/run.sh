@@ -1,20 +1,21 @@
 #!/usr/bin/env bash
-# npm run test:versions [-- vitest's arguments]: the core of the balancer's tests with the proxies of Debian's later
-# releases. Each release gets a folder of its own, kept for the next time; needs root.
+# npm run test:versions [-- vitest's arguments]: the core of the balancer's tests and a mixed cluster, with the
+# programs of Debian's later releases. Each release gets a folder of its own, kept for the next time; needs root.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 root=${GOSSIPD_VERSIONS_DIR:-/var/cache/gossipd-versions}
 releases=(trixie sid)
 programs=(/usr/sbin/haproxy /usr/sbin/nginx /usr/sbin/keepalived)
-traffic=(samples haproxy-start haproxy-runtime haproxy-rollback nginx dns)
+traffic=(samples haproxy-start haproxy-runtime haproxy-rollback nginx dns vip)
+peers=(mixed-cluster return-elsewhere)
 
 # Made under another name, so that one that was cut off is made again.
 make_release() {
   local release=$1 include
-  [ -d "$root/$release" ] && return
-  include=$(printf '%s,' haproxy nginx-light keepalived)
+  [ -x "$root/$release/usr/bin/serf" ] && return
+  include=$(printf '%s,' haproxy nginx-light keepalived serf)
   mkdir -p "$root"
-  rm -rf "$root/$release.new"
+  rm -rf "${root:?}/$release" "$root/$release.new"
   debootstrap --variant=minbase --include="${include%,}" "$release" "$root/$release.new" >"$root/$release.log" || {
     tail -5 "$root/$release.log" >&2
     return 1
@@ -33,6 +34,8 @@ exec unshare -m "$PWD/test/versions/inside.sh" "$root/$release" "$program" "\$@"
 END
     chmod +x "$root/$release.path/${program##*/}"
   done
+  # It needs nothing of its release, and its handlers need this machine's programs.
+  ln -sf "$root/$release/usr/bin/serf" "$root/$release.path/serf"
 }
 
 for release in "${releases[@]}"; do make_release "$release" & done
@@ -45,4 +48,6 @@ for release in "${releases[@]}"; do
   echo "== $release: $(haproxy -v | head -1), $(nginx -v 2>&1), $(keepalived -v 2>&1 | head -1)"
   npx vitest run --project traffic "${traffic[@]/%/.test.ts}" "${@/%.json/-$release.json}" || status=1
 done
+echo "== Serf $(serf version | head -1)"
+npx vitest run --project peers "${peers[@]/%/.test.ts}" "${@/%.json/-serf.json}" || status=1
 exit "$status"
