@@ -290,6 +290,23 @@ describe("at rest", () => {
     expect(world.proxy.ready).toHaveLength(1_000);
   });
 
+  test("while one of them is out, each look lists them", async () => {
+    const world = await largePool();
+    world.set("web7", { tag: ["state", "maint"] });
+    await world.host.advance(1_000);
+    const before = world.proxy.listings;
+    await world.host.advance(6_000);
+    expect(world.proxy.listings - before).toBeGreaterThanOrEqual(3);
+  });
+
+  test("a driver that lists its servers in any case is believed at once", async () => {
+    const world = await largePool();
+    world.proxy.observe = async () => world.proxy.observeNow();
+    world.proxy.server("web7").state = "maint";
+    await world.host.advance(2_100);
+    expect(world.proxy.ready).toHaveLength(1_000);
+  });
+
   test("that their proxy is gone is seen by the next look", async () => {
     const world = await largePool();
     world.proxy.isAway = true;

@@ -326,7 +326,7 @@ export const topKeys = {
     "How often everything is compared even if nothing happened.",
   ),
   watchInterval: standard(duration(100), seconds(1)).describe(
-    "How often the proxy is asked whether it is still the same process, and what it serves. The latter less often beyond 100 servers: every 10 s for 1,000.",
+    "How often the proxy is asked whether it is still the same process, and what it serves. The latter less often beyond 100 servers that are all ready: every 10 s for 1,000.",
   ),
   settleTime: standard(duration(0, minutes(10)), seconds(1)).describe(
     "After a start nothing is written before the members stood still for so long,",

@@ -369,19 +369,29 @@ export class Sync {
     this.#lookAgain = steps.length > 0 ? this.#parts.config.governor.quiet : lookAgain;
   }
 
-  /** Between rounds. Of a large pool mostly only whether the same process still answers. */
+  /** Between rounds. Of a large pool mostly only whether the same processes are still there. */
   *#glance(): Work<ProxyObservation> {
-    const count = this.#observed?.servers.length ?? 0;
-    const dueAt = this.#observedAt + seconds(count / serversPerSecond);
-    if (count <= serversPerSecond || this.#parts.host.now() >= dueAt) return yield* this.#observe();
+    if (this.#needsServers()) return yield* this.#observe();
     const seen = yield* ask("observe", "process");
+    if (seen.servers.length > 0) return this.#note(seen);
     const known = this.#observed;
-    const isSame = seen.trouble === undefined && seen.process === known?.process;
-    return isSame ? { ...seen, servers: known.servers } : yield* this.#observe();
+    const filled = { ...seen, servers: known?.servers ?? [] };
+    return known !== undefined && servesSame(known, filled) ? filled : yield* this.#observe();
+  }
+
+  #needsServers(): boolean {
+    const servers = this.#observed?.servers ?? [];
+    if (servers.length <= serversPerSecond) return true;
+    // A member that is out may ask whether it is drained, and gets no old answer.
+    if (servers.some(({ node, state }) => node !== undefined && state !== "ready")) return true;
+    return this.#parts.host.now() >= this.#observedAt + seconds(servers.length / serversPerSecond);
   }
 
   *#observe(): Work<ProxyObservation> {
-    const seen = yield* ask("observe");
+    return this.#note(yield* ask("observe"));
+  }
+
+  #note(seen: ProxyObservation): ProxyObservation {
     this.#observedAt = this.#parts.host.now();
     if (this.#observed === undefined || !servesSame(this.#observed, seen)) this.#observed = seen;
     return seen;
