@@ -9,6 +9,8 @@ const { Script } = require("node:vm");
 
 const folder = join(__dirname, "node_modules/gossipd/dist/bundle/cli");
 const modules = new Map();
+/** While the image is built: the scripts by the files for their code. */
+let toKeep;
 
 /** The `require` of the program's files, which lie side by side. */
 function load(name) {
@@ -31,10 +33,25 @@ function compiled(filename) {
     `(function (exports, require, module, __filename, __dirname) {${source}\n})`,
     { filename, cachedData: existsSync(code) ? readFileSync(code) : undefined },
   );
-  if (process.env.KEEP_GOSSIPD_CODE === "yes") {
-    process.setMaxListeners(0).on("exit", () => writeFileSync(code, script.createCachedData()));
-  }
+  toKeep?.set(code, script);
   return script;
 }
 
+/** At the end, or before the agent sets flags of V8: code that is written later would fit no start. */
+function keepCode() {
+  toKeep = new Map();
+  const write = () => {
+    for (const [file, script] of toKeep ?? []) writeFileSync(file, script.createCachedData());
+    toKeep = undefined;
+  };
+  const v8 = require("node:v8");
+  const { setFlagsFromString } = v8;
+  v8.setFlagsFromString = (flags) => {
+    write();
+    setFlagsFromString(flags);
+  };
+  process.on("exit", write);
+}
+
+if (process.env.KEEP_GOSSIPD_CODE === "yes") keepCode();
 load("./main.cjs").start();

@@ -58,10 +58,12 @@ describe("what is in the image", () => {
       vm.Script = class extends vm.Script {
         constructor(...given) { super(...given); console.log("rejected:", this.cachedDataRejected); }
       };
-      process.argv.push("gossipd", "-h");
+      process.argv.push("gossipd", "run", "-h");
       require("${home}/start.cjs");`;
     const host = await hosts.start("plain");
-    expect(await host.exec(`${home}/node`, "-e", watch)).toContain("rejected: false");
+    const said = await host.exec(`${home}/node`, "-e", watch);
+    expect(said).toContain("rejected: false");
+    expect(said).not.toContain("rejected: true");
     await waitUntil("it is well", async () => (await host.tries("gossipd", "health")).isWell);
     expect(await host.logs()).not.toContain("Warning");
   });
