@@ -28,7 +28,9 @@ export class Workshop {
   /** `agent` replaces this package's own program. Throws OperatorError if there is none. */
   constructor(agent: string | undefined) {
     const own = join(packageRoot, "bin", "gossipd.js");
-    const searched = [process.env.PATH ?? "", ...systemFolders].join(delimiter);
+    const searched = [...(process.env.PATH ?? "").split(delimiter), ...systemFolders]
+      .filter((folder) => folder !== "")
+      .join(delimiter);
     const other = agent === undefined ? undefined : findInPath(agent, searched);
     if (agent !== undefined && other === undefined) {
       throw new OperatorError(`--agent ${agent}: no such program`);
