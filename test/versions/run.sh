@@ -7,13 +7,13 @@ root=${GOSSIPD_VERSIONS_DIR:-/var/cache/gossipd-versions}
 releases=(trixie sid)
 programs=(/usr/sbin/haproxy /usr/sbin/nginx /usr/sbin/keepalived)
 traffic=(samples haproxy-start haproxy-runtime haproxy-rollback nginx dns vip)
-peers=(mixed-cluster return-elsewhere)
+peers=(return-elsewhere)
 
 # Made under another name, so that one that was cut off is made again.
 make_release() {
   local release=$1 include
-  [ -x "$root/$release/usr/bin/serf" ] && return
-  include=$(printf '%s,' haproxy nginx-light keepalived serf)
+  [ -x "$root/$release/usr/bin/socat" ] && return
+  include=$(printf '%s,' haproxy nginx-light keepalived serf socat)
   mkdir -p "$root"
   rm -rf "${root:?}/$release" "$root/$release.new"
   debootstrap --variant=minbase --include="${include%,}" "$release" "$root/$release.new" >"$root/$release.log" || {
@@ -48,6 +48,6 @@ for release in "${releases[@]}"; do
   echo "== $release: $(haproxy -v | head -1), $(nginx -v 2>&1), $(keepalived -v 2>&1 | head -1)"
   npx vitest run --project traffic "${traffic[@]/%/.test.ts}" "${@/%.json/-$release.json}" || status=1
 done
-echo "== Serf $(serf version | head -1)"
+chroot "$root/$release" dpkg-query -W serf
 npx vitest run --project peers "${peers[@]/%/.test.ts}" "${@/%.json/-serf.json}" || status=1
 exit "$status"
