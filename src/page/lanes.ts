@@ -59,9 +59,9 @@ export interface Cells {
  * high as all may grow before less is shown. Names are worth a look further down, what is beside them is not.
  */
 const sizes = [
-  { detail: "full", letter: 7.4, beside: 46, least: 150, height: 54, most: 400 },
-  { detail: "name", letter: 7.4, beside: 42, least: 90, height: 34, most: 520 },
-  { detail: "small", letter: 6.6, beside: 18, least: 44, height: 23, most: 820 },
+  { detail: "full", letter: 8.9, beside: 46, least: 150, height: 54, most: 400 },
+  { detail: "name", letter: 8.9, beside: 42, least: 90, height: 34, most: 620 },
+  { detail: "small", letter: 7.1, beside: 18, least: 44, height: 23, most: 900 },
 ] as const;
 
 /** Longer names are shortened in their middle. */

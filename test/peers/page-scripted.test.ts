@@ -388,6 +388,15 @@ test.for(["light", "dark"] as const)(
   },
 );
 
+test.for([12, 60, 200])("no name of %i members is cut, at any usual width", async (count) => {
+  const page = await open(new ScriptedAgent(manyMembers(count)));
+  await page.waitForSelector(cell("web-1"));
+  for (const width of [1_280, 1_440, 1_920]) {
+    await page.setViewportSize({ width, height: 800 });
+    await expect.poll(() => page.evaluate(cutTexts)).toEqual([]);
+  }
+});
+
 const cutTexts = `[...document.querySelectorAll("main *")]
   .filter((element) => element.checkVisibility() && !element.matches(".hidden, input, select"))
   .filter((element) => getComputedStyle(element).overflowX === "hidden")
