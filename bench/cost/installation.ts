@@ -54,7 +54,11 @@ export function install(major: string): Installation {
   }
   const gossipd = join(folder, "bin/gossipd");
   const launcher = readFileSync(join(root, "docker/image/gossipd.sh"), "utf8");
-  writeFileSync(gossipd, launcher.replace(/^home=.*$/m, `home=${home}`));
+  const shared = mkdtempSync("/dev/shm/gossipd-cost-");
+  writeFileSync(
+    gossipd,
+    launcher.replace(/^home=.*$/m, `home=${home}`).replace("=/dev/shm", `=${shared}`),
+  );
   chmodSync(gossipd, 0o755);
   cpSync(join(root, "docker/image/start.cjs"), join(home, "start.cjs"));
   run("env", `PATH=${folder}/bin:${process.env.PATH}`, join(root, "docker/image/compile.sh"));
@@ -64,7 +68,9 @@ export function install(major: string): Installation {
     gossipd,
     node,
     megabytes: bytesOf(folder) / 1e6,
-    remove: () => rmSync(folder, { recursive: true }),
+    remove: () => {
+      for (const path of [folder, shared]) rmSync(path, { recursive: true });
+    },
   };
 }
 

@@ -1,12 +1,14 @@
-import { execFileSync } from "node:child_process";
+import { type ChildProcess, execFileSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 import { BenchAgent, freshNet, gossipPort, rpcPort, startAgent } from "../peers/bench-agent.js";
 import { endChild, endChildrenAtExit, startChild } from "../peers/children.js";
 import { Crowd } from "../peers/crowd.js";
+import { Group } from "../peers/group.js";
 import { type Candidate, commands, type Kind, kinds, versionOf } from "../peers/kinds.js";
 import { cpuOf, memoryOf } from "../peers/proc.js";
+import { converge } from "../peers/scenarios/converge.js";
 import { median } from "../peers/statistics.js";
 import { shown } from "../peers/tables.js";
 import { pause, until } from "../peers/waiting.js";
@@ -29,6 +31,12 @@ const settleMillis = 15_000;
 const bareNode = `const [ip] = process.argv.slice(1);
 require("node:dgram").createSocket("udp4").bind(${gossipPort}, ip);
 for (const port of [${gossipPort}, ${rpcPort}]) require("node:net").createServer().listen(port, ip);`;
+
+/** A connection and a line of output: what any client on Node.js costs at least. */
+const bareClient = `const socket = require("node:net").connect(${rpcPort}, "127.0.0.1", () => {
+  process.stdout.write("\\n");
+  socket.destroy();
+});`;
 
 interface Options {
   readonly rounds: number;
@@ -95,11 +103,13 @@ class CostRun {
       tell(`start and commands, round ${round + 1} of ${rounds}`);
       await this.#starts();
       await this.#commands();
-      for (const size of members) {
-        for (const kind of kinds) await this.#taken(kind, size);
-      }
+      await this.#bareCrowd();
       for (const kind of kinds) await this.#crowd(kind);
+      for (const kind of kinds) await this.#joining(kind);
     }
+    tell("memory of members");
+    const all = Array.from({ length: rounds }, () => kinds).flat();
+    for (const size of members) await Promise.all(all.map((kind) => this.#taken(kind, size)));
     await this.#resting();
   }
 
@@ -130,10 +140,7 @@ class CostRun {
     for (const kind of ["floor", ...kinds] as const) {
       const ip = freshNet()(1);
       const began = performance.now();
-      const child =
-        kind === "floor"
-          ? startChild([node], ["-e", bareNode, ip], { stdio: "ignore" })
-          : startAgent({ kind, name: "n1", ip });
+      const child = kind === "floor" ? this.#startBare(ip) : startAgent({ kind, name: "n1", ip });
       await until(`${kind} listens`, () => isListening(ip), 20_000, 1);
       this.#note("start until RPC answers, ms", kind, performance.now() - began);
       this.#note("the same, processor ms", kind, cpuOf(child.pid as number));
@@ -142,11 +149,12 @@ class CostRun {
   }
 
   async #commands(): Promise<void> {
-    const { gossipd } = this.#installation;
+    const { gossipd, node } = this.#installation;
     const address = "127.0.0.1";
     const agent = await BenchAgent.start({ kind: "gossipd", name: "n1", ip: address });
     try {
       this.#note("health check, processor ms", "gossipd", commandMillis(gossipd, "health"));
+      this.#note("`members`, processor ms", "floor", commandMillis(node, "-e", bareClient));
       for (const kind of kinds) {
         const value = commandMillis(...commands[kind], "members");
         this.#note("`members`, processor ms", kind, value);
@@ -173,6 +181,38 @@ class CostRun {
     } finally {
       crowd.close();
       await agent.end();
+    }
+  }
+
+  /** As many processes as {@link #crowd} has, until they only listen. */
+  async #bareCrowd(): Promise<void> {
+    const { crowd } = this.#options;
+    const net = freshNet();
+    const ips = Array.from({ length: crowd }, (_, index) => net(index + 1));
+    const began = performance.now();
+    const children = ips.map((ip) => this.#startBare(ip));
+    for (const ip of ips) await until(`${ip} listens`, () => isListening(ip), 60_000, 5);
+    this.#note(
+      `${crowd} started together until all see all, ms`,
+      "floor",
+      performance.now() - began,
+    );
+    await Promise.all(children.map(endChild));
+  }
+
+  #startBare(ip: string): ChildProcess {
+    return startChild([this.#installation.node], ["-e", bareNode, ip], { stdio: "ignore" });
+  }
+
+  /** Agents that run already. */
+  async #joining(kind: Kind): Promise<void> {
+    const group = await Group.start(kind, this.#options.crowd);
+    try {
+      for (const { value } of await converge(group)) {
+        this.#note(`${group.size} join at once until all see all, ms`, kind, value);
+      }
+    } finally {
+      await group.end();
     }
   }
 
@@ -208,11 +248,10 @@ class CostRun {
   async #resting(): Promise<void> {
     const { minutes, rounds } = this.#options;
     tell(`at rest, ${minutes.at(-1)} min`);
-    const { node } = this.#installation;
     const watched: { kind: Candidate; where: string; pid: number }[] = [];
     for (let round = 0; round < rounds; round += 1) {
       const ip = freshNet();
-      const bare = startChild([node], ["-e", bareNode, ip(1)], { stdio: "ignore" });
+      const bare = this.#startBare(ip(1));
       watched.push({ kind: "floor", where: "alone", pid: bare.pid as number });
       for (const kind of kinds) {
         const lone = await BenchAgent.start({ kind, name: "n1", ip: freshNet()(1) });
@@ -263,7 +302,7 @@ function commandMillis(...command: readonly string[]): number {
   const script = `TIMEFORMAT='%U %S'; time for one in {1..${repeats}}; do "$@" >&3 2>&3 || exit 1; done 3>/dev/null`;
   const said = execFileSync("bash", ["-c", `{ ${script}; } 2>&1`, "bash", ...command], {
     encoding: "utf8",
-    env: { ...process.env, LC_ALL: "C" },
+    env: { ...process.env, LC_ALL: "C", GOSSIPD_RPC_ADDR: `127.0.0.1:${rpcPort}` },
   });
   const [user = Number.NaN, system = Number.NaN] = said.trim().split(" ").map(Number);
   return ((user + system) * 1_000) / repeats;

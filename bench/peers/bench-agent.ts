@@ -37,6 +37,8 @@ export function startAgent({ kind, name, ip, args = [] }: AgentOptions): ChildPr
   return startChild(commands[kind], ["agent", ...own, ...args], {
     // What a handler writes by a relative name must not land in the sources.
     cwd: tmpdir(),
+    // With it the image's agent renews the file for health checks.
+    env: { ...process.env, GOSSIPD_RPC_ADDR: `${ip}:${rpcPort}` },
     stdio: ["ignore", "ignore", "pipe"],
   });
 }
