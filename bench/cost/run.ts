@@ -6,7 +6,7 @@ import { BenchAgent, freshNet, gossipPort, rpcPort, startAgent } from "../peers/
 import { endChild, endChildrenAtExit, startChild } from "../peers/children.js";
 import { Crowd } from "../peers/crowd.js";
 import { Group } from "../peers/group.js";
-import { type Candidate, commands, type Kind, kinds, versionOf } from "../peers/kinds.js";
+import { type Candidate, commands, type Kind, kinds } from "../peers/kinds.js";
 import { cpuOf, memoryOf } from "../peers/proc.js";
 import { converge } from "../peers/scenarios/converge.js";
 import { median } from "../peers/statistics.js";
@@ -120,7 +120,7 @@ class CostRun {
       [title, ...[serf, floor, gossipd].map(cell)].join(" | "),
     );
     return [
-      `| Medians of ${this.#options.rounds} | Serf ${versionOf("serf").replace(/^\D*/, "")} | Node.js ${version}, bare | gossipd |`,
+      `| Medians of ${this.#options.rounds} | Serf | Node.js ${version}, bare | gossipd |`,
       "| --- | ---: | ---: | ---: |",
       ...lines.map((line) => `| ${line} |`),
       `| what \`COPY --from=gossipd\` adds, MB | – | – | ${megabytes.toFixed(0)} |`,

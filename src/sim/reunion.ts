@@ -7,7 +7,7 @@ import { World, type WorldNode } from "./world.js";
 
 export interface ReunionReport {
   readonly members: number;
-  /** How long it took after the last start until all who live saw each other; infinite: too long. */
+  /** How long it took after the last start or end until all who live saw each other; infinite: too long. */
   readonly togetherAfter: Millis;
   /** Whom the agent sees that was to stay by itself. */
   readonly apart: readonly string[];
@@ -39,9 +39,9 @@ class Reunion {
   readonly #nodes: readonly WorldNode[];
   readonly #graph: SeedGraph;
   readonly #story: string[] = [];
-  /** When the last end or start is due, and when the last start was. */
+  /** When the last end or start is due, and when the last one was. */
   #busyUntil: Instant = 0;
-  #lastStart: Instant = 0;
+  #lastChange: Instant = 0;
   /** Since when all who live have seen each other; undefined: they do not. */
   #togetherSince: Instant | undefined;
 
@@ -70,7 +70,7 @@ class Reunion {
     const since = this.#togetherSince ?? Number.POSITIVE_INFINITY;
     return {
       members: this.#nodes.length,
-      togetherAfter: Math.max(0, since - this.#lastStart),
+      togetherAfter: Math.max(0, since - this.#lastChange),
       apart: (apart.process?.serf.members() ?? []).flatMap(({ name }) =>
         name === apart.name ? [] : [name],
       ),
@@ -120,6 +120,7 @@ class Reunion {
     const { process } = node;
     if (process?.runs !== true || process.serf.state !== "alive") return;
     this.#tell(`${node.name}: ${way}`);
+    this.#lastChange = this.#world.now;
     if (way !== "leave") {
       this.#world.crash(node, "kept", way === "lose");
       return;
@@ -136,7 +137,7 @@ class Reunion {
     this.#world.at(when, () => {
       if (node.process?.up === true) return;
       this.#tell(`${node.name}: start`);
-      this.#lastStart = when;
+      this.#lastChange = when;
       const process = this.#world.start(node, { elsewhere: this.#random.next() < 0.2 });
       this.#world.feed(process, (now) =>
         process.serf.joinSeeds(now, {
