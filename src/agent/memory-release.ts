@@ -48,7 +48,8 @@ export class MemoryRelease implements AgentPart {
 
   changed(): void {
     this.#changedAt = this.#parts.now();
-    if (this.#dueAt > this.#changedAt + calm) this.#lookIn(calm);
+    if (this.#awaitsAck || this.#dueAt > this.#changedAt + calm) this.#lookIn(calm);
+    this.#awaitsAck = false;
   }
 
   /** A probe was answered, and the next one is some time off. */

@@ -56,6 +56,16 @@ test("an agent that is alone waits for no answer", () => {
   expect(collections).toEqual([seconds(6)]);
 });
 
+test("a join while it waits for an answer puts the collection off", () => {
+  const { collections, pass, release } = process();
+  release.begin();
+  pass(seconds(4));
+  release.changed();
+  release.noteAck();
+  pass(seconds(10));
+  expect(collections).toEqual([seconds(10)]);
+});
+
 test("it waits until nobody joins any more", () => {
   const { collections, memory, pass, release } = process();
   release.begin();
