@@ -219,3 +219,12 @@ test("what happened long before has a cause of its own", () => {
   const causes = explain("web", accounts, plainWords).episodes.map(({ verdict }) => verdict.cause);
   expect(causes).toEqual(["process-gone", "path"]);
 });
+
+test("a member that stands still right after its first start was not restarted", () => {
+  const place = { node: "web", address: "10.0.0.4:7946" };
+  const came: Deed = { kind: "appeared", ...place, incarnation: 1 };
+  const back: Deed = { ...came, incarnation: 2, before: "failed" };
+  const own = account("web", [{ kind: "started", ...place }]);
+  expect(why(own, account("a", [came, probe({ tcp: "silent" }), back]))?.cause).toBe("paused");
+  expect(why(own, account("a", [back]))?.cause).toBe("restarted");
+});

@@ -50,6 +50,8 @@ class Stage {
     await Promise.all(names.map((name, index) => this.start(name, index)));
     const all = Object.fromEntries(names.map((name) => [name, "Join"] as const));
     for (const agent of this.agents.values()) await this.shows(all, agent);
+    // The faults are those of a group that runs, however fast it has formed.
+    expect(await this.asked.cli(["wait", "-settled"], "gossipd")).toMatchObject({ code: 0 });
   }
 
   async start(name: string, index: number): Promise<Agent> {

@@ -242,7 +242,11 @@ function wasThereBefore(evidence: Evidence, { at: start }: Testimony<"started">)
   if (signs || answered) return true;
   const soon = (at: WallTime): boolean => at >= start - clockFault && at <= start + arrival;
   const arrivals = evidence.all("appeared").filter(({ at }) => soon(at));
-  if (arrivals.length > 0) return arrivals.some(({ deed }) => deed.before !== undefined);
+  // A member to which it was new may lose it and see it return, all soon after this start.
+  const newTo = new Set(
+    arrivals.flatMap(({ deed, from }) => (deed.before === undefined ? from : [])),
+  );
+  if (arrivals.length > 0) return arrivals.some(({ from }) => !newTo.has(from));
   // Its numbers begin anew, and the others answer that they know higher ones.
   return evidence.all("accused").some(({ at }) => soon(at));
 }
