@@ -228,3 +228,18 @@ test("a member that stands still right after its first start was not restarted",
   expect(why(own, account("a", [came, probe({ tcp: "silent" }), back]))?.cause).toBe("paused");
   expect(why(own, account("a", [back]))?.cause).toBe("restarted");
 });
+
+test("pings that were under way when a cut was mended tell of no one-way cut", () => {
+  const lost = probe({ tcp: "unreachable", took: 1_500 });
+  const heard = probe({ tcp: "unreachable", took: 1_500, heard: true });
+  const back: Deed = {
+    kind: "appeared",
+    node: "web",
+    address: "10.0.0.4:7946",
+    incarnation: 2,
+    before: "failed",
+  };
+  const causeOf = (...deeds: Deed[]) => why(account("a", deeds), account("b", deeds))?.cause;
+  expect(causeOf(lost, heard, back)).toBe("one-way");
+  expect(causeOf(lost, back, heard)).not.toBe("one-way");
+});

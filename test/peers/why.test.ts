@@ -158,6 +158,8 @@ describe.skipIf(unable).concurrent("what is said of", () => {
     const stage = await open(["a", "b", "c", "left", "killed"]);
     stage.agent("left").signal("SIGINT");
     await stage.shows({ left: "Leave" });
+    // Or it may be the one that finds the other dead, and take what it saw along.
+    await stage.agent("left").exited;
     stage.agent("killed").signal("SIGKILL");
     await stage.shows({ killed: "Failed" });
     await stage.blames("left", { cause: "left", confidence: "certain", end: null });

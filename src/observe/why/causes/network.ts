@@ -28,7 +28,11 @@ export const heardHere: Rule = (evidence, words) => {
   const name = words.name(node);
   const heard = evidence
     .all("probe")
-    .filter(({ deed }) => deed.heard === true && isBarred(deed.tcp) && deed.outcome === "lost");
+    .filter(({ deed }) => deed.heard === true && isBarred(deed.tcp) && deed.outcome === "lost")
+    // A ping that was under way when the cut was mended is lost, and the member is heard meanwhile.
+    .filter(
+      ({ at, deed }) => (evidence.wellAfter(at - deed.took) ?? Number.POSITIVE_INFINITY) > at,
+    );
   const count = heard.reduce((sum, { times }) => sum + times, 0);
   const accusations = evidence.heardAccusing;
   const deaf = evidence.ownLosses.some(({ unheard }) => unheard);
