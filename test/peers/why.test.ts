@@ -226,6 +226,8 @@ describe.skipIf(unable).concurrent("what is said of", () => {
     const mend = stage.network.lose(...others.map((from) => ({ from, to: web })));
     await stage.shows({ web: "Failed" });
     await stage.blames("web", { cause: "one-way" });
+    // What is heard of it just before the cut ends could as well have come just after.
+    await stage.shows({ a: "Failed", b: "Failed", c: "Failed" }, stage.agent("web"));
     mend();
     await stage.shows({ web: "Join" });
     const { cause } = await stage.blames("web", { cause: "one-way" });
