@@ -1,5 +1,6 @@
 import { execFile, spawn } from "node:child_process";
-import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdtempSync, readFileSync, writeFileSync } from "node:fs";
+import { rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { RawClient } from "../rpc/raw-client.js";
@@ -56,7 +57,8 @@ export async function surfaceOf(root: string): Promise<readonly string[]> {
     return [...new Set(parts.flat())].sort();
   } finally {
     agent.kill("SIGKILL");
-    rmSync(folder, { recursive: true });
+    // A handler may outlive the agent, and still write there.
+    await rm(folder, { recursive: true, force: true, maxRetries: 5 });
   }
 }
 
