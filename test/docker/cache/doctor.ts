@@ -29,11 +29,14 @@ export interface Command {
   readonly command: string;
 }
 
-/** The commands among the remedies; alternatives are none. */
+/**
+ * The commands among the remedies. Alternatives are none, nor is the pointer to the log that comes with a program
+ * which is just being started again.
+ */
 export function commandsOf(faults: readonly Finding[]): readonly Command[] {
   return faults.flatMap(({ remedy }) =>
     remedy.flatMap((line) => {
-      const [, service, command] = /^on ([\w-]+): (.+)$/s.exec(line) ?? [];
+      const [, service, command] = /^on ([\w-]+): (?!what it said)(.+)$/s.exec(line) ?? [];
       return service === undefined || command === undefined ? [] : [{ service, command }];
     }),
   );
