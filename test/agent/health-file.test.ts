@@ -2,7 +2,7 @@ import { spawnSync } from "node:child_process";
 import { randomInt } from "node:crypto";
 import { existsSync, readFileSync, renameSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
-import { expect, onTestFinished, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { HealthFile } from "../../src/agent/health-file.js";
 import type { HealthFacts } from "../../src/observe/health.js";
 import { asOrdinaryUser } from "./ordinary-user.js";
@@ -53,10 +53,12 @@ test("-ready has a line of its own, and other flags are for the agent", () => {
   expect(run("health", "-timeout", "1s")).toEqual(asks);
 });
 
-test("what changes is there at once after a rest", async () => {
+test("what changes is there at once after a rest", () => {
+  vi.useFakeTimers({ toFake: ["performance"] });
+  onTestFinished(() => void vi.useRealTimers());
   const { become, run } = agent({ state: "starting" });
   expect(run("health").status).toBe(1);
-  await new Promise((resolve) => setTimeout(resolve, 100));
+  vi.advanceTimersByTime(100);
   become("ready");
   expect(run("health").status).toBe(0);
 });

@@ -378,13 +378,16 @@ test("one that ends while its agent waits for a silent seed is not taken for rea
   silent.close();
 });
 
-test("an agent that cannot join ends its application", async ({ folder, script }) => {
-  const file = join(folder, "pid");
-  const own = script(`echo $$ > ${file}; exec sleep 60`, {
-    flags: ["-join=127.0.0.1:1"],
+test("an agent that cannot join ends its application", async ({ script }) => {
+  // The seed hangs up once the application has said who it is.
+  const seed = createServer((caller) => own.untilWritten("I am ").then(() => caller.destroy()));
+  await new Promise<void>((resolve) => seed.listen(0, "127.0.0.1", resolve));
+  const own = script('echo I "am" $$; exec sleep 60', {
+    flags: ["-profile=lan", `-join=127.0.0.1:${(seed.address() as AddressInfo).port}`],
   });
   expect(await own.exited).toBe(1);
-  expect(runs(Number(readFileSync(file, "utf8")))).toBe(false);
+  seed.close();
+  expect(runs(Number(own.stdout.replace("I am ", "")))).toBe(false);
 });
 
 test("an agent that is killed leaves no orphan", async ({ folder, script }) => {
@@ -409,7 +412,7 @@ test("nor does one that is killed while its application starts, and what left th
       until test -s daemon; do sleep 0.02; done
       exit 1
     fi
-    kill -KILL "$PPID"; echo $$ > application; ${deaf}`;
+    echo $$ > application; kill -KILL "$PPID"; ${deaf}`;
   const own = run(["sh", "-c", app], { flags: ["-restart=always"] });
   await own.exited;
   await until("the application is gone", () => !runs(pidIn("application")));

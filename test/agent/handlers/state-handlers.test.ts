@@ -4,6 +4,7 @@ import { StateHandlers } from "../../../src/agent/handlers/state-handlers.js";
 import { TimerQueue } from "../../../src/base/timers.js";
 import type { Instant } from "../../../src/base/units.js";
 import type { Member } from "../../../src/serf/events.js";
+import { until } from "../../support/wait.js";
 import { keptLog, member } from "../handler-events.js";
 import { hubWith } from "../handler-scripts.js";
 
@@ -369,7 +370,6 @@ describe("a real script", () => {
       { members: () => members },
     );
     gate("gate");
-    const { until } = await import("../../support/wait.js");
     await until("it runs", () => written("pid") !== "");
     await hub.stop();
     await runs(1);

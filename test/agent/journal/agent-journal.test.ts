@@ -16,7 +16,7 @@ test("an agent that is killed while a handler runs: the next one knows, and has 
 }) => {
   const path = (name: string): string => join(directory, name);
   writeFileSync(path("key"), key);
-  const body = `cat >>${path("in")}; cat ${path("key")}; echo $$ >${path("pid")}; test -e ${path("fixed")} || exec sleep 60`;
+  const body = `cat >>${path("in")}; cat ${path("key")}; echo $$ >${path("new")}; mv ${path("new")} ${path("pid")}; test -e ${path("fixed")} || exec sleep 60`;
   const args = [
     `-event-handler=retry:member-leave=${body}`,
     `-handler-journal=${path("journal")}`,
