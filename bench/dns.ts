@@ -1,11 +1,12 @@
 import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { encode } from "dns-packet";
-import { BenchAgent, freshNet } from "./peers/bench-agent.js";
-import { endChildrenAtExit } from "./peers/children.js";
+import { freshNet } from "#kit/loopback.js";
+import { exitAtSignals } from "#kit/program.js";
+import { pause } from "#kit/waiting.js";
+import { BenchAgent } from "./peers/bench-agent.js";
 import { Crowd } from "./peers/crowd.js";
 import { cpuOf } from "./peers/proc.js";
-import { pause } from "./peers/waiting.js";
 
 const port = 8_600;
 const members = 10;
@@ -20,7 +21,7 @@ const cases = [
 
 /** What answers cost an agent on loopback, and how late its timers come meanwhile. */
 export async function benchDns(): Promise<void> {
-  endChildrenAtExit();
+  exitAtSignals();
   process.stdout.write(
     "| type | questions/s | answers/s | % of a core | loop delay, p99 ms |\n|---|---:|---:|---:|---:|\n",
   );

@@ -1,13 +1,14 @@
-import type { ChildProcess } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
+import { AgentProgram } from "#kit/agent-program.js";
+import { freshIp } from "#kit/loopback.js";
+import { exitAtSignals, type Program } from "#kit/program.js";
+import { pause } from "#kit/waiting.js";
 import { median, printRatios } from "./measure.js";
-import { endChild, endChildrenAtExit, startChild } from "./peers/children.js";
 import { memoryOf } from "./peers/proc.js";
-import { pause } from "./peers/waiting.js";
 
 export const observeUsage = `       npm run bench -- observe [--rounds 5] [--idle 60] [--beside PROGRAM]
 `;
@@ -35,14 +36,14 @@ export async function benchObserve(args: readonly string[]): Promise<void> {
       beside: { type: "string" },
     },
   });
-  endChildrenAtExit();
+  exitAtSignals();
   const folder = mkdtempSync(join(tmpdir(), "gossipd-bench-"));
   const candidates: Candidate[] = ["without", "on", "asked"];
   if (values.beside !== undefined) candidates.push("beside");
   const found = new Map<Candidate, number[]>(candidates.map((one) => [one, []]));
   for (let round = 0; round < Number(values.rounds); round += 1) {
-    const agents = candidates.map((candidate, index) => {
-      const ip = `127.${60 + (process.pid % 180)}.${round % 256}.${10 + index}`;
+    const agents = candidates.map((candidate) => {
+      const ip = freshIp();
       const bin = candidate === "beside" ? (values.beside ?? program) : program;
       return { candidate, ip, child: startAgent(bin, candidate, ip, folder) };
     });
@@ -50,8 +51,8 @@ export async function benchObserve(args: readonly string[]): Promise<void> {
     for (const { candidate, ip } of agents) if (candidate === "asked") await visit(ip);
     await pause(Number(values.idle) * 1_000);
     for (const { candidate, child } of agents) {
-      found.get(candidate)?.push(memoryOf(child.pid as number).rss);
-      await endChild(child);
+      found.get(candidate)?.push(memoryOf(child.pid).rss);
+      await child.kill();
     }
   }
   rmSync(folder, { recursive: true });
@@ -61,7 +62,7 @@ export async function benchObserve(args: readonly string[]): Promise<void> {
   printRatios(`Memory of one agent, medians of ${values.rounds}`, "MB", medians, "without");
 }
 
-function startAgent(bin: string, candidate: Candidate, ip: string, folder: string): ChildProcess {
+function startAgent(bin: string, candidate: Candidate, ip: string, folder: string): Program {
   const journal = join(folder, ip);
   const serving = [
     `-http-addr=${ip}:${httpPort}`,
@@ -69,12 +70,14 @@ function startAgent(bin: string, candidate: Candidate, ip: string, folder: strin
     `-handler-journal=${journal}`,
   ];
   const isServing = candidate === "on" || candidate === "asked";
-  const own = [`-node=${candidate}`, `-bind=${ip}:7946`, `-rpc-addr=${ip}:7373`];
-  return startChild(
-    [process.execPath, bin],
-    ["agent", ...own, "-event-handler=user:none=true", ...(isServing ? serving : [])],
-    { stdio: "ignore", env: { ...process.env, ...(isServing ? { GOSSIPD_HTTP_TOKEN: "x" } : {}) } },
-  );
+  return new AgentProgram([process.execPath, bin, "agent"], {
+    name: candidate,
+    ip,
+    args: ["-event-handler=user:none=true", ...(isServing ? serving : [])],
+    env: isServing ? { GOSSIPD_HTTP_TOKEN: "x" } : {},
+    cwd: process.cwd(),
+    stdout: "ignore",
+  });
 }
 
 /** What a browser asks for that shows the page, and a Prometheus. */

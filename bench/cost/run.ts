@@ -1,9 +1,12 @@
-import { type ChildProcess, execFileSync } from "node:child_process";
+import { execFileSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
-import { BenchAgent, freshNet, gossipPort, rpcPort, startAgent } from "../peers/bench-agent.js";
-import { endChild, endChildrenAtExit, startChild } from "../peers/children.js";
+import { gossipPort, rpcPort } from "#kit/agent-program.js";
+import { freshNet } from "#kit/loopback.js";
+import { exitAtSignals, Program } from "#kit/program.js";
+import { pause, until } from "#kit/waiting.js";
+import { BenchAgent, startAgent } from "../peers/bench-agent.js";
 import { Crowd } from "../peers/crowd.js";
 import { Group } from "../peers/group.js";
 import { type Candidate, commands, type Kind, kinds } from "../peers/kinds.js";
@@ -11,7 +14,6 @@ import { cpuOf, memoryOf } from "../peers/proc.js";
 import { converge } from "../peers/scenarios/converge.js";
 import { median } from "../peers/statistics.js";
 import { shown } from "../peers/tables.js";
-import { pause, until } from "../peers/waiting.js";
 import { type Installation, install } from "./installation.js";
 
 export const costUsage = `       npm run bench -- cost [--node 24] [--rounds 5] [--minutes 1,5,20] [--members 1000,10000] [--crowd 30] [--write]
@@ -60,7 +62,7 @@ export async function benchCost(args: readonly string[]): Promise<void> {
     },
   });
   const numbers = (text: string): number[] => text.split(",").map(Number);
-  endChildrenAtExit();
+  exitAtSignals();
   const installation = install(values.node);
   process.once("exit", () => installation.remove());
   process.env.GOSSIPD = installation.gossipd;
@@ -141,10 +143,10 @@ class CostRun {
       const ip = freshNet()(1);
       const began = performance.now();
       const child = kind === "floor" ? this.#startBare(ip) : startAgent({ kind, name: "n1", ip });
-      await until(`${kind} listens`, () => isListening(ip), 20_000, 1);
+      await until(`${kind} listens`, () => isListening(ip), { timeout: 20_000, every: 1 });
       this.#note("start until RPC answers, ms", kind, performance.now() - began);
-      this.#note("the same, processor ms", kind, cpuOf(child.pid as number));
-      await endChild(child);
+      this.#note("the same, processor ms", kind, cpuOf(child.pid));
+      await child.kill();
     }
   }
 
@@ -191,17 +193,18 @@ class CostRun {
     const ips = Array.from({ length: crowd }, (_, index) => net(index + 1));
     const began = performance.now();
     const children = ips.map((ip) => this.#startBare(ip));
-    for (const ip of ips) await until(`${ip} listens`, () => isListening(ip), 60_000, 5);
+    for (const ip of ips)
+      await until(`${ip} listens`, () => isListening(ip), { timeout: 60_000, every: 5 });
     this.#note(
       `${crowd} started together until all see all, ms`,
       "floor",
       performance.now() - began,
     );
-    await Promise.all(children.map(endChild));
+    await Promise.all(children.map((child) => child.kill()));
   }
 
-  #startBare(ip: string): ChildProcess {
-    return startChild([this.#installation.node], ["-e", bareNode, ip], { stdio: "ignore" });
+  #startBare(ip: string): Program {
+    return new Program("Node.js", [this.#installation.node, "-e", bareNode, ip]);
   }
 
   /** Agents that run already. */
@@ -241,7 +244,10 @@ class CostRun {
   async #sees(agent: BenchAgent, count: number): Promise<void> {
     const members = async (): Promise<boolean> =>
       (await agent.rpc.stats()).get("serf")?.get("members") === String(count);
-    await until(`${agent.kind} ${agent.name} sees ${count}`, members, 120_000, 50);
+    await until(`${agent.kind} ${agent.name} sees ${count}`, members, {
+      timeout: 120_000,
+      every: 50,
+    });
   }
 
   /** All at the same time: alone and in clusters. */
@@ -252,7 +258,7 @@ class CostRun {
     for (let round = 0; round < rounds; round += 1) {
       const ip = freshNet();
       const bare = this.#startBare(ip(1));
-      watched.push({ kind: "floor", where: "alone", pid: bare.pid as number });
+      watched.push({ kind: "floor", where: "alone", pid: bare.pid });
       for (const kind of kinds) {
         const lone = await BenchAgent.start({ kind, name: "n1", ip: freshNet()(1) });
         watched.push({ kind, where: "alone", pid: lone.pid });

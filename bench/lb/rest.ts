@@ -1,11 +1,11 @@
 import { createServer } from "node:http";
+import { freshNet } from "#kit/loopback.js";
+import { pause, until } from "#kit/waiting.js";
 import { recommendedConfig } from "#traffic/haproxy.js";
 import { Stage, webPort } from "#traffic/stage.js";
-import { freshNet } from "../peers/bench-agent.js";
 import { Crowd } from "../peers/crowd.js";
 import { cpuOf } from "../peers/proc.js";
 import { median } from "../peers/statistics.js";
-import { pause, until } from "../peers/waiting.js";
 
 const cases = [
   { servers: 3, megabytes: 0 },
@@ -42,7 +42,7 @@ async function measure(servers: number, megabytes: number): Promise<number> {
     await crowd.open();
     await crowd.enter(stage.balancer.ip);
     const isServed = async (): Promise<boolean> => (await stage.served()).length === servers;
-    await until(`${servers} are served`, isServed, 180_000, 500);
+    await until(`${servers} are served`, isServed, { timeout: 180_000, every: 500 });
     await pause(settleMillis);
     const { pid } = stage.balancer.child;
     const shares: number[] = [];

@@ -1,9 +1,9 @@
 import { cpus } from "node:os";
 import { parseArgs } from "node:util";
+import { waitUntil } from "#kit/waiting.js";
 import { Load } from "#traffic/load-client.js";
 import { reportLine } from "#traffic/load-record.js";
 import { Stage, type StageOptions } from "#traffic/stage.js";
-import { waitUntil } from "#traffic/waiting.js";
 import { shown } from "../peers/tables.js";
 
 export const lbUsage = `       npm run bench -- lb [--rounds N] [--only NAME,...] [--markdown]

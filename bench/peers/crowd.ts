@@ -1,12 +1,12 @@
 import { createSocket, type Socket } from "node:dgram";
 import { once } from "node:events";
 import { connect, createServer, type Server } from "node:net";
+import { gossipPort } from "#kit/agent-program.js";
 import { openPacket } from "#wire/envelope.js";
 import { decodePacket, encodePacketMessage } from "#wire/packet.js";
 import { encodeSerfMessage, encodeTags } from "#wire/serf-codec.js";
 import { StreamReader, type StreamSealing, sealStream } from "#wire/stream.js";
 import type { PushedMember } from "#wire/swim-messages.js";
-import { gossipPort } from "./bench-agent.js";
 
 /** memberlist's and Serf's protocol versions, as both programs announce them. */
 const versions = Uint8Array.of(1, 5, 2, 2, 5, 5);

@@ -1,7 +1,9 @@
-import { BenchAgent, freshNet, gossipPort } from "./bench-agent.js";
+import { gossipPort } from "#kit/agent-program.js";
+import { freshNet } from "#kit/loopback.js";
+import { holds, pause } from "#kit/waiting.js";
+import { BenchAgent } from "./bench-agent.js";
 import type { Kind } from "./kinds.js";
 import { MemberWatch } from "./member-watch.js";
-import { holds, pause } from "./waiting.js";
 
 /** So many are started at once: more would only wait for the processor. */
 const batch = 5;

@@ -1,8 +1,8 @@
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
+import { rpcPort } from "#kit/agent-program.js";
+import { within } from "#kit/waiting.js";
 import { packValues, ValueReader } from "#rpc/framing.js";
-import { rpcPort } from "./bench-agent.js";
-import { within } from "./waiting.js";
 
 /** Always the same, so that answers are of the same length. */
 const seq = 7;

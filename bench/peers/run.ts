@@ -1,6 +1,7 @@
 import { writeFileSync } from "node:fs";
 import { cpus } from "node:os";
-import { endChildrenAtExit } from "./children.js";
+import { exitAtSignals } from "#kit/program.js";
+import { within } from "#kit/waiting.js";
 import type { Sample } from "./figures.js";
 import { Group } from "./group.js";
 import { type Kind, kinds, versionOf } from "./kinds.js";
@@ -20,7 +21,6 @@ import { stall } from "./scenarios/stall.js";
 import { cli, start } from "./scenarios/start.js";
 import { Sheet } from "./sheet.js";
 import { failureLines, markdownTable, textTable } from "./tables.js";
-import { within } from "./waiting.js";
 
 const loneScenarios: readonly LoneScenario[] = [start, cli, alone, handler, members];
 
@@ -50,7 +50,7 @@ export async function benchPeers(args: readonly string[]): Promise<number> {
     process.stderr.write(`${peersUsage}names: ${names.join(", ")}\n`);
     return 1;
   }
-  endChildrenAtExit();
+  exitAtSignals();
   const run = new Run(options);
   await run.all();
   return run.conclude();

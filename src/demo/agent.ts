@@ -1,22 +1,15 @@
 import type { Millis } from "../base/units.js";
-import type { Children, DemoProcess } from "./children.js";
-import { untilReady } from "./patience.js";
+import { AgentProgram, type AgentProgramOptions } from "../kit/agent-program.js";
+import type { Program } from "../kit/program.js";
 import type { Workshop } from "./workshop.js";
 
 /** How long an agent may take to start and to join. */
 const startBound: Millis = 15_000;
 
-export interface DemoAgentOptions {
-  readonly name: string;
-  readonly ip: string;
-  readonly port: number;
+export interface DemoAgentOptions extends AgentProgramOptions {
   readonly rpcPort: number;
-  readonly tags: Readonly<Record<string, string>>;
-  /** The `ip:port` of a member; undefined for the first. */
-  readonly join?: string;
   /** The event handler's command line, and what it finds in its environment. */
   readonly handler?: { readonly command: string; readonly env: Readonly<Record<string, string>> };
-  readonly onLine?: (line: string) => void;
 }
 
 /** What an agent's log says of the members. */
@@ -52,31 +45,12 @@ export function readComplaint(line: string): string | undefined {
 }
 
 /** Starts an agent process and waits until it runs and, if it was to join, has joined. */
-export async function startAgent(
-  children: Children,
-  workshop: Workshop,
-  options: DemoAgentOptions,
-): Promise<DemoProcess> {
-  const said = { running: false, joined: options.join === undefined };
-  const rpc = `${options.ip}:${options.rpcPort}`;
-  const child = children.start(`agent ${options.name}`, workshop.gossipd, agentArgs(options), {
-    env: { PATH: workshop.path, SERF_RPC_ADDR: rpc, ...options.handler?.env },
-    onLine: (line) => {
-      if (line.includes("agent running!")) said.running = true;
-      if (line.includes("Join completed.")) said.joined = true;
-      options.onLine?.(line);
-    },
-  });
-  await untilReady(child, () => said.running && said.joined, startBound);
-  return child;
-}
-
-function agentArgs(options: DemoAgentOptions): string[] {
-  const { name, ip, port, rpcPort, tags, join, handler } = options;
-  const args = ["agent", "-node", name, "-bind", `${ip}:${port}`];
-  args.push("-rpc-addr", `${ip}:${rpcPort}`);
-  for (const [tag, value] of Object.entries(tags)) args.push("-tag", `${tag}=${value}`);
-  if (join !== undefined) args.push("-join", join);
-  if (handler !== undefined) args.push("-event-handler", handler.command, "-log-level", "debug");
-  return args;
+export function startAgent(workshop: Workshop, options: DemoAgentOptions): Promise<Program> {
+  const { handler, ip, rpcPort } = options;
+  return new AgentProgram([workshop.gossipd, "agent"], {
+    ...options,
+    args: handler === undefined ? [] : ["-event-handler", handler.command, "-log-level", "debug"],
+    env: { PATH: workshop.path, SERF_RPC_ADDR: `${ip}:${rpcPort}`, ...handler?.env },
+    leadsGroup: true,
+  }).started(startBound);
 }

@@ -1,23 +1,18 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { shellQuoted } from "../base/shell-words.js";
-import type { Children } from "./children.js";
+import { Program } from "../kit/program.js";
 import { ask, type DemoProxy, type Listen, startBound } from "./load-balancer.js";
-import { untilReady } from "./patience.js";
 import { demoProgram, packageRoot, type Workshop } from "./workshop.js";
 
 /** Starts the built-in balancer as a process of its own. */
-export async function startBuiltin(
-  children: Children,
-  workshop: Workshop,
-  listen: Listen,
-): Promise<DemoProxy> {
+export async function startBuiltin(workshop: Workshop, listen: Listen): Promise<DemoProxy> {
   const { ip, port, statusPort } = listen;
   const list = workshop.file("backends");
   writeFileSync(list, "");
   const args = [demoProgram, "balancer", ip, String(port), String(statusPort), list];
-  const child = children.start("built-in balancer", process.execPath, args);
-  await untilReady(child, () => child.lastLines.includes("listening"), startBound);
+  const child = new Program("built-in balancer", [process.execPath, ...args], { leadsGroup: true });
+  await child.becomes("is ready", () => child.stdout.includes("listening"), startBound);
   return {
     title: "The demo's own balancer",
     handler: {

@@ -1,8 +1,7 @@
+import { freePort } from "../kit/loopback.js";
 import { readComplaint, readNews, startAgent } from "./agent.js";
-import type { Children } from "./children.js";
 import { after, type ClusterChange, type ExpectedServers } from "./expectation.js";
 import type { DemoProxy } from "./load-balancer.js";
-import type { Loopback } from "./loopback.js";
 import { WebNode, type WebNodePlace } from "./web-node.js";
 import type { Workshop } from "./workshop.js";
 
@@ -23,9 +22,9 @@ export interface PlacedChange {
 }
 
 export interface ClusterParts {
-  readonly children: Children;
   readonly workshop: Workshop;
-  readonly loopback: Loopback;
+  /** The loopback address of host 1 to 254. */
+  readonly addressOf: (host: number) => string;
   readonly proxy: DemoProxy;
   /** SIGTERM, or what makes the agent leave that stands in for gossipd. */
   readonly leaveSignal: NodeJS.Signals;
@@ -69,14 +68,14 @@ export class Cluster {
   }
 
   async startBalancerAgent(): Promise<void> {
-    const { children, workshop, loopback, proxy, tell } = this.#parts;
-    const ip = loopback.address(balancerHost);
-    const port = await loopback.freePort(ip);
-    await startAgent(children, workshop, {
+    const { workshop, addressOf, proxy, tell } = this.#parts;
+    const ip = addressOf(balancerHost);
+    const port = await freePort(ip);
+    await startAgent(workshop, {
       name: "balancer",
       ip,
       port,
-      rpcPort: await loopback.freePort(ip),
+      rpcPort: await freePort(ip),
       tags: { role: "balancer" },
       handler: proxy.handler,
       onLine: (line) => {
@@ -104,9 +103,9 @@ export class Cluster {
 
   /** The part of a change that the balancer is to follow. */
   async begin({ change, place }: PlacedChange): Promise<void> {
-    const { children, workshop, leaveSignal, tell } = this.#parts;
+    const { workshop, leaveSignal, tell } = this.#parts;
     if (place !== undefined) {
-      const node = await WebNode.start(children, workshop, place, this.#seed);
+      const node = await WebNode.start(workshop, place, this.#seed);
       this.#running.set(place.name, node);
       this.#gone.delete(place.name);
       return;
@@ -135,15 +134,15 @@ export class Cluster {
   }
 
   async #newPlace(name: string): Promise<WebNodePlace> {
-    const { loopback } = this.#parts;
+    const { addressOf } = this.#parts;
     this.#hostsUsed += 1;
-    const ip = loopback.address(balancerHost + this.#hostsUsed);
+    const ip = addressOf(balancerHost + this.#hostsUsed);
     return {
       name,
       ip,
-      webPort: await loopback.freePort(ip),
-      agentPort: await loopback.freePort(ip),
-      rpcPort: await loopback.freePort(ip),
+      webPort: await freePort(ip),
+      agentPort: await freePort(ip),
+      rpcPort: await freePort(ip),
     };
   }
 }

@@ -1,14 +1,14 @@
 import type { ReadStream } from "node:tty";
 import { OperatorError } from "../base/errors.js";
 import type { Millis } from "../base/units.js";
+import { freePort, hasManyAddresses } from "../kit/loopback.js";
+import { killAll, stopAll } from "../kit/program.js";
 import { startBuiltin } from "./builtin.js";
-import { Children } from "./children.js";
 import { Cluster } from "./cluster.js";
 import { startHaproxy } from "./haproxy.js";
 import { Interactive } from "./interactive.js";
 import { Load } from "./load.js";
 import type { DemoProxy, Listen } from "./load-balancer.js";
-import { Loopback } from "./loopback.js";
 import { startNginx } from "./nginx.js";
 import type { DemoOptions, ProxyName } from "./options.js";
 import type { Phase } from "./phase.js";
@@ -37,7 +37,6 @@ const clients = { fresh: 6, kept: 6, pause: 30 } as const;
 export class Demo {
   readonly #options: DemoOptions;
   readonly #screen: DemoScreen;
-  readonly #children = new Children();
   #workshop: Workshop | undefined;
   #ending = false;
   /** What is to be undone, the last first. At most one for each part of the demo. */
@@ -53,19 +52,17 @@ export class Demo {
     const { agent, proxy: wanted } = this.#options;
     const workshop = new Workshop(agent);
     this.#workshop = workshop;
-    const loopback = await Loopback.open();
-    if (!loopback.distinct) this.#tell("demo", "only 127.0.0.1 here: nodes differ by their ports");
-    const ip = loopback.address(1);
-    const [port, statusPort] = [await loopback.freePort(ip), await loopback.freePort(ip)];
-    const children = this.#children;
+    const isDistinct = await hasManyAddresses();
+    if (!isDistinct) this.#tell("demo", "only 127.0.0.1 here: nodes differ by their ports");
+    const ip = "127.0.0.1";
+    const [port, statusPort] = [await freePort(ip), await freePort(ip)];
     const listen = { ip, port, statusPort };
-    const proxy = await startLoadBalancer(wanted, children, workshop, listen, this.#tell);
+    const proxy = await startLoadBalancer(wanted, workshop, listen, this.#tell);
     this.#tell("balancer", `${proxy.title} is on http://${ip}:${port}`);
     this.#undo.push(followFile(proxy.written, (changes) => this.#tellChanges(changes)));
     const cluster = new Cluster({
-      children,
       workshop,
-      loopback,
+      addressOf: (host) => (isDistinct ? `127.0.0.${host}` : ip),
       proxy,
       leaveSignal: agent === undefined ? "SIGTERM" : "SIGINT",
       killedReturn: agent === undefined,
@@ -89,14 +86,14 @@ export class Demo {
   /** Ends all processes, and takes away what the demo made. */
   async end(): Promise<void> {
     this.#undoAll();
-    await this.#children.endAll(endBound);
+    await stopAll(endBound);
     this.#workshop?.remove();
   }
 
   /** The same without waiting, for a process that is about to exit. */
   endNow(): void {
     this.#undoAll();
-    this.#children.killAll();
+    killAll();
     this.#workshop?.remove();
   }
 
@@ -145,7 +142,6 @@ export class Demo {
 /** Starts the proxy called `name`. Throws OperatorError if it is not installed or does not start. */
 async function startLoadBalancer(
   name: ProxyName,
-  children: Children,
   workshop: Workshop,
   listen: Listen,
   tell: (who: string, text: string) => void,
@@ -153,15 +149,15 @@ async function startLoadBalancer(
   const installed = (wanted: ProxyName) =>
     name === wanted || name === "auto" ? workshop.find(wanted) : undefined;
   const haproxy = installed("haproxy");
-  if (haproxy !== undefined) return startHaproxy(haproxy, children, workshop, listen);
+  if (haproxy !== undefined) return startHaproxy(haproxy, workshop, listen);
   const nginx = installed("nginx");
-  if (nginx !== undefined) return startNginx(nginx, children, workshop, listen);
+  if (nginx !== undefined) return startNginx(nginx, workshop, listen);
   if (name === "haproxy" || name === "nginx") {
     throw new OperatorError(`--proxy ${name}: ${name} is not installed`);
   }
   if (name === "auto")
     tell("demo", "neither haproxy nor nginx is installed: taking its own balancer");
-  return startBuiltin(children, workshop, listen);
+  return startBuiltin(workshop, listen);
 }
 
 /**

@@ -3,15 +3,13 @@ import { existsSync, writeFileSync } from "node:fs";
 import { connect } from "node:net";
 import { join } from "node:path";
 import { shellQuoted } from "../base/shell-words.js";
-import type { Children } from "./children.js";
+import { Program } from "../kit/program.js";
 import { type DemoProxy, type Listen, startBound } from "./load-balancer.js";
-import { untilReady } from "./patience.js";
 import { packageRoot, type Workshop } from "./workshop.js";
 
 /** Starts the HAProxy at `program`, master and worker, from a configuration of the demo's own. */
 export async function startHaproxy(
   program: string,
-  children: Children,
   workshop: Workshop,
   listen: Listen,
 ): Promise<DemoProxy> {
@@ -23,8 +21,11 @@ export async function startHaproxy(
   // The handler reloads by the master socket, which takes socat, or by a signal to the master.
   const socket = workshop.find("socat") === undefined ? [] : ["-S", `${master},mode,600`];
   const args = ["-W", "-f", config, "-p", pidFile, ...socket];
-  const child = children.start("haproxy", program, args, { env: { PATH: workshop.path } });
-  await untilReady(child, () => existsSync(stats) && existsSync(pidFile), startBound);
+  const child = new Program("haproxy", [program, ...args], {
+    env: { PATH: workshop.path },
+    leadsGroup: true,
+  });
+  await child.becomes("is ready", () => existsSync(stats) && existsSync(pidFile), startBound);
   return {
     title: `HAProxy ${versionOf(program)}`,
     handler: {

@@ -2,9 +2,8 @@ import { spawnSync } from "node:child_process";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { shellQuoted } from "../base/shell-words.js";
-import type { Children } from "./children.js";
+import { Program } from "../kit/program.js";
 import { ask, type DemoProxy, type Listen, startBound } from "./load-balancer.js";
-import { untilReady } from "./patience.js";
 import { packageRoot, type Workshop } from "./workshop.js";
 
 /** In a row, so many answers must come from the same worker: for a moment the old one answers too. */
@@ -13,7 +12,6 @@ const looks = 5;
 /** Starts the nginx at `program` from a configuration of the demo's own. */
 export async function startNginx(
   program: string,
-  children: Children,
   workshop: Workshop,
   listen: Listen,
 ): Promise<DemoProxy> {
@@ -23,8 +21,8 @@ export async function startNginx(
   const build = spawnSync(program, ["-V"], { encoding: "utf8" }).stderr;
   writeFileSync(config, configuration(listen, workshop, pidFile, build));
   const args = ["-p", workshop.folder, "-e", "stderr", "-c", config];
-  const child = children.start("nginx", program, args);
-  await untilReady(child, () => existsSync(pidFile), startBound);
+  const child = new Program("nginx", [program, ...args], { leadsGroup: true });
+  await child.becomes("is ready", () => existsSync(pidFile), startBound);
   return {
     title: `nginx ${/nginx\/(\S+)/.exec(build)?.[1] ?? ""}`,
     handler: {

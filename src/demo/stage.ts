@@ -1,9 +1,9 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Instant, Millis } from "../base/units.js";
+import { holds } from "../kit/waiting.js";
 import type { Cluster, DemoStep } from "./cluster.js";
 import { ExpectationWatch, isPlanned, settleBound } from "./expectation.js";
 import type { DemoProxy } from "./load-balancer.js";
-import { until } from "./patience.js";
 import { Phase, phaseOf } from "./phase.js";
 import { formatSeconds } from "./report.js";
 import { type RequestOutcome, RequestTally } from "./tally.js";
@@ -103,7 +103,7 @@ export class Stage {
 
   async #settle(phase: Phase): Promise<void> {
     const { watch } = phase;
-    if (!(await until(() => watch.settledAt !== undefined, watch.bound + 1_000))) return;
+    if (!(await holds(() => watch.settledAt !== undefined, watch.bound + 1_000))) return;
     this.#tell(
       "balancer",
       `serves what it should, ${formatSeconds(watch.settledAfter)} after the change began`,
@@ -118,7 +118,7 @@ export class Stage {
 
   async #untilQuiet(name: string): Promise<void> {
     const quiet = () => performance.now() - (this.#lastAnswer.get(name) ?? 0) > quietAfter;
-    if (await until(quiet, quietBound)) this.#tell(name, "is sent nothing any more");
+    if (await holds(quiet, quietBound)) this.#tell(name, "is sent nothing any more");
     else this.#tell(name, `is still sent requests after ${formatSeconds(quietBound)}`);
   }
 }

@@ -1,6 +1,6 @@
 import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { delimiter, join } from "node:path";
+import { delimiter, join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { OperatorError } from "../base/errors.js";
 import { shellQuoted } from "../base/shell-words.js";
@@ -41,7 +41,7 @@ export class Workshop {
     this.folder = mkdtempSync(join(tmpdir(), "gossipd-demo-"));
     mkdirSync(join(this.folder, "bin"));
     this.gossipd = join(this.folder, "bin", "gossipd");
-    const words = other === undefined ? [process.execPath, own] : [other];
+    const words = other === undefined ? [process.execPath, own] : [resolve(other)];
     const command = words.map(shellQuoted).join(" ");
     writeFileSync(this.gossipd, `#!/bin/sh\nexec ${command} "$@"\n`, { mode: 0o755 });
     this.path = `${join(this.folder, "bin")}${delimiter}${searched}`;
@@ -49,7 +49,8 @@ export class Workshop {
 
   /** The path of `program`, or undefined if it is not installed. */
   find(program: string): string | undefined {
-    return findInPath(program, this.path);
+    const found = findInPath(program, this.path);
+    return found && resolve(found);
   }
 
   /** A file of the demo's own. */

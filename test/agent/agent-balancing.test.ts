@@ -1,9 +1,10 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
+import { freshIp } from "../../src/kit/loopback.js";
+import { until } from "../../src/kit/waiting.js";
 import { runCli } from "../support/agents.js";
-import { until } from "../support/wait.js";
-import { agentTest, freshIp, runAgent, untilPrinted } from "./agent-process.js";
+import { agentTest, runAgent, untilPrinted } from "./agent-process.js";
 
 /** A proxy that is no program: a file between two markers, and a command that says yes. */
 const test = agentTest.extend<{ site: Site }>({

@@ -1,8 +1,8 @@
 import { expect } from "vitest";
+import { until } from "../../src/kit/waiting.js";
 import type { Resolution } from "../../src/observe/resolution.js";
 import { askUdp, resolverAt } from "../dns/client.js";
 import type { Agent } from "../support/agents.js";
-import { until } from "../support/wait.js";
 import { agentTest } from "./agent-process.js";
 
 const test = agentTest.concurrent;

@@ -2,8 +2,8 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "vitest";
+import { until } from "../../src/kit/waiting.js";
 import type { Agent } from "../support/agents.js";
-import { until } from "../support/wait.js";
 import { agentTest, linesOf, untilPrinted } from "./agent-process.js";
 
 // Two processes for each, and all side by side.

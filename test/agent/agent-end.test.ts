@@ -4,9 +4,10 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { createServer } from "node:net";
 import { join } from "node:path";
 import { expect } from "vitest";
+import { freshIp } from "../../src/kit/loopback.js";
+import { until } from "../../src/kit/waiting.js";
 import { gossipdBin } from "../support/programs.js";
-import { until } from "../support/wait.js";
-import { agentTest, freshIp, linesOf, untilPrinted } from "./agent-process.js";
+import { agentTest, linesOf, untilPrinted } from "./agent-process.js";
 
 const test = agentTest.concurrent;
 

@@ -1,9 +1,10 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
+import { freshIp } from "../../src/kit/loopback.js";
+import { until } from "../../src/kit/waiting.js";
 import { runCli } from "../support/agents.js";
-import { until } from "../support/wait.js";
-import { agentTest, freshIp } from "./agent-process.js";
+import { agentTest } from "./agent-process.js";
 
 const test = agentTest.concurrent;
 

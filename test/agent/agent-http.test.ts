@@ -1,9 +1,9 @@
 import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
+import { until } from "../../src/kit/waiting.js";
 import { documentedFaults, paths, schemaFaultsOf } from "../http/documented.js";
 import type { Agent } from "../support/agents.js";
-import { until } from "../support/wait.js";
 import { agentTest, runAgent } from "./agent-process.js";
 import { eventsOf, httpUrl, withHttp } from "./http-client.js";
 

@@ -13,10 +13,10 @@ import { Driver } from "../../src/agent/net/driver.js";
 import { OwnAddress } from "../../src/agent/net/own-address.js";
 import { runAgent } from "../../src/agent/run-agent.js";
 import { HttpServer } from "../../src/http/server.js";
+import { freshNet } from "../../src/kit/loopback.js";
+import { until } from "../../src/kit/waiting.js";
 import { RpcServer } from "../../src/rpc/server.js";
 import { Serf } from "../../src/serf/serf.js";
-import { loopbackNet } from "../support/agents.js";
-import { until } from "../support/wait.js";
 import { tempDir } from "./temp-dir.js";
 
 /** What begins, hears of a reload and ends with an agent, and the calls by which it does. */
@@ -76,7 +76,7 @@ async function started(
     output += text;
     hear(text);
   };
-  const ip = loopbackNet()(1);
+  const ip = freshNet()(1);
   const folder = tempDir();
   const flags = Object.entries({
     node: "a",

@@ -2,17 +2,9 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "vitest";
-import { Agent, type AgentOptions, loopbackNet, runCli } from "../support/agents.js";
-import { until } from "../support/wait.js";
-
-const host = loopbackNet();
-let lastHost = 1;
-
-/** A loopback address that no other test of the file uses. */
-export function freshIp(): string {
-  lastHost += 1;
-  return host(lastHost);
-}
+import { freshIp } from "../../src/kit/loopback.js";
+import { until } from "../../src/kit/waiting.js";
+import { Agent, type AgentOptions, runCli } from "../support/agents.js";
 
 export type StartAgent = (args?: readonly string[], over?: Partial<AgentOptions>) => Promise<Agent>;
 

@@ -1,10 +1,11 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
+import { freshIp } from "../../src/kit/loopback.js";
+import { until } from "../../src/kit/waiting.js";
 import { paths } from "../http/documented.js";
 import { runCli } from "../support/agents.js";
-import { until } from "../support/wait.js";
-import { agentTest, freshIp } from "./agent-process.js";
+import { agentTest } from "./agent-process.js";
 import { eventsOf, httpUrl } from "./http-client.js";
 
 const key = (fill: number): string => Buffer.alloc(32, fill).toString("base64");

@@ -2,9 +2,10 @@ import { spawn } from "node:child_process";
 import { symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
+import { freshIp } from "../../src/kit/loopback.js";
+import { until } from "../../src/kit/waiting.js";
 import { gossipdBin } from "../support/programs.js";
-import { until } from "../support/wait.js";
-import { agentTest, freshIp, linesOf, runAgent, untilPrinted } from "./agent-process.js";
+import { agentTest, linesOf, runAgent, untilPrinted } from "./agent-process.js";
 
 const test = agentTest.concurrent;
 

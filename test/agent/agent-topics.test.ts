@@ -1,8 +1,8 @@
 import { expect } from "vitest";
+import { until } from "../../src/kit/waiting.js";
 import type { Entry } from "../../src/observe/chronicle.js";
 import { RpcClient } from "../../src/rpc/client.js";
 import type { Agent } from "../support/agents.js";
-import { until } from "../support/wait.js";
 import { agentTest } from "./agent-process.js";
 
 const test = agentTest.concurrent;

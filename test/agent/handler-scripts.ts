@@ -15,8 +15,8 @@ import { onTestFinished } from "vitest";
 import { systemCode } from "../../src/agent/disk/system-errors.js";
 import { EventHub, type EventHubOptions } from "../../src/agent/handlers/event-hub.js";
 import { parseHandler } from "../../src/agent/handlers/handler-spec.js";
+import { until } from "../../src/kit/waiting.js";
 import { findProgram } from "../support/programs.js";
-import { until } from "../support/wait.js";
 import { keptLog, member } from "./handler-events.js";
 
 /** A hub with real scripts, in a folder of its own that they know as `$DIR`. */

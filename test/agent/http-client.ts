@@ -1,7 +1,8 @@
 import { expect } from "vitest";
+import { freshIp } from "../../src/kit/loopback.js";
+import { until } from "../../src/kit/waiting.js";
 import type { Agent, AgentOptions } from "../support/agents.js";
-import { until } from "../support/wait.js";
-import { freshIp, type StartAgent } from "./agent-process.js";
+import type { StartAgent } from "./agent-process.js";
 
 export function httpUrl({ ip }: Agent): string {
   return `http://${ip}:7380`;

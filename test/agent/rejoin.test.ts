@@ -1,8 +1,9 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
-import { until } from "../support/wait.js";
-import { agentTest, freshIp, linesOf, untilPrinted } from "./agent-process.js";
+import { freshIp } from "../../src/kit/loopback.js";
+import { until } from "../../src/kit/waiting.js";
+import { agentTest, linesOf, untilPrinted } from "./agent-process.js";
 
 const test = agentTest.concurrent;
 

@@ -2,8 +2,8 @@ import { createServer } from "node:net";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { runAgent } from "../../src/agent/run-agent.js";
-import { loopbackNet } from "../support/agents.js";
-import { until } from "../support/wait.js";
+import { freshNet } from "../../src/kit/loopback.js";
+import { until } from "../../src/kit/waiting.js";
 import { tempDir } from "./temp-dir.js";
 
 /** Runs an agent that must refuse to start, in this process. */
@@ -99,7 +99,7 @@ test("warnings come before what is refused", async () => {
 });
 
 test("a signal that comes before there is an agent ends the start", async () => {
-  const ip = loopbackNet()(1);
+  const ip = freshNet()(1);
   let output = "";
   const out = (text: string): void => {
     output += text;

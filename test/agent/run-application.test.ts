@@ -2,7 +2,7 @@ import { chmodSync, existsSync, readFileSync, writeFileSync } from "node:fs";
 import { type AddressInfo, createServer } from "node:net";
 import { join } from "node:path";
 import { expect } from "vitest";
-import { pause, until } from "../support/wait.js";
+import { pause, until } from "../../src/kit/waiting.js";
 import { runs, runTest } from "./run-process.js";
 
 const test = runTest.concurrent;

@@ -1,13 +1,12 @@
-import { type ChildProcess, spawn } from "node:child_process";
-import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "vitest";
+import { AgentProgram } from "../../src/kit/agent-program.js";
+import { freshIp } from "../../src/kit/loopback.js";
+import { until } from "../../src/kit/waiting.js";
 import { Agent, type AgentOptions, type CliResult, membersAt, runCli } from "../support/agents.js";
 import { gossipdBin } from "../support/programs.js";
-import { pause, until } from "../support/wait.js";
-import { freshIp } from "./agent-process.js";
 
 interface RunOptions {
   /** Flags of `gossipd run`. */
@@ -17,40 +16,17 @@ interface RunOptions {
 }
 
 /** A real `gossipd run`, its member called `app`, on a loopback address of its own. */
-class Run {
-  readonly ip: string;
-  readonly exited: Promise<number | null>;
-  readonly #child: ChildProcess;
-  /** What the application wrote. */
-  stdout = "";
-  /** What gossipd wrote, and the application where it did. */
-  stderr = "";
-
+class Run extends AgentProgram {
   constructor(app: readonly string[], { env = {}, flags = [], input = "" }: RunOptions) {
-    this.ip = freshIp();
-    const own = ["-node=app", `-bind=${this.ip}:7946`, `-rpc-addr=${this.ip}:7373`];
-    const args = [gossipdBin, "run", ...own, "-profile=local", ...flags, "--", ...app];
-    this.#child = spawn(process.execPath, args, {
-      env: { ...process.env, ...env },
-      stdio: ["pipe", "pipe", "pipe"],
+    const args = ["-profile=local", ...flags, "--", ...app];
+    super([process.execPath, gossipdBin, "run"], {
+      name: "app",
+      ip: freshIp(),
+      args,
+      env,
+      stdin: "pipe",
     });
-    this.#child.stdin?.on("error", () => {});
-    this.#child.stdin?.end(input);
-    this.#child.stdout?.setEncoding("utf8").on("data", (part: string) => {
-      this.stdout += part;
-    });
-    this.#child.stderr?.setEncoding("utf8").on("data", (part: string) => {
-      this.stderr += part;
-    });
-    this.exited = once(this.#child, "close").then(([code]) => code as number | null);
-  }
-
-  get pid(): number {
-    return this.#child.pid as number;
-  }
-
-  signal(signal: NodeJS.Signals): void {
-    this.#child.kill(signal);
+    this.endInput(input);
   }
 
   cli(...args: string[]): Promise<CliResult> {
@@ -76,11 +52,6 @@ class Run {
       every: 20,
       last: () => this.stdout + this.stderr,
     });
-  }
-
-  async end(): Promise<void> {
-    if (this.#child.exitCode === null && this.#child.signalCode === null) this.signal("SIGKILL");
-    await Promise.race([this.exited, pause(5_000)]);
   }
 }
 

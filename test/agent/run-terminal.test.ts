@@ -1,8 +1,8 @@
 import { describe, expect, test, vi } from "vitest";
+import { freshIp } from "../../src/kit/loopback.js";
+import { until } from "../../src/kit/waiting.js";
 import { Pty } from "../cli/pty.js";
 import { gossipdBin, missingPrograms } from "../support/programs.js";
-import { until } from "../support/wait.js";
-import { freshIp } from "./agent-process.js";
 
 // Processes all, side by side.
 vi.setConfig({ testTimeout: 120_000 });

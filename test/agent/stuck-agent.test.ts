@@ -1,8 +1,9 @@
 import { once } from "node:events";
 import { createServer } from "node:net";
 import { expect, onTestFinished } from "vitest";
-import { until } from "../support/wait.js";
-import { agentTest, freshIp, untilPrinted } from "./agent-process.js";
+import { freshIp } from "../../src/kit/loopback.js";
+import { until } from "../../src/kit/waiting.js";
+import { agentTest, untilPrinted } from "./agent-process.js";
 
 const test = agentTest.concurrent;
 

@@ -1,10 +1,10 @@
 import { expect, onTestFinished, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
 import { AgentFeed, type FeedState } from "../../src/cli/live/agent-feed.js";
+import { until } from "../../src/kit/waiting.js";
 import { RpcClient } from "../../src/rpc/client.js";
 import { Bench } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
-import { until } from "../support/wait.js";
 
 const hour = 3_600_000;
 

@@ -1,12 +1,12 @@
 import { describe, expect, test } from "vitest";
 import { formatAddress } from "../../src/base/address.js";
+import { until } from "../../src/kit/waiting.js";
 import { ViewDigest } from "../../src/observe/view/view-digest.js";
 import { answerView, viewQuery } from "../../src/observe/view/view-exchange.js";
 import type { QueryRecord, RpcMember, RpcQuestion } from "../../src/rpc/api.js";
 import { embed, gossipOf } from "../lib/embedding.js";
 import { Bench } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
-import { until } from "../support/wait.js";
 import { run } from "./run-command.js";
 
 /** A cluster in which each sees what `views` says; the agent that is asked is called `a`. */

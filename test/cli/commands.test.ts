@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 import { runProgram } from "../../src/cli/main.js";
+import { until } from "../../src/kit/waiting.js";
 import { Bench } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
-import { until } from "../support/wait.js";
 import { FakeTerminal } from "./fake-terminal.js";
 import { bad, good, run } from "./run-command.js";
 

@@ -9,8 +9,8 @@ import { readMembers, sampleMembers } from "../../src/cli/handlers/members-file.
 import { putBack } from "../../src/cli/handlers/put-back.js";
 import { runProgram } from "../../src/cli/main.js";
 import { handlerInput } from "../../src/handler/handler-input.js";
+import { until } from "../../src/kit/waiting.js";
 import { isGone } from "../agent/handler-scripts.js";
-import { until } from "../support/wait.js";
 import { FakeTerminal } from "./fake-terminal.js";
 
 function folder(): string {

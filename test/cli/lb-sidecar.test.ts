@@ -2,13 +2,13 @@ import { once } from "node:events";
 import { type AddressInfo, connect, createServer } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { Sidecar, type SidecarParts } from "../../src/cli/lb/sidecar.js";
+import { until } from "../../src/kit/waiting.js";
 import type { LbOrder } from "../../src/lb/host.js";
 import type { View } from "../../src/lb/model.js";
 import { RpcClient } from "../../src/rpc/client.js";
 import { Bench } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
 import { RecordedLog } from "../support/recorded-log.js";
-import { until } from "../support/wait.js";
 
 const lb = member("lb1", { ip: [10, 0, 0, 1] });
 const web1 = member("web1", { ip: [10, 0, 0, 2], tags: { role: "web" } });

@@ -2,9 +2,9 @@ import { stripVTControlCharacters } from "node:util";
 import { expect, onTestFinished, test } from "vitest";
 import { runProgram } from "../../src/cli/main.js";
 import { memberChanges } from "../../src/cli/members/changes.js";
+import { until } from "../../src/kit/waiting.js";
 import { Bench } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
-import { until } from "../support/wait.js";
 import { FakeScreen, FakeTerminal } from "./fake-terminal.js";
 import { begin } from "./run-command.js";
 

@@ -4,8 +4,8 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { onTestFinished } from "vitest";
+import { until } from "../../src/kit/waiting.js";
 import { gossipdBin } from "../support/programs.js";
-import { until } from "../support/wait.js";
 
 /** The program on a terminal of its own, that script(1) makes; it ends with the test. */
 export class Pty {

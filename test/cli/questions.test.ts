@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
+import { until } from "../../src/kit/waiting.js";
 import type { KeyReport, QueryRecord, RpcCoordinate } from "../../src/rpc/api.js";
 import { Bench } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
-import { until } from "../support/wait.js";
 import { bad, begin, good, run } from "./run-command.js";
 
 const ack = (from: string): QueryRecord => ({ kind: "ack", from });

@@ -3,10 +3,10 @@ import { describe, expect, test } from "vitest";
 import { hasColours } from "../../src/cli/colours.js";
 import { readKeys } from "../../src/cli/live/keys.js";
 import { tableLines } from "../../src/cli/live/table.js";
+import { until } from "../../src/kit/waiting.js";
 import { Bench } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
 import { missingPrograms } from "../support/programs.js";
-import { until } from "../support/wait.js";
 import { Pty } from "./pty.js";
 
 test.for([

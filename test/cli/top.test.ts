@@ -5,6 +5,7 @@ import { stripVTControlCharacters } from "node:util";
 import { expect, onTestFinished, test } from "vitest";
 import { runProgram } from "../../src/cli/main.js";
 import { memberLines } from "../../src/cli/top/lines.js";
+import { until } from "../../src/kit/waiting.js";
 import type { LbStatus } from "../../src/lb/report/status.js";
 import type { HandlerRun, HandlerState } from "../../src/observe/handler-run.js";
 import type { MemberInfo, SelfInfo } from "../../src/observe/member-info.js";
@@ -12,7 +13,6 @@ import { embed, gossipOf } from "../lib/embedding.js";
 import { Bench } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
 import { balancerStatus, serverStatus } from "../support/balancer-status.js";
-import { until } from "../support/wait.js";
 import { FakeScreen, FakeTerminal } from "./fake-terminal.js";
 import { run } from "./run-command.js";
 

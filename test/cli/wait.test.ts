@@ -4,6 +4,7 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import { formatAddress } from "../../src/base/address.js";
 import { runProgram } from "../../src/cli/main.js";
 import { SettledCondition } from "../../src/cli/wait/settled-condition.js";
+import { until } from "../../src/kit/waiting.js";
 import type { SelfInfo } from "../../src/observe/member-info.js";
 import { ViewDigest } from "../../src/observe/view/view-digest.js";
 import { answerView } from "../../src/observe/view/view-exchange.js";
@@ -12,7 +13,6 @@ import { RpcClient } from "../../src/rpc/client.js";
 import { embed, gossipOf } from "../lib/embedding.js";
 import { Bench } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
-import { until } from "../support/wait.js";
 import { FakeTerminal } from "./fake-terminal.js";
 import { begin, run } from "./run-command.js";
 

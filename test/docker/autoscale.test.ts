@@ -1,8 +1,8 @@
 import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { afterAll, afterEach, beforeAll, expect, onTestFailed, test } from "vitest";
+import { waitUntil } from "../../src/kit/waiting.js";
 import { Load } from "../traffic/support/load-client.js";
-import { waitUntil } from "../traffic/support/waiting.js";
 import { AutoscaleStack } from "./autoscale/stack.js";
 import { docker } from "./support/engine.js";
 import { note } from "./support/figures.js";

@@ -1,6 +1,6 @@
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
+import { waitUntil } from "../../src/kit/waiting.js";
 import { Load } from "../traffic/support/load-client.js";
-import { waitUntil } from "../traffic/support/waiting.js";
 import { commandsOf, diagnose, wordsOf } from "./cache/doctor.js";
 import { docker } from "./support/engine.js";
 import { note } from "./support/figures.js";

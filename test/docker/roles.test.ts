@@ -1,6 +1,6 @@
 import { connect } from "node:net";
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
-import { waitUntil } from "../traffic/support/waiting.js";
+import { waitUntil } from "../../src/kit/waiting.js";
 import { Database, databaseNodes } from "./roles/database.js";
 import { type UploadReport, Uploads } from "./roles/uploads.js";
 import { note } from "./support/figures.js";

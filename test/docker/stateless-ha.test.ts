@@ -1,7 +1,7 @@
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
+import { waitUntil } from "../../src/kit/waiting.js";
 import { Load } from "../traffic/support/load-client.js";
 import type { LoadReport } from "../traffic/support/load-record.js";
-import { waitUntil } from "../traffic/support/waiting.js";
 import { docker } from "./support/engine.js";
 import { note } from "./support/figures.js";
 import { Project } from "./support/project.js";

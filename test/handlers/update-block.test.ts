@@ -10,7 +10,7 @@ import {
   symlinkSync,
 } from "node:fs";
 import { describe, expect, test } from "vitest";
-import { until } from "../support/wait.js";
+import { until } from "../../src/kit/waiting.js";
 import { botheredMembers, hostileMembers, otherMembers } from "./hostile.js";
 import { type ListedMember, Sandbox, type Shell, shells } from "./sandbox.js";
 

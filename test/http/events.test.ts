@@ -2,7 +2,7 @@ import { once } from "node:events";
 import type { Socket } from "node:net";
 import { expect, test } from "vitest";
 import { EventLog } from "../../src/http/event-log.js";
-import { until } from "../support/wait.js";
+import { until } from "../../src/kit/waiting.js";
 import { RawClient, requestFor } from "./raw-client.js";
 import { at, type Served, serve } from "./scripted-host.js";
 

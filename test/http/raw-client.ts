@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import { onTestFinished } from "vitest";
-import { until } from "../support/wait.js";
+import { until } from "../../src/kit/waiting.js";
 
 /** A client that sends what the test says, be it HTTP or not. */
 export class RawClient {

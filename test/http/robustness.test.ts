@@ -1,7 +1,7 @@
 import { expect, onTestFinished, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
 import { HttpServer } from "../../src/http/server.js";
-import { until } from "../support/wait.js";
+import { until } from "../../src/kit/waiting.js";
 import { RawClient, requestFor } from "./raw-client.js";
 import { ScriptedHost, type Served, serve } from "./scripted-host.js";
 

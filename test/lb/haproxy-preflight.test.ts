@@ -1,5 +1,6 @@
 import { createServer } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
+import { until } from "../../src/kit/waiting.js";
 import {
   bindAddresses,
   bindsInForce,
@@ -15,7 +16,6 @@ import {
   neededDescriptors,
   readDescriptors,
 } from "../../src/lb/haproxy/descriptors.js";
-import { until } from "../support/wait.js";
 
 const file = "/etc/haproxy/haproxy.cfg";
 const withBinds = (...binds: string[]): ConfigText =>

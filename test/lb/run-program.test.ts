@@ -1,9 +1,9 @@
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
+import { until } from "../../src/kit/waiting.js";
 import { programFailure, runProgram } from "../../src/lb/run-program.js";
 import { tempDir } from "../agent/temp-dir.js";
-import { until } from "../support/wait.js";
 
 const patience = { timeout: 20_000 };
 const sh = (script: string, ...args: string[]): string[] => ["sh", "-c", script, "sh", ...args];

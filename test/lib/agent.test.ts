@@ -3,6 +3,8 @@ import { once } from "node:events";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import type { Agent as EmbeddedAgent } from "../../src/agent/agent.js";
+import { freshIp } from "../../src/kit/loopback.js";
+import { until } from "../../src/kit/waiting.js";
 import { startEmbedded } from "../../src/lib/embedded.js";
 import {
   Agent,
@@ -12,8 +14,7 @@ import {
   RpcClient,
 } from "../../src/lib/index.js";
 import { tempDir } from "../agent/temp-dir.js";
-import { until } from "../support/wait.js";
-import { embed, freshIp, gossipOf } from "./embedding.js";
+import { embed, gossipOf } from "./embedding.js";
 
 async function udpSocket(ip: string): Promise<Socket> {
   const socket = createSocket("udp4");

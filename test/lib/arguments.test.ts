@@ -1,7 +1,8 @@
 import { expect, onTestFinished, test } from "vitest";
+import { freshIp } from "../../src/kit/loopback.js";
 import { OperatorError, RpcClient } from "../../src/lib/index.js";
 import { Life } from "../../src/lib/life.js";
-import { embed, freshIp } from "./embedding.js";
+import { embed } from "./embedding.js";
 
 /** Both as a program without types sees them. */
 // biome-ignore lint/suspicious/noExplicitAny: that is what is tested

@@ -1,4 +1,5 @@
 import { expect, onTestFinished, test } from "vitest";
+import { until } from "../../src/kit/waiting.js";
 import {
   type Agent,
   type ClusterEvent,
@@ -9,7 +10,6 @@ import {
   type UserEvent,
 } from "../../src/lib/index.js";
 import { Listeners } from "../../src/lib/listeners.js";
-import { until } from "../support/wait.js";
 import { embed, gossipOf } from "./embedding.js";
 
 const user = (name: string): UserEvent => ({

@@ -1,8 +1,9 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { expect, test } from "vitest";
+import { freshIp } from "../../src/kit/loopback.js";
 import { blocksOf } from "../support/pages.js";
-import { embed, freshIp } from "./embedding.js";
+import { embed } from "./embedding.js";
 
 const [members = "", client = ""] = blocksOf("docs/library.md", "js");
 

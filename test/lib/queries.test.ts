@@ -1,4 +1,6 @@
 import { expect, test } from "vitest";
+import { freshIp } from "../../src/kit/loopback.js";
+import { until } from "../../src/kit/waiting.js";
 import {
   type Agent,
   KeyError,
@@ -6,8 +8,7 @@ import {
   type QueryReply,
   RpcClient,
 } from "../../src/lib/index.js";
-import { until } from "../support/wait.js";
-import { embed, freshIp, gossipOf } from "./embedding.js";
+import { embed, gossipOf } from "./embedding.js";
 
 async function all(replies: AsyncIterable<QueryReply>): Promise<string[]> {
   const told: string[] = [];

@@ -1,9 +1,10 @@
 import { expect, onTestFinished, test } from "vitest";
+import { freshIp } from "../../src/kit/loopback.js";
+import { until } from "../../src/kit/waiting.js";
 import { type Member, OperatorError, RpcClient, type UserEvent } from "../../src/lib/index.js";
 import { Bench } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
-import { until } from "../support/wait.js";
-import { embed, freshIp, gossipOf } from "./embedding.js";
+import { embed, gossipOf } from "./embedding.js";
 
 async function connect(port: number, authKey?: string): Promise<RpcClient> {
   const client = await RpcClient.connect({ address: `127.0.0.1:${port}`, authKey });

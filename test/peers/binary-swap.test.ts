@@ -2,9 +2,10 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import { Agent, type Kind, loopbackNet } from "../support/agents.js";
+import { freshNet } from "../../src/kit/loopback.js";
+import { pause, until } from "../../src/kit/waiting.js";
+import { Agent, type Kind } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
-import { pause, until } from "../support/wait.js";
 
 const firstKey = "MDEyMzQ1Njc4OWFiY2RlZg==";
 const secondKey = "ZmVkY2JhOTg3NjU0MzIxMA==";
@@ -46,7 +47,7 @@ const swaps: { from: Kind; to: Kind }[] = [
 ];
 
 describe.skipIf(missingPrograms("serf").length > 0)("one program takes the other's place", () => {
-  const ip = loopbackNet();
+  const ip = freshNet();
   let lastHost = 2;
   let peers: Agent[] = [];
 

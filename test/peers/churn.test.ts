@@ -4,11 +4,11 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
 import { intBelow, SeededRandom } from "../../src/base/random.js";
-import { loopbackNet } from "../support/agents.js";
+import { freshNet } from "../../src/kit/loopback.js";
+import { pause, until } from "../../src/kit/waiting.js";
 import { EventLedger } from "../support/churn-ledger.js";
 import { ChurnNode } from "../support/churn-node.js";
 import { missingPrograms } from "../support/programs.js";
-import { pause, until } from "../support/wait.js";
 
 // A longer run, or another one: CHURN_MINUTES=10 CHURN_SEED=7 npm run test:peers -- churn
 const minutes = Number(process.env.CHURN_MINUTES ?? 1);
@@ -159,7 +159,7 @@ async function rotateKeys(): Promise<void> {
 test.skipIf(missingPrograms("serf").length > 0)(
   `${size} Serf agents and ${size} of ours agree after ${minutes} min of churn (CHURN_SEED=${seed})`,
   async () => {
-    const ip = loopbackNet();
+    const ip = freshNet();
     for (let index = 0; index < 2 * size; index += 1) {
       const kind = index % 2 === 0 ? "serf" : "gossipd";
       const name = `${kind === "serf" ? "s" : "g"}${Math.floor(index / 2) + 1}`;

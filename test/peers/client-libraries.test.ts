@@ -4,9 +4,10 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { connect, type Done, type NodeSerf, type NodeSerfStream } from "node-serf";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { Agent, type Kind, loopbackNet } from "../support/agents.js";
+import { freshNet } from "../../src/kit/loopback.js";
+import { until } from "../../src/kit/waiting.js";
+import { Agent, type Kind } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
-import { until } from "../support/wait.js";
 
 const kinds: readonly Kind[] = ["serf", "gossipd"];
 const firstKey = "MDEyMzQ1Njc4OWFiY2RlZg==";
@@ -195,7 +196,7 @@ async function serfRpc(agent: Agent): Promise<Outcomes> {
 }
 
 describe.skipIf(missingPrograms("serf").length > 0)("the libraries that others wrote", () => {
-  const ip = loopbackNet();
+  const ip = freshNet();
   const folder = mkdtempSync(join(tmpdir(), "gossipd-libraries-"));
   const agents = new Map<Kind, Agent>();
 

@@ -1,8 +1,9 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { Agent, allShow, type Kind, loopbackNet, runCli } from "../support/agents.js";
+import { freshNet } from "../../src/kit/loopback.js";
+import { until } from "../../src/kit/waiting.js";
+import { Agent, allShow, type Kind, runCli } from "../support/agents.js";
 import { Cells, comparable } from "../support/cells.js";
 import { missingPrograms } from "../support/programs.js";
-import { until } from "../support/wait.js";
 
 const kinds: readonly Kind[] = ["serf", "gossipd"];
 const pairs = kinds.flatMap((client) => kinds.map((kind) => ({ client, kind })));
@@ -26,7 +27,7 @@ const queryHandlers = [
 
 /** The commands that command-line.test.ts does not put through the four cells. */
 describe.skipIf(missingPrograms("serf").length > 0)("each client asks each agent", () => {
-  const ip = loopbackNet();
+  const ip = freshNet();
   const agents = new Map<Kind, Agent>();
   const started: Agent[] = [];
   let cells: Cells;

@@ -2,7 +2,8 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { Agent, type CliResult, type Kind, loopbackNet, runCli } from "../support/agents.js";
+import { freshNet } from "../../src/kit/loopback.js";
+import { Agent, type CliResult, type Kind, runCli } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
 
 /** Every command that asks an agent, with arguments that it can do something with. */
@@ -42,7 +43,7 @@ function opening(text: string): string {
 }
 
 describe.skipIf(missingPrograms("serf").length > 0)("a command that fails", () => {
-  const ip = loopbackNet();
+  const ip = freshNet();
   const folder = mkdtempSync(join(tmpdir(), "gossipd-errors-"));
   const agents: Agent[] = [];
 

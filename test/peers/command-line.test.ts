@@ -1,8 +1,9 @@
 import { spawn } from "node:child_process";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { Agent, type CliResult, type Kind, loopbackNet } from "../support/agents.js";
+import { freshNet } from "../../src/kit/loopback.js";
+import { pause, until } from "../../src/kit/waiting.js";
+import { Agent, type CliResult, type Kind } from "../support/agents.js";
 import { gossipdBin, missingPrograms } from "../support/programs.js";
-import { pause, until } from "../support/wait.js";
 
 const kinds: readonly Kind[] = ["serf", "gossipd"];
 
@@ -32,7 +33,7 @@ function queryJson(text: string): string {
 }
 
 describe.skipIf(missingPrograms("serf").length > 0)("the command line, ours and Serf's", () => {
-  const ip = loopbackNet();
+  const ip = freshNet();
   const agents = new Map<Kind, Agent>();
   const started: Agent[] = [];
 

@@ -4,9 +4,10 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { Agent, loopbackNet, runCli } from "../support/agents.js";
+import { freshNet } from "../../src/kit/loopback.js";
+import { until } from "../../src/kit/waiting.js";
+import { Agent, runCli } from "../support/agents.js";
 import { gossipdBin, missingPrograms } from "../support/programs.js";
-import { until } from "../support/wait.js";
 
 const run = promisify(execFile);
 const support = join(import.meta.dirname, "../support");
@@ -98,7 +99,7 @@ describe.for<Shell>(["bash", "zsh", "fish"])("%s", (shell) => {
   });
 
   test.skipIf(missing)("completes the members of the agent that is asked", async () => {
-    const ip = loopbackNet();
+    const ip = freshNet();
     const agent = await Agent.start({ kind: "gossipd", name: "web-1", ip: ip(1) });
     const other = await Agent.start({ kind: "gossipd", name: "db 1", ip: ip(2) });
     try {

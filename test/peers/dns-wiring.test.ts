@@ -3,9 +3,9 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { until } from "../../src/kit/waiting.js";
 import { Agent } from "../support/agents.js";
 import { missingNamespaces, missingPrograms } from "../support/programs.js";
-import { until } from "../support/wait.js";
 import { type Host, Network } from "../traffic/support/network.js";
 
 const programs = [

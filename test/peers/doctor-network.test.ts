@@ -2,10 +2,10 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
+import { Program } from "../../src/kit/program.js";
+import { until } from "../../src/kit/waiting.js";
 import { Agent, allShow } from "../support/agents.js";
 import { gossipdBin, missingPrograms } from "../support/programs.js";
-import { until } from "../support/wait.js";
-import { Child } from "../traffic/support/child.js";
 import { type Host, type Loss, Network } from "../traffic/support/network.js";
 import { WebProcess } from "../traffic/support/web-process.js";
 import { type Diagnosed, faultsOf, wordsOf } from "./doctor-cases.js";
@@ -53,7 +53,7 @@ describe.skipIf(skips)("between machines", () => {
   async function diagnose(...flags: readonly string[]): Promise<Diagnosed> {
     const [{ ip: own, within }] = hosts;
     const words = ["doctor", `-rpc-addr=${own}:7373`, "-format=json", ...flags] as const;
-    const child = new Child("doctor", [process.execPath, gossipdBin, ...words], { within });
+    const child = new Program("doctor", [process.execPath, gossipdBin, ...words], { within });
     const ended = await child.ended;
     const code = Number(/exit status (\d+)/.exec(ended)?.[1]);
     return { code, ...(JSON.parse(child.said) as Omit<Diagnosed, "code">) };

@@ -2,9 +2,10 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { networkInterfaces, tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { Agent, allShow, loopbackNet, runCli } from "../support/agents.js";
+import { freshNet } from "../../src/kit/loopback.js";
+import { until } from "../../src/kit/waiting.js";
+import { Agent, allShow, runCli } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
-import { until } from "../support/wait.js";
 import { Haproxy } from "../traffic/support/haproxy.js";
 import { Nginx } from "../traffic/support/nginx.js";
 import { WebProcess } from "../traffic/support/web-process.js";
@@ -13,7 +14,7 @@ import { type Diagnosed, diagnose, faultsOf, path, wordsOf } from "./doctor-case
 const missing = missingPrograms("haproxy", "nginx", "keepalived");
 
 describe.skipIf(missing.length > 0)("a load balancer that gossipd keeps", () => {
-  const ip = loopbackNet();
+  const ip = freshNet();
   const folder = mkdtempSync(join(tmpdir(), "gossipd-doctor-"));
   const agents: Agent[] = [];
   const config = join(folder, "agent.json");
@@ -152,7 +153,7 @@ describe.skipIf(missing.length > 0)("a load balancer that gossipd keeps", () => 
 });
 
 describe.skipIf(missing.length > 0)("an nginx that nobody keeps", () => {
-  const ip = loopbackNet();
+  const ip = freshNet();
 
   test("is told to have no server that answers, to be refused, and not to run", async () => {
     const web = await WebProcess.start({ name: "web1", ip: ip(2) });

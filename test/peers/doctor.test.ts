@@ -10,13 +10,13 @@ import {
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
+import { freePort, freshNet } from "../../src/kit/loopback.js";
+import { Program } from "../../src/kit/program.js";
+import { until } from "../../src/kit/waiting.js";
 import { handlersDir } from "../handlers/sandbox.js";
-import { Agent, allShow, loopbackNet } from "../support/agents.js";
+import { Agent, allShow } from "../support/agents.js";
 import { gossipdBin, missingPrograms } from "../support/programs.js";
-import { until } from "../support/wait.js";
-import { Child } from "../traffic/support/child.js";
 import { defaultsSection, globalSection, Haproxy } from "../traffic/support/haproxy.js";
-import { freePort } from "../traffic/support/places.js";
 import { diagnose, diagnosis, faultsOf, path, wordsOf } from "./doctor-cases.js";
 
 const missing = missingPrograms("haproxy", "serf", "socat");
@@ -33,10 +33,10 @@ require("node:net").createServer((socket) => socket.end("hello\\n")).listen(Numb
 describe.skipIf(missing.length > 0)(
   "TCP services behind an HAProxy that an event handler keeps",
   () => {
-    const ip = loopbackNet();
+    const ip = freshNet();
     const folder = mkdtempSync(join(tmpdir(), "gossipd-doctor-"));
     const agents: Agent[] = [];
-    let services: Child[] = [];
+    let services: Program[] = [];
     let haproxy: Haproxy;
     let lb: Agent;
     const webs = [
@@ -127,7 +127,7 @@ backend cache
         const place = install(name);
         spoil(place);
         const command = commandOf(place, ip(host), port + shift);
-        const service = new Child(name, command);
+        const service = new Program(name, command);
         services.push(service);
         await Promise.race([
           service.ended,
@@ -210,7 +210,7 @@ backend cache
 
     test("that listen on the loopback of their machine alone are told so", async () => {
       const { port } = webs[0] ?? { port: 0 };
-      const service = new Child("narrow", commandOf(install("narrow"), "127.0.0.1", port));
+      const service = new Program("narrow", commandOf(install("narrow"), "127.0.0.1", port));
       services.push(service);
       await until("it listens", () => service.said.includes("listens"));
       expect(wordsOf(await diagnose(asked()))).toContain(

@@ -2,10 +2,11 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
+import { freshNet } from "../../src/kit/loopback.js";
+import { until } from "../../src/kit/waiting.js";
 import { handlersDir } from "../handlers/sandbox.js";
-import { Agent, loopbackNet, runCli } from "../support/agents.js";
+import { Agent, runCli } from "../support/agents.js";
 import { gossipdBin, missingPrograms } from "../support/programs.js";
-import { until } from "../support/wait.js";
 import { Haproxy, inService } from "../traffic/support/haproxy.js";
 import { Load } from "../traffic/support/load-client.js";
 import { reportLine } from "../traffic/support/load-record.js";
@@ -18,7 +19,7 @@ const missing = missingPrograms("serf", "haproxy", "socat");
  * Serf that does it by our shell handlers. Both are asked by the same query.
  */
 describe.skipIf(missing.length > 0)("a drain that balancers acknowledge", () => {
-  const ip = loopbackNet();
+  const ip = freshNet();
   const folder = mkdtempSync(join(tmpdir(), "gossipd-drain-"));
   const agents: Agent[] = [];
   const webs: WebProcess[] = [];

@@ -5,7 +5,8 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { Agent, type Kind, loopbackNet } from "../support/agents.js";
+import { freshNet } from "../../src/kit/loopback.js";
+import { Agent, type Kind } from "../support/agents.js";
 import { findProgram, missingPrograms } from "../support/programs.js";
 
 const run = promisify(execFile);
@@ -56,7 +57,7 @@ describe.skipIf(missing())("Serf's own client package", () => {
 
   /** Runs the program against two agents of one kind; the addresses in what it prints are made alike. */
   async function ask(kind: Kind): Promise<number | null> {
-    const ip = loopbackNet();
+    const ip = freshNet();
     const config = join(folder, `${kind}.json`);
     writeFileSync(config, JSON.stringify({ rpc_auth: "secret" }));
     const encrypt = `-encrypt=${firstKey}`;

@@ -2,10 +2,11 @@ import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { freshNet } from "../../src/kit/loopback.js";
+import { until } from "../../src/kit/waiting.js";
 import { handlersDir, Sandbox } from "../handlers/sandbox.js";
-import { Agent, loopbackNet } from "../support/agents.js";
+import { Agent } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
-import { until } from "../support/wait.js";
 
 /** Keeps what a script was told: `SELF.EVENT.in` grows, `SELF.EVENT.env` is of the last one. */
 const record = [
@@ -26,7 +27,7 @@ const tags = ["-tag=role=lb", "-tag=we-ird.tag=v 1", "-tag=1x=one", "-tag=é=acc
 describe.skipIf(missingPrograms("serf").length > 0)(
   "one script behind a real agent and ours",
   () => {
-    const ip = loopbackNet();
+    const ip = freshNet();
     const dir = mkdtempSync(join(tmpdir(), "gossipd-contract-"));
     const agents: Agent[] = [];
     let s: Agent;

@@ -2,6 +2,8 @@ import { spawnSync } from "node:child_process";
 import { copyFileSync, existsSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
+import { freePort } from "../../src/kit/loopback.js";
+import { until } from "../../src/kit/waiting.js";
 import { botheredMembers, hostileMembers, otherMembers } from "../handlers/hostile.js";
 import {
   handlersDir,
@@ -12,8 +14,6 @@ import {
   shells,
 } from "../handlers/sandbox.js";
 import { findProgram, missingPrograms } from "../support/programs.js";
-import { until } from "../support/wait.js";
-import { freePort } from "../traffic/support/places.js";
 import {
   done,
   expectLossless,

@@ -1,11 +1,11 @@
 import { readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
+import { freePort } from "../../src/kit/loopback.js";
+import { until } from "../../src/kit/waiting.js";
 import { botheredMembers, hostileMembers, otherMembers } from "../handlers/hostile.js";
 import { handlersDir, type ListedMember, type Ran, Sandbox } from "../handlers/sandbox.js";
 import { findProgram, missingPrograms } from "../support/programs.js";
-import { until } from "../support/wait.js";
-import { freePort } from "../traffic/support/places.js";
 import {
   done,
   expectLossless,

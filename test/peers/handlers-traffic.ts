@@ -2,8 +2,8 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { Agent, createServer, request } from "node:http";
 import type { AddressInfo } from "node:net";
 import { expect, onTestFinished } from "vitest";
+import { until } from "../../src/kit/waiting.js";
 import type { ListedMember, Ran, Sandbox } from "../handlers/sandbox.js";
-import { until } from "../support/wait.js";
 
 /** A web server that says its name, as a member of the role web. */
 export async function webNode(name: string, ip: string): Promise<ListedMember> {

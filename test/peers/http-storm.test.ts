@@ -1,11 +1,11 @@
 import { expect } from "vitest";
+import { pause, until } from "../../src/kit/waiting.js";
 import type { Entry } from "../../src/observe/chronicle.js";
 import type { Deed } from "../../src/observe/deed.js";
 import { agentTest } from "../agent/agent-process.js";
 import { eventsOf, httpUrl, withHttp } from "../agent/http-client.js";
 import { RawClient, requestFor } from "../http/raw-client.js";
 import type { Agent } from "../support/agents.js";
-import { pause, until } from "../support/wait.js";
 
 const streams = 500;
 

@@ -1,7 +1,7 @@
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
+import { until } from "../../src/kit/waiting.js";
 import { Agent, type AgentOptions, type Kind } from "../support/agents.js";
 import { missingNamespaces, missingPrograms } from "../support/programs.js";
-import { until } from "../support/wait.js";
 import { type Host, Network } from "../traffic/support/network.js";
 
 const skipped = missingPrograms("serf").length > 0 || missingNamespaces() !== undefined;

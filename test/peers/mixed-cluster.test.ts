@@ -1,7 +1,8 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { Agent, allShow, type Kind, loopbackNet } from "../support/agents.js";
+import { freshNet } from "../../src/kit/loopback.js";
+import { until } from "../../src/kit/waiting.js";
+import { Agent, allShow, type Kind } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
-import { until } from "../support/wait.js";
 
 const key = "MDEyMzQ1Njc4OWFiY2RlZg==";
 
@@ -21,7 +22,7 @@ const expectedWarnings = [
 describe.skipIf(missingPrograms("serf").length > 0).each(variants)(
   "three Serf agents and three of ours, $variant",
   ({ args }) => {
-    const ip = loopbackNet();
+    const ip = freshNet();
     const agents = new Map<string, Agent>();
     const everyStarted: Agent[] = [];
     let host = 1;

@@ -1,9 +1,10 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { Agent, allShow, loopbackNet } from "../support/agents.js";
+import { freshNet } from "../../src/kit/loopback.js";
+import { Agent, allShow } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
 
 describe.skipIf(missingPrograms("serf").length > 0)("two of ours and one of Serf's", () => {
-  const ip = loopbackNet();
+  const ip = freshNet();
   const agents: Agent[] = [];
   const named = (name: string): Agent => agents.find((agent) => agent.name === name) as Agent;
 

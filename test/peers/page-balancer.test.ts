@@ -2,13 +2,14 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { Agent, loopbackNet, runCli } from "../support/agents.js";
+import { freshNet } from "../../src/kit/loopback.js";
+import { Agent, runCli } from "../support/agents.js";
 import { startBrowser } from "../support/browser.js";
 import { followed, openPage } from "../support/opened-page.js";
 import { Haproxy } from "../traffic/support/haproxy.js";
 
 test("the page shows what a real HAProxy serves beside what is wanted, while they differ and after", async () => {
-  const ip = loopbackNet();
+  const ip = freshNet();
   const folder = mkdtempSync(join(tmpdir(), "gossipd-page-"));
   const haproxy = await Haproxy.start({ ip: ip(1) });
   const file = join(folder, "lb.json");

@@ -1,10 +1,10 @@
 import type { Browser, Page } from "playwright-core";
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
+import { until } from "../../src/kit/waiting.js";
 import { startBrowser } from "../support/browser.js";
 import { followed, openPage } from "../support/opened-page.js";
 import { fiveMembers, manyMembers, troubledAgent } from "../support/page-scenes.js";
 import { memberInfo, ScriptedAgent } from "../support/scripted-agent.js";
-import { until } from "../support/wait.js";
 
 let browser: Browser;
 let agent: ScriptedAgent | undefined;

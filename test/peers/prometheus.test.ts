@@ -4,12 +4,13 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { Agent, allShow, loopbackNet } from "../support/agents.js";
+import { freshNet } from "../../src/kit/loopback.js";
+import { until } from "../../src/kit/waiting.js";
+import { Agent, allShow } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
 import { Prometheus } from "../support/prometheus.js";
-import { until } from "../support/wait.js";
 
-const ip = loopbackNet();
+const ip = freshNet();
 const missing = missingPrograms("prometheus", "promtool");
 const folder = fileURLToPath(new URL("../../docker/monitoring/", import.meta.url));
 

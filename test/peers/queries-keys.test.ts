@@ -2,10 +2,11 @@ import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { freshNet } from "../../src/kit/loopback.js";
+import { until } from "../../src/kit/waiting.js";
 import { RpcClient } from "../../src/rpc/client.js";
-import { Agent, type CliResult, type Kind, loopbackNet } from "../support/agents.js";
+import { Agent, type CliResult, type Kind } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
-import { until } from "../support/wait.js";
 
 const [oldKey, newKey, thirdKey] = [1, 2, 3].map((fill) =>
   Buffer.alloc(32, fill).toString("base64"),
@@ -20,7 +21,7 @@ interface Answers {
 class Cluster {
   readonly agents: Agent[] = [];
   readonly folder = mkdtempSync(join(tmpdir(), "gossipd-keys-"));
-  readonly #ip = loopbackNet();
+  readonly #ip = freshNet();
 
   async start(kind: Kind, name: string, args: readonly string[] = []): Promise<Agent> {
     const [seed] = this.agents;

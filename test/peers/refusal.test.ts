@@ -1,10 +1,11 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { Agent, allShow, type Kind, loopbackNet } from "../support/agents.js";
+import { freshNet } from "../../src/kit/loopback.js";
+import { until } from "../../src/kit/waiting.js";
+import { Agent, allShow, type Kind } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
-import { until } from "../support/wait.js";
 
 describe.skipIf(missingPrograms("serf").length > 0)("three Serf agents and four of ours", () => {
-  const ip = loopbackNet();
+  const ip = freshNet();
   const agents = new Map<string, Agent>();
   let host = 1;
 

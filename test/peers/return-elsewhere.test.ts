@@ -2,9 +2,10 @@ import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { Agent, type CliMember, type Kind, loopbackNet } from "../support/agents.js";
+import { freshNet } from "../../src/kit/loopback.js";
+import { pause, until } from "../../src/kit/waiting.js";
+import { Agent, type CliMember, type Kind } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
-import { pause, until } from "../support/wait.js";
 
 /** Whether the others have seen it fail when it returns. */
 type Moment = "before it is missed" | "after it failed";
@@ -36,7 +37,7 @@ const serfPatience = 75_000;
 describe.skipIf(missingPrograms("serf").length > 0)(
   "a node that returns at another address",
   () => {
-    const ip = loopbackNet();
+    const ip = freshNet();
     const folder = mkdtempSync(join(tmpdir(), "gossipd-return-"));
     const everyStarted: Agent[] = [];
     /** Those that are watched: Serf's at first, ours later. */

@@ -1,16 +1,17 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { freshNet } from "../../src/kit/loopback.js";
+import { pause, until } from "../../src/kit/waiting.js";
 import { compress } from "../../src/wire/lzw.js";
 import { encodeSerfMessage } from "../../src/wire/serf-codec.js";
-import { Agent, type Kind, loopbackNet } from "../support/agents.js";
+import { Agent, type Kind } from "../support/agents.js";
 import { Observer, type Seen } from "../support/observer.js";
 import { missingPrograms } from "../support/programs.js";
-import { pause, until } from "../support/wait.js";
 
 const none = { sourceIp: new Uint8Array(0), sourcePort: 0, sourceNode: "" };
 
 /** Plays the same scenes to one agent and keeps all that it sends. */
 async function watch(kind: Kind): Promise<Seen[]> {
-  const ip = loopbackNet();
+  const ip = freshNet();
   const observer = new Observer("observer", ip(2));
   await observer.open();
   const agent = await Agent.start({ kind, name: "subject", ip: ip(1), args: ["-tag=role=web"] });

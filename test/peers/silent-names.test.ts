@@ -6,9 +6,10 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { expect, onTestFinished, test } from "vitest";
-import { Agent, allShow, loopbackNet } from "../support/agents.js";
+import { freshNet } from "../../src/kit/loopback.js";
+import { until } from "../../src/kit/waiting.js";
+import { Agent, allShow } from "../support/agents.js";
 import { gossipdBin, missingPrograms } from "../support/programs.js";
-import { until } from "../support/wait.js";
 
 const skips = missingPrograms("unshare").length > 0 || process.getuid?.() !== 0;
 
@@ -34,7 +35,7 @@ async function silentServer(ip: string): Promise<readonly unknown[]> {
 test.skipIf(skips)(
   "silent name servers keep an agent neither from others nor from ending",
   async () => {
-    const ip = loopbackNet();
+    const ip = freshNet();
     const questions = await silentServer(ip(53));
     const start = async (host: number, more: Partial<Parameters<typeof Agent.start>[0]> = {}) => {
       const agent = await Agent.start({ kind: "gossipd", name: `m${host}`, ip: ip(host), ...more });
@@ -55,7 +56,7 @@ test.skipIf(skips)(
 );
 
 test.skipIf(skips)("an agent that cannot find its own address by name says so", async () => {
-  const server = loopbackNet()(53);
+  const server = freshNet()(53);
   await silentServer(server);
   const names = `nameserver ${server}\noptions timeout:1 attempts:1\n`;
   const [unshare = "", ...within] = withFile(names, "/etc/resolv.conf");

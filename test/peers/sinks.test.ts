@@ -6,12 +6,13 @@ import { type AddressInfo, createServer, type Server } from "node:net";
 import { hostname, tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { Agent, type Kind, loopbackNet } from "../support/agents.js";
+import { freshNet } from "../../src/kit/loopback.js";
+import { until } from "../../src/kit/waiting.js";
+import { Agent, type Kind } from "../support/agents.js";
 import { missingNamespaces, missingPrograms } from "../support/programs.js";
-import { until } from "../support/wait.js";
 
 const kinds: readonly Kind[] = ["serf", "gossipd"];
-const ip = loopbackNet();
+const ip = freshNet();
 
 /** What Serf measures and we do not. */
 const onlySerfs = new Set([

@@ -3,9 +3,10 @@ import { createRequire } from "node:module";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { Agent, loopbackNet } from "../support/agents.js";
+import { freshNet } from "../../src/kit/loopback.js";
+import { until } from "../../src/kit/waiting.js";
+import { Agent } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
-import { until } from "../support/wait.js";
 
 /** The part of npm's node-serf that is used here; it brings no types. */
 interface SerfClient {
@@ -31,7 +32,7 @@ sleep 10
 `;
 
 describe.skipIf(missingPrograms("serf").length > 0)("a handler that sleeps 10 s", () => {
-  const ip = loopbackNet();
+  const ip = freshNet();
   const folder = mkdtempSync(join(tmpdir(), "gossipd-slow-"));
   const started: Agent[] = [];
   let slow: Agent;

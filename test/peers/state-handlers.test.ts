@@ -2,12 +2,13 @@ import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "no
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { Agent, loopbackNet } from "../support/agents.js";
+import { freshNet } from "../../src/kit/loopback.js";
+import { until } from "../../src/kit/waiting.js";
+import { Agent } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
-import { until } from "../support/wait.js";
 
 describe.skipIf(missingPrograms("serf").length > 0)("a state handler among Serf's members", () => {
-  const ip = loopbackNet();
+  const ip = freshNet();
   const folder = mkdtempSync(join(tmpdir(), "gossipd-state-"));
   const config = join(folder, "agent.json");
   const started: Agent[] = [];

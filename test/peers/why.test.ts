@@ -1,8 +1,8 @@
 import { isDeepStrictEqual } from "node:util";
 import { describe, expect, test as plain } from "vitest";
+import { until } from "../../src/kit/waiting.js";
 import { Agent, type Kind } from "../support/agents.js";
 import { missingNamespaces, missingPrograms } from "../support/programs.js";
-import { until } from "../support/wait.js";
 import { Network } from "../traffic/support/network.js";
 
 interface Cause {

@@ -2,10 +2,10 @@ import { cpSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect } from "vitest";
+import { until } from "../../src/kit/waiting.js";
 import type { ServerStatus } from "../../src/lb/report/status.js";
 import { agentTest } from "../agent/agent-process.js";
 import { runCli } from "../support/agents.js";
-import { until } from "../support/wait.js";
 
 /** By version: what ./record found when it ran a release. */
 const releases = fileURLToPath(new URL("../fixtures/releases/", import.meta.url));

@@ -3,10 +3,10 @@ import { existsSync, mkdtempSync, readFileSync, writeFileSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { freshNet } from "../../src/kit/loopback.js";
+import { until } from "../../src/kit/waiting.js";
 import { RawClient } from "../rpc/raw-client.js";
 import type { Schema } from "../support/json-schema.js";
-import { until } from "../support/wait.js";
-import { freshNet } from "../traffic/support/places.js";
 
 /** An agent of a built release, and what its clients need to know. */
 interface Running {

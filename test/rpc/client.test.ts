@@ -2,11 +2,11 @@ import { once } from "node:events";
 import { createServer, type Socket } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
+import { until } from "../../src/kit/waiting.js";
 import type { QueryAnswer, RpcEvent, RpcQuestion } from "../../src/rpc/api.js";
 import { RpcClient, UnknownTopicError } from "../../src/rpc/client.js";
 import type { RpcTimeouts } from "../../src/rpc/connection.js";
 import { packValues } from "../../src/rpc/framing.js";
-import { until } from "../support/wait.js";
 import { Bench } from "./bench.js";
 import { member } from "./scripted-api.js";
 

@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import { connect, type Done, type NodeSerf } from "node-serf";
 import { expect, onTestFinished, test } from "vitest";
-import { until } from "../support/wait.js";
+import { until } from "../../src/kit/waiting.js";
 import { Bench } from "./bench.js";
 import { member } from "./scripted-api.js";
 

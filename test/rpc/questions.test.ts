@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
+import { until } from "../../src/kit/waiting.js";
 import type { QueryRecord } from "../../src/rpc/api.js";
-import { until } from "../support/wait.js";
 import { Bench } from "./bench.js";
 import { ok, type Plain, type RawClient } from "./raw-client.js";
 

@@ -1,11 +1,11 @@
 import type { Socket } from "node:net";
 import { Duplex } from "node:stream";
 import { expect, onTestFinished, test } from "vitest";
+import { until } from "../../src/kit/waiting.js";
 import { packValues } from "../../src/rpc/framing.js";
 import { rpcLimits } from "../../src/rpc/host.js";
 import { Session } from "../../src/rpc/session.js";
 import { RecordedLog } from "../support/recorded-log.js";
-import { until } from "../support/wait.js";
 import { Bench } from "./bench.js";
 import { ok } from "./raw-client.js";
 import { member, ScriptedApi } from "./scripted-api.js";

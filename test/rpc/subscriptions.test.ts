@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { until } from "../support/wait.js";
+import { until } from "../../src/kit/waiting.js";
 import { Bench } from "./bench.js";
 import { ok, type Plain } from "./raw-client.js";
 import { member } from "./scripted-api.js";

@@ -4,10 +4,10 @@ import { type AddressInfo, createServer as createTcpServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { until } from "../../src/kit/waiting.js";
 import { askAll } from "../../src/supervise/ask.js";
 import type { Check } from "../../src/supervise/checks.js";
 import { runs } from "../agent/run-process.js";
-import { until } from "../support/wait.js";
 
 const patience = 5_000;
 

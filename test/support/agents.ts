@@ -1,12 +1,9 @@
-import { type ChildProcess, spawn } from "node:child_process";
-import { once } from "node:events";
-import { tmpdir } from "node:os";
 import { memberObject } from "../../src/cli/members/list.js";
+import { AgentProgram, type AgentProgramOptions } from "../../src/kit/agent-program.js";
+import { Program } from "../../src/kit/program.js";
+import { until } from "../../src/kit/waiting.js";
 import { RpcClient } from "../../src/rpc/client.js";
 import { gossipdBin } from "./programs.js";
-import { pause, until } from "./wait.js";
-
-export { freshNet as loopbackNet } from "../traffic/support/places.js";
 
 /** Which program stands behind a process of a test. */
 export type Kind = "serf" | "gossipd";
@@ -27,8 +24,8 @@ export interface CliMember {
   readonly protocol: { readonly max: number; readonly min: number; readonly version: number };
 }
 
-function command(kind: Kind): [string, string[]] {
-  return kind === "serf" ? ["serf", []] : [process.execPath, [gossipdBin]];
+function command(kind: Kind): string[] {
+  return kind === "serf" ? ["serf"] : [process.execPath, gossipdBin];
 }
 
 /** Runs one client command to its end; a command that hangs is ended after `timeout` ms. */
@@ -46,18 +43,15 @@ export async function runCli(
     within?: readonly string[];
   } = {},
 ): Promise<CliResult> {
-  const [program, before] = command(kind);
-  const [first, ...rest] = [...within, program, ...before];
-  const child = spawn(first as string, [...rest, ...args], {
-    env: { ...process.env, ...env },
-    stdio: ["ignore", "pipe", "pipe"],
-    timeout,
-    killSignal: "SIGKILL",
+  const client = new Program(kind, [...command(kind), ...args], {
+    cwd: process.cwd(),
+    env,
+    within,
   });
-  const stdout = collect(child.stdout);
-  const stderr = collect(child.stderr);
-  const [code] = (await once(child, "close")) as [number | null];
-  return { code, stdout: stdout.text(), stderr: stderr.text() };
+  const timer = setTimeout(() => client.signal("SIGKILL"), timeout);
+  const code = await client.exited;
+  clearTimeout(timer);
+  return { code, stdout: client.stdout, stderr: client.stderr };
 }
 
 /** What `members -format=json` shows of the agent at `ip`, without a process for each time it is asked. */
@@ -71,109 +65,34 @@ export async function membersAt(ip: string): Promise<CliMember[]> {
   }
 }
 
-function collect(stream: NodeJS.ReadableStream): { text(): string } {
-  let text = "";
-  stream.setEncoding("utf8");
-  stream.on("data", (part: string) => {
-    text += part;
-  });
-  return { text: () => text };
+export interface AgentOptions extends AgentProgramOptions {
+  readonly kind: Kind;
 }
 
-export interface AgentOptions {
+/** A real agent on a loopback address of its own, and the command line to ask it with. */
+export class Agent extends AgentProgram {
   readonly kind: Kind;
-  readonly name: string;
-  readonly ip: string;
-  readonly args?: readonly string[];
-  readonly env?: Record<string, string>;
-  /** Goes in front of the program, such as `ip netns exec NAME`; it must become the program. */
-  readonly within?: readonly string[];
-}
-
-/** A real agent process on a loopback address of its own, gossip on port 7946, RPC on 7373. */
-export class Agent {
-  readonly kind: Kind;
-  readonly name: string;
-  readonly ip: string;
-  readonly #child: ChildProcess;
   readonly #within: readonly string[];
-  readonly #output: { text(): string };
-  readonly #errors: { text(): string };
-  readonly exited: Promise<number | null>;
 
-  private constructor(options: AgentOptions, child: ChildProcess) {
+  private constructor(options: AgentOptions) {
+    super([...command(options.kind), "agent", "-log-level=debug"], options);
     this.kind = options.kind;
-    this.name = options.name;
-    this.ip = options.ip;
-    this.#child = child;
     this.#within = options.within ?? [];
-    this.#output = collect(child.stdout as NodeJS.ReadableStream);
-    const errors = collect(child.stderr as NodeJS.ReadableStream);
-    this.#errors = errors;
-    this.exited = once(child, "close").then(([code]) => {
-      if (errors.text() !== "") process.stderr.write(`${options.name}: ${errors.text()}\n`);
-      return code as number | null;
+    void this.exited.then(() => {
+      if (this.stderr !== "") process.stderr.write(`${this.name}: ${this.stderr}\n`);
     });
   }
 
-  /** Starts an agent and waits until its RPC answers. */
-  static async start(options: AgentOptions): Promise<Agent> {
-    const [program, before] = command(options.kind);
-    const [first, ...rest] = [...(options.within ?? []), program, ...before];
-    const child = spawn(
-      first as string,
-      [
-        ...rest,
-        "agent",
-        `-node=${options.name}`,
-        `-bind=${options.ip}:7946`,
-        `-rpc-addr=${options.ip}:7373`,
-        "-log-level=debug",
-        ...(options.args ?? []),
-      ],
-      {
-        env: { ...process.env, ...options.env },
-        // What a handler writes by a relative name must not land in the sources.
-        cwd: tmpdir(),
-        stdio: ["ignore", "pipe", "pipe"],
-      },
-    );
-    const agent = new Agent(options, child);
-    await until(
-      `${options.kind} agent ${options.name} runs`,
-      () => {
-        if (child.exitCode !== null) throw new Error(`${options.name} exited:\n${agent.output}`);
-        return agent.output.includes("Log data will now stream in");
-      },
-      { last: () => agent.output },
-    ).catch((error: unknown) => {
-      // Nobody else would end it.
-      child.kill("SIGKILL");
-      throw error;
-    });
-    return agent;
+  static start(options: AgentOptions): Promise<Agent> {
+    return new Agent(options).started();
   }
 
-  /** All that the agent printed so far. */
   get output(): string {
-    return this.#output.text();
+    return this.stdout;
   }
 
-  /** All that it wrote to stderr. */
   get errors(): string {
-    return this.#errors.text();
-  }
-
-  get pid(): number {
-    return this.#child.pid as number;
-  }
-
-  get rpc(): string {
-    return `${this.ip}:7373`;
-  }
-
-  get gossip(): string {
-    return `${this.ip}:7946`;
+    return this.stderr;
   }
 
   /** Asks this agent by the command line of `kind` (its own program's unless told otherwise). */
@@ -201,16 +120,6 @@ export class Agent {
 
   async statuses(): Promise<Record<string, string>> {
     return Object.fromEntries((await this.members()).map(({ name, status }) => [name, status]));
-  }
-
-  signal(signal: NodeJS.Signals): void {
-    this.#child.kill(signal);
-  }
-
-  /** Ends the process if it still runs and waits for its end. */
-  async end(): Promise<void> {
-    if (this.#child.exitCode === null && this.#child.signalCode === null) this.signal("SIGKILL");
-    await Promise.race([this.exited, pause(5_000)]);
   }
 }
 

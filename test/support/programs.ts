@@ -1,23 +1,13 @@
 import { spawnSync } from "node:child_process";
-import { accessSync, constants } from "node:fs";
-import { delimiter, join } from "node:path";
 import { fileURLToPath } from "node:url";
+import { findInPath } from "../../src/system/paths.js";
 
 /** Our own program, as a user starts it. */
 export const gossipdBin = fileURLToPath(new URL("../../bin/gossipd.js", import.meta.url));
 
 /** The path of a program, or undefined if the machine does not have it (also looked for in sbin). */
 export function findProgram(name: string): string | undefined {
-  for (const folder of [...(process.env.PATH ?? "").split(delimiter), "/usr/sbin", "/sbin"]) {
-    const path = join(folder, name);
-    try {
-      accessSync(path, constants.X_OK);
-      return path;
-    } catch {
-      // not here
-    }
-  }
-  return undefined;
+  return findInPath(name, `${process.env.PATH}:/usr/sbin:/sbin`);
 }
 
 /**

@@ -1,9 +1,7 @@
-import { type ChildProcess, spawn } from "node:child_process";
-import { once } from "node:events";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { pause, until } from "./wait.js";
+import { Program } from "../../src/kit/program.js";
 
 export interface PrometheusOptions {
   /** `ip:port` to listen on. */
@@ -23,10 +21,10 @@ export interface Result {
 /** A real Prometheus that is in a hurry. */
 export class Prometheus {
   readonly #address: string;
-  readonly #child: ChildProcess;
+  readonly #child: Program;
   readonly #folder: string;
 
-  private constructor(address: string, child: ChildProcess, folder: string) {
+  private constructor(address: string, child: Program, folder: string) {
     this.#address = address;
     this.#child = child;
     this.#folder = folder;
@@ -43,21 +41,17 @@ export class Prometheus {
     };
     // JSON is YAML.
     writeFileSync(join(folder, "prometheus.yml"), JSON.stringify(config));
-    const child = spawn(
+    const child = new Program("Prometheus", [
       "prometheus",
-      [
-        `--config.file=${folder}/prometheus.yml`,
-        `--storage.tsdb.path=${folder}/data`,
-        `--web.listen-address=${address}`,
-        "--log.level=error",
-      ],
-      { stdio: "ignore" },
-    );
+      `--config.file=${folder}/prometheus.yml`,
+      `--storage.tsdb.path=${folder}/data`,
+      `--web.listen-address=${address}`,
+      "--log.level=error",
+    ]);
     const prometheus = new Prometheus(address, child, folder);
-    await until("Prometheus is ready", async () => {
-      if (child.exitCode !== null) throw new Error(`prometheus exited with ${child.exitCode}`);
+    await child.becomes("is ready", async () => {
       const answer = await fetch(`http://${address}/-/ready`).catch(() => undefined);
-      return answer?.ok;
+      return answer?.ok === true;
     });
     return prometheus;
   }
@@ -89,11 +83,7 @@ export class Prometheus {
 
   /** Ends it and removes what it wrote. */
   async end(): Promise<void> {
-    const exited = once(this.#child, "exit");
-    if (this.#child.exitCode === null && this.#child.signalCode === null) {
-      this.#child.kill("SIGKILL");
-      await Promise.race([exited, pause(5_000)]);
-    }
+    await this.#child.kill();
     rmSync(this.#folder, { recursive: true, force: true });
   }
 }

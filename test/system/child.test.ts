@@ -1,7 +1,7 @@
 import { execFileSync } from "node:child_process";
 import { expect, test } from "vitest";
+import { until } from "../../src/kit/waiting.js";
 import { entryOf } from "../../src/system/processes.js";
-import { until } from "../support/wait.js";
 
 const module = new URL("../../dist/system/child.js", import.meta.url);
 

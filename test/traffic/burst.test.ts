@@ -1,5 +1,6 @@
 import { readFileSync } from "node:fs";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { waitUntil } from "../../src/kit/waiting.js";
 import { missingPrograms } from "../support/programs.js";
 import { CrowdProcess } from "./support/crowd-process.js";
 import { Load } from "./support/load-client.js";
@@ -7,7 +8,6 @@ import { reportLine } from "./support/load-record.js";
 import { full, size } from "./support/size.js";
 import { Stage } from "./support/stage.js";
 import { tell } from "./support/tell.js";
-import { waitUntil } from "./support/waiting.js";
 
 const burst = size(15, 50);
 const flappers = size(3, 10);

@@ -1,11 +1,11 @@
 import { describe, expect, onTestFinished, test } from "vitest";
+import { waitUntil } from "../../src/kit/waiting.js";
 import { missingPrograms } from "../support/programs.js";
 import { type CrashResult, crash } from "./support/crash.js";
 import { Load } from "./support/load-client.js";
 import { type LoadReport, reportLine } from "./support/load-record.js";
 import { Stage } from "./support/stage.js";
 import { tell } from "./support/tell.js";
-import { waitUntil } from "./support/waiting.js";
 
 const missing = missingPrograms("haproxy", "serf");
 

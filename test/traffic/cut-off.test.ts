@@ -1,14 +1,13 @@
 import { readFileSync } from "node:fs";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { pause, waitUntil } from "../../src/kit/waiting.js";
 import { missingNamespaces, missingPrograms } from "../support/programs.js";
-import { pause } from "../support/wait.js";
 import { Load } from "./support/load-client.js";
 import { reportLine } from "./support/load-record.js";
 import { Network } from "./support/network.js";
 import { full, size } from "./support/size.js";
 import { Stage } from "./support/stage.js";
 import { tell } from "./support/tell.js";
-import { waitUntil } from "./support/waiting.js";
 
 const nodes = size(4, 6);
 

@@ -9,6 +9,7 @@ import {
 } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
+import { waitUntil } from "../../src/kit/waiting.js";
 import { ConfigStore } from "../../src/lb/file/config-store.js";
 import { tempDir } from "../agent/temp-dir.js";
 import { missingPrograms } from "../support/programs.js";
@@ -17,7 +18,6 @@ import { bind, mayMount, remount, smallDisk } from "./mounts.js";
 import { Load } from "./support/load-client.js";
 import { reportLine } from "./support/load-record.js";
 import { Nginx, recommendedNginx } from "./support/nginx.js";
-import { waitUntil } from "./support/waiting.js";
 import { WebProcess } from "./support/web-process.js";
 
 const ip = "127.0.0.78";

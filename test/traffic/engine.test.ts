@@ -12,6 +12,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import type { Millis } from "../../src/base/units.js";
+import { Program } from "../../src/kit/program.js";
+import { waitUntil } from "../../src/kit/waiting.js";
 import { readLbConfig } from "../../src/lb/config/config-file.js";
 import { LoadBalancer } from "../../src/lb/load-balancer.js";
 import type { LbMember } from "../../src/lb/model.js";
@@ -19,12 +21,10 @@ import type { BalancerStatus } from "../../src/lb/report/status.js";
 import { missingPrograms } from "../support/programs.js";
 import { RecordedLog } from "../support/recorded-log.js";
 import { print, running, webServer, withoutLoss } from "./haproxy-stage.js";
-import { Child } from "./support/child.js";
 import { type Haproxy, serves } from "./support/haproxy.js";
 import { Load } from "./support/load-client.js";
 import { packageRoot } from "./support/places.js";
 import { size } from "./support/size.js";
-import { waitUntil } from "./support/waiting.js";
 import type { WebProcess } from "./support/web-process.js";
 
 const real = test.skipIf(missingPrograms("haproxy").length > 0);
@@ -314,9 +314,9 @@ real(
       const lines = list.map(({ name, ip, port }) => JSON.stringify({ name, ip, port }));
       writeFileSync(members, `${lines.join("\n")}\n`);
     };
-    const keeper = (death: number): Child => {
+    const keeper = (death: number): Program => {
       const program = join(packageRoot, "dist", "traffic", "keeper.js");
-      const child = new Child("keeper", [process.execPath, program, config, members, `${death}`]);
+      const child = new Program("keeper", [process.execPath, program, config, members, `${death}`]);
       onTestFinished(() => child.kill());
       return child;
     };

@@ -1,11 +1,11 @@
 import { expect, test } from "vitest";
+import { waitUntil } from "../../src/kit/waiting.js";
 import { parseServerLine } from "../../src/lb/haproxy/server-lines.js";
 import { missingPrograms } from "../support/programs.js";
 import { configFor, desiredOf, Rig } from "./haproxy-rig.js";
 import { memberOf, print, running, webServer, withoutLoss } from "./haproxy-stage.js";
 import { type Haproxy, recommendedConfig } from "./support/haproxy.js";
 import { Load } from "./support/load-client.js";
-import { waitUntil } from "./support/waiting.js";
 
 const real = test.skipIf(missingPrograms("haproxy").length > 0);
 

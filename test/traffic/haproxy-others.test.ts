@@ -1,9 +1,9 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
+import { until } from "../../src/kit/waiting.js";
 import { ConfigStore } from "../../src/lb/file/config-store.js";
 import { missingPrograms } from "../support/programs.js";
-import { until } from "../support/wait.js";
 import { configFor, desiredOf, Rig } from "./haproxy-rig.js";
 import { memberOf, print, running, webServer, withoutLoss } from "./haproxy-stage.js";
 import { ask, type HaproxyPlace, recommendedConfig } from "./support/haproxy.js";

@@ -1,6 +1,7 @@
 import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
+import { freePort } from "../../src/kit/loopback.js";
 import { ConfigText } from "../../src/lb/haproxy/config-text.js";
 import {
   type Descriptors,
@@ -11,7 +12,6 @@ import { missingPrograms } from "../support/programs.js";
 import { configFor, desiredOf, Rig } from "./haproxy-rig.js";
 import { memberOf, print, running, webServer, withoutLoss } from "./haproxy-stage.js";
 import type { HaproxyPlace } from "./support/haproxy.js";
-import { freePort } from "./support/places.js";
 
 const real = test.skipIf(missingPrograms("haproxy").length > 0);
 

@@ -1,5 +1,6 @@
 import { readFileSync, renameSync, writeFileSync } from "node:fs";
 import { OperatorError } from "../../src/base/errors.js";
+import { pause } from "../../src/kit/waiting.js";
 import type { BalancerConfig } from "../../src/lb/config/config.js";
 import { decodeLbConfig } from "../../src/lb/config/config-file.js";
 import { openHaproxy } from "../../src/lb/haproxy/haproxy.js";
@@ -12,7 +13,6 @@ import type {
 } from "../../src/lb/model.js";
 import type { Notes, Proxy } from "../../src/lb/proxy.js";
 import { RecordedLog } from "../support/recorded-log.js";
-import { pause } from "../support/wait.js";
 import type { HaproxyPlace } from "./support/haproxy.js";
 
 export interface Member {

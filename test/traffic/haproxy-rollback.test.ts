@@ -1,7 +1,7 @@
 import { readFileSync, renameSync, writeFileSync } from "node:fs";
 import { expect, test } from "vitest";
+import { until } from "../../src/kit/waiting.js";
 import { missingPrograms } from "../support/programs.js";
-import { until } from "../support/wait.js";
 import { print, running, webServer, withoutLoss } from "./haproxy-stage.js";
 import { KeptByBalancer } from "./kept-by-balancer.js";
 import type { HaproxyPlace } from "./support/haproxy.js";

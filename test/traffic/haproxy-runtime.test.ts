@@ -1,6 +1,8 @@
 import { once } from "node:events";
 import { connect } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
+import { freshNet } from "../../src/kit/loopback.js";
+import { waitUntil } from "../../src/kit/waiting.js";
 import { isConsent } from "../../src/lb/haproxy/runtime-perform.js";
 import { RuntimeSocket } from "../../src/lb/haproxy/sockets.js";
 import type { Server } from "../../src/lb/model.js";
@@ -9,8 +11,6 @@ import { SlotRunner, type SlotRunnerOptions, wanted } from "./slot-runner.js";
 import { defaultsSection, globalSection, Haproxy, type HaproxyPlace } from "./support/haproxy.js";
 import { Load, type LoadOptions } from "./support/load-client.js";
 import { reportLine } from "./support/load-record.js";
-import { freshNet } from "./support/places.js";
-import { waitUntil } from "./support/waiting.js";
 import { WebProcess } from "./support/web-process.js";
 
 const full = process.env.TEST_LB_FULL === "1";

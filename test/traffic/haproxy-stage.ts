@@ -1,9 +1,9 @@
 import { expect, onTestFinished } from "vitest";
+import { freshNet } from "../../src/kit/loopback.js";
 import type { Member } from "./haproxy-rig.js";
 import { Haproxy, type HaproxyOptions } from "./support/haproxy.js";
 import { Load } from "./support/load-client.js";
 import { reportLine } from "./support/load-record.js";
-import { freshNet } from "./support/places.js";
 import { WebProcess } from "./support/web-process.js";
 
 /** A loopback net of this file's own. */

@@ -1,8 +1,8 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
+import { until } from "../../src/kit/waiting.js";
 import { missingPrograms } from "../support/programs.js";
-import { until } from "../support/wait.js";
 import { configFor, desiredOf, type Member, Rig } from "./haproxy-rig.js";
 import { memberOf, running, webServer, withoutLoss } from "./haproxy-stage.js";
 import type { Haproxy } from "./support/haproxy.js";

@@ -3,21 +3,22 @@ import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSyn
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { freshNet } from "../../src/kit/loopback.js";
+import { Program } from "../../src/kit/program.js";
+import { waitUntil } from "../../src/kit/waiting.js";
 import { hostileMembers } from "../handlers/hostile.js";
 import { missingPrograms } from "../support/programs.js";
 import { AgentProcess } from "./support/agent-process.js";
-import { Child } from "./support/child.js";
 import { ConfigWatch } from "./support/config-watch.js";
 import { Haproxy } from "./support/haproxy.js";
 import type { HostileOrder } from "./support/hostile-crowd.js";
 import { Load } from "./support/load-client.js";
 import { reportLine } from "./support/load-record.js";
 import { Nginx, type NginxPlace, recommendedNginx } from "./support/nginx.js";
-import { freshNet, gossipd, packageRoot } from "./support/places.js";
+import { gossipd, packageRoot } from "./support/places.js";
 import { RecordingSocket } from "./support/recording-socket.js";
 import { size } from "./support/size.js";
 import { tell } from "./support/tell.js";
-import { waitUntil } from "./support/waiting.js";
 import { WebProcess } from "./support/web-process.js";
 
 const net = freshNet();
@@ -132,13 +133,13 @@ interface Refused {
 describe.skipIf(missingPrograms("haproxy", "nginx").length > 0)("members that say anything", () => {
   const cwd = mkdtempSync(join(tmpdir(), "gossipd-cwd-"));
   const state = mkdtempSync(join(tmpdir(), "gossipd-state-"));
-  const children: Child[] = [];
+  const children: Program[] = [];
   let haproxy: Haproxy;
   let nginx: Nginx;
   let stats: RecordingSocket;
   let master: RecordingSocket;
   let edge: AgentProcess;
-  let crowd: Child;
+  let crowd: Program;
 
   /** A web server with its agent. */
   async function node(name: string, host: number, more: Record<string, string> = {}) {
@@ -219,7 +220,7 @@ describe.skipIf(missingPrograms("haproxy", "nginx").length > 0)("members that sa
     });
     children.push(edge.child);
     const program = join(packageRoot, "dist", "traffic", "hostile-crowd.js");
-    crowd = new Child("hostile crowd", [process.execPath, program, edge.gossip], {
+    crowd = new Program("hostile crowd", [process.execPath, program, edge.gossip], {
       stdin: "pipe",
       cwd,
     });

@@ -2,12 +2,12 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { onTestFinished } from "vitest";
+import { waitUntil } from "../../src/kit/waiting.js";
 import { decodeLbConfig } from "../../src/lb/config/config-file.js";
 import { LoadBalancer } from "../../src/lb/load-balancer.js";
 import type { LbMember } from "../../src/lb/model.js";
 import type { BalancerStatus } from "../../src/lb/report/status.js";
 import { RecordedLog } from "../support/recorded-log.js";
-import { waitUntil } from "./support/waiting.js";
 
 /** What a test calls a member: its name, address and port, and tags beside the role. */
 export interface NamedMember {

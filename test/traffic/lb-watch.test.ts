@@ -1,15 +1,16 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
+import { freshNet } from "../../src/kit/loopback.js";
+import { Program } from "../../src/kit/program.js";
+import { waitUntil } from "../../src/kit/waiting.js";
 import { missingPrograms } from "../support/programs.js";
 import { AgentProcess } from "./support/agent-process.js";
-import { Child } from "./support/child.js";
 import { Haproxy, serves } from "./support/haproxy.js";
 import { Load } from "./support/load-client.js";
 import { reportLine } from "./support/load-record.js";
-import { freshNet, gossipd } from "./support/places.js";
+import { gossipd } from "./support/places.js";
 import { lbConfig } from "./support/stage.js";
-import { waitUntil } from "./support/waiting.js";
 import { WebProcess } from "./support/web-process.js";
 
 const missing = missingPrograms("haproxy", "serf");
@@ -77,7 +78,7 @@ class Scene {
   }
 
   /** `gossipd lb watch` beside the agent at `ip`. */
-  async watch({ ip }: AgentProcess): Promise<Child> {
+  async watch({ ip }: AgentProcess): Promise<Program> {
     const child = this.lb("watch", `-rpc-addr=${ip}:7373`, "-log-level=debug");
     await child.becomes("follows", () => child.said.includes("following agent"));
     return child;
@@ -88,8 +89,14 @@ class Scene {
     return await this.lb("diff", `-rpc-addr=${this.edgeIp}:7373`).ended;
   }
 
-  lb(word: string, ...args: readonly string[]): Child {
-    const child = new Child(`lb ${word}`, [...gossipd, "lb", word, `-lb=${this.config}`, ...args]);
+  lb(word: string, ...args: readonly string[]): Program {
+    const child = new Program(`lb ${word}`, [
+      ...gossipd,
+      "lb",
+      word,
+      `-lb=${this.config}`,
+      ...args,
+    ]);
     onTestFinished(() => child.kill());
     return child;
   }
@@ -118,7 +125,7 @@ class Scene {
 async function run(
   ...command: readonly [string, ...string[]]
 ): Promise<{ how: string; said: string }> {
-  const child = new Child(command.join(" "), command);
+  const child = new Program(command.join(" "), command);
   const how = await child.ended;
   return { how, said: child.said };
 }

@@ -1,10 +1,10 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { waitUntil } from "../../src/kit/waiting.js";
 import { missingPrograms } from "../support/programs.js";
 import { Load } from "./support/load-client.js";
 import { type LoadReport, reportLine } from "./support/load-record.js";
 import { Stage, type WebNode } from "./support/stage.js";
 import { tell } from "./support/tell.js";
-import { waitUntil } from "./support/waiting.js";
 
 /** The mark is 2 s after the start of the new one; so much more for a machine with other things to do. */
 const mark = 2_000 * 3;

@@ -1,11 +1,11 @@
 import { describe, expect, onTestFinished, test } from "vitest";
+import { waitUntil } from "../../src/kit/waiting.js";
 import { missingPrograms } from "../support/programs.js";
 import { KeptByBalancer, type NamedMember } from "./kept-by-balancer.js";
 import { KeptNginx, nginxWithGeneration, serverAt } from "./kept-nginx.js";
 import { Load } from "./support/load-client.js";
 import { type LoadReport, reportLine } from "./support/load-record.js";
 import { Nginx } from "./support/nginx.js";
-import { waitUntil } from "./support/waiting.js";
 import { WebProcess } from "./support/web-process.js";
 
 const ip = "127.0.0.77";

@@ -4,6 +4,8 @@ import { createServer as createHttpServer } from "node:http";
 import { type AddressInfo, createServer } from "node:net";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
+import { freePort } from "../../src/kit/loopback.js";
+import { waitUntil } from "../../src/kit/waiting.js";
 import type { Server } from "../../src/lb/model.js";
 import { nginxProcesses } from "../../src/lb/nginx/processes.js";
 import { tempDir } from "../agent/temp-dir.js";
@@ -11,8 +13,6 @@ import { missingPrograms } from "../support/programs.js";
 import { KeptNginx, nginxWithGeneration, serverAt } from "./kept-nginx.js";
 import { Load } from "./support/load-client.js";
 import { reportLine } from "./support/load-record.js";
-import { freePort } from "./support/places.js";
-import { waitUntil } from "./support/waiting.js";
 import { WebProcess } from "./support/web-process.js";
 
 const ip = "127.0.0.76";

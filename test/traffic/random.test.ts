@@ -1,5 +1,6 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { intBelow, SeededRandom } from "../../src/base/random.js";
+import { waitUntil } from "../../src/kit/waiting.js";
 import { missingPrograms } from "../support/programs.js";
 import { ConfigWatch } from "./support/config-watch.js";
 import { fileAndRuntime } from "./support/file-state.js";
@@ -9,7 +10,6 @@ import { type Deed, planDeeds } from "./support/random-plan.js";
 import { size } from "./support/size.js";
 import { Stage, webPort } from "./support/stage.js";
 import { tell } from "./support/tell.js";
-import { waitUntil } from "./support/waiting.js";
 
 const seed = Number(process.env.SEED ?? 1);
 const count = size(30, 500);

@@ -1,11 +1,11 @@
 import { readFileSync } from "node:fs";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { waitUntil } from "../../src/kit/waiting.js";
 import { missingPrograms } from "../support/programs.js";
 import { Load } from "./support/load-client.js";
 import { reportLine } from "./support/load-record.js";
 import { Stage } from "./support/stage.js";
 import { tell } from "./support/tell.js";
-import { waitUntil } from "./support/waiting.js";
 
 /** How long the balancer's agent is alone after its restart, ms: longer than it waits for a view to settle. */
 const alone = 4_000;

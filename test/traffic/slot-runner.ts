@@ -1,5 +1,6 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
+import { waitUntil } from "../../src/kit/waiting.js";
 import { findBlocks, replaceBlocks } from "../../src/lb/file/marker.js";
 import { observeHaproxy, type RuntimePool } from "../../src/lb/haproxy/observe.js";
 import { performSteps } from "../../src/lb/haproxy/runtime-perform.js";
@@ -18,7 +19,6 @@ import { assignSlots } from "../../src/lb/haproxy/slots.js";
 import { RuntimeSocket } from "../../src/lb/haproxy/sockets.js";
 import type { Admission, Cause, ProxyObservation, Server } from "../../src/lb/model.js";
 import { ask, type Haproxy, readMaster } from "./support/haproxy.js";
-import { waitUntil } from "./support/waiting.js";
 
 export interface SlotRunnerOptions {
   readonly pool?: string;

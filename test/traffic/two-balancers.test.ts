@@ -1,13 +1,14 @@
 import { chmodSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
+import { freshNet } from "../../src/kit/loopback.js";
+import { Program } from "../../src/kit/program.js";
+import { waitUntil } from "../../src/kit/waiting.js";
 import { findProgram, missingPrograms } from "../support/programs.js";
 import { AgentProcess } from "./support/agent-process.js";
-import { Child } from "./support/child.js";
 import { Haproxy, serves } from "./support/haproxy.js";
-import { freshNet, gossipd } from "./support/places.js";
+import { gossipd } from "./support/places.js";
 import { lbConfig } from "./support/stage.js";
-import { waitUntil } from "./support/waiting.js";
 import { WebProcess } from "./support/web-process.js";
 
 /** A proxy with the agent that keeps it in step by reloads, since these are what must not coincide. */
@@ -82,7 +83,7 @@ test.skipIf(missingPrograms("haproxy").length > 0).for([
     await Promise.all([first, second].map(({ haproxy }) => serves(haproxy, addresses)));
     const agree = async (): Promise<boolean> => {
       const rpc = `-rpc-addr=${first.agent.ip}:7373`;
-      const status = new Child("lb status", [...gossipd, "lb", "status", "-all", rpc]);
+      const status = new Program("lb status", [...gossipd, "lb", "status", "-all", rpc]);
       return (await status.ended) === "exit status 0" && /edge: agree, 2 of 2/.test(status.said);
     };
     await waitUntil("they agree", agree);

@@ -2,10 +2,11 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
+import { Program } from "../../src/kit/program.js";
+import { waitUntil } from "../../src/kit/waiting.js";
 import { TrackFile, trackValues } from "../../src/lb/report/track-file.js";
 import { missingNamespaces, missingPrograms } from "../support/programs.js";
 import { RecordedLog } from "../support/recorded-log.js";
-import { Child } from "./support/child.js";
 import {
   ask,
   defaultsSection,
@@ -17,7 +18,6 @@ import { Load } from "./support/load-client.js";
 import { type LoadReport, reportLine } from "./support/load-record.js";
 import { type Host, Network } from "./support/network.js";
 import { packageRoot } from "./support/places.js";
-import { waitUntil } from "./support/waiting.js";
 import { WebProcess } from "./support/web-process.js";
 
 const samples = join(packageRoot, "handlers", "lb");
@@ -28,7 +28,7 @@ const cannot =
 interface BalancerHost {
   readonly host: Host;
   readonly haproxy: Haproxy;
-  readonly keepalived: Child;
+  readonly keepalived: Program;
   readonly track: TrackFile;
 }
 
@@ -91,7 +91,7 @@ describe.skipIf(cannot)("one address before two balancers", () => {
       flag,
       join(folder, `${host.ip}${flag}.pid`),
     ]);
-    const keepalived = new Child(
+    const keepalived = new Program(
       "keepalived",
       ["keepalived", "-n", "-l", "-P", "-f", config, ...pids],
       {
@@ -120,7 +120,7 @@ backend web
       found = [];
       for (const one of balancers) {
         const [program, ...rest] = one.host.within;
-        const shown = new Child("ip", [
+        const shown = new Program("ip", [
           program as string,
           ...rest,
           "ip",

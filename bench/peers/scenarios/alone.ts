@@ -1,9 +1,10 @@
-import { BenchAgent, freshNet } from "../bench-agent.js";
-import { endChild, startChild } from "../children.js";
+import { freshNet } from "#kit/loopback.js";
+import { Program } from "#kit/program.js";
+import { pause } from "#kit/waiting.js";
+import { BenchAgent } from "../bench-agent.js";
 import { type Candidate, kinds } from "../kinds.js";
 import { cpuOf, memoryOf } from "../proc.js";
 import type { LoneScenario } from "../scenario.js";
-import { pause } from "../waiting.js";
 
 const settleMillis = 4_000;
 const windowMillis = 8_000;
@@ -19,15 +20,14 @@ export const alone: LoneScenario = {
   async run(rounds, note) {
     const ip = freshNet();
     for (let round = 0; round < rounds; round += 1) {
-      const stdio = "ignore";
-      const floor = startChild([process.execPath], ["-e", bareNode], { stdio });
+      const floor = new Program("Node.js", [process.execPath, "-e", bareNode]);
       const agents: BenchAgent[] = [];
       try {
         for (const kind of kinds) {
           agents.push(await BenchAgent.start({ kind, name: "n1", ip: ip(10 + agents.length) }));
         }
         const pids: [Candidate, number][] = agents.map(({ kind, pid }) => [kind, pid]);
-        pids.push(["floor", floor.pid as number]);
+        pids.push(["floor", floor.pid]);
         await pause(settleMillis);
         const before = pids.map(([, pid]) => cpuOf(pid));
         const begin = performance.now();
@@ -43,7 +43,7 @@ export const alone: LoneScenario = {
           ]);
         }
       } finally {
-        await endChild(floor);
+        await floor.kill();
         for (const agent of agents) await agent.end();
       }
     }

@@ -1,6 +1,6 @@
+import { pause } from "#kit/waiting.js";
 import type { Group } from "../group.js";
 import type { GroupScenario } from "../scenario.js";
-import { pause } from "../waiting.js";
 import { watchEvents } from "./event-watch.js";
 
 /** Events per second. */

@@ -1,6 +1,6 @@
+import { holds } from "#kit/waiting.js";
 import type { Sample } from "../figures.js";
 import type { Group } from "../group.js";
-import { holds } from "../waiting.js";
 
 /** Who does not know all by then waits for an exchange that comes by chance. */
 export const convergeLimit = 45_000;

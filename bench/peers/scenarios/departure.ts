@@ -1,6 +1,6 @@
+import { holds, pause } from "#kit/waiting.js";
 import type { Group } from "../group.js";
 import type { ChangeKind } from "../member-watch.js";
-import { holds, pause } from "../waiting.js";
 
 /** When the others noticed, in ms after it happened, ascending; and what they took it for at first. */
 export interface Departure {

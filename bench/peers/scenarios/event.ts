@@ -1,6 +1,6 @@
+import { holds, pause } from "#kit/waiting.js";
 import type { GroupScenario } from "../scenario.js";
 import { median } from "../statistics.js";
-import { holds, pause } from "../waiting.js";
 import { watchEvents } from "./event-watch.js";
 
 const events = 10;

@@ -4,10 +4,11 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { createServer, type Server } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { BenchAgent, freshNet } from "../bench-agent.js";
+import { freshNet } from "#kit/loopback.js";
+import { pause, within } from "#kit/waiting.js";
+import { BenchAgent } from "../bench-agent.js";
 import { kinds } from "../kinds.js";
 import type { LoneScenario } from "../scenario.js";
-import { pause, within } from "../waiting.js";
 
 /** Events in each round. */
 const events = 20;

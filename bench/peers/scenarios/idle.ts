@@ -1,3 +1,4 @@
+import { pause, until } from "#kit/waiting.js";
 import type { Sample } from "../figures.js";
 import type { Group } from "../group.js";
 import type { Traffic } from "../metric-dump.js";
@@ -5,7 +6,6 @@ import { addTraffic, intervalMillis, noTraffic, parseTraffic } from "../metric-d
 import { cpuOf, memoryOf } from "../proc.js";
 import type { GroupScenario } from "../scenario.js";
 import { median } from "../statistics.js";
-import { pause, until } from "../waiting.js";
 
 /**
  * Full exchanges begin within this, or one interval after; from then on, each agent begins one in each
@@ -80,7 +80,7 @@ async function traffic({ agents }: Group, from: number): Promise<Traffic[]> {
   await until(
     "all agents tell what they measured",
     () => dumps().every((dump) => dump.includes("memberlist.udp.sent")),
-    10_000,
+    { timeout: 10_000 },
   );
   await pause(500);
   return dumps().map((dump) => parseTraffic(dump, from, from + windowMillis));

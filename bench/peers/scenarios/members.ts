@@ -1,4 +1,6 @@
-import { BenchAgent, freshNet } from "../bench-agent.js";
+import { freshNet } from "#kit/loopback.js";
+import { pause, until } from "#kit/waiting.js";
+import { BenchAgent } from "../bench-agent.js";
 import { Crowd } from "../crowd.js";
 import type { Sample } from "../figures.js";
 import { type Kind, kinds } from "../kinds.js";
@@ -6,7 +8,6 @@ import { MembersProbe } from "../members-probe.js";
 import { cpuOf, memoryOf } from "../proc.js";
 import type { LoneScenario } from "../scenario.js";
 import { median } from "../statistics.js";
-import { pause, until } from "../waiting.js";
 
 const sizes = [1_000, 5_000];
 
@@ -51,7 +52,10 @@ async function measure(kind: Kind, size: number): Promise<readonly Sample[]> {
     await crowd.enter(agent.ip);
     const count = async (): Promise<string | undefined> =>
       (await agent.rpc.stats()).get("serf")?.get("members");
-    await until("all are taken in", async () => (await count()) === String(size + 1), 20_000, 1);
+    await until("all are taken in", async () => (await count()) === String(size + 1), {
+      timeout: 20_000,
+      every: 1,
+    });
     const taken = performance.now() - begin;
     await pause(settleMillis);
     const after = memoryOf(agent.pid).rss;

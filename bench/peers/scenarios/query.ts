@@ -1,6 +1,6 @@
+import { holds, pause } from "#kit/waiting.js";
 import type { RemoteQuery } from "#rpc/client.js";
 import type { GroupScenario } from "../scenario.js";
-import { holds, pause } from "../waiting.js";
 
 const queries = 6;
 const timeoutMillis = 4_000;

@@ -1,5 +1,5 @@
+import { pause } from "#kit/waiting.js";
 import type { GroupScenario } from "../scenario.js";
-import { pause } from "../waiting.js";
 
 const stopped = 5;
 const stopMillis = 8_000;

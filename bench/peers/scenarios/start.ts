@@ -1,11 +1,12 @@
 import { spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { connect } from "node:net";
-import { BenchAgent, freshNet, rpcPort, startAgent } from "../bench-agent.js";
-import { endChild } from "../children.js";
+import { rpcPort } from "#kit/agent-program.js";
+import { freshNet } from "#kit/loopback.js";
+import { until } from "#kit/waiting.js";
+import { BenchAgent, startAgent } from "../bench-agent.js";
 import { commands, type Kind, kinds } from "../kinds.js";
 import type { LoneScenario } from "../scenario.js";
-import { until } from "../waiting.js";
 
 /** In each round, everybody's turn comes so often. */
 const runs = 8;
@@ -63,10 +64,10 @@ async function startMillis(kind: Kind, ip: string): Promise<number> {
   const begin = performance.now();
   const child = startAgent({ kind, name: "n1", ip });
   try {
-    await until(`${kind} listens at ${ip}`, () => accepts(ip), 20_000, 1);
+    await until(`${kind} listens at ${ip}`, () => accepts(ip), { timeout: 20_000, every: 1 });
     return performance.now() - begin;
   } finally {
-    await endChild(child);
+    await child.kill();
   }
 }
 

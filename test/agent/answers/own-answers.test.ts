@@ -2,10 +2,10 @@ import { expect, test } from "vitest";
 import { type PeerAnswer, PeerAnswers } from "../../../src/agent/answers/insight.js";
 import { OwnAnswers } from "../../../src/agent/answers/own-answers.js";
 import { OperatorError } from "../../../src/base/errors.js";
+import { until } from "../../../src/kit/waiting.js";
 import type { QueryEvent } from "../../../src/serf/events.js";
 import { decodeText, encodeText } from "../../../src/wire/text.js";
 import { RecordedLog } from "../../support/recorded-log.js";
-import { until } from "../../support/wait.js";
 
 const query: QueryEvent = {
   kind: "query",

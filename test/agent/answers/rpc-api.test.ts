@@ -10,9 +10,9 @@ import { Logs } from "../../../src/agent/log/logs.js";
 import { now } from "../../../src/agent/net/driver.js";
 import { Joiner } from "../../../src/agent/net/joiner.js";
 import { TagKeeper } from "../../../src/agent/tag-keeper.js";
+import { until } from "../../../src/kit/waiting.js";
 import type { QueryRecord, RpcQuestion, StreamRecord } from "../../../src/rpc/api.js";
 import { memberOf } from "../../support/members.js";
-import { until } from "../../support/wait.js";
 import { type LoopbackMember, startMember } from "../loopback-member.js";
 import { tempDir } from "../temp-dir.js";
 

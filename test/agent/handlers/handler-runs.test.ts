@@ -2,8 +2,8 @@ import { readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { OperatorError } from "../../../src/base/errors.js";
+import { until } from "../../../src/kit/waiting.js";
 import type { SerfEvent } from "../../../src/serf/events.js";
-import { until } from "../../support/wait.js";
 import { member, memberEvent, query, userEvent } from "../handler-events.js";
 import { hubWith, isGone } from "../handler-scripts.js";
 

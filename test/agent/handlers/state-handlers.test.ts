@@ -3,8 +3,8 @@ import { parseStateSpec, type StateHandlerSpec } from "../../../src/agent/handle
 import { StateHandlers } from "../../../src/agent/handlers/state-handlers.js";
 import { TimerQueue } from "../../../src/base/timers.js";
 import type { Instant } from "../../../src/base/units.js";
+import { until } from "../../../src/kit/waiting.js";
 import type { Member } from "../../../src/serf/events.js";
-import { until } from "../../support/wait.js";
 import { keptLog, member } from "../handler-events.js";
 import { hubWith } from "../handler-scripts.js";
 

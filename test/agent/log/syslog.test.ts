@@ -6,8 +6,8 @@ import { afterEach, describe, expect, onTestFinished, test } from "vitest";
 import { LoggerProgram } from "../../../src/agent/log/logger-program.js";
 import { Logs } from "../../../src/agent/log/logs.js";
 import { Syslog } from "../../../src/agent/log/syslog.js";
+import { until } from "../../../src/kit/waiting.js";
 import { missingPrograms } from "../../support/programs.js";
-import { until } from "../../support/wait.js";
 import { tempDir } from "../temp-dir.js";
 
 const path = process.env.PATH ?? "";

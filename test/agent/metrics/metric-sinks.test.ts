@@ -5,8 +5,8 @@ import { expect, onTestFinished, test } from "vitest";
 import type { ServerAddress } from "../../../src/agent/metrics/metrics.js";
 import { StatsdSink } from "../../../src/agent/metrics/statsd.js";
 import { StatsiteSink } from "../../../src/agent/metrics/statsite.js";
+import { until } from "../../../src/kit/waiting.js";
 import { RecordedLog } from "../../support/recorded-log.js";
-import { until } from "../../support/wait.js";
 
 function at(ip: string, port: number): ServerAddress {
   return { host: ip, ip, port };

@@ -4,10 +4,10 @@ import { connect } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
 import { DnsServer } from "../../../src/agent/net/dns-server.js";
 import { Directory } from "../../../src/dns/directory.js";
+import { until } from "../../../src/kit/waiting.js";
 import { db1, question, web1, web2 } from "../../dns/asking.js";
 import { askTcp, askUdp, splitAddress } from "../../dns/client.js";
 import { RecordedLog } from "../../support/recorded-log.js";
-import { until } from "../../support/wait.js";
 
 const domain = "gossipd";
 const naming = { domain, services: new Map() };

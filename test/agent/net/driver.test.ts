@@ -2,8 +2,8 @@ import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { connect, createServer } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
+import { until } from "../../../src/kit/waiting.js";
 import { Keyring } from "../../../src/wire/keyring.js";
-import { until } from "../../support/wait.js";
 import { ipOf, type LoopbackMember, startMember, tcpLimits } from "../loopback-member.js";
 
 /** Waits until all of these members show these statuses. */

@@ -2,8 +2,8 @@ import { once } from "node:events";
 import { type AddressInfo, connect, createServer } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
 import { TcpStreams } from "../../../src/agent/net/tcp.js";
+import { until } from "../../../src/kit/waiting.js";
 import { RecordedLog } from "../../support/recorded-log.js";
-import { until } from "../../support/wait.js";
 import { ipOf, tcpLimits } from "../loopback-member.js";
 
 interface End {

@@ -3,8 +3,8 @@ import { once } from "node:events";
 import { expect, onTestFinished, test } from "vitest";
 import { UdpSocket } from "../../../src/agent/net/udp.js";
 import { type Address, formatAddress, formatIp } from "../../../src/base/address.js";
+import { until } from "../../../src/kit/waiting.js";
 import { RecordedLog } from "../../support/recorded-log.js";
-import { until } from "../../support/wait.js";
 import { ipOf } from "../loopback-member.js";
 
 interface Received {

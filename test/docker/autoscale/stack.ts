@@ -1,5 +1,5 @@
 import { randomBytes } from "node:crypto";
-import { waitUntil } from "../../traffic/support/waiting.js";
+import { waitUntil } from "../../../src/kit/waiting.js";
 import { docker } from "../support/engine.js";
 import { Project } from "../support/project.js";
 

@@ -1,8 +1,8 @@
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
+import { waitUntil } from "../../../src/kit/waiting.js";
 import type { Load } from "../../traffic/support/load-client.js";
 import { reportLine } from "../../traffic/support/load-record.js";
 import { tell } from "../../traffic/support/tell.js";
-import { waitUntil } from "../../traffic/support/waiting.js";
 import { docker } from "../support/engine.js";
 import { note } from "../support/figures.js";
 import type { Lab } from "./lab.js";

@@ -1,5 +1,5 @@
+import { type WaitOptions, waitUntil } from "../../../src/kit/waiting.js";
 import { Load } from "../../traffic/support/load-client.js";
-import { type WaitOptions, waitUntil } from "../../traffic/support/waiting.js";
 import { docker } from "../support/engine.js";
 import { Project } from "../support/project.js";
 

@@ -1,4 +1,4 @@
-import { waitUntil } from "../../traffic/support/waiting.js";
+import { waitUntil } from "../../../src/kit/waiting.js";
 import { docker, run } from "../support/engine.js";
 
 export interface BoxOptions {

@@ -2,8 +2,8 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { existsSync, mkdtempSync, openSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { waitUntil } from "../../../src/kit/waiting.js";
 import { findProgram } from "../../support/programs.js";
-import { waitUntil } from "../../traffic/support/waiting.js";
 import { docker } from "./engine.js";
 
 /** A Docker engine that the tests have started, because there was none. */

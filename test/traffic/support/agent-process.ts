@@ -1,24 +1,13 @@
+import { AgentProgram, type AgentProgramOptions } from "#kit/agent-program.js";
+import type { Program } from "#kit/program.js";
 import { RpcClient } from "#rpc/client.js";
-import { Child } from "./child.js";
 import { gossipd } from "./places.js";
 
 /** Which program stands behind an agent. */
 export type AgentKind = "gossipd" | "serf";
 
-export interface AgentOptions {
+export interface AgentOptions extends AgentProgramOptions {
   readonly kind: AgentKind;
-  readonly name: string;
-  /** Gossip on port 7946, RPC on 7373. */
-  readonly ip: string;
-  readonly tags?: Readonly<Record<string, string>>;
-  /** Addresses of members. */
-  readonly join?: readonly string[];
-  readonly args?: readonly string[];
-  readonly env?: Readonly<Record<string, string>>;
-  /** See {@link Child}. */
-  readonly cwd?: string;
-  /** See {@link Child}. */
-  readonly within?: readonly string[];
 }
 
 /** A member as an agent shows it. */
@@ -34,9 +23,9 @@ export class AgentProcess {
   readonly kind: AgentKind;
   readonly name: string;
   readonly ip: string;
-  readonly child: Child;
+  readonly child: Program;
 
-  private constructor({ kind, name, ip }: AgentOptions, child: Child) {
+  private constructor({ kind, name, ip }: AgentOptions, child: Program) {
     this.kind = kind;
     this.name = name;
     this.ip = ip;
@@ -45,24 +34,12 @@ export class AgentProcess {
 
   /** Starts it and waits until its RPC answers. */
   static async start(options: AgentOptions): Promise<AgentProcess> {
-    const { kind, name, ip, tags = {}, join = [], args = [], env = {}, within = [], cwd } = options;
-    const program: readonly [string, ...string[]] = kind === "serf" ? ["serf"] : gossipd;
-    const child = new Child(
-      `${kind} agent ${name}`,
-      [
-        ...program,
-        "agent",
-        `-node=${name}`,
-        `-bind=${ip}:7946`,
-        `-rpc-addr=${ip}:7373`,
-        "-log-level=debug",
-        ...Object.entries(tags).map(([tag, value]) => `-tag=${tag}=${value}`),
-        ...join.map((address) => `-join=${address}`),
-        ...args,
-      ],
-      { env, within, ...(cwd === undefined ? {} : { cwd }) },
-    );
-    await child.becomes("runs", () => child.said.includes("Log data will now stream in"));
+    const command = [
+      ...(options.kind === "serf" ? ["serf"] : gossipd),
+      "agent",
+      "-log-level=debug",
+    ];
+    const child = await new AgentProgram(command, options).started();
     return new AgentProcess(options, child);
   }
 

@@ -1,7 +1,7 @@
+import { waitUntil } from "#kit/waiting.js";
 import { Load } from "./load-client.js";
 import type { LoadReport } from "./load-record.js";
 import { Stage, type StageOptions, type WebNode } from "./stage.js";
-import { waitUntil } from "./waiting.js";
 
 export interface CrashResult {
   readonly report: LoadReport;

@@ -1,5 +1,5 @@
 import { join } from "node:path";
-import { Child } from "./child.js";
+import { Program } from "#kit/program.js";
 import { packageRoot } from "./places.js";
 import { type Stage, webPort } from "./stage.js";
 
@@ -8,9 +8,9 @@ export class CrowdProcess {
   readonly names: readonly string[];
   /** `ip:port` of each. */
   readonly addresses: readonly string[];
-  readonly child: Child;
+  readonly child: Program;
 
-  private constructor(child: Child, places: readonly (readonly [string, string])[]) {
+  private constructor(child: Program, places: readonly (readonly [string, string])[]) {
     this.child = child;
     this.names = places.map(([name]) => name);
     this.addresses = places.map(([, ip]) => `${ip}:${webPort}`);
@@ -26,7 +26,7 @@ export class CrowdProcess {
       (_, index) => [`${prefix}${index + 1}`, stage.freshIp()] as const,
     );
     const program = join(packageRoot, "dist", "traffic", "crowd.js");
-    const child = new Child(
+    const child = new Program(
       `crowd ${prefix}`,
       [
         process.execPath,

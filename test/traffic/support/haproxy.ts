@@ -2,9 +2,9 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { Child } from "./child.js";
-import { freePort } from "./places.js";
-import { waitUntil } from "./waiting.js";
+import { freePort } from "#kit/loopback.js";
+import { Program } from "#kit/program.js";
+import { waitUntil } from "#kit/waiting.js";
 
 /** Where a proxy of a test has its things. */
 export interface HaproxyPlace {
@@ -30,7 +30,7 @@ export interface HaproxyOptions {
     readonly args: readonly string[];
     readonly env?: Readonly<Record<string, string>>;
   };
-  /** See {@link Child}. */
+  /** See {@link Program}. */
   readonly within?: readonly string[];
 }
 
@@ -60,7 +60,7 @@ export interface RuntimeServer {
 export class Haproxy {
   readonly place: HaproxyPlace;
   readonly #options: HaproxyOptions;
-  #child: Child | undefined;
+  #child: Program | undefined;
 
   private constructor(options: HaproxyOptions, place: HaproxyPlace) {
     this.#options = options;
@@ -99,7 +99,7 @@ export class Haproxy {
     const { processes = "master", start, within = [] } = this.#options;
     const own = processes === "master" ? ["-W", "-S", `${masterSocket},mode,600`] : ["-db"];
     const { args, env } = start?.(this.place) ?? { args: [...own, "-p", pidFile, "-f", config] };
-    const child = new Child("haproxy", ["haproxy", ...args], {
+    const child = new Program("haproxy", ["haproxy", ...args], {
       within,
       env: { PATH: `${process.env.PATH}:/usr/sbin:/sbin`, ...env },
     });
@@ -120,7 +120,7 @@ export class Haproxy {
   }
 
   /** The process that was started: the master, if there is one. */
-  get child(): Child {
+  get child(): Program {
     if (this.#child === undefined) throw new Error("haproxy was not started");
     return this.#child;
   }

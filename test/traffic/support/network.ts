@@ -1,5 +1,5 @@
 import { spawnSync } from "node:child_process";
-import { waitUntil } from "./waiting.js";
+import { waitUntil } from "#kit/waiting.js";
 
 /** A machine of its own, as far as the network goes. */
 export interface Host {

@@ -1,8 +1,8 @@
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { Child } from "./child.js";
-import { freePort } from "./places.js";
+import { freePort } from "#kit/loopback.js";
+import { Program } from "#kit/program.js";
 
 /** Where an nginx of a test has its things. */
 export interface NginxPlace {
@@ -20,7 +20,7 @@ export interface NginxOptions {
   readonly ip: string;
   /** The text of its file; the default is {@link recommendedNginx}. */
   readonly text?: (place: NginxPlace) => string;
-  /** See {@link Child}. */
+  /** See {@link Program}. */
   readonly within?: readonly string[];
 }
 
@@ -28,7 +28,7 @@ export interface NginxOptions {
 export class Nginx {
   readonly place: NginxPlace;
   readonly #options: NginxOptions;
-  #child: Child | undefined;
+  #child: Program | undefined;
 
   private constructor(options: NginxOptions, place: NginxPlace) {
     this.#options = options;
@@ -61,7 +61,7 @@ export class Nginx {
   /** Starts it from the file as it is now. */
   async run(): Promise<void> {
     const { config, folder, pidFile } = this.place;
-    const child = new Child(
+    const child = new Program(
       "nginx",
       ["nginx", "-p", folder, "-c", config, "-e", join(folder, "error.log"), "-g", "daemon off;"],
       { within: this.#options.within ?? [], env: { PATH: `${process.env.PATH}:/usr/sbin:/sbin` } },
@@ -75,7 +75,7 @@ export class Nginx {
   }
 
   /** The master process. */
-  get child(): Child {
+  get child(): Program {
     if (this.#child === undefined) throw new Error("nginx was not started");
     return this.#child;
   }

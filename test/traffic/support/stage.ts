@@ -1,12 +1,13 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { freshNet } from "#kit/loopback.js";
+import { Program } from "#kit/program.js";
+import { waitUntil } from "#kit/waiting.js";
 import { type AgentKind, AgentProcess } from "./agent-process.js";
-import { Child } from "./child.js";
 import { Classic, classicConfig } from "./classic.js";
 import { Haproxy, type HaproxyPlace, inService, recommendedConfig } from "./haproxy.js";
 import type { Network } from "./network.js";
-import { freshNet, gossipd, packageRoot } from "./places.js";
-import { waitUntil } from "./waiting.js";
+import { gossipd, packageRoot } from "./places.js";
 import { WebProcess } from "./web-process.js";
 
 /**
@@ -115,7 +116,7 @@ export class Stage {
   readonly #start: () => Promise<AgentProcess>;
   readonly #net: (host: number) => string;
   /** All that was ever started, for the end. */
-  readonly #children: Child[] = [];
+  readonly #children: Program[] = [];
   #hosts = 1;
 
   private constructor(
@@ -188,7 +189,7 @@ export class Stage {
 
   async #startSidecar(file: string): Promise<void> {
     const { ip } = this.balancer;
-    const child = new Child(
+    const child = new Program(
       "gossipd lb watch",
       [...gossipd, "lb", "watch", `-lb=${file}`, `-rpc-addr=${ip}:7373`],
       { within: this.#within(ip) },

@@ -1,6 +1,7 @@
 import { join } from "node:path";
-import { Child } from "./child.js";
-import { freePort, packageRoot } from "./places.js";
+import { freePort } from "#kit/loopback.js";
+import { Program } from "#kit/program.js";
+import { packageRoot } from "./places.js";
 import type { Arrivals } from "./web-server.js";
 
 export interface WebOptions {
@@ -8,7 +9,7 @@ export interface WebOptions {
   readonly ip: string;
   /** One that is free unless given. */
   readonly port?: number;
-  /** See {@link Child}. */
+  /** See {@link Program}. */
   readonly within?: readonly string[];
 }
 
@@ -17,9 +18,9 @@ export class WebProcess {
   readonly name: string;
   readonly ip: string;
   readonly port: number;
-  readonly child: Child;
+  readonly child: Program;
 
-  private constructor(options: WebOptions, port: number, child: Child) {
+  private constructor(options: WebOptions, port: number, child: Program) {
     this.name = options.name;
     this.ip = options.ip;
     this.port = port;
@@ -30,7 +31,7 @@ export class WebProcess {
     const { name, ip, within = [] } = options;
     const port = options.port ?? (await freePort(ip));
     const program = join(packageRoot, "dist", "traffic", "web-server.js");
-    const child = new Child(
+    const child = new Program(
       `web server ${name}`,
       [process.execPath, program, name, ip, `${port}`],
       {
