@@ -1,11 +1,8 @@
-import { describe, expect, test, vi } from "vitest";
+import { describe, expect, test } from "vitest";
 import { freshIp } from "../../src/kit/loopback.js";
 import { until } from "../../src/kit/waiting.js";
 import { Pty } from "../cli/pty.js";
 import { gossipdBin, missingPrograms } from "../support/programs.js";
-
-// Processes all, side by side.
-vi.setConfig({ testTimeout: 120_000 });
 
 const interrupt = "\u0003";
 const suspend = "\u001a";
@@ -68,7 +65,7 @@ class Person {
 describe.skipIf(missingPrograms("script", "stty", "ps", "bash").length > 0)("at a terminal", () => {
   const shell = ["bash", "--norc", "--noprofile", "-i"];
 
-  test.concurrent("a shell has its jobs and its terminal, and its status is ours", async () => {
+  test("a shell has its jobs and its terminal, and its status is ours", async () => {
     const person = await Person.start(shell);
     person.types("sh -c 'echo first $((40 + 2)); exec sleep 100'\r");
     await person.sees("first 42");
@@ -78,13 +75,14 @@ describe.skipIf(missingPrograms("script", "stty", "ps", "bash").length > 0)("at 
     await person.sees("second 42");
     person.types(suspend);
     await person.sees("Stopped");
-    person.types("kill %1; : < /dev/tty && echo has $((40 + 2))\r");
+    // A shell that still knows of a stopped job refuses to exit.
+    person.types("kill -KILL %1; disown -a; : < /dev/tty && echo has $((40 + 2))\r");
     await person.sees("has 42");
     person.types("exit 5\r");
     expect(await person.leavesWith()).toBe(5);
   });
 
-  test.concurrent("a shell, which heeds no TERM, ends at once when gossipd is told to end", async () => {
+  test("a shell, which heeds no TERM, ends at once when gossipd is told to end", async () => {
     const person = await Person.start(shell, ["-stop-timeout=100s"]);
     person.types("echo up $((40 + 2))\r");
     await person.sees("up 42");
@@ -92,7 +90,7 @@ describe.skipIf(missingPrograms("script", "stty", "ps", "bash").length > 0)("at 
     expect(await person.leavesWith()).toBe(129);
   });
 
-  test.concurrent("ctrl-Z does not suspend an application, whose member would fail", async () => {
+  test("ctrl-Z does not suspend an application, whose member would fail", async () => {
     const deaf = `process.on("SIGINT", () => console.log("heard"));
       setInterval(() => {}, 1_000);
       console.log("up");`;
@@ -104,14 +102,14 @@ describe.skipIf(missingPrograms("script", "stty", "ps", "bash").length > 0)("at 
     expect(await person.leavesWith()).toBe(143);
   });
 
-  test.concurrent("one that ctrl-C has ended is not started again", async () => {
+  test("one that ctrl-C has ended is not started again", async () => {
     const person = await Person.start(["sh", "-c", "echo up; exec sleep 100"], ["-restart=always"]);
     await person.sees("up");
     person.types(interrupt);
     expect(await person.leavesWith()).toBe(130);
   });
 
-  test.concurrent("variables reach it there as well, whatever their names", async () => {
+  test("variables reach it there as well, whatever their names", async () => {
     const inner = [process.execPath, gossipdBin, "run", ...agentFlags(), "--", "env"];
     const person = await Person.start(["env", "discovery.type=single node", ...inner]);
     await person.sees("discovery.type=single node");

@@ -1,6 +1,6 @@
 import { once } from "node:events";
 import { createServer } from "node:net";
-import { expect, onTestFinished } from "vitest";
+import { expect } from "vitest";
 import { freshIp } from "../../src/kit/loopback.js";
 import { until } from "../../src/kit/waiting.js";
 import { agentTest, untilPrinted } from "./agent-process.js";
@@ -22,6 +22,7 @@ test("clients of an agent that stands still end with an error, and are served wh
 });
 
 test("clients of an agent that is killed end with an error, and ask the next one", async ({
+  onTestFinished,
   start,
 }) => {
   const silent = createServer(() => {});
