@@ -119,7 +119,7 @@ test.for([
   ).toEqual(names);
 });
 
-test("the old -role warns on stdout, but in front of JSON on stderr", async () => {
+test("the old -role warns on stdout, but in front of JSON or a template on stderr", async () => {
   const bench = await Bench.start();
   bench.api.known = cluster;
   const warning = "Deprecation warning: 'Role' has been replaced with 'Tags'\n";
@@ -127,6 +127,8 @@ test("the old -role warns on stdout, but in front of JSON on stderr", async () =
   expect(text).toEqual(good(`${warning}web-2  10.0.0.2:7947  alive  dc=b,role=web\n`));
   const json = await run(bench, "members", "-role", "web", "-format", "json");
   expect(json.stderr).toBe(warning);
+  const filled = await run(bench, "members", "-role", "web", "-template", "{{ members.size }}");
+  expect([filled.stdout.trim(), filled.stderr]).toEqual(["2", warning]);
   expect(JSON.parse(json.stdout)).toMatchObject({
     members: [{ name: "web-1" }, { name: "web-2" }],
   });

@@ -9,6 +9,7 @@ import {
   type MemberFormat,
   memberFormat,
   memberFormats,
+  showsHolds,
   warnOfRole,
 } from "../members/options.js";
 import { adviceFor } from "../no-agent.js";
@@ -96,7 +97,7 @@ export const membersCommand: Command = {
       throw new UsageError("-domain goes with -format hosts.");
     if (args.switched("watch") === true) return await watch(wanted, args, terminal);
     const listing = await askAgent(args, terminal, "Error retrieving members", (agent) =>
-      readMembers(agent, hostsFilter(wanted, args)),
+      readMembers(agent, hostsFilter(wanted, args), showsHolds(args)),
     );
     await print(listing, memberFormat(args), args, terminal);
     return 0;

@@ -12,10 +12,14 @@ export interface MemberListing {
   readonly held: ReadonlyMap<string, readonly HeldOut[]>;
 }
 
-export async function readMembers(agent: RpcClient, filter: MemberFilter): Promise<MemberListing> {
+export async function readMembers(
+  agent: RpcClient,
+  filter: MemberFilter,
+  withHolds = true,
+): Promise<MemberListing> {
   const found = await agent.membersFiltered(filter);
   const members = found.toSorted(byName);
-  return { members, held: await heldOut(agent) };
+  return { members, held: withHolds ? await heldOut(agent) : new Map() };
 }
 
 /** One row for each member, as Serf has them. */

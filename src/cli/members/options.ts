@@ -40,14 +40,23 @@ export function filterOf(args: Arguments): MemberFilter {
 /** Serf prints the warning in front of the JSON as well, where it breaks every parser. */
 export function warnOfRole(args: Arguments, terminal: Terminal): void {
   const warning = "Deprecation warning: 'Role' has been replaced with 'Tags'\n";
-  if ((args.text("format") ?? "text") === "text") terminal.out(warning);
+  if (givenFormat(args) === "text") terminal.out(warning);
   else terminal.err(warning);
 }
 
 /** Throws OperatorError if there is no such format. */
 export function memberFormat(args: Arguments): MemberFormat {
-  const given = args.text("format") ?? (args.text("template") === undefined ? "text" : "template");
+  const given = givenFormat(args);
   const format = memberFormats.find((one) => one === given);
   if (format !== undefined) return format;
   throw new OperatorError(`Encoding error: Invalid output format ${JSON.stringify(given)}`);
+}
+
+function givenFormat(args: Arguments): string {
+  return args.text("format") ?? (args.text("template") === undefined ? "text" : "template");
+}
+
+/** Whether the format says which members are held out of load balancers, which takes a request and a file. */
+export function showsHolds(args: Arguments): boolean {
+  return ["text", "json"].includes(givenFormat(args));
 }
