@@ -15,13 +15,6 @@ import {
 import { type PoolEntries, type PoolEntry, wishUnder } from "./pool-entries.js";
 import { takenOut } from "./suspicion.js";
 
-/**
- * Lifeguard's awareness above which not even a probe of our own counts against a suspect. One silent
- * member makes it 3 without any fault of ours: so many helpers could not say that they tried (memberlist
- * state.go, probeNode).
- */
-const mostAwareness = 3;
-
 export interface SharedPoolParts {
   readonly pool: PoolConfig;
   readonly guard: GuardConfig;
@@ -131,7 +124,7 @@ export class Admissions {
     // A server that may not answer is better than none.
     const desperate = candidates.length + others === 0;
     const ready = desperate ? this.#alive.filter((entry) => !damped.has(entry)) : candidates;
-    const suspended = this.#suspended(ready);
+    const suspended = takenOut(ready, this.#parts.pool, this.look, this.#inquiry);
     const lightly = this.#parts.pool.onSuspect === "weight";
     for (const entry of this.#alive) {
       entry.suspended = suspended.has(entry.key);
@@ -214,31 +207,9 @@ export class Admissions {
     return new Set(out.map(({ entry }) => entry));
   }
 
-  #suspended(ready: readonly PoolEntry[]): ReadonlySet<string> {
-    const { awareness, candidates, isolated } = this.look;
-    const { maxSuspects, onSuspect, probe } = this.#parts.pool;
-    // An agent that is slow or alone finds all others silent.
-    if (onSuspect === "none" || isolated) return new Set();
-    const isUnwell = awareness > (probe === undefined ? 0 : mostAwareness);
-    const suspects = ready.filter((entry) => {
-      if (entry.forced || candidates.byKey.get(entry.key)?.suspected !== true) return false;
-      // The silence of the very member that is out makes us doubt ourselves: that brings it not back.
-      if (isUnwell && !entry.suspended) return false;
-      if (probe === undefined) return true;
-      const answer = this.#inquiry.service(entry.endpoint);
-      if (answer === "no") entry.silent = true;
-      return answer === "no" || (answer === "unknown" && entry.suspended);
-    });
-    return takenOut(
-      suspects.map(({ key, suspended }) => ({ key, already: suspended })),
-      ready.length,
-      maxSuspects,
-    );
-  }
-
   /** Those who failed and are not held: out, until their sessions are ended for sure. */
   #listDead(put: (entry: PoolEntry, admission: Admission, cause: Cause) => void): void {
-    const { guard, pool } = this.#parts;
+    const { pool } = this.#parts;
     const { now } = this.look;
     for (const entry of this.#entries.all()) {
       if (!isLost(entry) || entry.loss.phase !== "released") continue;
@@ -247,13 +218,9 @@ export class Admissions {
       const end = loss.releasedAt + lingerFor(pool.drainLimit);
       if (now >= end) continue;
       this.#at(end);
-      const asked =
-        pool.probe === undefined
-          ? now
-          : Math.min(loss.releasedAt + patienceFor(pool.probe), loss.at + guard.disputeLimit);
-      const open = entry.served && !loss.final && !loss.silent && (now < asked || loss.orphaned);
-      if (open) this.#at(asked);
-      put(entry, open ? "drain" : "out", "failed");
+      const spared = this.death.sparedUntil(entry);
+      this.#at(spared);
+      put(entry, spared === undefined ? "out" : "drain", "failed");
     }
   }
 

@@ -2,6 +2,7 @@ import type { Instant } from "../../base/units.js";
 import type { GuardConfig, PoolConfig } from "../config/config.js";
 import type { ServiceInquiry, Trace } from "./inquiry.js";
 import type { Look } from "./pool-decision.js";
+import { patienceFor } from "./pool-decision.js";
 import type { PoolEntry, ServerLoss } from "./pool-entries.js";
 
 export type Lost = PoolEntry & { readonly loss: ServerLoss };
@@ -50,6 +51,18 @@ export class DeathRule {
     // Nobody in the group has known it for so long: it is gone.
     if (loss.reason === "vanished" && this.#look.now >= loss.at + this.#guard.window) return false;
     return !loss.silent;
+  }
+
+  /** Until when one that was let go keeps its sessions, as its service may still answer; undefined: they end now. */
+  sparedUntil({ loss, served }: Lost): Instant | undefined {
+    if (!served || loss.final || loss.silent) return undefined;
+    const { now } = this.#look;
+    const { probe } = this.#pool;
+    const end =
+      probe === undefined
+        ? now
+        : Math.min(loss.releasedAt + patienceFor(probe), loss.at + this.#guard.disputeLimit);
+    return now < end || loss.orphaned ? end : undefined;
   }
 
   /** Remembers what is at its address. */

@@ -1,28 +1,48 @@
 import { compareTexts } from "../../base/compare-texts.js";
-
-/** A server that gets requests and whose member is suspected. */
-export interface SuspectedServer {
-  readonly key: string;
-  /** It is out for its suspicion already. */
-  readonly already: boolean;
-}
+import type { PoolConfig } from "../config/config.js";
+import type { ServiceInquiry } from "./inquiry.js";
+import type { Look } from "./pool-decision.js";
+import type { PoolEntry } from "./pool-entries.js";
 
 /**
- * Which suspects are taken out of a pool of `ready` servers, themselves included.
+ * Lifeguard's awareness above which not even a probe of our own counts against a suspect. One silent
+ * member makes it 3 without any fault of ours: so many helpers could not say that they tried (memberlist
+ * state.go, probeNode).
+ */
+const mostAwareness = 3;
+
+/**
+ * The keys of those `ready` servers that are taken out because their members are suspected.
  *
- * Never more than `share` of them, rounded down; of two or more one may go all the same, or small
+ * Never more than the share `maxSuspects` of them, rounded down; of two or more one may go all the same, or small
  * pools would gain nothing; one always stays, whatever is suspected. Those that are out already come
  * first, so that a new suspicion moves nobody but its own member.
  */
 export function takenOut(
-  suspects: readonly SuspectedServer[],
-  ready: number,
-  share: number,
+  ready: readonly PoolEntry[],
+  pool: PoolConfig,
+  look: Look,
+  inquiry: ServiceInquiry,
 ): ReadonlySet<string> {
-  const sorted = [...suspects].sort(
-    (one, other) => Number(other.already) - Number(one.already) || compareTexts(one.key, other.key),
+  const { awareness, candidates, isolated } = look;
+  const { maxSuspects, onSuspect, probe } = pool;
+  // An agent that is slow or alone finds all others silent.
+  if (onSuspect === "none" || isolated) return new Set();
+  const isUnwell = awareness > (probe === undefined ? 0 : mostAwareness);
+  const suspects = ready.filter((entry) => {
+    if (entry.forced || candidates.byKey.get(entry.key)?.suspected !== true) return false;
+    // The silence of the very member that is out makes us doubt ourselves: that brings it not back.
+    if (isUnwell && !entry.suspended) return false;
+    if (probe === undefined) return true;
+    const answer = inquiry.service(entry.endpoint);
+    if (answer === "no") entry.silent = true;
+    return answer === "no" || (answer === "unknown" && entry.suspended);
+  });
+  suspects.sort(
+    (one, other) =>
+      Number(other.suspended) - Number(one.suspended) || compareTexts(one.key, other.key),
   );
-  return new Set(sorted.slice(0, mostSuspects(ready, share)).map(({ key }) => key));
+  return new Set(suspects.slice(0, mostSuspects(ready.length, maxSuspects)).map(({ key }) => key));
 }
 
 /** How many of `ready` servers suspicion may take out. */
