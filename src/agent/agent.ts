@@ -291,11 +291,10 @@ export class Agent {
       drainTimeout: () => this.settings.drainTimeout,
       companion,
       withdraw: () => this.#withdraw(),
-      tell: (done) => {
-        log.info({}, "requesting graceful leave from Serf");
-        chronicle.note({ kind: "leaving", node: serf.local.name });
-        driver.feed((at) => serf.leave(at, done));
-      },
+      log,
+      chronicle,
+      serf,
+      driver,
     });
     this.#observability = new Observability({
       agent: this,

@@ -1,6 +1,10 @@
+import type { Log } from "../base/log.js";
 import type { Instant, Millis } from "../base/units.js";
+import type { Chronicle } from "../observe/chronicle.js";
+import type { Serf } from "../serf/serf.js";
 import type { Companion } from "./companion.js";
 import type { Drain } from "./drain.js";
+import type { Driver } from "./net/driver.js";
 import { within } from "./timers.js";
 
 export interface LeaveParts {
@@ -10,8 +14,10 @@ export interface LeaveParts {
   readonly companion: Pick<Companion, "end"> | undefined;
   /** The parts of the agent hear of it. */
   readonly withdraw: () => void;
-  /** Tells the other members; `done` is called when they know. */
-  readonly tell: (done: () => void) => void;
+  readonly log: Log;
+  readonly chronicle: Chronicle;
+  readonly serf: Serf;
+  readonly driver: Driver;
 }
 
 /** How an agent is to leave. */
@@ -43,7 +49,7 @@ export class Leave {
     return this.#ready !== undefined;
   }
 
-  /** Resolves with whether the others know, within `limit`. Later calls wait for the first. */
+  /** Resolves when the others know or the agent has stopped; with false if `limit` ends first. Later calls wait for the first. */
   async begin({ after, limit }: LeaveWish = {}): Promise<boolean> {
     this.#ready ??= this.#prepare(after);
     await this.#ready;
@@ -68,11 +74,14 @@ export class Leave {
     if (after === undefined) await companion?.end(now() - began);
   }
 
-  #tell(): Promise<void> {
-    return new Promise((resolve) => {
+  async #tell(): Promise<void> {
+    if (this.#isCutOff) return;
+    const { chronicle, driver, log, serf } = this.#parts;
+    log.info({}, "requesting graceful leave from Serf");
+    chronicle.note({ kind: "leaving", node: serf.local.name });
+    await new Promise<void>((resolve) => {
       this.#giveUp = resolve;
-      if (this.#isCutOff) resolve();
-      else this.#parts.tell(resolve);
+      driver.feed((at) => serf.leave(at, resolve));
     });
   }
 }
