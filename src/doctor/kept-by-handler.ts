@@ -1,4 +1,5 @@
 import { formatIp } from "../base/address.js";
+import { stateOf } from "../base/member-state.js";
 import { shellWord } from "../base/shell-words.js";
 import { readAnyText } from "../files/read-text.js";
 import { serversOf } from "../lb/haproxy/config-servers.js";
@@ -34,7 +35,7 @@ export async function examineKept(question: KeptQuestion): Promise<Found> {
     ({ status, tags }) => status === "alive" && tags.get("role") === role,
   );
   const missing = meant.filter(
-    ({ addr, tags }) => !listed.has(formatIp(addr)) && (tags.get("state") ?? "ready") === "ready",
+    ({ addr, tags }) => !listed.has(formatIp(addr)) && stateOf(tags) === "ready",
   );
   if (missing.length > 0) {
     findings.fail(

@@ -5,7 +5,7 @@ import type { SerfEvent } from "../../serf/events.js";
 import type { RunOrigin } from "../journal/handler-journal.js";
 import type { Schedule } from "../timers.js";
 import { HandlerQueue } from "./handler-queue.js";
-import { type EventFilter, type HandlerSpec, passes } from "./handler-spec.js";
+import { type EventFilter, type HandlerSpec, hearsAll, passes } from "./handler-spec.js";
 import { Rest, type Resting, restAfter } from "./rest.js";
 import type { RunSlots } from "./run-slots.js";
 
@@ -283,10 +283,5 @@ export function arrangeLanes(specs: readonly HandlerSpec[]): HandlerSpec[][] {
 
 /** True if some but not all of a member's life passes these filters. */
 function hearsPart(filters: readonly EventFilter[]): boolean {
-  const kinds = new Set(filters.map(({ kind }) => kind));
-  const some = filters.some(({ kind }) => kind.startsWith("member-"));
-  const all = (["member-join", "member-leave", "member-failed"] as const).every((kind) =>
-    kinds.has(kind),
-  );
-  return some && !all && !kinds.has("*");
+  return filters.some(({ kind }) => kind.startsWith("member-")) && !hearsAll(filters);
 }

@@ -211,16 +211,19 @@ function configuredScript(specs: readonly AnyHandlerSpec[]): ConfiguredScript {
   const { script } = specs[0] as AnyHandlerSpec;
   const filters = [...new Set(specs.map(filterText))];
   const kind = specs.some(isStateSpec) ? "state" : "event";
-  const kinds = new Set(specs.map((spec) => (isStateSpec(spec) ? "state" : spec.filter.kind)));
   return {
     script,
     kind,
     filters,
     retries: specs.some((spec) => isStateSpec(spec) || spec.retry === true),
-    hearsAll:
-      kinds.has("*") ||
-      (["member-join", "member-leave", "member-failed"] as const).every((one) => kinds.has(one)),
+    hearsAll: hearsAll(specs.filter(isEventSpec).map(({ filter }) => filter)),
   };
+}
+
+/** Whether all of a member's coming and going passes these filters. */
+export function hearsAll(filters: readonly EventFilter[]): boolean {
+  const hears = (event: string): boolean => filters.some(({ kind }) => kind === event);
+  return hears("*") || ["member-join", "member-leave", "member-failed"].every(hears);
 }
 
 function filterText(spec: AnyHandlerSpec): string {
