@@ -188,8 +188,11 @@ function changedBy(member: MemberInfo, deed: Deed, at: number): MemberInfo {
     }
     case "cleared":
       return { ...member, suspectedBy: [], suspectedSince: null };
-    case "gone":
-      return { ...member, status: deed.state, suspectedBy: [], suspectedSince: null };
+    case "gone": {
+      // A member that dies while it leaves has left, as the agent's event will say.
+      const status = member.status === "leaving" ? "left" : deed.state;
+      return { ...member, status, suspectedBy: [], suspectedSince: null };
+    }
     default:
       return member;
   }

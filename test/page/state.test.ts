@@ -61,6 +61,8 @@ test("suspicions are seen as soon as they are told, and end so too", () => {
   };
   const failed = advance(begun, happened(3, gone)).members.get("web");
   expect(failed).toMatchObject({ status: "failed", suspectedBy: [] });
+  const leaving = advance(begun, everybody(memberInfo("web", { status: "leaving" })));
+  expect(advance(leaving, happened(3, gone)).members.get("web")?.status).toBe("left");
 });
 
 test("what the record and the stream both tell is told once; another run of the agent counts anew", () => {
