@@ -1,4 +1,5 @@
 import { describe, expect, test } from "vitest";
+import { OperatorError } from "../../src/base/errors.js";
 import type { LbMember } from "../../src/lb/model.js";
 import { servingBalancer, settleTime, VirtualBalancer } from "./support/virtual-balancer.js";
 
@@ -61,6 +62,16 @@ describe("members become servers", () => {
     await world.host.advance(atOnce);
     expect(world.proxy.ready).toEqual(["web1", "web3"]);
     expect(world.status.counters.urgentSteps).toBe(1);
+  });
+
+  test("the log warns of one that failed and cannot be taken out at once", async () => {
+    const world = await servingBalancer(["web1", "web2", "web3"]);
+    world.proxy.performNow = () => {
+      throw new OperatorError("Permission denied");
+    };
+    world.set("web2", { status: "failed" });
+    await world.host.advance(atOnce);
+    expect(world.host.log.at("warn")).toContain("server not taken out at once");
   });
 
   test("200 changes in 10 s cause no reload where the runtime socket serves", async () => {

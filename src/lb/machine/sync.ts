@@ -150,7 +150,9 @@ export class Sync {
       this.#rescued = goal.version;
     } catch (error) {
       const fields = { balancer: config.name, error: reasonOf(error) };
-      host.log.debug(fields, "nothing could be done at once");
+      // A round tells of its own failure, and of a proxy that is away.
+      const isTold = this.#hasFailed || this.#observed?.trouble !== undefined;
+      host.log[isTold ? "debug" : "warn"](fields, "server not taken out at once");
     }
   }
 
