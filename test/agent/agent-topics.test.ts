@@ -50,7 +50,10 @@ test("an agent that was stopped knows it afterwards, and why others thought ill 
   second.signal("SIGSTOP");
   await until("it is suspected", async () => {
     const { members } = await one.ask("members", { name: "b" });
-    return members[0]?.suspectedBy.includes("a") === true;
+    // A suspicion that comes by push/pull counts as its own, before any probe of its own is lost.
+    const { entries: seen } = await one.ask("chronicle", { node: "b" });
+    const isLost = seen.some(({ deed }) => deed.kind === "probe" && deed.outcome === "lost");
+    return isLost && members[0]?.suspectedBy.includes("a") === true;
   });
   second.signal("SIGCONT");
   await until("it knows", async () =>
