@@ -14,8 +14,9 @@ export default defineConfig({
           // A process and all modules anew for each file take as long as the tests. So a file leaves nothing
           // behind that another would notice.
           isolate: false,
-          // Only what waited in vain for a real process gets a second try: what is computed gets none.
-          retry: { count: 1, condition: /^waited \d+ ms in vain/ },
+          // The setup file takes it from each test that only computes.
+          retry: 1,
+          setupFiles: ["test/support/second-try.ts"],
           testTimeout: 240_000,
         },
       },

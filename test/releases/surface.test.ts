@@ -8,7 +8,7 @@ const releases = fileURLToPath(new URL("../fixtures/releases/", import.meta.url)
 // A line leaves such a list only with a commit that says which wrong result it was.
 test.for(readdirSync(releases))(
   "all that release %s offers is still there",
-  { retry: 1, timeout: 120_000 },
+  { timeout: 120_000 },
   async (release) => {
     const today = new Set(await surfaceOf(fileURLToPath(new URL("../../", import.meta.url))));
     const offered = readFileSync(`${releases}${release}/surface.txt`, "utf8").trimEnd().split("\n");
