@@ -15,3 +15,8 @@ export class OperatorError extends Error {
 export function reasonOf(thrown: unknown): string {
   return thrown instanceof Error ? thrown.message : String(thrown);
 }
+
+/** Throws {@link InvariantError} unless `condition` holds. For what only a bug of ours can break. */
+export function assert(condition: boolean, message: string): asserts condition {
+  if (!condition) throw new InvariantError(message);
+}

@@ -22,7 +22,7 @@ export async function nameAndPayload(
     terminal.err(`-${flag} is sent as the payload, as in Serf. Put flags before the name.\n`);
   }
   if (!/[\udc80-\udcff]/.test(payload)) return { name, payload: Buffer.from(payload) };
-  // Bytes that are not UTF-8, see given-arguments.ts.
+  // Bytes that are not UTF-8, see argv.ts.
   const { encodeText } = await import("../wire/text.js");
   return { name, payload: encodeText(payload) };
 }

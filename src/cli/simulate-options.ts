@@ -1,7 +1,7 @@
 import { OperatorError } from "../base/errors.js";
 import { type Millis, seconds } from "../base/units.js";
 import type { ProfileName, ScenarioOrder, SizeOrder } from "../simulate/job.js";
-import { type NetworkName, networkOf, networks } from "../simulate/networks.js";
+import { type NetworkName, networkOf, networks } from "../simulate/job.js";
 import type { Arguments, OptionSpec } from "./command.js";
 import { formatOption } from "./output.js";
 

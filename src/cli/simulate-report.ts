@@ -1,11 +1,11 @@
 import { accessSync, constants, renameSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";
 import { OperatorError, reasonOf } from "../base/errors.js";
-import { headlinesOf } from "../simulate/headlines.js";
 import { htmlPage } from "../simulate/html.js";
 import type { SizeResult } from "../simulate/job.js";
 import { plotsOf } from "../simulate/plots.js";
 import type { Table } from "../simulate/tables.js";
+import { headlinesOf } from "../simulate/tables.js";
 import { count } from "../simulate/units.js";
 import type { Described } from "./simulate-description.js";
 

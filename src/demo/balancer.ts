@@ -1,4 +1,4 @@
-import { readFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import {
   type ClientRequest,
   createServer,
@@ -8,13 +8,24 @@ import {
   type Server,
   type ServerResponse,
 } from "node:http";
+import { isIPv4 } from "node:net";
+import { join } from "node:path";
 import { reasonOf } from "../base/errors.js";
+import { shellQuoted } from "../base/shell-words.js";
 import type { Millis } from "../base/units.js";
-import type { Backend } from "./backend-list.js";
-import { backendAddress, parseBackendList } from "./backend-list.js";
+import { Program } from "../kit/program.js";
+import { ask, type DemoProxy, type Listen, startBound } from "./load-balancer.js";
+import { demoProgram, packageRoot, type Workshop } from "./workshop.js";
 
 /** How long a backend may take to answer. */
 const answerTimeout: Millis = 5_000;
+
+/** A web node as a balancer knows it. */
+export interface Backend {
+  readonly name: string;
+  readonly ip: string;
+  readonly port: number;
+}
 
 /**
  * The built-in balancer: HTTP to one backend after the other.
@@ -116,4 +127,50 @@ export function runBalancer(args: readonly string[]): void {
   status.listen(Number(statusPort), ip, () => {
     balancer.server.listen(Number(port), ip, () => process.stdout.write("listening\n"));
   });
+}
+
+/** `ip:port`, by which backends are told apart whatever the balancer calls them. */
+function backendAddress(backend: Backend): string {
+  return `${backend.ip}:${backend.port}`;
+}
+
+/**
+ * The backends of a list with one `NAME IP PORT` per line. Throws on the first line that is none: a
+ * balancer that is told nonsense keeps what it has.
+ */
+export function parseBackendList(text: string): Backend[] {
+  const lines = text.split("\n").filter((line) => line !== "");
+  return lines.map((line) => {
+    const [name = "", ip = "", port = "", ...rest] = line.split(" ");
+    const number = Number(port);
+    const valid = name !== "" && isIPv4(ip) && /^\d+$/.test(port) && number > 0 && number < 65_536;
+    if (!valid || rest.length > 0) throw new Error(`not a backend: ${JSON.stringify(line)}`);
+    return { name, ip, port: number };
+  });
+}
+
+/** Starts the built-in balancer as a process of its own. */
+export async function startBuiltin(workshop: Workshop, listen: Listen): Promise<DemoProxy> {
+  const { ip, port, statusPort } = listen;
+  const list = workshop.file("backends");
+  writeFileSync(list, "");
+  const args = [demoProgram, "balancer", ip, String(port), String(statusPort), list];
+  const child = new Program("built-in balancer", [process.execPath, ...args], { leadsGroup: true });
+  await child.becomes("is ready", () => child.stdout.includes("listening"), startBound);
+  return {
+    title: "The demo's own balancer",
+    handler: {
+      command: `*=${shellQuoted(join(packageRoot, "src", "demo", "builtin.sh"))}`,
+      env: {
+        BACKENDS: join(packageRoot, "handlers", "backends.sh"),
+        BALANCER_LIST: list,
+        BALANCER_PID: String(child.pid),
+      },
+    },
+    written: list,
+    served: async () => {
+      const text = await ask(ip, statusPort, "/");
+      return text?.split("\n").filter((line) => line !== "");
+    },
+  };
 }

@@ -1,9 +1,11 @@
+import type { Millis } from "../base/units.js";
 import { freePort } from "../kit/loopback.js";
+import { Program } from "../kit/program.js";
 import { readComplaint, readNews, startAgent } from "./agent.js";
 import { after, type ClusterChange, type ExpectedServers } from "./expectation.js";
 import type { DemoProxy } from "./load-balancer.js";
-import { WebNode, type WebNodePlace } from "./web-node.js";
 import type { Workshop } from "./workshop.js";
+import { demoProgram } from "./workshop.js";
 
 /** The balancer is host 10; every web node that starts gets the next address. */
 const balancerHost = 10;
@@ -31,6 +33,20 @@ export interface ClusterParts {
   /** True if a name may return elsewhere soon after it failed. */
   readonly killedReturn: boolean;
   readonly tell: (who: string, text: string) => void;
+}
+
+const serverStartBound: Millis = 10_000;
+/** How long an agent may take to leave, and a server to finish what is under way. */
+const agentEndBound: Millis = 10_000;
+const serverEndBound: Millis = 7_000;
+
+/** Where a web node and its agent listen. */
+interface WebNodePlace {
+  readonly name: string;
+  readonly ip: string;
+  readonly webPort: number;
+  readonly agentPort: number;
+  readonly rpcPort: number;
 }
 
 /** The nodes of the demo: what runs, what was stopped, and what the balancer should serve. */
@@ -144,5 +160,51 @@ export class Cluster {
       agentPort: await freePort(ip),
       rpcPort: await freePort(ip),
     };
+  }
+}
+
+/** A web server and the agent beside it: two processes that share a machine, or would. */
+class WebNode {
+  readonly place: WebNodePlace;
+  readonly #server: Program;
+  readonly #agent: Program;
+
+  private constructor(place: WebNodePlace, server: Program, agent: Program) {
+    this.place = place;
+    this.#server = server;
+    this.#agent = agent;
+  }
+
+  /** The server first: who is in the group can serve. `join` is the address of a member. */
+  static async start(workshop: Workshop, place: WebNodePlace, join: string): Promise<WebNode> {
+    const { name, ip, webPort, agentPort, rpcPort } = place;
+    const args = [demoProgram, "web-server", name, ip, String(webPort)];
+    const server = new Program(`web server ${name}`, [process.execPath, ...args], {
+      leadsGroup: true,
+    });
+    await server.becomes("is ready", () => server.stdout.includes("listening"), serverStartBound);
+    const agent = await startAgent(workshop, {
+      name,
+      ip,
+      port: agentPort,
+      rpcPort,
+      tags: { role: "web", port: String(webPort) },
+      join: [join],
+    });
+    return new WebNode(place, server, agent);
+  }
+
+  /** The agent leaves the group. The server goes on: the balancer does not know yet. */
+  async leave(signal: NodeJS.Signals): Promise<void> {
+    await this.#agent.stop(agentEndBound, signal);
+  }
+
+  async stopServer(): Promise<void> {
+    await this.#server.stop(serverEndBound);
+  }
+
+  /** `kill -9` to both, as if the machine had lost its power. */
+  async kill(): Promise<void> {
+    await Promise.all([this.#agent.kill(), this.#server.kill()]);
   }
 }

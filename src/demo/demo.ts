@@ -1,22 +1,21 @@
+import { setTimeout as sleep } from "node:timers/promises";
 import type { ReadStream } from "node:tty";
 import { OperatorError } from "../base/errors.js";
 import type { Millis } from "../base/units.js";
 import { freePort, hasManyAddresses } from "../kit/loopback.js";
 import { killAll, stopAll } from "../kit/program.js";
-import { startBuiltin } from "./builtin.js";
-import { Cluster } from "./cluster.js";
+import { startBuiltin } from "./balancer.js";
+import { Cluster, type DemoStep } from "./cluster.js";
 import { startHaproxy } from "./haproxy.js";
 import { Interactive } from "./interactive.js";
-import { Load } from "./load.js";
+import { Load, type RequestOutcome } from "./load.js";
 import type { DemoProxy, Listen } from "./load-balancer.js";
 import { startNginx } from "./nginx.js";
 import type { DemoOptions, ProxyName } from "./options.js";
 import type { Phase } from "./phase.js";
 import { summary, verdict } from "./report.js";
 import type { DemoScreen } from "./screen.js";
-import { firstNodes, runScript, scriptedSteps } from "./script.js";
-import { Stage } from "./stage.js";
-import type { RequestOutcome } from "./tally.js";
+import { Stage, titleOf } from "./stage.js";
 import { keyWords } from "./wish.js";
 import { Workshop } from "./workshop.js";
 import { followFile, type LineChanges } from "./written-file.js";
@@ -32,6 +31,12 @@ const statusEvery: Millis = 500;
 
 /** Twelve clients make a few hundred requests in a second: enough to notice, and a small load. */
 const clients = { fresh: 6, kept: 6, pause: 30 } as const;
+
+/** How long the balancer is watched after each change, to see that its view stays right. */
+const watchFor: Millis = 2_500;
+
+/** The web nodes at the start. */
+export const firstNodes = ["web1", "web2", "web3"] as const;
 
 /** One run: everything is started, shown, and taken away again. */
 export class Demo {
@@ -182,4 +187,34 @@ function statusLine(
   if (choice === undefined) return [...parts, ` ${losses}`];
   const keys = keyWords.map((word) => screen.paint(word[0] ?? "", "bold") + word.slice(1));
   return [...parts, ` ${losses}  `, keys.join(" ")];
+}
+
+/**
+ * What happens in a scripted run. A node that was killed returns as well if the agents are our own:
+ * Serf gives its name to another address only once it has forgotten the old one, a minute or so later.
+ */
+export function scriptedSteps(killedReturn: boolean): readonly DemoStep[] {
+  const steps: DemoStep[] = [
+    { kind: "add", name: "web4" },
+    { kind: "stop", name: "web2" },
+    { kind: "kill", name: "web3" },
+    { kind: "return", name: "web2" },
+  ];
+  return killedReturn ? [...steps, { kind: "return", name: "web3" }] : steps;
+}
+
+/** Carries out `steps` one after the other, for as long as the balancer follows. */
+async function runScript(
+  stage: Stage,
+  steps: readonly DemoStep[],
+  tell: (who: string, text: string) => void,
+): Promise<void> {
+  await sleep(watchFor);
+  for (const step of steps) {
+    if (stage.phases.at(-1)?.settledAfter === undefined) return;
+    tell("script", titleOf(step));
+    const { tally } = await stage.perform(step);
+    await sleep(watchFor);
+    tell("clients", `${tally.answered} answers, ${tally.lost} requests lost`);
+  }
 }

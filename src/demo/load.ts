@@ -1,7 +1,6 @@
 import { Agent, type IncomingMessage, request } from "node:http";
 import { setTimeout as sleep } from "node:timers/promises";
-import type { Millis } from "../base/units.js";
-import type { RequestOutcome } from "./tally.js";
+import type { Instant, Millis } from "../base/units.js";
 
 /** How long a client waits for an answer before it counts the request as lost. */
 const patience: Millis = 5_000;
@@ -17,6 +16,16 @@ export interface LoadOptions {
   readonly pause: Millis;
   readonly onOutcome: (outcome: RequestOutcome) => void;
 }
+
+/** What became of one request. */
+export type RequestOutcome =
+  | {
+      readonly kind: "answered";
+      readonly began: Instant;
+      readonly took: Millis;
+      readonly by: string;
+    }
+  | { readonly kind: "lost"; readonly began: Instant; readonly took: Millis; readonly why: string };
 
 /**
  * A stream of requests. A client never repeats a request: what fails is lost, as its user would see
@@ -87,4 +96,30 @@ async function readName(response: IncomingMessage): Promise<string> {
   let text = "";
   for await (const chunk of response.setEncoding("utf8")) text += chunk;
   return text.trim();
+}
+
+/** Who answered how many requests, and what became of the others. */
+export class RequestTally {
+  /** At most one entry per node of the demo. */
+  readonly answeredBy = new Map<string, number>();
+  /** One entry per distinct reason. */
+  readonly lostBecause = new Map<string, number>();
+  answered = 0;
+  lost = 0;
+  slowest: Millis = 0;
+
+  add(outcome: RequestOutcome): void {
+    this.slowest = Math.max(this.slowest, outcome.took);
+    if (outcome.kind === "answered") {
+      this.answered += 1;
+      count(this.answeredBy, outcome.by);
+    } else {
+      this.lost += 1;
+      count(this.lostBecause, outcome.why);
+    }
+  }
+}
+
+function count(map: Map<string, number>, key: string): void {
+  map.set(key, (map.get(key) ?? 0) + 1);
 }

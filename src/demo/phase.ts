@@ -1,6 +1,6 @@
 import type { Millis } from "../base/units.js";
 import type { ExpectationWatch } from "./expectation.js";
-import { type RequestOutcome, RequestTally } from "./tally.js";
+import { type RequestOutcome, RequestTally } from "./load.js";
 
 /** One change and what came of it: what the balancer served, and what became of the requests. */
 export class Phase {

@@ -3,10 +3,10 @@ import type { Instant, Millis } from "../base/units.js";
 import { holds } from "../kit/waiting.js";
 import type { Cluster, DemoStep } from "./cluster.js";
 import { ExpectationWatch, isPlanned, settleBound } from "./expectation.js";
+import { type RequestOutcome, RequestTally } from "./load.js";
 import type { DemoProxy } from "./load-balancer.js";
 import { Phase, phaseOf } from "./phase.js";
 import { formatSeconds } from "./report.js";
-import { type RequestOutcome, RequestTally } from "./tally.js";
 
 /** How often the balancer is asked what it serves. */
 const lookEvery: Millis = 200;

@@ -2,9 +2,13 @@ import { readFile } from "node:fs/promises";
 import { OperatorError } from "../base/errors.js";
 import { findBlocks } from "../lb/file/marker.js";
 import { checkNginx } from "../lb/nginx/check.js";
-import { findInstallation, findNginx, type Installation } from "../lb/nginx/installation.js";
+import {
+  findInstallation,
+  findNginx,
+  type Installation,
+  nginxProcesses,
+} from "../lb/nginx/installation.js";
 import { upstreamsOf } from "../lb/nginx/lines.js";
-import { nginxProcesses } from "../lb/nginx/processes.js";
 import { Findings, type Found } from "./finding.js";
 import type { Inspection, ProxyQuestion } from "./inspection.js";
 

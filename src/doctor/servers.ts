@@ -1,4 +1,7 @@
-import { formatHostPort } from "../base/address.js";
+import { lookup } from "node:dns/promises";
+import { connect } from "node:net";
+import { networkInterfaces } from "node:os";
+import { canonicalIp, formatHostPort } from "../base/address.js";
 import type { PortState } from "../observe/reach.js";
 import {
   type ListeningSocket,
@@ -8,7 +11,6 @@ import {
   readListeners,
 } from "../system/listeners.js";
 import type { Applications } from "./applications.js";
-import { addressOf, type DialResult, dial, isLocal } from "./dial.js";
 import { Findings, type Found, operand } from "./finding.js";
 
 /** A server of a balancer, as its configuration has it. */
@@ -53,6 +55,12 @@ const atOnce = 32;
 
 /** ... and looked at in all: of more of them these will do. */
 const mostServers = 256;
+
+/** `closed`: the connection stood and was cut at once, without a word. */
+type DialResult = "answers" | "refused" | "silent" | "unreachable" | "closed" | "unknown host";
+
+/** So long a connection stays open to see whether it is cut; services that speak first or wait are well. */
+const lookLonger = 60;
 
 /** Connects to each server, and says why those that do not answer do not. */
 export async function examineServers(
@@ -252,4 +260,58 @@ interface OpenPort {
 
 function described({ owner, port }: OpenPort): string {
   return owner === undefined ? String(port) : `${port} (${owner.name}, process ${owner.pid})`;
+}
+
+/** What a connection to a service comes to; no byte is sent. */
+function dial(host: string, port: number, timeout: number): Promise<DialResult> {
+  return new Promise((resolve) => {
+    let stands = false;
+    const socket = connect({ host, port });
+    const end = (dialled: DialResult): void => {
+      clearTimeout(timer);
+      socket.destroy();
+      resolve(dialled);
+    };
+    const timer = setTimeout(() => end("silent"), timeout);
+    socket.once("connect", () => {
+      stands = true;
+      setTimeout(() => end("answers"), lookLonger);
+    });
+    socket.once("data", () => end("answers"));
+    socket.once("end", () => end("closed"));
+    socket.once("error", (error: NodeJS.ErrnoException) => end(stands ? "closed" : byCode(error)));
+  });
+}
+
+function byCode({ code }: NodeJS.ErrnoException): DialResult {
+  switch (code) {
+    case "ECONNREFUSED":
+      return "refused";
+    case "ENOTFOUND":
+    case "EAI_AGAIN":
+      return "unknown host";
+    case "EHOSTUNREACH":
+    case "ENETUNREACH":
+    case "EACCES":
+    case "EPERM":
+      return "unreachable";
+    default:
+      return "silent";
+  }
+}
+
+/** Of a host name, or of an address in any form; undefined if no name server knows it. */
+async function addressOf(host: string): Promise<string | undefined> {
+  const ip = canonicalIp(host);
+  if (ip !== undefined) return ip;
+  const found = await lookup(host).catch(() => undefined);
+  return found?.address;
+}
+
+/** Whether an address is one of this machine. */
+function isLocal(ip: string): boolean {
+  if (/^127\./.test(ip) || ip === "::1") return true;
+  return Object.values(networkInterfaces())
+    .flatMap((addresses) => addresses ?? [])
+    .some(({ address }) => address.replace(/%.*$/, "") === ip);
 }

@@ -1,7 +1,6 @@
 import type { QueryRecord } from "../rpc/api.js";
 import { type HttpContext, type HttpEndpoint, json } from "./exchange.js";
-import type { HttpHost } from "./host.js";
-import type { HttpLimits } from "./limits.js";
+import type { HttpHost, HttpLimits } from "./host.js";
 import { askOf, refuseWithoutBalancer, withProgram } from "./reading.js";
 import { Refusal } from "./refusal.js";
 import { base64, JsonBody, payloadText, readText } from "./request-body.js";

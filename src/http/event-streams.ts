@@ -1,6 +1,6 @@
 import type { ServerResponse } from "node:http";
 import type { EventLog, Resumption } from "./event-log.js";
-import type { HttpLimits } from "./limits.js";
+import type { HttpLimits } from "./host.js";
 import { Refusal } from "./refusal.js";
 
 /** One write, or one event: a reader that is slow has hardly more of our memory. */

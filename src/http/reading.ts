@@ -3,9 +3,8 @@ import { programOf } from "../base/shell-words.js";
 import type { HandlerState } from "../observe/handler-run.js";
 import type { TopicName, Topics } from "../observe/topics.js";
 import { timed } from "./event-feed.js";
-import { type HttpContext, type HttpEndpoint, json, textual } from "./exchange.js";
+import { type HttpContext, type HttpEndpoint, json, Parameters, textual } from "./exchange.js";
 import type { HttpHost } from "./host.js";
-import { Parameters } from "./parameters.js";
 import { Refusal } from "./refusal.js";
 
 /** What clients can read: nothing of it changes anything. */

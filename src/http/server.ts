@@ -1,4 +1,4 @@
-import { chmodSync } from "node:fs";
+import { chmodSync, lstatSync, rmSync } from "node:fs";
 import {
   createServer,
   type IncomingMessage,
@@ -7,7 +7,9 @@ import {
   STATUS_CODES,
 } from "node:http";
 import type { Socket } from "node:net";
+import { connect } from "node:net";
 import type { Duplex } from "node:stream";
+import { isMainThread } from "node:worker_threads";
 import { formatHostPort } from "../base/address.js";
 import { OperatorError, reasonOf } from "../base/errors.js";
 import { lateModule } from "../base/late-module.js";
@@ -19,9 +21,8 @@ import { feedEvents } from "./event-feed.js";
 import { EventLog } from "./event-log.js";
 import { EventStreams } from "./event-streams.js";
 import type { HttpHost } from "./host.js";
-import { type HttpLimits, httpLimits } from "./limits.js";
+import { type HttpLimits, httpLimits } from "./host.js";
 import { Refusal } from "./refusal.js";
-import { withPrivateUmask, yieldStaleSocket } from "./unix-socket.js";
 
 export type HttpAddress =
   | { readonly kind: "tcp"; readonly host: string; readonly port: number }
@@ -287,4 +288,44 @@ class Turns {
       if (this.#waiting.length > 0) setImmediate(() => this.#next());
     }
   }
+}
+
+/** Removes the socket of a process that ended without doing so. Throws {@link OperatorError} if it is in use. */
+async function yieldStaleSocket(path: string): Promise<void> {
+  const found = lstatSync(path, { throwIfNoEntry: false });
+  if (found === undefined) return;
+  if (!found.isSocket()) {
+    throw new OperatorError(`listen unix ${path}: there is something else that is no socket`);
+  }
+  if (await answers(path)) {
+    throw new OperatorError(`listen unix ${path}: another process listens there`);
+  }
+  rmSync(path, { force: true });
+}
+
+/**
+ * Runs what begins at once to listen, so that nobody else may connect even before rights could be set.
+ * Other threads than the first cannot have that.
+ */
+function withPrivateUmask<T>(begin: () => T): T {
+  if (!isMainThread) return begin();
+  const before = process.umask(0o177);
+  try {
+    return begin();
+  } finally {
+    process.umask(before);
+  }
+}
+
+function answers(path: string): Promise<boolean> {
+  return new Promise((resolve) => {
+    const socket = connect(path);
+    socket.once("connect", () => {
+      socket.destroy();
+      resolve(true);
+    });
+    socket.once("error", (error: NodeJS.ErrnoException) => {
+      resolve(error.code !== "ECONNREFUSED" && error.code !== "ENOENT");
+    });
+  });
 }

@@ -2,7 +2,7 @@ import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
 import type { EventLog, Resumption } from "./event-log.js";
 import { type EventStreams, streamHeaders } from "./event-streams.js";
 import type { HttpContext, HttpEndpoint } from "./exchange.js";
-import { Parameters } from "./parameters.js";
+import { Parameters } from "./exchange.js";
 import { Refusal } from "./refusal.js";
 
 /** What happens, as it happens (server-sent events). */

@@ -1,8 +1,8 @@
 import { OperatorError } from "../base/errors.js";
 import type { Log } from "../base/log.js";
 import type { Instant } from "../base/units.js";
-import type { Manner } from "./manner.js";
 import type { Desired, ProxyObservation, ProxyPlan, Step } from "./model.js";
+import type { Manner } from "./probe.js";
 
 /**
  * The proxy tried to load its file and does not take it: its own verdict, and the only reason to roll back.

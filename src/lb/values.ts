@@ -15,7 +15,7 @@ const nodeNamePattern = /^[A-Za-z0-9_][A-Za-z0-9._:-]{0,127}$/;
 
 /**
  * What a program writes for a value that it does not have. No member may say so itself, or a template
- * that is right would look broken (see template-output.ts).
+ * that is right would look broken (see file/template.ts).
  */
 export const nothing = /\bundefined\b|\[object \w+\]|\bNaN\b/;
 

@@ -1,7 +1,6 @@
 import type { LbStatus } from "../lb/report/status.js";
 import type { MemberInfo, SelfInfo } from "../observe/member-info.js";
 import type { StreamEvents, TimedEntry } from "../observe/stream-events.js";
-import { EventStreamReader, type StreamEvent } from "./event-stream.js";
 import type { Happening, Input } from "./state.js";
 
 type Tell = (input: Input) => void;
@@ -24,6 +23,15 @@ const confirmAfter = 1_000;
 
 /** A browser has few connections to one agent for all its tabs, so a tab that nobody sees gives its own back. */
 const hiddenFor = 60_000;
+
+/** One server-sent event. */
+interface StreamEvent {
+  /** `message` if the server gave none. */
+  readonly name: string;
+  readonly data: string;
+  /** The last one that was given; empty: none. */
+  readonly id: string;
+}
 
 /**
  * Follows one agent: the stream of events first, then all that it knows; and again whenever the stream has
@@ -257,4 +265,43 @@ async function refusalOf(answer: Response): Promise<string> {
 function reasonOf(error: unknown): string {
   if (error instanceof TypeError) return "it cannot be reached";
   return error instanceof Error ? error.message : String(error);
+}
+
+/**
+ * Reads the format of server-sent events (HTML standard, section 9.2.6) in whatever pieces it comes.
+ *
+ * The browser's own EventSource tells neither comments, by which we know that the agent still answers, nor
+ * why the server refused, nor events whose names it was not told.
+ */
+export class EventStreamReader {
+  /** At most one line that has not ended. */
+  #rest = "";
+  #name = "";
+  #data: string[] = [];
+  #id = "";
+
+  read(text: string): readonly StreamEvent[] {
+    const lines = (this.#rest + text).split(/\r\n|\n|\r(?!$)/);
+    this.#rest = lines.pop() ?? "";
+    return lines.flatMap((line) => this.#line(line));
+  }
+
+  #line(line: string): StreamEvent[] {
+    if (line === "") return this.#end();
+    const colon = line.indexOf(":");
+    const field = colon < 0 ? line : line.slice(0, colon);
+    const value = colon < 0 ? "" : line.slice(colon + 1).replace(/^ /, "");
+    if (field === "event") this.#name = value;
+    else if (field === "data") this.#data.push(value);
+    else if (field === "id") this.#id = value;
+    return [];
+  }
+
+  #end(): StreamEvent[] {
+    const event = { name: this.#name || "message", data: this.#data.join("\n"), id: this.#id };
+    const empty = this.#data.length === 0;
+    this.#name = "";
+    this.#data = [];
+    return empty ? [] : [event];
+  }
 }

@@ -1,7 +1,7 @@
 import { render } from "preact";
 import { App } from "./app.js";
 import { Feed } from "./feed.js";
-import { Store } from "./store.js";
+import { Store } from "./state.js";
 
 const store = new Store();
 const feed = new Feed(store.tell);

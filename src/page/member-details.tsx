@@ -2,7 +2,6 @@ import type { ComponentChildren, JSX } from "preact";
 import type { MemberInfo, SelfInfo } from "../observe/member-info.js";
 import { Command } from "./command.js";
 import { whyAdvice } from "./commands.js";
-import { Curve } from "./curve.js";
 import { ago, counted, duration, shown, span } from "./format.js";
 import { StandingIcon } from "./glyph.js";
 import { useNow } from "./hooks.js";
@@ -21,6 +20,8 @@ interface DetailsProps {
   readonly onChoose: (name: string | undefined) => void;
   readonly onTag: (tag: string) => void;
 }
+
+const [width, height] = [120, 28];
 
 /** All that this agent knows of one member. */
 export function MemberDetails(props: DetailsProps): JSX.Element {
@@ -109,4 +110,31 @@ function Fact({ title, children }: { title: string; children: ComponentChildren 
 
 function namesOf(names: readonly string[]): readonly Part[] {
   return names.flatMap((member, index) => (index === 0 ? [{ member }] : [", ", { member }]));
+}
+
+/** Round-trip times since the page was opened, the newest at the right. */
+function Curve({ times }: { times: readonly number[] }): JSX.Element | null {
+  if (times.length < 2) return null;
+  const most = Math.max(...times);
+  const step = width / (times.length - 1);
+  const points = times.map((time, index): [number, number] => [
+    index * step,
+    height - 3 - (time / most) * (height - 8),
+  ]);
+  const line = points.map(([x, y]) => `${x.toFixed(1)},${y.toFixed(1)}`).join(" ");
+  const [lastX, lastY] = points.at(-1) ?? [0, 0];
+  return (
+    <svg
+      class="curve"
+      width={width + 6}
+      height={height}
+      viewBox={`-3 0 ${width + 6} ${height}`}
+      role="img"
+      aria-label={`The last ${times.length} round trips, at most ${duration(most)}`}
+    >
+      <polygon points={`0,${height} ${line} ${width},${height}`} />
+      <polyline points={line} />
+      <circle cx={lastX} cy={lastY} r={2.5} />
+    </svg>
+  );
 }

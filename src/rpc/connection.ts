@@ -1,8 +1,7 @@
 import type { Socket } from "node:net";
 import { OperatorError, reasonOf } from "../base/errors.js";
 import type { Millis } from "../base/units.js";
-import { decodeBody, decodeSections, encodeBody } from "./bodies.js";
-import { decodeCoordinate } from "./coordinate-body.js";
+import { decodeBody, decodeCoordinate, decodeSections, encodeBody } from "./bodies.js";
 import { dial } from "./dial.js";
 import { FramingError, packValues, ValueReader } from "./framing.js";
 import {

@@ -2,8 +2,14 @@ import type { Socket } from "node:net";
 import { InvariantError, OperatorError, reasonOf } from "../base/errors.js";
 import { parseObject } from "../base/json-object.js";
 import type { KeyReport } from "./api.js";
-import { decodeBody, encodeBody, encodeSections, packMembers, zeroBody } from "./bodies.js";
-import { packCoordinate } from "./coordinate-body.js";
+import {
+  decodeBody,
+  encodeBody,
+  encodeSections,
+  packCoordinate,
+  packMembers,
+  zeroBody,
+} from "./bodies.js";
 import { FramingError, packValues, ValueReader } from "./framing.js";
 import type { RpcHost } from "./host.js";
 import { Outlet } from "./outlet.js";

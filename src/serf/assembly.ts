@@ -2,6 +2,7 @@ import type { Delegate } from "../swim/delegate.js";
 import type { Swim } from "../swim/swim.js";
 import { Announcements } from "./announcements.js";
 import { Broadcasts } from "./broadcasts.js";
+import { UserCoalescer } from "./coalescer.js";
 import { ConflictLook } from "./conflict-look.js";
 import { CoordinateClient } from "./coordinate-client.js";
 import { KeyAnswers } from "./key-answers.js";
@@ -22,7 +23,6 @@ import { Release } from "./release.js";
 import { SnapshotRecorder } from "./snapshot-recorder.js";
 import type { Clocks, Surroundings } from "./surroundings.js";
 import { SwimDelegate } from "./swim-delegate.js";
-import { UserCoalescer } from "./user-coalescer.js";
 import { UserEvents } from "./user-events.js";
 
 /**

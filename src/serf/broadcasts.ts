@@ -1,7 +1,7 @@
 import type { Bytes } from "../base/units.js";
 import { BroadcastQueue } from "../swim/broadcast-queue.js";
-import { packetRoom, userPartBytes } from "../swim/packet-room.js";
 import { copiedTo } from "../swim/scaling.js";
+import { packetRoom, userPartBytes } from "../swim/sender.js";
 import type { Membership } from "./membership.js";
 import type { Ground } from "./surroundings.js";
 

@@ -9,7 +9,7 @@ import {
   type Opinion,
   type VoteVerdict,
   winsTie,
-} from "./name-vote.js";
+} from "./name-poll.js";
 import type { SerfParts } from "./parts.js";
 import type { KnownRival } from "./rivals.js";
 

@@ -1,10 +1,10 @@
 import type { Broadcasts } from "./broadcasts.js";
+import type { UserCoalescer } from "./coalescer.js";
 import type { MemberEvents } from "./member-events.js";
 import type { Membership } from "./membership.js";
 import type { QueryFilters } from "./query-filter.js";
 import type { SnapshotRecorder } from "./snapshot-recorder.js";
 import type { Ground } from "./surroundings.js";
-import type { UserCoalescer } from "./user-coalescer.js";
 
 /** What the parts of one Serf machine share. A part that calls another one adds it to this type. */
 export interface SerfParts extends Ground {

@@ -1,7 +1,6 @@
 import type { Address } from "../base/address.js";
-import { assert } from "../base/assert.js";
 import { byName } from "../base/compare-texts.js";
-import { OperatorError } from "../base/errors.js";
+import { assert, OperatorError } from "../base/errors.js";
 import type { Log } from "../base/log.js";
 import { type Meter, noMeter } from "../base/meter.js";
 import type { Random } from "../base/random.js";

@@ -8,7 +8,6 @@ import { isGone, type SwimMember } from "../swim/member.js";
 import type { LamportTime } from "../wire/serf-messages.js";
 import type { RemoteState } from "../wire/swim-messages.js";
 import { decodeText } from "../wire/text.js";
-import { Violation } from "./violation.js";
 
 /** What is looked at of a process. */
 export interface Watched {
@@ -213,5 +212,17 @@ export class DeliveryCheck {
   /** True if one of this name was told that was said at `ltime` or later. */
   wasToldSince(name: string, ltime: LamportTime): boolean {
     return (this.#latest.get(name) ?? -1) >= ltime;
+  }
+}
+
+/** The group did what it must never do, or did not do what it must. The simulation ends with it. */
+export class Violation extends Error {
+  override readonly name = "Violation";
+  /** Which rule was broken; the same for all ways to break it. */
+  readonly rule: string;
+
+  constructor(rule: string, message: string) {
+    super(message);
+    this.rule = rule;
   }
 }

@@ -5,9 +5,9 @@ import type { KeyChange } from "../serf/key-answers.js";
 import { plainQuestion } from "../serf/queries.js";
 import type { LamportTime } from "../wire/serf-messages.js";
 import { encodeText } from "../wire/text.js";
+import { Violation } from "./checkers.js";
 import type { OperatorAction } from "./faults.js";
 import type { Process } from "./process.js";
-import { Violation } from "./violation.js";
 import type { World, WorldNode } from "./world.js";
 
 /** A process that could not join tries again after this. */

@@ -1,4 +1,4 @@
-import { assert } from "../base/assert.js";
+import { assert } from "../base/errors.js";
 import type { Log } from "../base/log.js";
 import { intBelow, type Random, SeededRandom, shuffle } from "../base/random.js";
 import { type Instant, type Millis, minutes, seconds } from "../base/units.js";

@@ -1,16 +1,32 @@
 import type { Address } from "../base/address.js";
 import { Overlay } from "../base/overlay.js";
-import type { Instant } from "../base/units.js";
+import type { Bytes, Instant } from "../base/units.js";
 import type { SerfConfig, SerfStores } from "../serf/config.js";
 import type { LastTold } from "../serf/events.js";
 import { type MembershipRecord, memberOf, versionsOf } from "../serf/membership-record.js";
 import { encodeOwnTags } from "../serf/tags.js";
 import { type MemberRecord, type SwimMember, stateOf } from "../swim/member.js";
-import type { MemberStore, Ring } from "../swim/member-store.js";
-import { EncodedList } from "../wire/encoded-list.js";
+import type { MemberStore, PreparedEntries, Ring } from "../swim/member-store.js";
+import {
+  EncodedList,
+  type KnownValues,
+  type ListChange,
+  ListFinder,
+} from "../wire/encoded-list.js";
 import { encodeStatusLtime } from "../wire/serf-codec.js";
 import { encodeMemberState } from "../wire/stream.js";
-import { SharedEntries } from "./shared-entries.js";
+
+/** How the entries of one list follow from the records that a member holds. */
+interface Entries<Held> {
+  readonly list: EncodedList;
+  /** Where `name` is in the list; undefined if it is not. */
+  placeOf(name: string): number | undefined;
+  encode(record: Held, name: string): Bytes;
+  /** True if the list says the same of the member at `place`. */
+  isShared(record: Held, place: number): boolean;
+}
+
+const nothing: Bytes = new Uint8Array();
 
 /**
  * Members that know each other from the beginning, all of them alive: one list for the tables of all of
@@ -182,5 +198,51 @@ class RosterRing implements Ring {
 
   #seated(place: number): MemberRecord {
     return this.#moved.get(place) ?? (this.#roster.records[place] as MemberRecord);
+  }
+}
+
+/**
+ * What a member says of all others in a push/pull, and what it need not read of what they say: as long as
+ * no member believes anything else, both are one piece of memory and one comparison.
+ */
+class SharedEntries<Held> implements PreparedEntries {
+  readonly #entries: Entries<Held>;
+  readonly #records: Overlay<Held>;
+
+  constructor(entries: Entries<Held>, records: Overlay<Held>) {
+    this.#entries = entries;
+    this.#records = records;
+  }
+
+  encoded(): Bytes[] {
+    const { encode, list, placeOf } = this.#entries;
+    const pieces = list.withChanges(this.#changes());
+    for (const [name, record] of this.#records.ownEntries()) {
+      if (placeOf(name) === undefined) pieces.push(encode(record, name));
+    }
+    return pieces;
+  }
+
+  known(): KnownValues {
+    const { list, placeOf } = this.#entries;
+    return new ListFinder(
+      list,
+      placeOf,
+      this.#changes().map(({ place }) => place),
+    );
+  }
+
+  #changes(): ListChange[] {
+    const { encode, isShared, placeOf } = this.#entries;
+    const changes: ListChange[] = [];
+    for (const [name, record] of this.#records.ownEntries()) {
+      const place = placeOf(name);
+      if (place === undefined || isShared(record, place)) continue;
+      changes.push({ place, bytes: encode(record, name) });
+    }
+    for (const name of this.#records.goneNames()) {
+      changes.push({ place: placeOf(name) ?? 0, bytes: nothing });
+    }
+    return changes.sort((one, other) => one.place - other.place);
   }
 }

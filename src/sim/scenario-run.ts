@@ -1,4 +1,4 @@
-import { assert } from "../base/assert.js";
+import { assert } from "../base/errors.js";
 import { intBelow, SeededRandom } from "../base/random.js";
 import { type Instant, type Millis, seconds } from "../base/units.js";
 import { minSuspicion } from "../swim/scaling.js";

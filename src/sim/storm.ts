@@ -1,4 +1,4 @@
-import { assert } from "../base/assert.js";
+import { assert } from "../base/errors.js";
 import { SeededRandom } from "../base/random.js";
 import { type Instant, type Millis, minutes, seconds } from "../base/units.js";
 import { memberlistThoroughness } from "../swim/config.js";

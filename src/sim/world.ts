@@ -1,5 +1,5 @@
 import type { Address } from "../base/address.js";
-import { assert } from "../base/assert.js";
+import { assert } from "../base/errors.js";
 import type { Log } from "../base/log.js";
 import { SeededRandom } from "../base/random.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";

@@ -1,7 +1,6 @@
 import { readFileSync } from "node:fs";
-import type { Headline } from "./headlines.js";
 import type { Plot } from "./plots.js";
-import type { Table } from "./tables.js";
+import type { Headline, Table } from "./tables.js";
 
 /** What a page says. */
 export interface Page {

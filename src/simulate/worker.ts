@@ -1,5 +1,5 @@
 import { parentPort, workerData } from "node:worker_threads";
-import { assert } from "../base/assert.js";
+import { assert } from "../base/errors.js";
 import type { ScenarioReport } from "../sim/scenario.js";
 import { runScenario } from "../sim/scenario-run.js";
 import { summarise } from "../sim/scenario-summary.js";

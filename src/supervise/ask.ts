@@ -1,5 +1,5 @@
 import { connect } from "node:net";
-import { bareUrl } from "../base/bare-url.js";
+import { bareUrl } from "../base/address.js";
 import { OutputTail } from "../base/output-tail.js";
 import { systemFault } from "../base/system-texts.js";
 import { longestTimer, type Millis } from "../base/units.js";

@@ -7,8 +7,7 @@ import { Conflicts } from "./conflicts.js";
 import type { ClaimSource, Rival } from "./delegate.js";
 import { Inquiries } from "./inquiries.js";
 import type { LocalMember } from "./local-member.js";
-import { isGone, type MemberRecord } from "./member.js";
-import { nodeNameFault } from "./node-name.js";
+import { isGone, type MemberRecord, nodeNameFault } from "./member.js";
 import type { Gone } from "./observation.js";
 import type { Parts } from "./parts.js";
 import {

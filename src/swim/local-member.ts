@@ -1,5 +1,5 @@
 import { type Address, formatAddress, formatIp, sameAddress, sameBytes } from "../base/address.js";
-import { assert } from "../base/assert.js";
+import { assert } from "../base/errors.js";
 import type { Bytes, Instant } from "../base/units.js";
 import { maxMetaBytes } from "../wire/limits.js";
 import type { Alive } from "../wire/swim-messages.js";

@@ -3,13 +3,13 @@ import type { Bytes, Instant, Millis } from "../base/units.js";
 import type { Suspect } from "../wire/swim-messages.js";
 import type { Claims } from "./claims.js";
 import { wholeLifeguard } from "./config.js";
+import type { Host } from "./host.js";
 import type { MemberRecord, SwimMember } from "./member.js";
 import type { TroubledProbe } from "./observation.js";
 import type { Parts } from "./parts.js";
 import type { Refusals } from "./refusals.js";
 import type { Sender } from "./sender.js";
 import type { Dialled, Streams } from "./streams.js";
-import { startTicker } from "./ticker.js";
 
 /** What timers of a process that has time are never late by. */
 const muchDelay: Millis = 20;
@@ -311,4 +311,24 @@ function foundOverTcp(probe: Probe, over: boolean): TroubledProbe["tcp"] {
 /** True if the member speaks this version of memberlist's protocol. */
 function understands(member: SwimMember, version: number): boolean {
   return (member.versions[1] ?? 0) >= version;
+}
+
+/**
+ * Calls `run` every `interval`, for the first time after a random part of it, so that members that
+ * start together do not act together. Calls that are missed because the driver came late are left out.
+ */
+function startTicker(
+  host: Pick<Host, "random" | "timers">,
+  now: Instant,
+  interval: Millis,
+  run: (now: Instant) => void,
+): void {
+  const first = now + host.random.next() * interval;
+  const tick = (due: Instant, then: Instant): void => {
+    const missed = Math.floor((then - due) / interval);
+    const next = due + interval * (missed + 1);
+    host.timers.at(next, (later) => tick(next, later));
+    run(then);
+  };
+  host.timers.at(first, (then) => tick(first, then));
 }

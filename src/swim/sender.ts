@@ -1,15 +1,26 @@
 import type { Address } from "../base/address.js";
 import type { Bytes, Instant } from "../base/units.js";
-import { compoundPartBytes, packCompound } from "../wire/compound.js";
-import { type PacketSealing, sealPacket } from "../wire/envelope.js";
+import { compoundOverheadBytes, compoundPartBytes, packCompound } from "../wire/compound.js";
+import {
+  encryptionOverheadBytes,
+  labelOverheadBytes,
+  type PacketSealing,
+  sealPacket,
+} from "../wire/envelope.js";
 import { encodePacketMessage } from "../wire/packet.js";
 import type { Alive, Dead, PacketMessage, Ping, Suspect } from "../wire/swim-messages.js";
+import type { SwimConfig } from "./config.js";
 import type { SwimMember } from "./member.js";
-import { packetRoom, userPartBytes } from "./packet-room.js";
 import type { Parts } from "./parts.js";
 import { add, type PacketKind, packetKindOf } from "./traffic.js";
 
 const none: readonly Bytes[] = [];
+
+/** What memberlist puts into one datagram; the checksum comes on top. */
+const packetBytes = 1_400;
+
+/** What a message of the layer above costs in a packet besides its own bytes, the type byte included. */
+export const userPartBytes = compoundPartBytes + 1;
 
 /**
  * Packs messages into datagrams.
@@ -119,4 +130,10 @@ export class Sender {
 /** memberlist protocol 5 brought the checksum. */
 function checksums(to: SwimMember): boolean {
   return (to.versions[1] ?? 0) >= 5;
+}
+
+/** What a packet can carry besides the overhead of its envelope and of a compound. */
+export function packetRoom({ keyring, label }: Pick<SwimConfig, "keyring" | "label">): number {
+  const envelope = labelOverheadBytes(label) + encryptionOverheadBytes(keyring);
+  return packetBytes - compoundOverheadBytes - envelope;
 }

@@ -1,5 +1,5 @@
 import { createCipheriv, createDecipheriv } from "node:crypto";
-import { assert } from "../base/assert.js";
+import { assert } from "../base/errors.js";
 import type { Bytes } from "../base/units.js";
 import { AuthenticationError, DecodeError } from "./errors.js";
 import type { Keyring } from "./keyring.js";

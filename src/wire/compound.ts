@@ -1,8 +1,8 @@
-import { assert } from "../base/assert.js";
+import { assert } from "../base/errors.js";
 import type { Bytes } from "../base/units.js";
 import { DecodeError } from "./errors.js";
 import { maxCompoundParts } from "./limits.js";
-import { messageTypes } from "./message-types.js";
+import { messageTypes } from "./message-table.js";
 
 /** What a compound costs besides its parts. */
 export const compoundOverheadBytes = 2;

@@ -1,8 +1,8 @@
-import { assert } from "../base/assert.js";
+import { assert } from "../base/errors.js";
 import type { Bytes } from "../base/units.js";
 import { DecodeError } from "./errors.js";
 import { compress, decompress } from "./lzw.js";
-import { messageTypes } from "./message-types.js";
+import { messageTypes } from "./message-table.js";
 import { Reader } from "./msgpack-reader.js";
 import { Writer } from "./msgpack-writer.js";
 import { Struct } from "./struct.js";

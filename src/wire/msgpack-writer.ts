@@ -1,5 +1,4 @@
-import { assert } from "../base/assert.js";
-import { InvariantError } from "../base/errors.js";
+import { assert, InvariantError } from "../base/errors.js";
 import type { Bytes } from "../base/units.js";
 import { encodeText } from "./text.js";
 

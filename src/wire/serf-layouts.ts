@@ -1,4 +1,4 @@
-import { assert } from "../base/assert.js";
+import { assert } from "../base/errors.js";
 import { type Bytes, type Millis, nanosPerMilli } from "../base/units.js";
 import { DecodeError } from "./errors.js";
 import { maxBufferedEvents, maxEventSlots, maxPushPullMembers } from "./limits.js";

@@ -7,7 +7,7 @@ import {
   maxUserMessageBytes,
   maxUserStateBytes,
 } from "./limits.js";
-import { messageTypes } from "./message-types.js";
+import { messageTypes } from "./message-table.js";
 import { Reader } from "./msgpack-reader.js";
 import { Scanner } from "./msgpack-scanner.js";
 import {

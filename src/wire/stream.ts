@@ -1,11 +1,11 @@
 import type { Bytes } from "../base/units.js";
 import { boxOverheadBytes, open, seal } from "./aead.js";
 import { deflateFrame, inflateFrame } from "./compression.js";
+import { addLabel, labelHeaderBytes } from "./envelope.js";
 import { AuthenticationError, DecodeError } from "./errors.js";
 import type { Keyring } from "./keyring.js";
-import { addLabel, labelHeaderBytes } from "./label.js";
 import { maxStreamBoxBytes, maxStreamBytes } from "./limits.js";
-import { messageTypes } from "./message-types.js";
+import { messageTypes } from "./message-table.js";
 import { Scanner } from "./msgpack-scanner.js";
 import { Writer } from "./msgpack-writer.js";
 import { plainBytes } from "./plain-bytes.js";

@@ -1,6 +1,5 @@
 import { ack, alive, dead, ping, suspect } from "./hot-layouts.js";
-import { MessageTable } from "./message-table.js";
-import { messageTypes } from "./message-types.js";
+import { MessageTable, messageTypes } from "./message-table.js";
 import type { Reader } from "./msgpack-reader.js";
 import { Struct } from "./struct.js";
 import type {

@@ -1,6 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { assert } from "../../src/base/assert.js";
-import { InvariantError, OperatorError, reasonOf } from "../../src/base/errors.js";
+import { assert, InvariantError, OperatorError, reasonOf } from "../../src/base/errors.js";
 
 describe("errors", () => {
   test("an assertion that holds is silent, one that does not is ours", () => {

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { shellWord } from "../../src/base/shell-words.js";
-import { diagnosisJson, diagnosisText, exitCodeOf } from "../../src/cli/diagnosis.js";
+import { diagnosisJson, diagnosisText, exitCodeOf } from "../../src/cli/commands/doctor.js";
 import {
   type CheckName,
   type Finding,

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { eventInfo } from "../../src/cli/event-info.js";
+import { eventInfo } from "../../src/cli/commands/monitor.js";
 import { member } from "../rpc/scripted-api.js";
 
 test("a member event is shown as Serf's monitor shows it", () => {

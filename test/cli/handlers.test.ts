@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { clockText } from "../../src/cli/clock-text.js";
 import { stateText } from "../../src/cli/handlers/text.js";
+import { clockText } from "../../src/cli/output.js";
 import type { HandlerRun, HandlerState, Rerun } from "../../src/observe/handler-run.js";
 import { Bench } from "../rpc/bench.js";
 import { run } from "./run-command.js";

@@ -3,7 +3,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { runProgram } from "../../src/cli/main.js";
-import { noCounts } from "../../src/lb/machine/counters.js";
+import { noCounts } from "../../src/lb/machine/round.js";
 import { staleness } from "../../src/lb/report/read-status.js";
 import type { BalancerStatus, LbStatus, ServerStatus } from "../../src/lb/report/status.js";
 import { Bench } from "../rpc/bench.js";

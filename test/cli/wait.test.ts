@@ -3,7 +3,7 @@ import { createServer, type Socket } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { formatAddress } from "../../src/base/address.js";
 import { runProgram } from "../../src/cli/main.js";
-import { SettledCondition } from "../../src/cli/wait/settled-condition.js";
+import { SettledCondition } from "../../src/cli/wait-conditions.js";
 import { until } from "../../src/kit/waiting.js";
 import type { SelfInfo } from "../../src/observe/member-info.js";
 import { ViewDigest } from "../../src/observe/view/view-digest.js";

@@ -2,10 +2,8 @@ import { once } from "node:events";
 import type { Server } from "node:http";
 import type { AddressInfo } from "node:net";
 import { afterEach, expect, test } from "vitest";
-import type { Backend } from "../../src/demo/backend-list.js";
-import { BuiltinBalancer } from "../../src/demo/balancer.js";
-import { Load } from "../../src/demo/load.js";
-import { RequestTally } from "../../src/demo/tally.js";
+import { type Backend, BuiltinBalancer } from "../../src/demo/balancer.js";
+import { Load, RequestTally } from "../../src/demo/load.js";
 import { createWebServer } from "../../src/demo/web-server.js";
 
 const ip = "127.0.0.1";

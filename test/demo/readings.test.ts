@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { readComplaint, readNews } from "../../src/demo/agent.js";
-import { parseBackendList } from "../../src/demo/backend-list.js";
+import { parseBackendList } from "../../src/demo/balancer.js";
 import { readServersState } from "../../src/demo/haproxy.js";
 import { readServers } from "../../src/demo/nginx.js";
 import { parseOptions } from "../../src/demo/options.js";

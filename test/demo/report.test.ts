@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 import { ExpectationWatch, type ExpectedServers } from "../../src/demo/expectation.js";
+import type { RequestOutcome } from "../../src/demo/load.js";
 import { Phase, phaseOf } from "../../src/demo/phase.js";
 import { summary, verdict } from "../../src/demo/report.js";
-import type { RequestOutcome } from "../../src/demo/tally.js";
 
 const nodes: ExpectedServers = new Map([["web1", "127.0.0.11:1001"]]);
 

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
+import { firstNodes, scriptedSteps } from "../../src/demo/demo.js";
 import { after, type ClusterChange, type ExpectedServers } from "../../src/demo/expectation.js";
-import { firstNodes, scriptedSteps } from "../../src/demo/script.js";
 
 const variants = [
   {

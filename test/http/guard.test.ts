@@ -4,8 +4,8 @@ import { createServer } from "node:net";
 import { hostname } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
+import { isCalledRightly } from "../../src/http/guard.js";
 import { HttpServer } from "../../src/http/server.js";
-import { isCalledRightly } from "../../src/http/server-name.js";
 import { tempDir } from "../agent/temp-dir.js";
 import { ScriptedHost, serve } from "./scripted-host.js";
 

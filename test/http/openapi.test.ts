@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { endpointsOf } from "../../src/http/app.js";
 import { EventLog } from "../../src/http/event-log.js";
 import { EventStreams } from "../../src/http/event-streams.js";
-import { httpLimits } from "../../src/http/limits.js";
+import { httpLimits } from "../../src/http/host.js";
 import type { Deed } from "../../src/observe/deed.js";
 import { member } from "../rpc/scripted-api.js";
 import type { Schema } from "../support/json-schema.js";

@@ -1,10 +1,9 @@
 import { onTestFinished } from "vitest";
 import { bareInfo } from "../../src/agent/answers/member-infos.js";
 import { OperatorError } from "../../src/base/errors.js";
-import type { AgentReadiness, HttpHost } from "../../src/http/host.js";
-import type { HttpLimits } from "../../src/http/limits.js";
+import type { AgentReadiness, HttpHost, HttpLimits } from "../../src/http/host.js";
 import { HttpServer } from "../../src/http/server.js";
-import { noCounts } from "../../src/lb/machine/counters.js";
+import { noCounts } from "../../src/lb/machine/round.js";
 import type { LbStatus } from "../../src/lb/report/status.js";
 import type { Entry } from "../../src/observe/chronicle.js";
 import type { Deed } from "../../src/observe/deed.js";

@@ -15,7 +15,7 @@ import {
   checkDescriptors,
   neededDescriptors,
   readDescriptors,
-} from "../../src/lb/haproxy/descriptors.js";
+} from "../../src/lb/haproxy/running.js";
 
 const file = "/etc/haproxy/haproxy.cfg";
 const withBinds = (...binds: string[]): ConfigText =>

@@ -2,9 +2,8 @@ import { createServer as createHttp } from "node:http";
 import { createServer as createTcp } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { mannerWith } from "../../src/lb/haproxy/config-servers.js";
-import { type Manner, plainly } from "../../src/lb/manner.js";
 import { mannerIn } from "../../src/lb/nginx/lines.js";
-import { probeService } from "../../src/lb/probe.js";
+import { type Manner, plainly, probeService } from "../../src/lb/probe.js";
 
 const tls = (name?: string): Manner => ({ ...plainly, tls: { name } });
 

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import type { ServedServer } from "../../src/lb/model.js";
+import type { Worker } from "../../src/lb/nginx/installation.js";
 import { LoadedByWorkers } from "../../src/lb/nginx/loaded.js";
-import type { Worker } from "../../src/lb/nginx/processes.js";
 import type { Notes } from "../../src/lb/proxy.js";
 
 function noted(): Notes {

@@ -1,9 +1,8 @@
 import { describe, expect, test } from "vitest";
 import type { BalancerConfig } from "../../src/lb/config/config.js";
 import { handsOf, ReloadTurns } from "../../src/lb/hands.js";
-import { noCounts } from "../../src/lb/machine/counters.js";
 import { Governor } from "../../src/lb/machine/governor.js";
-import { Round, type RoundResult } from "../../src/lb/machine/round.js";
+import { noCounts, Round, type RoundResult } from "../../src/lb/machine/round.js";
 import { Sync } from "../../src/lb/machine/sync.js";
 import { begin, type Work } from "../../src/lb/machine/work.js";
 import type { Desired } from "../../src/lb/model.js";

@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import type { ServerStatus } from "../../src/lb/report/status.js";
 import { slotsOf, spanOf } from "../../src/page/activity.js";
 import { differingOf, type Match, matchOf } from "../../src/page/balance.js";
-import { EventStreamReader } from "../../src/page/event-stream.js";
+import { EventStreamReader } from "../../src/page/feed.js";
 import { ago, duration, listed, shortened, shown } from "../../src/page/format.js";
 import type { Happening } from "../../src/page/state.js";
 

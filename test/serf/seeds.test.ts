@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 import { SeededRandom } from "../../src/base/random.js";
 import { type Instant, minutes, seconds } from "../../src/base/units.js";
-import { pauseOf, type SeedSearch } from "../../src/serf/seed-pause.js";
 import type { SeedPlan, SeedSource } from "../../src/serf/seeds.js";
+import { pauseOf, type SeedSearch } from "../../src/serf/seeds.js";
 import { World, type WorldNode } from "../../src/sim/world.js";
 import { RecordedLog } from "../support/recorded-log.js";
 

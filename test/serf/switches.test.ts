@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { seconds } from "../../src/base/units.js";
-import { nodeNameFault } from "../../src/swim/node-name.js";
+import { nodeNameFault } from "../../src/swim/member.js";
 import { LoneSerf, peerAddress } from "../support/lone-serf.js";
 import { type ClusterNode, SerfCluster } from "../support/serf-cluster.js";
 

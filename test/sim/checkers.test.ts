@@ -8,9 +8,9 @@ import {
   checkSelf,
   DeliveryCheck,
   IncarnationCheck,
+  Violation,
   type Watched,
 } from "../../src/sim/checkers.js";
-import { Violation } from "../../src/sim/violation.js";
 import { MemberSequence } from "../../src/sim/watch.js";
 import { SwimCounters } from "../../src/swim/counters.js";
 import type { SwimMember } from "../../src/swim/member.js";

@@ -1,10 +1,8 @@
 import { expect, test } from "vitest";
 import { minutes, seconds } from "../../src/base/units.js";
-import { acquainted } from "../../src/sim/acquaintance.js";
-import { disagreement } from "../../src/sim/agreement.js";
-import { Disturbances } from "../../src/sim/disturbances.js";
+import { acquainted, disagreement } from "../../src/sim/agreement.js";
 import type { Process } from "../../src/sim/process.js";
-import { Watch } from "../../src/sim/watch.js";
+import { Disturbances, Watch } from "../../src/sim/watch.js";
 import { World } from "../../src/sim/world.js";
 import { profiles } from "../../src/swim/config.js";
 

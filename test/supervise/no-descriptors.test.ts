@@ -6,8 +6,8 @@ import { OperatorError } from "../../src/base/errors.js";
 import type { VirtualIpConfig } from "../../src/lb/config/config.js";
 import { runProgram } from "../../src/lb/run-program.js";
 import { InterfaceAddress } from "../../src/lb/vip/interface-address.js";
+import { spawnAtTerminal } from "../../src/supervise/application.js";
 import { askAll } from "../../src/supervise/ask.js";
-import { spawnAtTerminal } from "../../src/supervise/terminal.js";
 import { RecordedLog } from "../support/recorded-log.js";
 
 // Files of tests share their modules. So these are loaded anew, before and after.

@@ -1,5 +1,5 @@
 import type { Address } from "../../src/base/address.js";
-import { assert } from "../../src/base/assert.js";
+import { assert } from "../../src/base/errors.js";
 import type { Bytes, Millis } from "../../src/base/units.js";
 import { openPacket } from "../../src/wire/envelope.js";
 import { decodePacket, encodePacketMessage } from "../../src/wire/packet.js";

@@ -1,4 +1,4 @@
-import { noCounts } from "../../src/lb/machine/counters.js";
+import { noCounts } from "../../src/lb/machine/round.js";
 import type { BalancerStatus, LbStatus, ServerStatus } from "../../src/lb/report/status.js";
 import type { Deed } from "../../src/observe/deed.js";
 import type { MemberInfo } from "../../src/observe/member-info.js";

@@ -1,7 +1,6 @@
 import { setImmediate } from "node:timers/promises";
-import { HandlerLane } from "../../src/agent/handlers/handler-lane.js";
+import { HandlerLane, RunSlots } from "../../src/agent/handlers/handler-lane.js";
 import { parseHandlerSpec } from "../../src/agent/handlers/handler-spec.js";
-import { RunSlots } from "../../src/agent/handlers/run-slots.js";
 import { intBelow, type Random } from "../../src/base/random.js";
 import { TimerQueue } from "../../src/base/timers.js";
 import type { Instant, Millis } from "../../src/base/units.js";

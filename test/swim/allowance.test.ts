@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { Allowance } from "../../src/swim/allowance.js";
+import { Allowance } from "../../src/swim/gossiper.js";
 
 test("what was saved may go at once, and no more", () => {
   const allowance = new Allowance(3, 200, 9);

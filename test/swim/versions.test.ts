@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { findIncompatible, type Versioned } from "../../src/swim/versions.js";
+import { findIncompatible, type Versioned } from "../../src/swim/push-pull.js";
 import type { RemoteState } from "../../src/wire/swim-messages.js";
 
 function member(name: string, versions: number[], state: RemoteState = "alive"): Versioned {

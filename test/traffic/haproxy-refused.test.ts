@@ -7,7 +7,7 @@ import {
   type Descriptors,
   neededDescriptors,
   readDescriptors,
-} from "../../src/lb/haproxy/descriptors.js";
+} from "../../src/lb/haproxy/running.js";
 import { missingPrograms } from "../support/programs.js";
 import { configFor, desiredOf, Rig } from "./haproxy-rig.js";
 import { memberOf, print, running, webServer, withoutLoss } from "./haproxy-stage.js";

@@ -7,7 +7,7 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import { freePort } from "../../src/kit/loopback.js";
 import { waitUntil } from "../../src/kit/waiting.js";
 import type { Server } from "../../src/lb/model.js";
-import { nginxProcesses } from "../../src/lb/nginx/processes.js";
+import { nginxProcesses } from "../../src/lb/nginx/installation.js";
 import { tempDir } from "../agent/temp-dir.js";
 import { missingPrograms } from "../support/programs.js";
 import { KeptNginx, nginxWithGeneration, serverAt } from "./kept-nginx.js";

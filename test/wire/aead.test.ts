@@ -1,10 +1,9 @@
 import { createCipheriv } from "node:crypto";
 import { describe, expect, test } from "vitest";
 import { boxOverheadBytes, open, seal } from "../../src/wire/aead.js";
-import { openPacket, sealPacket } from "../../src/wire/envelope.js";
+import { addLabel, openPacket, sealPacket } from "../../src/wire/envelope.js";
 import { AuthenticationError, DecodeError } from "../../src/wire/errors.js";
 import { Keyring } from "../../src/wire/keyring.js";
-import { addLabel } from "../../src/wire/label.js";
 import { StreamReader } from "../../src/wire/stream.js";
 import { hex, loadVectors, unhex } from "./vectors.js";
 

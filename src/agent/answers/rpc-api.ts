@@ -17,7 +17,7 @@ import type {
 } from "../../rpc/api.js";
 import type { SerfEvent } from "../../serf/events.js";
 import type { Serf } from "../../serf/serf.js";
-import { decodeKey } from "../disk/base64-key.js";
+import { decodeKey } from "../disk/keyring-file.js";
 import type { EventHub } from "../handlers/event-hub.js";
 import type { Logs } from "../log/logs.js";
 import { type Driver, now } from "../net/driver.js";

@@ -1,16 +1,20 @@
-import { formatAddress } from "../../base/address.js";
+import { resolve } from "node:path";
+import { type Address, formatAddress } from "../../base/address.js";
 import { type Instant, seconds } from "../../base/units.js";
 import type { LoopDelays, SelfInfo } from "../../observe/member-info.js";
+import { type Setup, setupVariables } from "../../observe/setup.js";
 import type { Serf } from "../../serf/serf.js";
 import type { Arrival } from "../arrival.js";
 import type { Balancing } from "../balancing.js";
+import type { Config } from "../config/config.js";
+import type { Settings } from "../config/settings.js";
 import type { EventHub } from "../handlers/event-hub.js";
 import { LoopWatch } from "../metrics/loop-watch.js";
 import { schedule } from "../timers.js";
 import type { Insight } from "./insight.js";
 import { isoTime, MemberInfos } from "./member-infos.js";
 import { packageVersion } from "./package-version.js";
-import type { SetUp } from "./setup.js";
+import { isRpcOpen } from "./rpc-listener.js";
 
 export interface StandingParts {
   readonly now: () => Instant;
@@ -23,6 +27,19 @@ export interface StandingParts {
   readonly coordinates: boolean;
   readonly profile: string;
   readonly agent: Pick<SetUp, "dnsAddresses" | "rpcAddress" | "settings">;
+}
+
+/** What an agent is asked for by {@link setupOf}. */
+export interface SetUp {
+  readonly bound: Address;
+  readonly advertised: Address;
+  /** As in `OwnAddress`. */
+  readonly successor: Address | undefined;
+  readonly encrypted: boolean;
+  readonly rpcAddress: string;
+  readonly dnsAddresses: readonly string[];
+  /** As they are now. */
+  readonly settings: Settings;
 }
 
 /** How our own member and its process do, and what we know of the others; answers the topics of both. */
@@ -139,4 +156,33 @@ export class Steadiness {
     const { hasSuspects, isJoined, now } = this.#parts;
     return now() - this.#changedAt >= calm && isJoined() && !hasSuspects();
   }
+}
+
+/** How an agent that was started with `config` is set up now. */
+export function setupOf(agent: SetUp, { origins }: Pick<Config, "origins">): Setup {
+  const { settings } = agent;
+  const { loadBalancer: source } = origins;
+  const section =
+    settings.loadBalancer !== undefined && source.kind === "file" ? source.name : undefined;
+  const lbFile = settings.lbFile === "" ? section : settings.lbFile;
+  const environment = setupVariables.flatMap((name) => {
+    const value = process.env[name];
+    return value === undefined ? [] : [[name, value] as const];
+  });
+  return {
+    name: settings.nodeName,
+    pid: process.pid,
+    bound: formatAddress(agent.bound),
+    advertised: formatAddress(agent.advertised),
+    ...(agent.successor !== undefined && { successor: formatAddress(agent.successor) }),
+    rpc: agent.rpcAddress,
+    isRpcOpen: isRpcOpen(settings),
+    encrypted: agent.encrypted,
+    handlers: settings.eventHandlers,
+    handlerTimeoutMillis: settings.handlerTimeout,
+    seeds: [...settings.startJoin, ...settings.retryJoin],
+    lbFile: lbFile === undefined ? null : resolve(lbFile),
+    folder: process.cwd(),
+    environment: Object.fromEntries(environment),
+  };
 }

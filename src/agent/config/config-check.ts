@@ -15,11 +15,11 @@ import { facilityCode } from "../log/syslog-priority.js";
 import { metricServers } from "../metrics/metric-servers.js";
 import {
   advertisedAddress,
+  parseHttpAddress,
   resolveAdvertise,
   resolveBind,
   splitRpcAddress,
 } from "../net/addresses.js";
-import { parseHttpAddress } from "../net/http-addresses.js";
 import { parseTarget } from "../net/join-targets.js";
 import { seedCommand } from "../net/seed-command.js";
 import { type Config, type Given, loadConfig } from "./config.js";

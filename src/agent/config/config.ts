@@ -1,7 +1,7 @@
 import { hostname } from "node:os";
-import { formatDuration } from "../../base/duration.js";
+import { formatDuration, parseDuration } from "../../base/duration.js";
 import { OperatorError } from "../../base/errors.js";
-import { unquoted } from "../../base/unquoted.js";
+import { unquoted } from "../../base/shell-words.js";
 import type { Environment } from "../../system/process-group.js";
 import { type AnyHandlerSpec, parseHandler } from "../handlers/handler-spec.js";
 import { interfaceAddresses } from "../net/interfaces.js";
@@ -9,8 +9,7 @@ import { serviceName } from "../net/mdns-records.js";
 import { readConfigPaths } from "./config-file.js";
 import { environmentLayer, unknownVariableWarnings } from "./environment-layer.js";
 import { attempt, type Refuse, refuseAtOnce } from "./faults.js";
-import { flagLayer, type GivenFlag } from "./flag-layer.js";
-import { defaults, type Merged, mergeLayers } from "./merge.js";
+import { defaults, type Layer, type Merged, mergeLayers } from "./merge.js";
 import { type Option, options, type Settings, takesCommands, type Values } from "./settings.js";
 import { defaultSource, describeSource, type Origins, type Source, sourcesOf } from "./sources.js";
 
@@ -30,6 +29,12 @@ export interface Config {
 
 /** Serf's floor for the two intervals that would otherwise flood the network. */
 const shortest = 1_000;
+
+/** One flag as it was given; `value` is `true` or `false` for a switch. */
+export interface GivenFlag {
+  readonly flag: string;
+  readonly value: string;
+}
 
 /**
  * The agent's configuration: defaults, then files, then the environment, then flags; checked.
@@ -141,4 +146,55 @@ function refuseBadDiscovery(settings: Settings, origins: Origins, refuse: Refuse
 function spelled({ flag, key }: Option): string {
   if (flag === undefined) return `${key}`;
   return key === undefined ? `-${flag}` : `-${flag} (${key})`;
+}
+
+/** What the flags say. A duration or tag that cannot be read is refused. */
+export function flagLayer(given: readonly GivenFlag[], refuse: Refuse): Layer {
+  const values: Partial<Record<keyof Settings, unknown>> = {};
+  for (const { flag, value } of given) {
+    attempt(refuse, () => {
+      const option = options.find((one) => one.flag === flag || one.alias?.flag === flag);
+      if (option === undefined) throw new OperatorError(`flag provided but not defined: -${flag}`);
+      values[option.field] = flagValue(option, flag, value, values[option.field]);
+    });
+  }
+  return {
+    values: values as Values,
+    sourceOf: ({ flag }) => ({ kind: "flag", name: `-${flag}` }),
+  };
+}
+
+function flagValue(option: Option, flag: string, value: string, before: unknown): unknown {
+  switch (option.kind) {
+    case "text":
+      return value;
+    case "integer":
+      return Number(value);
+    case "switch":
+    case "toggle":
+      return (value === "true") !== (option.negated === true);
+    case "duration":
+      return value === "" ? 0 : flagDuration(flag, value);
+    case "limit":
+      return value === "" ? before : flagDuration(flag, value);
+    case "list":
+      return [...((before as readonly string[] | undefined) ?? []), value];
+    case "object":
+      throw new OperatorError(`Error: -${flag} takes no object`);
+    case "tags": {
+      const at = value.indexOf("=");
+      if (at < 1) throw new OperatorError(`Error: Invalid tag: '${value}'`);
+      const tags = new Map(before as ReadonlyMap<string, string> | undefined);
+      return tags.set(value.slice(0, at), value.slice(at + 1));
+    }
+  }
+}
+
+function flagDuration(flag: string, value: string): number {
+  try {
+    return parseDuration(value);
+  } catch (error) {
+    if (!(error instanceof OperatorError)) throw error;
+    throw new OperatorError(`Error: -${flag}: ${error.message}`, { cause: error });
+  }
 }

@@ -2,7 +2,7 @@ import { OperatorError, reasonOf } from "../../base/errors.js";
 import { lateModule } from "../../base/late-module.js";
 import type { Naming } from "../../dns/directory.js";
 import type { Selector } from "../../lb/selector.js";
-import { parsePortAddress } from "../net/http-addresses.js";
+import { parsePortAddress } from "../net/addresses.js";
 import { type IpRange, parseRange } from "../net/ip-ranges.js";
 import type { Settings } from "./settings.js";
 

@@ -6,16 +6,16 @@ import type { LbConfig } from "../../lb/config/config.js";
 import { profiles, type Timing } from "../../swim/config.js";
 import { checkEncryptKey } from "../disk/keyring-file.js";
 import { type MetricServers, metricServers } from "../metrics/metric-servers.js";
-import { type AdvertiseChoice, resolveAdvertise, resolveBind } from "../net/addresses.js";
 import {
-  type ConnectionLimits,
-  connectionLimits,
-  descriptorLimit,
-} from "../net/connection-limits.js";
-import { parseHttpAddress } from "../net/http-addresses.js";
+  type AdvertiseChoice,
+  parseHttpAddress,
+  resolveAdvertise,
+  resolveBind,
+} from "../net/addresses.js";
 import { isUnspecified } from "../net/ip-ranges.js";
 import { ownSeeds } from "../net/join-targets.js";
 import { addressTowards } from "../net/route.js";
+import { type ConnectionLimits, connectionLimits, descriptorLimit } from "../net/tcp.js";
 import type { Config } from "./config.js";
 import { type DnsPlan, dnsPlanOf } from "./dns-plan.js";
 import { lbConfigOf } from "./lb-config.js";

@@ -1,7 +1,7 @@
 import type { Address } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
 import { type SerfConfig, serfDefaults } from "../../serf/config.js";
-import { nodeNameFault } from "../../swim/node-name.js";
+import { nodeNameFault } from "../../swim/member.js";
 import type { AgentFiles } from "../disk/agent-files.js";
 import type { AgentPlan } from "./plan.js";
 import type { Settings } from "./settings.js";

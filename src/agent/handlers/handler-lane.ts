@@ -7,7 +7,6 @@ import type { Schedule } from "../timers.js";
 import { HandlerQueue } from "./handler-queue.js";
 import { type EventFilter, type HandlerSpec, hearsAll, passes } from "./handler-spec.js";
 import { Rest, type Resting, restAfter } from "./rest.js";
-import type { RunSlots } from "./run-slots.js";
 
 /** What a lane needs of the hub. */
 export interface LaneParts {
@@ -284,4 +283,30 @@ export function arrangeLanes(specs: readonly HandlerSpec[]): HandlerSpec[][] {
 /** True if some but not all of a member's life passes these filters. */
 function hearsPart(filters: readonly EventFilter[]): boolean {
   return filters.some(({ kind }) => kind.startsWith("member-")) && !hearsAll(filters);
+}
+
+/** Lets a limited number of runs be under way at once; who has to wait goes in turn. */
+export class RunSlots {
+  #free: number;
+  /** At most one per handler lane. */
+  readonly #waiting: (() => void)[] = [];
+
+  constructor(count: number) {
+    this.#free = count;
+  }
+
+  /** Resolves when there is room. Each `take` is paired with one {@link giveBack}. */
+  async take(): Promise<void> {
+    if (this.#free > 0) {
+      this.#free -= 1;
+      return;
+    }
+    await new Promise<void>((resolve) => this.#waiting.push(resolve));
+  }
+
+  giveBack(): void {
+    const next = this.#waiting.shift();
+    if (next === undefined) this.#free += 1;
+    else next();
+  }
 }

@@ -13,10 +13,15 @@ import type { Member, QueryEvent, SerfEvent } from "../../serf/events.js";
 import type { Environment } from "../../system/process-group.js";
 import type { HandlerJournal, RunOrigin } from "../journal/handler-journal.js";
 import { type Schedule, schedule, within } from "../timers.js";
-import { arrangeLanes, HandlerLane, type LaneParts, type LaneRun } from "./handler-lane.js";
+import {
+  arrangeLanes,
+  HandlerLane,
+  type LaneParts,
+  type LaneRun,
+  RunSlots,
+} from "./handler-lane.js";
 import { type HandlerSpec, passes, type StateHandlerSpec } from "./handler-spec.js";
 import type { Resting } from "./rest.js";
-import { RunSlots } from "./run-slots.js";
 
 export interface HandlersOptions {
   /** Of the component `agent`. */

@@ -23,8 +23,8 @@ import {
   maxPayloadBytes,
   type RunEnd,
   type RunRecord,
+  RunShelf,
 } from "./run-record.js";
-import { RunShelf } from "./run-shelf.js";
 import { SecretMask } from "./secret-mask.js";
 import { isLoss, isMemberEvent, newsName, SeenBook } from "./seen-members.js";
 

@@ -10,7 +10,7 @@ import type { EventHub } from "../handlers/event-hub.js";
 import type { ConfiguredScript } from "../handlers/handler-spec.js";
 import { within } from "../timers.js";
 import type { HandlerJournal } from "./handler-journal.js";
-import { onceMore } from "./once-more.js";
+import { onceMore } from "./recovery.js";
 import { handlerRun, type RunRecord } from "./run-record.js";
 
 export interface HandlerTopicsParts {

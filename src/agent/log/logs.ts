@@ -1,10 +1,10 @@
 // The build for browsers hands records over as they are. The one for Node.js makes JSON of them, and
 // loads worker threads to do so: a tenth of our start-up time and 2 MB that nothing here needs.
+
 import { pino } from "pino/browser.js";
 import { OperatorError } from "../../base/errors.js";
-import type { Log } from "../../base/log.js";
-import { findLevel, type Level, parseLevel, severityOf } from "./log-levels.js";
-import { formatLine, formatText, type LogRecord } from "./log-line.js";
+import type { Fields, Log } from "../../base/log.js";
+import { findLevel, type Level, levelNames, parseLevel, severityOf } from "./log-levels.js";
 
 /** How many records of any level are kept for `monitor`. */
 const keptRecords = 512;
@@ -21,6 +21,17 @@ type TextSink = (level: Level, text: string) => void;
 interface Follower {
   readonly severity: number;
   readonly sink: LineSink;
+}
+
+/** One log record before it is text. */
+interface LogRecord {
+  /** Milliseconds since 1970. */
+  readonly time: number;
+  readonly level: Level;
+  /** The part that speaks: `agent`, `agent.ipc`, `serf`, `memberlist`. */
+  readonly component: string;
+  readonly fields: Fields;
+  readonly message: string;
 }
 
 /**
@@ -118,4 +129,67 @@ export class Logs {
   #show(line: string): void {
     this.#write(`    ${line}\n`);
   }
+}
+
+/**
+ * The line that Serf's users know, without indentation and newline:
+ * `YYYY/MM/DD HH:MM:SS [LEVEL] component: text`, local time, then the fields as ` key=value`.
+ *
+ * A record is one line whatever a peer put into a name: control characters are escaped.
+ */
+export function formatLine(record: LogRecord): string {
+  return `${formatTime(record.time)} [${levelNames[record.level]}] ${formatText(record)}`;
+}
+
+/** The line without time and level, for those who have their own. */
+function formatText({ component, fields, message }: LogRecord): string {
+  let line = `${component}: ${escapeControls(message)}`;
+  for (const [key, value] of Object.entries(fields)) {
+    if (value !== undefined) line += ` ${key}=${formatValue(value)}`;
+  }
+  return line;
+}
+
+let lastSecond = -1;
+let lastText = "";
+
+/** Lines come in bursts, and a second has one text. */
+function formatTime(time: number): string {
+  const second = Math.floor(time / 1_000);
+  if (second !== lastSecond) {
+    const date = new Date(time);
+    const day = [date.getFullYear(), two(date.getMonth() + 1), two(date.getDate())].join("/");
+    const clock = [two(date.getHours()), two(date.getMinutes()), two(date.getSeconds())].join(":");
+    lastText = `${day} ${clock}`;
+    lastSecond = second;
+  }
+  return lastText;
+}
+
+function two(value: number): string {
+  return String(value).padStart(2, "0");
+}
+
+function formatValue(value: unknown): string {
+  if (value instanceof Error) return quoteIfNeeded(value.message);
+  if (typeof value === "string") return quoteIfNeeded(value);
+  if (typeof value === "object") return escapeControls(JSON.stringify(value));
+  return String(value);
+}
+
+function quoteIfNeeded(text: string): string {
+  return /^[\w./:@+-]+$/.test(text) ? text : escapeControls(JSON.stringify(text));
+}
+
+/** Also those that have the rest of a line shown backwards. */
+const controls =
+  // biome-ignore lint/suspicious/noControlCharactersInRegex: these are what has to go
+  /[\u0000-\u001f\u007f-\u009f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]/g;
+
+function escapeControls(text: string): string {
+  return text.replace(controls, (character) => {
+    if (character === "\n") return "\\n";
+    if (character === "\t") return "\\t";
+    return `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`;
+  });
 }

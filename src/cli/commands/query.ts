@@ -1,16 +1,26 @@
 import { OperatorError } from "../../base/errors.js";
-import type { RpcQuestion } from "../../rpc/api.js";
+import type { QueryAnswer, RpcQuestion } from "../../rpc/api.js";
 import { askMembers } from "../../rpc/ask-members.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { parseTagPairs } from "../argv.js";
 import type { Arguments, Command, Terminal } from "../command.js";
 import { nameAndPayload } from "../name-and-payload.js";
-import { formatOption } from "../output.js";
-import { JsonReport, type QueryReport, TextReport } from "../query-report.js";
+import { escapeControls, formatOption, toJson, toObject } from "../output.js";
 import { introduce, rpcOptions, unlessInterrupted, withAgent } from "../rpc-options.js";
 
 /** The field of the protocol is of one byte. */
 const maxRelays = 255;
+
+/** How the answers to a query are shown. */
+interface QueryReport {
+  /** The agent has taken the query. Called again, it does nothing. */
+  begin(): void;
+  take(answer: QueryAnswer): void;
+  /** No more answers come. */
+  conclude(): void;
+}
+
+const newline = "\n".charCodeAt(0);
 
 export const queryCommand: Command = {
   name: "query",
@@ -123,4 +133,72 @@ async function namesOfAsked(agent: RpcClient, question: RpcQuestion): Promise<st
   return members
     .map(({ name }) => name)
     .filter((name) => nodes.length === 0 || nodes.includes(name));
+}
+
+/** One line for each answer, as it comes in, and the counts at the end. */
+class TextReport implements QueryReport {
+  readonly #terminal: Terminal;
+  readonly #name: string;
+  readonly #countAcks: boolean;
+  #begun = false;
+  #acks = 0;
+  #responses = 0;
+
+  constructor(terminal: Terminal, name: string, countAcks: boolean) {
+    this.#terminal = terminal;
+    this.#name = name;
+    this.#countAcks = countAcks;
+  }
+
+  begin(): void {
+    if (!this.#begun) this.#terminal.out(`Query '${this.#name}' dispatched\n`);
+    this.#begun = true;
+  }
+
+  /** A payload is shown as it is, but for one line end after it. */
+  take(answer: QueryAnswer): void {
+    // The first answers can be here before the agent's own is known to be.
+    this.begin();
+    const from = escapeControls(answer.from);
+    if (answer.kind === "ack") {
+      this.#acks += 1;
+      this.#terminal.out(`Ack from '${from}'\n`);
+      return;
+    }
+    this.#responses += 1;
+    const { payload } = answer;
+    const text = payload.at(-1) === newline ? payload.subarray(0, -1) : payload;
+    this.#terminal.out(Buffer.concat([Buffer.from(`Response from '${from}': `), text, lineEnd]));
+  }
+
+  conclude(): void {
+    if (this.#countAcks) this.#terminal.out(`Total Acks: ${this.#acks}\n`);
+    this.#terminal.out(`Total Responses: ${this.#responses}\n`);
+  }
+}
+
+const lineEnd = Buffer.of(newline);
+
+/** One object at the end. */
+class JsonReport implements QueryReport {
+  readonly #terminal: Terminal;
+  /** At most as many as the cluster has members. */
+  readonly #acks: string[] = [];
+  readonly #responses = new Map<string, string>();
+
+  constructor(terminal: Terminal) {
+    this.#terminal = terminal;
+  }
+
+  begin(): void {}
+
+  take(answer: QueryAnswer): void {
+    if (answer.kind === "ack") this.#acks.push(answer.from);
+    else this.#responses.set(answer.from, Buffer.from(answer.payload).toString());
+  }
+
+  conclude(): void {
+    const acks = this.#acks.length === 0 ? null : this.#acks;
+    this.#terminal.out(`${toJson({ Acks: acks, Responses: toObject(this.#responses) })}\n`);
+  }
 }

@@ -6,9 +6,9 @@ import { count } from "../../simulate/units.js";
 import { UsageError } from "../argv.js";
 import type { Command } from "../command.js";
 import { outputFormat, toJson } from "../output.js";
-import { ProgressBar } from "../progress-bar.js";
 import { asJson, describeOrders, givenCommand } from "../simulate-description.js";
 import { readOrders, simulateOptions } from "../simulate-options.js";
+import { ProgressBar } from "../status-line.js";
 import { packageVersion } from "./version.js";
 
 /** From here and from the bundle alike, the package's folder is three up. */

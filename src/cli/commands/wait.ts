@@ -5,15 +5,16 @@ import { UsageError } from "../argv.js";
 import type { Arguments, Command, Terminal } from "../command.js";
 import { AgentFeed } from "../live/agent-feed.js";
 import { filterOf, filterOptions } from "../members/options.js";
-import { adviceFor } from "../no-agent.js";
 import { escapeControls } from "../output.js";
-import { connectAgent, interrupted, rpcOptions } from "../rpc-options.js";
+import { adviceFor, connectAgent, interrupted, rpcOptions } from "../rpc-options.js";
 import { StatusLine } from "../status-line.js";
-import { AgreeCondition } from "../wait/agree-condition.js";
-import type { Condition, ConditionState } from "../wait/condition.js";
-import { LbCondition } from "../wait/lb-condition.js";
-import { MembersCondition } from "../wait/members-condition.js";
-import { SettledCondition } from "../wait/settled-condition.js";
+import type { Condition, ConditionState } from "../wait-conditions.js";
+import {
+  AgreeCondition,
+  LbCondition,
+  MembersCondition,
+  SettledCondition,
+} from "../wait-conditions.js";
 
 const defaultTimeout: Millis = seconds(60);
 

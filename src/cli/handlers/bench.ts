@@ -1,4 +1,6 @@
 import {
+  chmodSync,
+  existsSync,
   mkdirSync,
   mkdtempSync,
   readdirSync,
@@ -9,6 +11,7 @@ import {
 } from "node:fs";
 import { tmpdir } from "node:os";
 import { delimiter, isAbsolute, join, relative, resolve } from "node:path";
+import { shellQuoted } from "../../base/shell-words.js";
 import type { Bytes, Millis } from "../../base/units.js";
 import {
   handlerEnvironment,
@@ -17,17 +20,10 @@ import {
   type StateNews,
 } from "../../handler/handler-input.js";
 import type { Member, SerfEvent } from "../../serf/events.js";
+import { isExecutable, placesOf } from "../../system/paths.js";
 import type { Environment } from "../../system/process-group.js";
-import { CommandRecord } from "./command-record.js";
 import { type ChangedFile, changesBetween, folderState } from "./folder-state.js";
-import {
-  bearsTraces,
-  findMishandling,
-  globbedName,
-  hostileValue,
-  type Mishandling,
-  withHostileMembers,
-} from "./hostile-members.js";
+import { made } from "./members-file.js";
 import { type PutBack, putBack } from "./put-back.js";
 import { type Trial, tryOut } from "./trial.js";
 
@@ -65,6 +61,21 @@ export interface BenchReport {
 
 /** Larger scripts are not searched for commands and paths. */
 const maxScriptBytes = 262_144;
+
+/** Commands of one script that are recorded. */
+const maxCommands = 64;
+
+/** How much of the record is read. */
+const maxRecordBytes = 4 * 1_048_576;
+
+/** Words that no script has of its own. */
+const [first, second] = ["x7a", "x7b"];
+
+/** The file that a glob of the hostile value meets. */
+const globbedName = "x7globbed";
+
+/** The file that a hostile value makes if a shell runs it. */
+const executedName = "x7executed";
 
 /** Exactly what the agent would give to the script. */
 export function givenTo({ environment, rpcAddress, self, told }: BenchTask): ScriptInput {
@@ -170,4 +181,102 @@ function writtenOutside(
 function isIn(folder: string, path: string): boolean {
   const way = relative(folder, path);
   return way === "" || (!way.startsWith("..") && !isAbsolute(way));
+}
+
+/**
+ * Records which commands a script calls with which arguments: a folder to be put in front of PATH, with a
+ * command for each word of the script that is one on PATH. Each notes its arguments and gives its place to the real
+ * one. What a script calls by its full path is not seen.
+ */
+class CommandRecord {
+  /** For PATH. */
+  readonly folder: string;
+  readonly #record: string;
+
+  /** `folder` is made. `texts`: the command line and, if that is known, what the script's file holds. */
+  constructor(folder: string, texts: readonly string[], path: string) {
+    this.folder = folder;
+    this.#record = `${folder}.record`;
+    mkdirSync(folder);
+    const words = new Set(texts.flatMap((text) => text.match(/[A-Za-z][\w.+-]*/g) ?? []));
+    const found = [...words].flatMap((word) => {
+      const real = programOn(path, word);
+      return real === undefined ? [] : [{ word, real }];
+    });
+    for (const { real, word } of found.slice(0, maxCommands)) {
+      const file = join(folder, word);
+      const note = `printf '%s\\0' ${shellQuoted(word)} "$@" '' >>${shellQuoted(this.#record)}`;
+      writeFileSync(file, `#!/bin/sh\n${note}\nexec ${shellQuoted(real)} "$@"\n`);
+      chmodSync(file, 0o755);
+    }
+  }
+
+  /** The commands so far, each with its arguments. */
+  calls(): readonly (readonly string[])[] {
+    if (!existsSync(this.#record)) return [];
+    const text = readFileSync(this.#record).subarray(0, maxRecordBytes).toString("utf8");
+    const calls: string[][] = [[]];
+    for (const word of text.split("\0")) {
+      if (word === "") calls.push([]);
+      else calls.at(-1)?.push(word);
+    }
+    return calls.filter((call) => call.length > 0);
+  }
+}
+
+function programOn(path: string, name: string): string | undefined {
+  return placesOf(name, path).find((file) => file.startsWith("/") && isExecutable(file));
+}
+
+/**
+ * A tag's value as a hostile member could set it: blanks that a shell takes for the end of a word, a pattern
+ * that it replaces by file names of `bait`, and commands that it runs if the value is evaluated.
+ */
+function hostileValue(bait: string): string {
+  const touch = `touch ${bait}/${executedName}`;
+  return `${first}  ${second} ${bait}/* ;${touch}; $(${touch}) \`${touch}\``;
+}
+
+/** `members`, and beside them for each tag that they have one with a hostile value in it, and one more. */
+function withHostileMembers(members: readonly Member[], value: string): readonly Member[] {
+  const [model = made("x7", [192, 0, 2, 7], {})] = members;
+  const keys = new Set(members.flatMap(({ tags }) => [...tags.keys()]));
+  const hostile = [...keys, "x7tag"].map((key, index) => ({
+    ...model,
+    name: `x7member${index}`,
+    tags: new Map([...model.tags, [key, value]]),
+  }));
+  return [...members, ...hostile];
+}
+
+/** True if all that is new in a file tells that it was made of hostile members. */
+function bearsTraces({ after = "", before = "" }: ChangedFile): boolean {
+  const old = new Set(before.split("\n"));
+  const added = after.split("\n").filter((line) => line !== "" && !old.has(line));
+  const traces = [first, second, "x7member"];
+  return added.length > 0 && added.every((line) => traces.some((trace) => line.includes(trace)));
+}
+
+/** What a script did to a hostile value that none should. */
+interface Mishandling {
+  readonly executed: boolean;
+  readonly globbed: boolean;
+  readonly split: boolean;
+}
+
+/** Looks for traces in all that a script wrote, and in the arguments of the commands that it called. */
+function findMishandling(
+  value: string,
+  texts: readonly string[],
+  commands: readonly (readonly string[])[],
+  baitFiles: readonly string[],
+): Mishandling {
+  const everything = [...texts, ...commands.flat()].map((text) => text.replaceAll(value, ""));
+  // A script that takes blanks out or encodes them leaves something else behind the first word.
+  const broken = new RegExp(`${first}(?=[\\s"',]|$)`, "m");
+  return {
+    executed: baitFiles.includes(executedName),
+    globbed: everything.some((text) => text.includes(globbedName)),
+    split: everything.some((text) => broken.test(text)),
+  };
 }

@@ -7,7 +7,7 @@ import { rpcOptions, withAgent } from "../rpc-options.js";
 import { LineLog } from "./line-log.js";
 import { openBalancer } from "./open.js";
 import { lbConfig, lbOption, orTrouble } from "./options.js";
-import { holdText, refusalText } from "./preview-text.js";
+import { holdText, refusalText } from "./preview.js";
 import { readView } from "./view.js";
 
 const defaultLimit = seconds(30);

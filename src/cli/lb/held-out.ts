@@ -2,7 +2,7 @@ import { OperatorError } from "../../base/errors.js";
 import { statusOf } from "../../lb/report/read-status.js";
 import type { LbStatus } from "../../lb/report/status.js";
 import type { RpcClient } from "../../rpc/client.js";
-import { clockText } from "../clock-text.js";
+import { clockText } from "../output.js";
 
 /** A balancer that gives a member no requests, since it came and went too often. */
 export interface HeldOut {

@@ -1,12 +1,11 @@
 import { type Millis, seconds } from "../../base/units.js";
 import type { MemberFilter, RpcMember } from "../../rpc/api.js";
-import { clockText } from "../clock-text.js";
 import { type Paint, painter, statusStyle } from "../colours.js";
 import type { Arguments, Screen, Terminal } from "../command.js";
 import { AgentFeed, type FeedState } from "../live/agent-feed.js";
 import { LiveView, type Picture } from "../live/live-view.js";
 import { type Cell, cut, tableLines } from "../live/table.js";
-import { escapeControls, escapeWord } from "../output.js";
+import { clockText, escapeControls, escapeWord } from "../output.js";
 import { connectAgent, interrupted, introduce } from "../rpc-options.js";
 import { compareTrouble } from "../top/order.js";
 import { type ListedChange, memberChanges } from "./changes.js";

@@ -4,8 +4,7 @@ import type { WallTime } from "../../observe/chronicle.js";
 import { sayRow } from "../../observe/why/deed-rows.js";
 import { type Explained, type Explanation, explain } from "../../observe/why/explain.js";
 import { type WordStyle, Words } from "../../observe/why/verdict.js";
-import { clockText } from "../clock-text.js";
-import { escapeControls, escapeWord, layOut, toJson } from "../output.js";
+import { clockText, escapeControls, escapeWord, layOut, toJson } from "../output.js";
 import type { Hearing } from "./inquiry.js";
 
 export interface WhyReport {

@@ -1,6 +1,5 @@
 import { basename, dirname, join } from "node:path";
-import { assert } from "../../base/assert.js";
-import { OperatorError } from "../../base/errors.js";
+import { assert, OperatorError } from "../../base/errors.js";
 import type { Bytes } from "../../base/units.js";
 import { decodeAnyText, type Encoding, encodeText } from "../../files/file-text.js";
 import { isOnlyInPlace, writesInPlace } from "../../files/in-place.js";

@@ -1,5 +1,5 @@
 import { canonicalIp } from "../../base/address.js";
-import type { Manner } from "../manner.js";
+import type { Manner } from "../probe.js";
 import type { ConfigText, Directive, Section } from "./config-text.js";
 
 /** A server of the file, of gossipd or of its owner. */

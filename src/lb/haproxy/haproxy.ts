@@ -1,13 +1,12 @@
-import { assert } from "../../base/assert.js";
-import { OperatorError, reasonOf } from "../../base/errors.js";
+import { assert, OperatorError, reasonOf } from "../../base/errors.js";
 import { lateModule } from "../../base/late-module.js";
 import type { Instant } from "../../base/units.js";
 import { listenersOf } from "../../system/listeners.js";
 import type { BalancerConfig, HaproxyConfig } from "../config/config.js";
 import { KnownText } from "../file/known-text.js";
 import { replaceBlocks, withBlocksOf } from "../file/marker.js";
-import type { Manner } from "../manner.js";
 import type { Desired, ProxyObservation, ProxyPlan, Step } from "../model.js";
+import type { Manner } from "../probe.js";
 import type { Proxy, ProxyDeps } from "../proxy.js";
 import { hashOf } from "../text-hash.js";
 import { AroundHaproxy } from "./around.js";
@@ -15,7 +14,6 @@ import { bindsInForce, formOf, notAmong, parseForm, refuseBindChanges, tryBinds 
 import { checkFile } from "./check.js";
 import { mannerWith, serversOf } from "./config-servers.js";
 import { ConfigText, type PoolPlace } from "./config-text.js";
-import { checkDescriptors, neededDescriptors } from "./descriptors.js";
 import { LoadedNotes } from "./loaded.js";
 import {
   defaultsOf,
@@ -28,9 +26,8 @@ import {
   stateTargets,
   textOf,
 } from "./pool-text.js";
-import { reloadHaproxy } from "./reload.js";
-import { planReload } from "./reload-plan.js";
-import { RunningHaproxy } from "./running.js";
+import { planReload, reloadHaproxy } from "./reload.js";
+import { checkDescriptors, neededDescriptors, RunningHaproxy } from "./running.js";
 import { performSteps } from "./runtime-perform.js";
 import { type Drains, type PlannedPool, planSlots } from "./runtime-plan.js";
 import { withoutSlot } from "./slots.js";

@@ -1,6 +1,6 @@
 import { createHash } from "node:crypto";
 import { canonicalIp, formatHostPort } from "../../base/address.js";
-import { assert } from "../../base/assert.js";
+import { assert } from "../../base/errors.js";
 import type { Server } from "../model.js";
 import { readNodeName, readPort, readWeight } from "../values.js";
 

@@ -1,6 +1,5 @@
 import { createConnection } from "node:net";
-import { assert } from "../../base/assert.js";
-import { OperatorError } from "../../base/errors.js";
+import { assert, OperatorError } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
 
 /** What to do about a socket that is not there, and about one that may not be used. */

@@ -4,7 +4,7 @@ import type { LbHost } from "../host.js";
 import type { Desired, Step } from "../model.js";
 import type { Notes, Proxy } from "../proxy.js";
 import { maxSummary } from "../report/audit.js";
-import type { Counters } from "./counters.js";
+import type { BalancerCounters } from "../report/status.js";
 import type { Governor } from "./governor.js";
 import type { Task } from "./work.js";
 
@@ -46,6 +46,9 @@ export type RoundResult =
 
 /** How a proxy was changed: the heaviest of what was done. */
 export type Way = "none" | "runtime" | "reload";
+
+/** Plain counters, read on demand. */
+export type Counters = { -readonly [Name in keyof BalancerCounters]: number };
 
 /** What one round does, for status, log and audit. */
 export class Round {
@@ -96,4 +99,19 @@ export class Round {
 /** To a tenth of a millisecond. */
 export function rounded(span: Millis): Millis {
   return Math.round(span * 10) / 10;
+}
+
+export function noCounts(): Counters {
+  return {
+    passes: 0,
+    changes: 0,
+    runtimeSteps: 0,
+    urgentSteps: 0,
+    reloads: 0,
+    failures: 0,
+    refusals: 0,
+    reloadFailures: 0,
+    rollbacks: 0,
+    drift: 0,
+  };
 }

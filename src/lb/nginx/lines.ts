@@ -2,8 +2,8 @@ import { createHash } from "node:crypto";
 import { formatHostPort } from "../../base/address.js";
 import { sortedByKey } from "../../base/compare-texts.js";
 import type { PoolConfig } from "../config/config.js";
-import { type Manner, plainly } from "../manner.js";
 import type { Pool, ServedServer, Server } from "../model.js";
+import { type Manner, plainly } from "../probe.js";
 import { readIp, readNodeName, readPort, readWeight } from "../values.js";
 
 /** An upstream without a server is an error in the whole file. */

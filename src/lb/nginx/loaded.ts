@@ -2,7 +2,7 @@ import { formatHostPort } from "../../base/address.js";
 import type { ServedServer } from "../model.js";
 import type { Notes } from "../proxy.js";
 import { readIp, readNodeName, readPort, readWeight } from "../values.js";
-import type { Worker } from "./processes.js";
+import type { Worker } from "./installation.js";
 
 /** What some workers have loaded. */
 export interface Loaded {

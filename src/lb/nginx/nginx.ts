@@ -1,6 +1,6 @@
 import { createHash } from "node:crypto";
 import { stat } from "node:fs/promises";
-import { bareUrl } from "../../base/bare-url.js";
+import { bareUrl } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
 import type { Instant, Millis } from "../../base/units.js";
 import { startedAt } from "../../system/processes.js";
@@ -8,18 +8,23 @@ import type { BalancerConfig, NginxConfig } from "../config/config.js";
 import { KnownText } from "../file/known-text.js";
 import { findBlocks, markersOf, replaceBlocks, withBlocksOf } from "../file/marker.js";
 import { renderTemplate } from "../file/template.js";
-import type { Manner } from "../manner.js";
 import type { Desired, ProxyObservation, ProxyPlan, ServedServer } from "../model.js";
 import { byPoolAndName } from "../model.js";
+import type { Manner } from "../probe.js";
 import type { Proxy, ProxyDeps } from "../proxy.js";
 import { SoughtProcess } from "../sought-process.js";
 import { checkNginx } from "./check.js";
-import { confirmGeneration } from "./generation.js";
-import { findInstallation, findNginx, type Installation, type NginxStart } from "./installation.js";
+import {
+  findInstallation,
+  findNginx,
+  type Installation,
+  type NginxProcesses,
+  type NginxStart,
+  nginxProcesses,
+} from "./installation.js";
 import { escaped, generationOf, linesByPool, mannerIn, parseLines } from "./lines.js";
 import { type Loaded, LoadedByWorkers } from "./loaded.js";
-import { type NginxProcesses, nginxProcesses } from "./processes.js";
-import { reloadNginx } from "./reload.js";
+import { confirmGeneration, reloadNginx } from "./reload.js";
 
 /** The block for the location that tells which configuration answers. */
 const generationBlock = "generation";

@@ -1,6 +1,5 @@
-import { assert } from "../../base/assert.js";
 import { compareTexts } from "../../base/compare-texts.js";
-import { OperatorError } from "../../base/errors.js";
+import { assert, OperatorError } from "../../base/errors.js";
 import { isObject } from "../../base/json-object.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { BalancerConfig, PoolConfig } from "../config/config.js";

@@ -4,10 +4,11 @@ import { describe, expect, test } from "vitest";
 import {
   type Config,
   configOf as configOfAgent,
+  flagLayer,
+  type GivenFlag,
   loadConfig,
 } from "../../../src/agent/config/config.js";
 import { refuseAtOnce } from "../../../src/agent/config/faults.js";
-import { flagLayer, type GivenFlag } from "../../../src/agent/config/flag-layer.js";
 import { defaults, type Layer, mergeLayers } from "../../../src/agent/config/merge.js";
 import { options, type Settings, type Values } from "../../../src/agent/config/settings.js";
 import type { Source } from "../../../src/agent/config/sources.js";

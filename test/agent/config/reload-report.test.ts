@@ -7,7 +7,7 @@ import {
   reloadedSettings,
 } from "../../../src/agent/config/reload-report.js";
 import { options, type Values } from "../../../src/agent/config/settings.js";
-import { formatLine } from "../../../src/agent/log/log-line.js";
+import { formatLine } from "../../../src/agent/log/logs.js";
 import { RecordedLog } from "../../support/recorded-log.js";
 
 /** What a reload logs, without the times. */

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { decodeKey } from "../../../src/agent/disk/base64-key.js";
+import { decodeKey } from "../../../src/agent/disk/keyring-file.js";
 
 test.for([
   ["", ""],

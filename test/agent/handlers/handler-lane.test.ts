@@ -3,9 +3,9 @@ import {
   arrangeLanes,
   HandlerLane,
   type LaneRun,
+  RunSlots,
 } from "../../../src/agent/handlers/handler-lane.js";
 import { formatFilter, parseHandlerSpec } from "../../../src/agent/handlers/handler-spec.js";
-import { RunSlots } from "../../../src/agent/handlers/run-slots.js";
 import type { SerfEvent } from "../../../src/serf/events.js";
 import { keptLog, member, memberEvent, query, userEvent } from "../handler-events.js";
 

@@ -1,6 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { formatLine } from "../../../src/agent/log/log-line.js";
-import { Logs } from "../../../src/agent/log/logs.js";
+import { formatLine, Logs } from "../../../src/agent/log/logs.js";
 
 /** Logs at `level` and what they wrote, without the times. */
 function logsAt(level: string): { logs: Logs; written: () => string[] } {

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import type { HandlerCounters } from "../../../src/agent/handlers/handlers.js";
 import { seconds } from "../../../src/base/units.js";
-import { noCounts } from "../../../src/lb/machine/counters.js";
+import { noCounts } from "../../../src/lb/machine/round.js";
 import type { BalancerStatus, LbStatus } from "../../../src/lb/report/status.js";
 import { Chronicle } from "../../../src/observe/chronicle.js";
 import type { Deed } from "../../../src/observe/deed.js";
