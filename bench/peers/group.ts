@@ -73,7 +73,7 @@ export class Group {
     await Promise.all(this.#agents.slice(1).map(({ rpc }) => rpc.join([target], false)));
   }
 
-  /** Waits until all hold all for alive, and helps those who still lack somebody after `patience` ms. */
+  /** Waits until all hold all for alive, and helps those who still lack a member after `patience` ms. */
   async agree(patience: number, limit: number): Promise<void> {
     if (await holds(() => this.#agrees(), patience, 250)) return;
     await this.joinAll();

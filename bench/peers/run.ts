@@ -24,7 +24,7 @@ import { failureLines, markdownTable, textTable } from "./tables.js";
 
 const loneScenarios: readonly LoneScenario[] = [start, cli, alone, handler, members];
 
-/** In this order on one group: what is idle has to be past its youth, and at the end somebody is lost. */
+/** In this order on one group: what is idle has to be past its youth, and at the end a member is lost. */
 const groupScenarios: readonly GroupScenario[] = [event, query, stall, idle, leave, kill];
 
 /** On a group of its own: what it leaves in the queues of Serf takes a minute to get out. */

@@ -94,7 +94,7 @@ export class PushPull {
   }
 
   /** Begins an exchange with any member that is there. */
-  exchangeWithSomebody(now: Instant): void {
+  exchangeWithAnyMember(now: Instant): void {
     const { host, local, members } = this.#parts;
     if (now < this.#heldUntil) return;
     const [peer] = members.pick(1, (member) => member.state === "alive" && member !== local);
@@ -129,7 +129,7 @@ export class PushPull {
       return;
     }
     this.#waitForTurn(now);
-    this.exchangeWithSomebody(now);
+    this.exchangeWithAnyMember(now);
   }
 
   #waitForTurn(now: Instant): void {

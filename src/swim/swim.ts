@@ -76,7 +76,7 @@ export class Swim {
     this.#parts = parts;
     const { surge: watches } = config.thoroughness ?? wholeThoroughness;
     const surge = watches
-      ? new Surge(parts, (now) => this.#pushPull.exchangeWithSomebody(now))
+      ? new Surge(parts, (now) => this.#pushPull.exchangeWithAnyMember(now))
       : undefined;
     this.#sender = new Sender(parts);
     this.#gossiper = new Gossiper(parts, this.#sender);

@@ -25,7 +25,7 @@ test.for<{ why: string; settings: object; remembered: string[] }>([
   { why: "retry_join", settings: { retryJoin: ["x"] }, remembered: [] },
   { why: "discover", settings: { discover: "x" }, remembered: [] },
   { why: "a snapshot with others", settings: {}, remembered: ["me", "web1"] },
-])("with $why the list is not believed before somebody answered or is there", (row) => {
+])("with $why the list is not believed before a member answered or is there", (row) => {
   const joining = arrival(row.settings, row.remembered);
   joining.arrived.begin();
   joining.seen.push(member("web1", { status: "failed" }));
@@ -37,7 +37,7 @@ test.for<{ why: string; settings: object; remembered: string[] }>([
   met.arrived.begin();
   met.seen.push(member("web1"));
   expect(met.arrived.isComplete).toBe(true);
-  // Whoever was there once has told us of all others.
+  // A member that was there once has told us of all others.
   met.seen.pop();
   expect(met.arrived.isComplete).toBe(true);
 });

@@ -84,7 +84,7 @@ function letPass(path: string): boolean {
 
 const mkfifo = findProgram("mkfifo") ?? "mkfifo";
 
-/** True if the process is gone, or dead and waiting for somebody to take note. */
+/** True if the process is gone, or dead and waiting for its parent to take note. */
 export function isGone(pid: number): boolean {
   const stat = `/proc/${pid}/stat`;
   try {

@@ -149,7 +149,7 @@ test("checks that fail take ready back, and an operator's order stands above the
   writeFileSync(broken, "");
   await own.untilWritten("application is not ready any more");
   expect(await own.state()).toBe("maint");
-  // Whoever says ready leaves it to the checks.
+  // An operator who says ready leaves it to the checks.
   expect((await own.cli("ready", "-no-wait")).code).toBe(0);
   await own.untilState("starting");
   expect((await own.cli("tags", "-set", "state=ready")).code).toBe(0);
@@ -242,7 +242,7 @@ test.for(["TERM", "leave"])(
   },
 );
 
-test("with a delay it serves on for whoever does not acknowledge", async ({ script }) => {
+test("with a delay it serves on for a balancer that does not acknowledge", async ({ script }) => {
   const own = script("trap 'date +%s%N; exit 0' TERM; echo up; while :; do sleep 0.02; done", {
     flags: ["-stop-delay=2s"],
   });

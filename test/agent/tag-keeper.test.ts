@@ -66,7 +66,7 @@ describe("a tag that ends with the agent", () => {
   test.for<{ set: Pairs; remove: string[]; told: Pairs }>([
     { set: { state: "ready" }, remove: [], told: { role: "web", state: "ready" } },
     { set: {}, remove: ["state"], told: { role: "web" } },
-  ])("gives way to whoever sets $set or deletes $remove", async ({ remove, set, told }) => {
+  ])("gives way to a client that sets $set or deletes $remove", async ({ remove, set, told }) => {
     const { change, cover, now } = await keeper();
     await cover({ state: "draining" });
     await change(set, ...remove);

@@ -12,7 +12,7 @@ export class FakeTerminal implements Terminal {
   stderr = "";
   /** What an interrupt of the user does. */
   interrupt: () => void = () => {};
-  /** How often somebody asked to be told of one. */
+  /** How often the command asked to be told of one. */
   interrupts = 0;
 
   constructor(env: Readonly<Record<string, string | undefined>> = {}, program = "gossipd") {

@@ -188,7 +188,7 @@ describe("files are put back", () => {
     (dir: string): void =>
       writeFileSync(join(dir, name), text);
 
-  test("but not those that somebody changed after the script's end", () => {
+  test("but not those that an operator changed after the script's end", () => {
     const { back, log, text } = afterRun(write("log", "one\ntwo\n"), write("log", "1\n2\nthree\n"));
     expect(text).toBe("1\n2\nthree\n");
     expect(back).toEqual({

@@ -87,7 +87,7 @@ describe("the exit code", () => {
     expect(await statusIn(folder)).toMatchObject({ code, stderr: "" });
   });
 
-  test("is 2 if whoever kept it is gone, and the text says so", async () => {
+  test("is 2 if the process that kept it is gone, and the text says so", async () => {
     const keeper = { pid: 2 ** 22 + 1, renewedBy: new Date(Date.now() + 60_000).toISOString() };
     const at = new Date(Date.now() - 90_000).toISOString();
     const ran = await statusIn(folderWith(statusOf([balancer("edge")], { at, keeper })));

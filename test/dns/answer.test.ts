@@ -130,7 +130,7 @@ describe("who is in an answer", () => {
     expect(having(db1).rcode).toBe("NXDOMAIN");
   });
 
-  test("one address once, whoever names it", () => {
+  test("one address once, whichever member names it", () => {
     const twin = member("twin", 1, { role: "web", port: "8080" });
     const how = { members: [{ ...web1, suspected: true }, twin] };
     expect(hear("A web.gossipd", how).answers).toEqual(["10.0.0.1"]);

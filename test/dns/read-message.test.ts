@@ -27,7 +27,7 @@ test.for([
   expect(readMessage(bytes)).toBeUndefined();
 });
 
-test("what others say of services is read, whoever compressed it", () => {
+test("what others say of services is read, whichever program compressed it", () => {
   const bytes = message(
     3,
     "\x04_ipp\x04_tcp\x05local\0",

@@ -111,7 +111,7 @@ describe("health", () => {
     expect(took).toBeLessThan(1_000);
   });
 
-  test("an agent that finds nobody whom it is to join is not well until somebody comes", async () => {
+  test("an agent that finds nobody whom it is to join is not well until a member comes", async () => {
     const network = await hosts.network("join");
     const web = await hosts.start("web", {
       networks: [network],

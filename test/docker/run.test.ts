@@ -47,7 +47,7 @@ afterAll(async () => {
 
 const program = "/usr/local/lib/gossipd/node_modules/gossipd/bin/gossipd.js";
 
-/** Leaves somebody behind every 20 ms, who ends soon after. */
+/** Leaves a process behind every 20 ms, which ends soon after. */
 const careless = "while :; do (sleep 0.1 &); sleep 0.02; done";
 
 describe("as a container's first process", () => {

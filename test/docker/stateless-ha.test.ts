@@ -225,12 +225,12 @@ describe.for([
     expect((await holders()).holder).toBe(other);
   });
 
-  test("a proxy that is killed costs less than 3 s, whoever serves then", async () => {
+  test("a proxy that is killed costs less than 3 s, whichever proxy serves then", async () => {
     for (const balancer of balancers) await inStep(balancer);
     const { holder } = await holders();
     const { report, outage: took } = await underLoad(
       () => project.exec(holder, "kill -9 $(pidof haproxy)"),
-      () => waitUntil("somebody serves", async () => (await servedNow()) === 3),
+      () => waitUntil("a proxy serves", async () => (await servedNow()) === 3),
     );
     note({
       stack,

@@ -216,7 +216,7 @@ test("keys that are not everywhere are counted, and never shown", async () => {
   expect(JSON.stringify(found)).not.toContain(key);
 });
 
-test("an agent that is alone is a fault only if it is to join somebody", async () => {
+test("an agent that is alone is a fault only if it is to join a member", async () => {
   expect(told(await examined({ alone: true }))).toContain("warn: the agent is alone");
   const found = words(await examined({ alone: true, seeds: ["seed.internal"] }));
   expect(found).toContain("is alone, though it is to join seed.internal");

@@ -1,6 +1,6 @@
 import type { ListedMember } from "./sandbox.js";
 
-/** What somebody could hope to have carried out, or to break a line, a word or a quote with. */
+/** What an attacker could hope to have carried out, or to break a line, a word or a quote with. */
 const texts: readonly string[] = [
   "$(touch canary)",
   "`touch canary`",

@@ -61,7 +61,7 @@ test.for([
   "127.9.9.9:1",
   "[::1]:80",
   hostname(),
-])("whoever calls this machine %s is answered", async (host) => {
+])("a client that calls this machine %s is answered", async (host) => {
   const { address } = await serve();
   expect((await ask(portOf(address), { headers: { host } })).status).toBe(200);
 });
@@ -198,7 +198,7 @@ test("the socket of a process that was killed is replaced", async () => {
   expect((await ask({ socketPath: path })).status).toBe(200);
 });
 
-test("a socket at which somebody listens, or a file, is not touched", async () => {
+test("a socket at which a process listens, or a file, is not touched", async () => {
   const path = join(tempDir({ file: "mine" }), "http.sock");
   await serveAt(path);
   const second = new HttpServer(new ScriptedHost(), 12);

@@ -129,7 +129,7 @@ describe("going back", () => {
     expect(text()).toBe("old\n");
   });
 
-  test("keeps what somebody else wrote meanwhile", async () => {
+  test("keeps what an operator wrote meanwhile", async () => {
     const { open, file, folder } = place();
     const store = await open();
     await replace(store, "good\n");
@@ -157,7 +157,7 @@ test("as many earlier contents are kept as wanted, and always the last good one"
   expect(kept()).toEqual(["3", "4"]);
 });
 
-test("what somebody else changes between reading and writing is not overwritten", async () => {
+test("what an operator changes between reading and writing is not overwritten", async () => {
   const { open, file, text } = place();
   const store = await open();
   await store.read();

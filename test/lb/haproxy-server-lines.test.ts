@@ -117,7 +117,7 @@ describe("names for servers without slots", () => {
     expect(namedLines(servers, "", true)[1]).toEqual(alone);
   });
 
-  test("never come twice, nor do ids, whoever is in service already", () => {
+  test("never come twice, nor do ids, whichever server is in service already", () => {
     const nodes = fc.constantFrom("a", "b", "a-0", "B");
     const servers = fc.uniqueArray(
       fc

@@ -74,7 +74,7 @@ describe("slots", () => {
     expect(nodes).toContain("web0");
   });
 
-  test("are kept, whoever comes and goes before in the order of names", () => {
+  test("are kept, whichever member comes and goes before in the order of names", () => {
     const lines = ["server s01 10.0.0.2:80 weight 100 # web2", free("s02"), free("s03")];
     const served = ["s01 10.0.0.2", "s02 127.0.0.1 maint", "s03 127.0.0.1 maint"];
     expect(texts(assign(["web1 10.0.0.1", "web2 10.0.0.2"], lines, served))).toEqual([

@@ -230,25 +230,25 @@ function configOf(index: number): BalancerConfig {
   };
 }
 
-const whoever = fc.nat(size - 1);
+const anyMember = fc.nat(size - 1);
 const anyStep: fc.Arbitrary<Step> = fc.oneof(
-  { weight: 6, arbitrary: fc.record({ kind: fc.constant("join" as const), who: whoever }) },
-  { weight: 2, arbitrary: fc.record({ kind: fc.constant("leave" as const), who: whoever }) },
-  { weight: 4, arbitrary: fc.record({ kind: fc.constant("crash" as const), who: whoever }) },
-  fc.record({ kind: fc.constant("crash-many" as const), who: whoever, count: fc.nat(size) }),
+  { weight: 6, arbitrary: fc.record({ kind: fc.constant("join" as const), who: anyMember }) },
+  { weight: 2, arbitrary: fc.record({ kind: fc.constant("leave" as const), who: anyMember }) },
+  { weight: 4, arbitrary: fc.record({ kind: fc.constant("crash" as const), who: anyMember }) },
+  fc.record({ kind: fc.constant("crash-many" as const), who: anyMember, count: fc.nat(size) }),
   fc.record({ kind: fc.constant("return-all" as const) }),
-  { weight: 2, arbitrary: fc.record({ kind: fc.constant("suspect" as const), who: whoever }) },
-  fc.record({ kind: fc.constant("refute" as const), who: whoever }),
-  fc.record({ kind: fc.constant("move" as const), who: whoever, to: fc.nat(6) }),
+  { weight: 2, arbitrary: fc.record({ kind: fc.constant("suspect" as const), who: anyMember }) },
+  fc.record({ kind: fc.constant("refute" as const), who: anyMember }),
+  fc.record({ kind: fc.constant("move" as const), who: anyMember, to: fc.nat(6) }),
   {
     weight: 2,
     arbitrary: fc
-      .tuple(whoever, fc.constantFrom(...tagValues))
+      .tuple(anyMember, fc.constantFrom(...tagValues))
       .chain(([who, [tag, values]]) =>
         fc.constantFrom(...values).map((value): Step => ({ kind: "tag", who, tag, value })),
       ),
   },
-  fc.record({ kind: fc.constant("reap" as const), who: whoever }),
+  fc.record({ kind: fc.constant("reap" as const), who: anyMember }),
   fc.record({ kind: fc.constant("alone" as const), is: fc.boolean() }),
   fc.record({ kind: fc.constant("restart" as const) }),
   {

@@ -125,7 +125,7 @@ describe("ten of thirty members that flap once a second for a minute", () => {
         expect(members.filter(({ name }) => !flapping.has(name) && !served.includes(name))).toEqual(
           [],
         );
-        // To whoever writes files only what gets requests matters.
+        // To a driver that writes files only what gets requests matters.
         if (decision.desired.version !== version && second >= 5) {
           const back = served.filter((name) => flapping.has(name));
           if (back.length > 0) changes += 1;

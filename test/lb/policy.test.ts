@@ -125,7 +125,7 @@ describe("a member at another address", () => {
     ]);
   });
 
-  test("takes over the address of somebody who failed, and nothing is done to it", () => {
+  test("takes over the address of a member that failed, and nothing is done to it", () => {
     const members = webs(3);
     const bench = new Bench(edge, members);
     const failed = but(members, { web1: { status: "failed" } });
@@ -428,7 +428,7 @@ describe("the guard against mass losses", () => {
     expect(told(bench.see(webs(1, { status: "left" })))).toEqual([]);
   });
 
-  test("keeps the last one that works, whoever drains", () => {
+  test("keeps the last one that works, whichever member drains", () => {
     const bench = new Bench(edge, webs(2));
     const draining = member("web1", { tags: { state: "draining" } });
     bench.see([draining, member("web2")]);
@@ -863,7 +863,7 @@ describe("an override", () => {
     expect(ready(bench.decide())).toEqual(["web1", "web2"]);
   });
 
-  test("does not count as somebody who serves", () => {
+  test("does not count as a member that serves", () => {
     const bench = new Bench(edge, webs(2));
     bench.order({ kind: "override", node: "web1", admission: "out" });
     bench.decide();

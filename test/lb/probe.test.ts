@@ -64,7 +64,7 @@ describe("a prober", () => {
     expect(changes()).toBe(1);
   });
 
-  test("asks those that do not answer again, later and later, while somebody wants to know", async () => {
+  test("asks those that do not answer again, later and later, while the policy wants to know", async () => {
     const { host, asked, answering, prober, changes } = bench();
     prober.ask([one]);
     await host.advance(1_000);

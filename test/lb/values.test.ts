@@ -127,7 +127,7 @@ test("a tag that a template may print is one word without anything that ends a w
   expect([...templateTags(tags)]).toEqual([["zone", "a"]]);
 });
 
-test("whatever somebody sent becomes one printable line of bounded length", () => {
+test("whatever a peer sent becomes one printable line of bounded length", () => {
   fc.assert(
     fc.property(fc.string({ unit: anyCharacter, maxLength: 500 }), fc.nat(100), (text, limit) => {
       const line = oneLine(text, limit);

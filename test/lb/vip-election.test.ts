@@ -12,7 +12,7 @@ async function settled(balancers = 2, witnesses = 3): Promise<VipGroup> {
 
 test("the first by name takes an address that nobody has, alone and for good", async () => {
   const group = new VipGroup(3, 2);
-  const took = await group.until("somebody has it", () => group.serves);
+  const took = await group.until("a member has it", () => group.serves);
   expect(took).toBeLessThan(2_500);
   await group.advance(60_000);
   expect(group.history).toEqual(["lb1"]);

@@ -130,7 +130,7 @@ async function agree(what: string): Promise<void> {
 
 let key = randomBytes(32).toString("base64");
 
-/** Needs all: whoever is away when keys change cannot come back, with Serf as with us. */
+/** Needs all: a member that is away when keys change cannot come back, with Serf as with us. */
 async function rotateKeys(): Promise<void> {
   await bringBack(true);
   await agree("all are back before keys change");

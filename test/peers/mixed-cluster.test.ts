@@ -43,7 +43,7 @@ describe.skipIf(missingPrograms("serf").length > 0).each(variants)(
 
     /**
      * Waits until all agents in `views` show `expected`, each by its own program. In a group this
-     * small a broadcast is sent so few times that now and then somebody gets no copy (of Serf's too);
+     * small a broadcast is sent so few times that now and then a member gets no copy (of Serf's too);
      * the full exchange, twice a minute from each, mends that, so the time for it is allowed.
      */
     const allSee = (

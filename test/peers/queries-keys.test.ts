@@ -85,7 +85,7 @@ async function ask(agent: Agent, ...args: string[]): Promise<Answers> {
 
 /**
  * Asks until everybody in `names` has acked and responded: in a group this small a broadcast is sent
- * so few times that now and then somebody gets no copy, of Serf's too.
+ * so few times that now and then a member gets no copy, of Serf's too.
  */
 async function askAll(agent: Agent, names: readonly string[], ...args: string[]): Promise<Answers> {
   let answers: Answers = { Acks: null, Responses: {} };

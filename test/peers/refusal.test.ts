@@ -59,7 +59,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("three Serf agents and four 
     const stopped = agents.get("g2") as Agent;
     stopped.signal("SIGSTOP");
     try {
-      await until("somebody suspects it", () =>
+      await until("a member suspects it", () =>
         [...agents.values()].some(({ output }) =>
           output.includes("Suspect g2 has failed, no acks received"),
         ),

@@ -24,7 +24,7 @@ const question = (changes: Partial<QueryMessage> = {}): QueryMessage => ({
   ...changes,
 });
 
-/** A look of a member that holds n at {@link held}; `there` says where somebody answers by that name. */
+/** A look of a member that holds n at {@link held}; `there` says where a member answers by that name. */
 function look(query: QueryMessage, there: readonly Address[], inquires = true) {
   const asked: string[] = [];
   const exchanged: string[] = [];
@@ -62,7 +62,7 @@ test.for<{ there: readonly Address[]; answer: string | undefined; where: string 
 
 test.for<{ why: string; query: QueryMessage; inquires?: boolean }>([
   { why: "of another member", query: question({ sourceNode: "other" }) },
-  { why: "about somebody unknown", query: question({ payload: text("x"), sourceNode: "x" }) },
+  { why: "about an unknown member", query: question({ payload: text("x"), sourceNode: "x" }) },
   { why: "from where we hold the member", query: question(held) },
   { why: "if we do not inquire", query: question(), inquires: false },
 ])("nobody is asked for a question $why", ({ query, inquires = true }) => {

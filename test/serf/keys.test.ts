@@ -54,7 +54,7 @@ describe("a rotation", () => {
     expect(group.keys("list")).toMatchObject({ ...allWell, keys: new Map([[base64(newKey), 3]]) });
   });
 
-  test("lets nobody in who knows the old key alone, and whoever knows the new one", () => {
+  test("lets nobody in who knows the old key alone, and any member that knows the new one", () => {
     const group = trio();
     for (const [operation, key] of [
       ["install", newKey],
@@ -141,7 +141,7 @@ describe("a report", () => {
     );
   });
 
-  test("misses whoever has no such key to use, for it cannot read the others any more", () => {
+  test("misses a member that has no such key to use, for it cannot read the others any more", () => {
     const group = new EncryptedGroup();
     group.add("a", [oldKey, newKey]);
     group.add("b", [oldKey]);

@@ -161,7 +161,7 @@ test("a return with other tags at the same address is an update", () => {
   ).toEqual(["member-update a@10.0.1.1:7946 role=db"]);
 });
 
-test("who joined and left within a window is told to join as somebody who is here", () => {
+test("who joined and left within a window is told to join as a member that is here", () => {
   const fixture = new Fixture();
   fixture.change("member-join", a);
   fixture.change("member-failed", memberOf("a", { status: "failed" }));

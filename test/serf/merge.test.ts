@@ -79,7 +79,7 @@ test("who left over there and is met here only after its return is not about to 
   lone.exchange(remoteState({ ltime: 6, statusLtimes: new Map([["a", 5]]), leftMembers: ["a"] }));
   lone.meet("a", 2);
   expect(lone.node.view).toEqual({ self: "alive", a: "leaving" });
-  // Told by somebody who has met it again, and knows no later time of it than that of its leave.
+  // Told by a member that has met it again, and knows no later time of it than that of its leave.
   lone.exchange(remoteState({ ltime: 6, statusLtimes: new Map([["a", 5]]) }));
   expect(lone.node.view).toEqual({ self: "alive", a: "alive" });
 });
@@ -112,7 +112,7 @@ test("a status of the other side takes a leave back if it is later", () => {
   expect(lone.node.view).toMatchObject({ a: "alive" });
 });
 
-test("somebody who holds us for gone is contradicted", () => {
+test("a member that holds us for gone is contradicted", () => {
   const lone = new LoneSerf();
   lone.exchange(remoteState({ statusLtimes: new Map([["self", 8]]), leftMembers: ["self"] }));
   expect(lone.node.view).toEqual({ self: "alive" });

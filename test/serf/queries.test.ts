@@ -245,7 +245,7 @@ describe("a reply", () => {
     const lone = new LoneSerf();
     const asked = ask(lone.cluster, lone.node, { requestAck: false });
     const [event] = lone.node.events;
-    if (event?.kind !== "query") throw new Error("a query is delivered to whoever asks it");
+    if (event?.kind !== "query") throw new Error("a query is delivered to the member that asks it");
     lone.takeSent();
     lone.serf.respond(lone.cluster.now, event.id, new Uint8Array(0));
     lone.cluster.settle(lone.node);
@@ -281,7 +281,7 @@ describe("a reply", () => {
     );
   });
 
-  test("is told to whoever asked, who may end the query there and ask again", () => {
+  test("is told to the member that asked, who may end the query there and ask again", () => {
     const { lone } = asking();
     const again = new Asked();
     const first = new Asked();

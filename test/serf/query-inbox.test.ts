@@ -291,7 +291,7 @@ describe("Serf's own queries", () => {
     });
   });
 
-  test("a conflict about somebody unknown is answered with nothing known", () => {
+  test("a conflict about an unknown member is answered with nothing known", () => {
     const lone = new LoneSerf();
     lone.takeSent();
     lone.hear(query({ name: "_serf_conflict", payload: text("nobody") }));

@@ -57,7 +57,7 @@ class Churn {
     return this.live[intBelow(this.#random, this.live.length)] as ClusterNode;
   }
 
-  /** Within the next seconds a guest comes and one leaves, and somebody sets a tag. */
+  /** Within the next seconds a guest comes and one leaves, and a member sets a tag. */
   stir(spared: string): void {
     const { cluster } = this;
     const run = (what: () => void): void => {

@@ -87,10 +87,10 @@ class Broken implements Watched {
 }
 
 test.for([
-  { what: "of somebody who is here", before: {}, now: 99_000, falls: false },
-  { what: "of somebody who died just now", before: { state: "dead" }, now: 9_000, falls: false },
-  { what: "of somebody who died long ago", before: { state: "dead" }, now: 31_000, falls: true },
-  { what: "of somebody who moved", before: { address: elsewhere }, now: 1, falls: true },
+  { what: "of a member that is here", before: {}, now: 99_000, falls: false },
+  { what: "of a member that died just now", before: { state: "dead" }, now: 9_000, falls: false },
+  { what: "of a member that died long ago", before: { state: "dead" }, now: 31_000, falls: true },
+  { what: "of a member that moved", before: { address: elsewhere }, now: 1, falls: true },
 ] as const)("an incarnation may fall or not: $what", ({ before, now, falls }) => {
   const check = new IncarnationCheck(30_000);
   const process = new Broken();

@@ -11,7 +11,7 @@ describe.for(["event", "tags", "leave"] as const)(
       expect(runRumours(group)).toMatchObject({ missed: 0 });
     });
 
-    test("somebody is missed now and then where all copies go by chance", () => {
+    test("a member is missed now and then where all copies go by chance", () => {
       expect(runRumours({ ...group, config: memberlistWays }).missed).toBeGreaterThan(0);
     });
 

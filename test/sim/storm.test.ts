@@ -5,7 +5,7 @@ import { seeds } from "../support/seeds.js";
 
 const members = 50;
 
-/** The first seeds with which memberlist's ways miss somebody; one in five does. */
+/** The first seeds with which memberlist's ways miss a member; one in five does. */
 function unlucky(count: number): number[] {
   const found: number[] = [];
   for (let seed = 1; seed <= 60 && found.length < count; seed += 1) {
@@ -22,7 +22,7 @@ describe("members that join one seed at once", () => {
     expect(falseFailures).toBe(0);
   });
 
-  test("by memberlist's ways miss somebody for long in some runs, and not by ours", () => {
+  test("by memberlist's ways miss a member for long in some runs, and not by ours", () => {
     const found = unlucky(2);
     expect(found).toHaveLength(2);
     for (const seed of found) {

@@ -74,7 +74,7 @@ test.for([
   "at-the-time-of-its-leave",
   // So was one that came back, was suspected by those who met it, and refuted.
   "back-suspected-and-refuted",
-  // An operator declares that somebody left who is here: of two members, it was not told to that one;
+  // An operator declares that a member left who is here: of two members, it was not told to that one;
   "forced-to-leave-of-two",
   // of two members, it was not told the second time, and denied only the first;
   "forced-to-leave-twice-in-a-row",

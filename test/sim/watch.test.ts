@@ -112,7 +112,7 @@ test.for<{ what: string; spoil: (watched: Watched) => void; text: string }>([
     text: "n1 holds n3 for failed, and it is here",
   },
   {
-    what: "who is unknown to somebody",
+    what: "who is unknown to a member",
     spoil: ({ world }) => {
       world.start(world.add("n4"));
     },

@@ -62,7 +62,7 @@ describe("a port", () => {
 
   const url = (path = "/"): string => `http://127.0.0.1:${port}${path}`;
 
-  test("is well when somebody listens there", async () => {
+  test("is well when a process listens there", async () => {
     expect(await ask({ kind: "tcp", host: "127.0.0.1", port })).toBeUndefined();
   });
 

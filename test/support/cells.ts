@@ -45,7 +45,7 @@ export class Cells {
 }
 
 /**
- * What has to be the same of an output, whoever asks whom: usage texts are in our own words, answers
+ * What has to be the same of an output, whichever program asks whom: usage texts are in our own words, answers
  * come in the order of their arrival, and a time that was measured is another on every run.
  */
 export function comparable({ code, stdout, stderr }: CliResult): object {

@@ -17,10 +17,10 @@ export class Life {
   }
 }
 
-/** Whoever was followed for so long before an event was a member by then. */
+/** A member that was followed for so long before an event was a member by then. */
 const settledAfter = 5_000;
 
-/** Whoever lived on for so long after an event had a full exchange of all with somebody meanwhile. */
+/** A member that lived on for so long after an event had a full exchange of all with another meanwhile. */
 const reachedWithin = 75_000;
 
 /** Which user events were said, and who heard them: each is due once at all who were there. */

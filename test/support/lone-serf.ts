@@ -120,7 +120,7 @@ export class LoneSerf {
   }
 }
 
-/** A push/pull state of somebody who knows nothing, with `parts` of it replaced. */
+/** A push/pull state of a member that knows nothing, with `parts` of it replaced. */
 export function remoteState(parts: Partial<SerfPushPull> = {}): SerfPushPull {
   return {
     kind: "push-pull",

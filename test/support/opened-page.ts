@@ -34,6 +34,6 @@ export async function openPage(
 
 export function followed(page: Page): Conduct {
   const conduct = conducts.get(page);
-  if (conduct === undefined) throw new Error("this page was opened by somebody else");
+  if (conduct === undefined) throw new Error("this page was opened by another helper");
   return conduct;
 }

@@ -47,7 +47,7 @@ export function swimConfig(changes: Partial<SwimConfig> = {}): SwimConfig {
   };
 }
 
-/** An array for an outbox; time stands still until somebody moves it. */
+/** An array for an outbox; time stands still until the test moves it. */
 export class TestHost implements Host {
   readonly timers = new TimerQueue();
   readonly sendTimers = this.timers;

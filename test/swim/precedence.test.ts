@@ -177,7 +177,7 @@ describe("a dead claim (3.5)", () => {
     expect(judgeDead(dead, { ...others, known: held(state) })).toBe(verdict);
   });
 
-  test("about us is refuted, whoever says it, until we leave", () => {
+  test("about us is refuted, whichever member says it, until we leave", () => {
     for (const from of ["x", "m5"]) {
       const dead = { kind: "dead", node: "m5", incarnation: 5, from } as const;
       expect(judgeDead(dead, { ...us, known: held("alive") })).toBe("refute");

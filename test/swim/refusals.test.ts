@@ -259,7 +259,7 @@ describe("who hears of a suspicion", () => {
     expect(watched.accusations("m2")).toEqual([]);
   });
 
-  test("from somebody else looks only by chance, so that a handful does in a group of any size", () => {
+  test("from another member looks only by chance, so that a handful does in a group of any size", () => {
     let looked = 0;
     for (let turn = 0; turn < 60; turn += 1) {
       const bench = SwimBench.started({ refusals: true }, turn + 1);

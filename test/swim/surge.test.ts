@@ -21,7 +21,7 @@ function settled(count: number): SwimBench {
   return bench;
 }
 
-/** Somebody else tells us what we know, and `more`. */
+/** Another member tells us what we know, and `more`. */
 function exchange(bench: SwimBench, more: readonly string[] = []): void {
   const names = Object.keys(bench.view()).filter((name) => name !== "me");
   const members: PushedMember[] = [...names, ...more].map((name) => memberState(name));
@@ -34,7 +34,7 @@ function exchange(bench: SwimBench, more: readonly string[] = []): void {
 const begun = (bench: SwimBench): number => bench.swim.counters.streamsDialled;
 
 describe("when many come at once, a member", () => {
-  test("exchanges all with somebody soon, and again while it is not sure", () => {
+  test("exchanges all with a member soon, and again while it is not sure", () => {
     const bench = settled(8);
     const before = begun(bench);
     arrive(bench, 20, 5);
@@ -47,7 +47,7 @@ describe("when many come at once, a member", () => {
     expect(begun(bench)).toBe(before + 5);
   });
 
-  test("exchanges nothing once somebody else's exchange brought nothing new", () => {
+  test("exchanges nothing once another member's exchange brought nothing new", () => {
     const bench = settled(8);
     const before = begun(bench);
     arrive(bench, 20, 5);

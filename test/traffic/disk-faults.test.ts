@@ -233,7 +233,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)(
       await failsUntil(parts, `there is no program ${binary}`, write);
     });
 
-    test("and lines that somebody broke are made right again, all others kept", async () => {
+    test("and lines that an operator broke are made right again, all others kept", async () => {
       const { file, kept, load } = await included(tempDir());
       const text = readFileSync(file, "utf8");
       const server = /\n {2}server .*/.exec(text)?.[0] ?? "";

@@ -154,7 +154,7 @@ class Kept {
 interface Fault {
   readonly title: string;
   readonly balancer?: Readonly<Record<string, unknown>>;
-  /** `taken`: an address where somebody listens. */
+  /** `taken`: an address where a process listens. */
   readonly damage: (haproxy: Haproxy, taken: string) => void;
   readonly says: RegExp;
   readonly mend: (haproxy: Haproxy) => void;
@@ -175,7 +175,7 @@ const faults: readonly Fault[] = [
     mend: (haproxy) => edit(haproxy, (text) => text.replace("    garbage\n", "")),
   },
   {
-    title: "a bind line on a port that somebody has",
+    title: "a bind line on a port that another process has",
     damage: (haproxy, taken) =>
       edit(haproxy, (text) =>
         text.replace("frontend users\n", `frontend users\n    bind ${taken}\n`),
@@ -435,7 +435,7 @@ real("a full disk keeps the last good file, and recovery needs nobody", async (c
 
 real.for([
   {
-    title: "restarted with an old file by somebody",
+    title: "restarted with an old file by an operator",
     act: async (haproxy: Haproxy, old: string) => {
       await haproxy.child.stop(3_000);
       writeFileSync(haproxy.place.config, old);
@@ -443,14 +443,14 @@ real.for([
     },
   },
   {
-    title: "reloaded by somebody",
+    title: "reloaded by an operator",
     act: async (haproxy: Haproxy) => {
       process.kill(haproxy.child.pid, "SIGUSR2");
       await waitUntil("reloaded", async () => (await haproxy.master()).reloads > 0);
     },
   },
   {
-    title: "told to take a server out by somebody",
+    title: "told to take a server out by an operator",
     act: async (haproxy: Haproxy) => {
       const [server] = (await haproxy.servers()).filter(({ state }) => state === "ready");
       await haproxy.ask(`set server web/${server?.name} state maint`);

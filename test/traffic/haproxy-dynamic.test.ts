@@ -112,7 +112,7 @@ real(
       const before = (await haproxy.servers()).find(
         ({ port, ip }) => ip === goes.ip && port === goes.port,
       );
-      // Somebody does at once what should wait: requests are under way, their connections stay.
+      // An operator does at once what should wait: requests are under way, their connections stay.
       await haproxy.ask(`set server web/${before?.name} state maint`);
       const began = performance.now();
       await rig.settle(desiredOf([stays]));

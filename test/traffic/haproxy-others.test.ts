@@ -20,7 +20,7 @@ const reloadedByOther = async ({ masterSocket }: HaproxyPlace, worker: number): 
   });
 };
 
-real("a reload by somebody else is noticed, and asks for nothing", async () => {
+real("a reload by an operator is noticed, and asks for nothing", async () => {
   const [one, two] = [await webServer("web1", 11), await webServer("web2", 12)];
   const haproxy = await running();
   const rig = new Rig(haproxy.place);
@@ -39,7 +39,7 @@ real("a reload by somebody else is noticed, and asks for nothing", async () => {
   ]);
 });
 
-real("what somebody else undid by a reload with an old file is found and done again", async () => {
+real("what an operator undid by a reload with an old file is found and done again", async () => {
   const [one, two] = [await webServer("web1", 13), await webServer("web2", 14)];
   const haproxy = await running();
   const rig = new Rig(haproxy.place);

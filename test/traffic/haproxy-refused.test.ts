@@ -85,7 +85,7 @@ real.for<{
   expect(await haproxy.master()).toMatchObject({ worker, failed: 0 });
 });
 
-real("an address that somebody else has is refused, though bind lines may change", async () => {
+real("an address that another process has is refused, though bind lines may change", async () => {
   const web = await webServer("web1", 61);
   const haproxy = await running();
   const { place } = haproxy;
@@ -98,7 +98,7 @@ real("an address that somebody else has is refused, though bind lines may change
   const reason = `cannot listen on ${web.address}: another program has it`;
   await withoutLoss(haproxy, async () => {
     await expect(rig.put(text)).rejects.toThrow(reason);
-    // Nor if somebody wrote it with an editor, so that it is on the disk already.
+    // Nor if an operator wrote it with an editor, so that it is on the disk already.
     rig.write(text);
     expect((await rig.plan(desired)).reload).toMatch(/the file has changed/);
     await expect(rig.proxy.reload(desired, text)).rejects.toThrow(reason);

@@ -101,7 +101,7 @@ export class Rig {
     return readFileSync(this.#place.config, "utf8");
   }
 
-  /** As somebody with an editor would. */
+  /** As an operator with an editor would. */
   write(text: string): void {
     const staged = `${this.#place.config}.new`;
     writeFileSync(staged, text);

@@ -47,7 +47,7 @@ async function lostNothing(load: Load): Promise<number> {
   return report.total;
 }
 
-/** Figures, for whoever reads along. */
+/** Figures, for the person who reads along. */
 function say(text: string): void {
   process.stdout.write(`  ${text}\n`);
 }
@@ -199,7 +199,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("members of a pool in slo
         const began = performance.now();
         await runner.settle(pool);
         leaves.push(performance.now() - began);
-        // Whoever drains may go at once: nothing is under way any more, and nothing comes.
+        // A server that drains may go at once: nothing is under way any more, and nothing comes.
         const { arrived } = await web.arrivals();
         await load.more(20);
         expect(await web.arrivals()).toMatchObject({ arrived, answered: arrived });
@@ -313,7 +313,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("members of a pool in slo
     await lostNothing(load);
   });
 
-  test("over reloads by somebody else lose no command, as a connection that is held does", async () => {
+  test("over reloads by an operator lose no command, as a connection that is held does", async () => {
     const { haproxy, runner, webs } = await started({ webs: 3 });
     const [one, two, three] = webs as [WebProcess, WebProcess, WebProcess];
     const pool = [wanted(one), wanted(two)];

@@ -55,7 +55,7 @@ const texts: readonly string[] = [
   "\u009b31m",
 ];
 
-/** A name that would do: whoever has one must be refused for something else. */
+/** A name that would do: a member that has one must be refused for something else. */
 const plainName = /^\w[\w.:-]{0,127}$/;
 
 /** So many members that must be refused, each in its own way; the addresses begin at host 20. */
@@ -272,7 +272,7 @@ describe.skipIf(missingPrograms("haproxy", "nginx").length > 0)("members that sa
         { last: () => [status(), edge.child.said.slice(-2_000)] },
       );
       tell(`${count} joined and refused in ${(performance.now() - began).toFixed(0)} ms`);
-      // While one joins who is as he should be, others change what they say.
+      // While a proper member joins, others change what they say.
       const joining = node("web2", 3);
       for (let round = 1; round <= size(2, 6); round += 1) {
         await order(

@@ -54,7 +54,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx", () => {
     expect(kept.text).toContain("# gossipd begin web\n        server 127.0.0.1:1 down;\n");
   });
 
-  test("is not reloaded for what is served already, whoever asks", async () => {
+  test("is not reloaded for what is served already, whichever round asks", async () => {
     const kept = await KeptNginx.start({ ip });
     const one = await web("web1");
     // What it was started with is known by the times of the file and the workers.
@@ -63,7 +63,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx", () => {
     expect((await kept.apply([of(one)])).process).toBe(process);
     expect(await kept.reasonToReload([of(one)])).toBeUndefined();
     kept.nginx.child.signal("SIGHUP");
-    await waitUntil("somebody else's reload is done", async () => {
+    await waitUntil("an operator's reload is done", async () => {
       const observed = await kept.proxy.observe();
       return observed.process !== process && observed.lingering === 0;
     });
@@ -83,12 +83,12 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx", () => {
     expect(observed).toMatchObject({ process: before, lingering: 0 });
   });
 
-  test("is reloaded when nobody knows what somebody else's reload loaded", async () => {
+  test("is reloaded when nobody knows what an operator's reload loaded", async () => {
     const kept = await KeptNginx.start({ ip });
     await kept.apply([]);
     const before = await workersOf(kept);
     kept.nginx.child.signal("SIGHUP");
-    await waitUntil("somebody else's reload is done", async () => {
+    await waitUntil("an operator's reload is done", async () => {
       const workers = await workersOf(kept);
       return workers.length === 2 && workers.every((pid) => !before.includes(pid));
     });

@@ -147,7 +147,7 @@ backend web
       target: { host: address, port: balancers[0].haproxy.place.port },
       clients: { fresh: 10 },
       rate: 100,
-      // Whoever has to send its SYN once more is lost, so that the gap shows.
+      // A client that has to send its SYN once more is lost, so that the gap shows.
       patience: 500,
     });
     await load.more(50);

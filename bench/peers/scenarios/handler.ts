@@ -50,7 +50,7 @@ export const handler: LoneScenario = {
   },
 };
 
-/** Is rung by whoever connects. */
+/** Is rung by any client that connects. */
 class Bell {
   readonly #server: Server = createServer((socket) => socket.destroy());
 

@@ -56,7 +56,7 @@ test("who asks over TCP is told the address that it is seen at", async () => {
   expect(path).toMatchObject({ reach: { tcp: "answers" }, seenAs: ipOf("127.0.0.1") });
 });
 
-test("other keys, or none, are seen as somebody who takes the connection and does not answer", async () => {
+test("other keys, or none, are seen as a peer that takes the connection and does not answer", async () => {
   const plain = await startMember("plain", "127.0.0.1");
   const sealed = await startMember("sealed", "127.0.0.1", { keyring: key(1) });
   const mute = { tcp: "mute", udp: "silent" };

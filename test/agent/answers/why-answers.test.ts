@@ -99,7 +99,7 @@ const gone = (node: string, by: string, incarnation = 1): Deed => ({
 });
 
 describe("what a member tells of another", () => {
-  test("has the time on the clock of whoever asks, whatever its own says", () => {
+  test("has the time on the clock of the member that asks, whatever its own says", () => {
     const teller = new Teller();
     teller.tell(suspected("web", "a"));
     teller.now += 2_000;

@@ -44,7 +44,7 @@ test.for([0o600, 0o640, 0o644])("a file of mode %o keeps it", (mode) => {
   expect(readFileSync(file, "utf8")).toBe(text);
 });
 
-test.runIf(process.geteuid?.() === 0)("a file of somebody else stays theirs", () => {
+test.runIf(process.geteuid?.() === 0)("a file of another user stays theirs", () => {
   const file = path(old);
   chownSync(file, 1_234, 2_345);
   saveKeyring(file, [first, second]);

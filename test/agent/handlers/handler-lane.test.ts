@@ -231,7 +231,7 @@ describe("a handler that is to run again if it fails", () => {
     expect(givenUp).toEqual([]);
   });
 
-  test("answers a query again only while somebody waits for it", async () => {
+  test("answers a query again only while the asker waits for it", async () => {
     const { started, givenUp, parts, end, pass } = workshop();
     const lane = new HandlerLane(specs("retry:query=a"), parts);
     lane.offer(query("load", { deadline: 2_500 }));

@@ -26,7 +26,7 @@ test.for([
   await expect(found(entry)).rejects.toThrow(fault);
 });
 
-test("whoever names addresses to an agent cannot have it run a command", async () => {
+test("a client that names addresses to an agent cannot have it run a command", async () => {
   const { failures, targets } = await resolveTargets(["exec=echo 10.0.0.1"], 7);
   expect(targets).toEqual([]);
   expect(failures[0]).toContain("only the agent's own -retry-join may be a command");

@@ -42,7 +42,7 @@ test("a host on whose port nobody listens refuses the stream", async () => {
   expect(refused).toBe(true);
 });
 
-test("whoever takes the stream and resets it has not refused it", async () => {
+test("a peer that takes the stream and resets it has not refused it", async () => {
   const server = createServer((socket) => socket.resetAndDestroy()).listen(0, "127.0.0.1");
   onTestFinished(() => void server.close());
   await once(server, "listening");

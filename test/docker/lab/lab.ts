@@ -8,7 +8,7 @@ export interface LabOptions {
   readonly file: string;
 }
 
-/** docker/lab, and how somebody looks at it who has a browser and `docker ps`. */
+/** docker/lab, and how an operator looks at it who has a browser and `docker ps`. */
 export class Lab {
   readonly project: Project;
   #address = "";

@@ -41,7 +41,7 @@ export class Database {
     return members.map(({ name, role, state }) => `${name} ${role} ${state}`).sort();
   }
 
-  /** Whoever answers behind a port of the balancer, asked from `node`: its name, and what it takes itself for. */
+  /** The server that answers behind a port of the balancer, asked from `node`: its name, and what it takes itself for. */
   async behind(port: number, node: string): Promise<string> {
     const sql = "SELECT pg_is_in_recovery(), inet_server_addr()";
     const url = `postgres://images:demo-images@balancer:${port}/images?connect_timeout=5`;

@@ -41,7 +41,7 @@ export class FakeProxy implements Proxy {
   listings = 0;
   lingering = 0;
   isAway = false;
-  /** It loads its file already, as somebody told it to. */
+  /** It loads its file already, as an operator told it to. */
   isLoading = false;
   /** The file was changed since the process began. */
   isOutdated = false;
@@ -90,7 +90,7 @@ export class FakeProxy implements Proxy {
     return [...this.#servers.values()].some((one) => one.node === node);
   }
 
-  /** Somebody restarts it: it loads what is on the disk. */
+  /** An operator restarts it: it loads what is on the disk. */
   restart(text: string): void {
     this.isAway = false;
     this.#load(text);

@@ -17,7 +17,7 @@ export type Step =
   | { readonly kind: "restart" }
   | { readonly kind: "pass"; readonly millis: number };
 
-/** Steps that take somebody out who wants to be out. */
+/** Steps that take a member out who wants to be out. */
 export const plannedKinds: ReadonlySet<Step["kind"]> = new Set(["leave", "tag", "move", "reap"]);
 
 /** The truth that a policy is told of, and nothing else: no memory, no doubts. */

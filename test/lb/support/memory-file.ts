@@ -3,7 +3,7 @@ import type { FileStore } from "../../../src/lb/hands.js";
 
 /** A configuration file in memory, with a disk that can be made to fail. */
 export class MemoryFile implements FileStore {
-  /** What is on the disk; tests write here what somebody else writes. */
+  /** What is on the disk; tests write here what an operator writes. */
   text: string | undefined;
   /** Every content that the file ever had. */
   readonly history: string[] = [];

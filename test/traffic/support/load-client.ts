@@ -157,7 +157,7 @@ export class Load {
       if (outcome.kind === "loss" || !keepAlive || outcome.closes) {
         connection.destroy();
         connection = undefined;
-        // Whoever is refused at once would ask thousands of times a second.
+        // A client that is refused at once would ask thousands of times a second.
         if (outcome.kind === "loss" && pace === undefined) await this.#sleepUntil(at + 20);
       }
     }
