@@ -123,9 +123,9 @@ export class Serf {
       },
     };
     const swimConfig = {
-      ...config,
       versions: versionsOf(config.delegateVersion),
       store: config.stores?.swim,
+      ...config,
     };
     const swimHost: Host = {
       timers,

@@ -39,7 +39,7 @@ export function encryptionOverheadBytes(keyring: Keyring | undefined): number {
 
 /** What the label adds to each packet. */
 export function labelOverheadBytes(label: string): number {
-  return addLabel(label, new Uint8Array(0)).length;
+  return label === "" ? 0 : addLabel(label, new Uint8Array(0)).length;
 }
 
 /**
