@@ -11,9 +11,10 @@ import {
 } from "./argv.js";
 import { hasColours } from "./colours.js";
 import type { Command, Terminal } from "./command.js";
-import { escapeWord, StandardOutput } from "./output.js";
+import { adviceFor } from "./no-agent.js";
+import { escapeWord } from "./output.js";
 import { programUsage, registry } from "./registry.js";
-import { adviceFor } from "./rpc-options.js";
+import { StandardOutput } from "./standard-output.js";
 
 /** Serf's exit code for a command that is missing or unknown. */
 const usageExitCode = 127;

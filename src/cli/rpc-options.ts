@@ -5,6 +5,7 @@ import { portNumber } from "../files/port-number.js";
 import { RpcClient } from "../rpc/client.js";
 import type { RpcTimeouts } from "../rpc/connection.js";
 import type { Arguments, OptionSpec, Terminal } from "./command.js";
+import { NoAgentError } from "./no-agent.js";
 
 const defaultAddress = "127.0.0.1:7373";
 
@@ -122,20 +123,4 @@ function parseHostPort(address: string): { host: string; port: number } {
   const number = portNumber(port) ?? Number.POSITIVE_INFINITY;
   if (number > 65_535) throw wrong(`address ${port}: invalid port`);
   return { host: bracketed || plain || "localhost", port: number };
-}
-
-/** Nobody listens where the agent should. Its message is Serf's; {@link advice} is for people, on stderr. */
-class NoAgentError extends OperatorError {
-  readonly advice: string;
-
-  constructor(message: string, address: string, program: string) {
-    super(message);
-    this.advice = `No agent runs at ${address}. Start one with "${program} agent", or say where it is: -rpc-addr HOST:PORT\n`;
-  }
-}
-
-/** What helps against `thrown`, a line of its own; empty if its message says it all. */
-export function adviceFor(thrown: unknown): string {
-  if (thrown instanceof NoAgentError) return thrown.advice;
-  return thrown instanceof Error && thrown.cause !== undefined ? adviceFor(thrown.cause) : "";
 }

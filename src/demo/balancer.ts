@@ -1,4 +1,4 @@
-import { readFileSync, writeFileSync } from "node:fs";
+import { readFileSync } from "node:fs";
 import {
   type ClientRequest,
   createServer,
@@ -9,13 +9,8 @@ import {
   type ServerResponse,
 } from "node:http";
 import { isIPv4 } from "node:net";
-import { join } from "node:path";
 import { reasonOf } from "../base/errors.js";
-import { shellQuoted } from "../base/shell-words.js";
 import type { Millis } from "../base/units.js";
-import { Program } from "../kit/program.js";
-import { ask, type DemoProxy, type Listen, startBound } from "./load-balancer.js";
-import { demoProgram, packageRoot, type Workshop } from "./workshop.js";
 
 /** How long a backend may take to answer. */
 const answerTimeout: Millis = 5_000;
@@ -147,30 +142,4 @@ export function parseBackendList(text: string): Backend[] {
     if (!valid || rest.length > 0) throw new Error(`not a backend: ${JSON.stringify(line)}`);
     return { name, ip, port: number };
   });
-}
-
-/** Starts the built-in balancer as a process of its own. */
-export async function startBuiltin(workshop: Workshop, listen: Listen): Promise<DemoProxy> {
-  const { ip, port, statusPort } = listen;
-  const list = workshop.file("backends");
-  writeFileSync(list, "");
-  const args = [demoProgram, "balancer", ip, String(port), String(statusPort), list];
-  const child = new Program("built-in balancer", [process.execPath, ...args], { leadsGroup: true });
-  await child.becomes("is ready", () => child.stdout.includes("listening"), startBound);
-  return {
-    title: "The demo's own balancer",
-    handler: {
-      command: `*=${shellQuoted(join(packageRoot, "src", "demo", "builtin.sh"))}`,
-      env: {
-        BACKENDS: join(packageRoot, "handlers", "backends.sh"),
-        BALANCER_LIST: list,
-        BALANCER_PID: String(child.pid),
-      },
-    },
-    written: list,
-    served: async () => {
-      const text = await ask(ip, statusPort, "/");
-      return text?.split("\n").filter((line) => line !== "");
-    },
-  };
 }

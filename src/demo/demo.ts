@@ -4,7 +4,7 @@ import { OperatorError } from "../base/errors.js";
 import type { Millis } from "../base/units.js";
 import { freePort, hasManyAddresses } from "../kit/loopback.js";
 import { killAll, stopAll } from "../kit/program.js";
-import { startBuiltin } from "./balancer.js";
+import { startBuiltin } from "./builtin.js";
 import { Cluster, type DemoStep } from "./cluster.js";
 import { startHaproxy } from "./haproxy.js";
 import { Interactive } from "./interactive.js";

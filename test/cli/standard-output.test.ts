@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { PassThrough } from "node:stream";
 import { expect, test } from "vitest";
 import { systemFault } from "../../src/base/system-texts.js";
-import { StandardOutput } from "../../src/cli/output.js";
+import { StandardOutput } from "../../src/cli/standard-output.js";
 import { tempDir } from "../agent/temp-dir.js";
 
 /** Standard output that goes to `path`, and the faults that it tells of. */

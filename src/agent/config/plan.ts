@@ -12,10 +12,14 @@ import {
   resolveAdvertise,
   resolveBind,
 } from "../net/addresses.js";
+import {
+  type ConnectionLimits,
+  connectionLimits,
+  descriptorLimit,
+} from "../net/connection-limits.js";
 import { isUnspecified } from "../net/ip-ranges.js";
 import { ownSeeds } from "../net/join-targets.js";
 import { addressTowards } from "../net/route.js";
-import { type ConnectionLimits, connectionLimits, descriptorLimit } from "../net/tcp.js";
 import type { Config } from "./config.js";
 import { type DnsPlan, dnsPlanOf } from "./dns-plan.js";
 import { lbConfigOf } from "./lb-config.js";

@@ -4,10 +4,9 @@ import { OperatorError } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 import { Places } from "../../base/places.js";
 import type { Bytes } from "../../base/units.js";
-import { rpcLimits } from "../../rpc/host.js";
 import type { StreamId } from "../../swim/host.js";
-import { openFilesLimit } from "../../system/processes.js";
 import { systemCode, systemReason } from "../disk/system-errors.js";
+import type { ConnectionLimits } from "./connection-limits.js";
 import { isUnspecified } from "./ip-ranges.js";
 import { IpTexts } from "./ip-text.js";
 
@@ -36,27 +35,6 @@ export interface StreamHandler {
 
 /** How many connections there may be, those included that are about to close. */
 export type TcpLimits = Pick<ConnectionLimits, "gossip" | "dialled">;
-
-/** How many connections of each kind may be open at once. */
-export interface ConnectionLimits {
-  /** Those of other members, or of strangers, to the gossip's port; those included that are about to close. */
-  readonly gossip: number;
-  /** Ours to other members. */
-  readonly dialled: number;
-  readonly rpc: number;
-  /** At each HTTP address. */
-  readonly http: number;
-}
-
-const usual: ConnectionLimits = {
-  gossip: 2_048,
-  dialled: 512,
-  rpc: rpcLimits.connections,
-  http: 1_200,
-};
-
-/** File descriptors for the agent itself: its files, handlers, the proxies that it keeps in step. */
-const ownDescriptors = 256;
 
 /** The gossip's TCP side: every stream of the core is one connection. */
 export class TcpStreams {
@@ -236,21 +214,4 @@ function failureText(socket: Socket, peer: Address, error: Error): string {
   }
   const ends = `${socket.localAddress ?? ""}:${socket.localPort ?? ""}->${formatAddress(peer)}`;
   return `${syscall} tcp ${ends}: ${syscall}: ${systemReason(error)}`;
-}
-
-/**
- * What the process may have open, less what the agent itself needs, is shared among the connections if it is
- * not enough for all.
- */
-export function connectionLimits(descriptors: number, httpAddresses: number): ConnectionLimits {
-  const { dialled, gossip, http, rpc } = usual;
-  const free = descriptors - Math.min(ownDescriptors, descriptors / 2);
-  const share = Math.min(1, free / (gossip + dialled + rpc + http * httpAddresses));
-  const of = (count: number): number => Math.max(1, Math.floor(count * share));
-  return { gossip: of(gossip), dialled: of(dialled), rpc: of(rpc), http: of(http) };
-}
-
-/** How many files this process may have open (`ulimit -n`); where the system does not say, as many as needed. */
-export function descriptorLimit(): number {
-  return openFilesLimit("self")?.soft ?? Number.POSITIVE_INFINITY;
 }

@@ -12,7 +12,8 @@ import {
   showsHolds,
   warnOfRole,
 } from "../members/options.js";
-import { adviceFor, askAgent, rpcOptions, withAgent } from "../rpc-options.js";
+import { adviceFor } from "../no-agent.js";
+import { askAgent, rpcOptions, withAgent } from "../rpc-options.js";
 
 const epilogue = `Formats, all sorted by name:
 

@@ -5,8 +5,9 @@ import { UsageError } from "../argv.js";
 import type { Arguments, Command, Terminal } from "../command.js";
 import { AgentFeed } from "../live/agent-feed.js";
 import { filterOf, filterOptions } from "../members/options.js";
+import { adviceFor } from "../no-agent.js";
 import { escapeControls } from "../output.js";
-import { adviceFor, connectAgent, interrupted, rpcOptions } from "../rpc-options.js";
+import { connectAgent, interrupted, rpcOptions } from "../rpc-options.js";
 import { StatusLine } from "../status-line.js";
 import type { Condition, ConditionState } from "../wait-conditions.js";
 import {

@@ -2,7 +2,7 @@ import { OperatorError } from "../../base/errors.js";
 import type { LbConfig } from "../../lb/config/config.js";
 import { UsageError } from "../argv.js";
 import type { Arguments, OptionSpec, Terminal } from "../command.js";
-import { adviceFor } from "../rpc-options.js";
+import { adviceFor } from "../no-agent.js";
 
 export const lbOption: OptionSpec = {
   flag: "lb",

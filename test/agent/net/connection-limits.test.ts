@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { connectionLimits } from "../../../src/agent/net/tcp.js";
+import { connectionLimits } from "../../../src/agent/net/connection-limits.js";
 
 test.for([
   { descriptors: Number.POSITIVE_INFINITY, http: 1 },
