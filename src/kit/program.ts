@@ -90,7 +90,7 @@ export class Program {
     return this.#process.pid ?? Number.NaN;
   }
 
-  /** Waits until `isSo`. If the program ends before, or takes too long and is killed, the error quotes it. */
+  /** Waits until `isSo`. If the program ends before, or takes too long and is ended, the error quotes it. */
   async becomes(
     what: string,
     isSo: () => boolean | Promise<boolean>,
@@ -100,6 +100,8 @@ export class Program {
     const fault = this.runs
       ? `waited ${limit} ms in vain: ${this.title} ${what}`
       : `${this.title} ended with ${await this.ended}`;
+    // Gently first: a proxy that is killed leaves its workers behind.
+    await this.stop(1_000);
     await this.end();
     const lastLines = this.said.split("\n").filter(Boolean).slice(-quotedLines);
     throw new OperatorError([fault, ...lastLines].join("\n    "));

@@ -12,6 +12,8 @@ type Probe<T> = () => T | Promise<T>;
 export interface WaitOptions {
   readonly timeout?: Millis;
   readonly every?: Millis;
+  /** An agent that does not answer is a failure at once. */
+  readonly isStrict?: boolean;
   /** What to show if the wait was in vain. */
   readonly last?: () => unknown;
 }
@@ -37,7 +39,7 @@ export async function holds(probe: Probe<boolean>, limit: Millis, every = 20): P
 export async function until<T>(
   what: string,
   probe: Probe<T | undefined | false>,
-  { timeout = patience, every = 50, last }: WaitOptions = {},
+  { timeout = patience, every = 50, isStrict = false, last }: WaitOptions = {},
 ): Promise<T> {
   let found: T | undefined | false;
   let silence = "";
@@ -46,7 +48,7 @@ export async function until<T>(
       found = await probe();
       silence = "";
     } catch (thrown) {
-      if (!(thrown instanceof OperatorError)) throw thrown;
+      if (isStrict || !(thrown instanceof OperatorError)) throw thrown;
       silence = `; ${thrown.message}`;
     }
     return found !== undefined && found !== false;
@@ -56,14 +58,14 @@ export async function until<T>(
   throw new Error(`waited ${timeout} ms in vain: ${what}${seen}${silence}`);
 }
 
-/** As {@link until}, where time matters: it looks more often, and resolves with how long it took. */
+/** As {@link until}, where time matters: it is strict, looks more often, and resolves with how long it took. */
 export async function waitUntil(
   what: string,
   probe: Probe<boolean>,
   options: WaitOptions = {},
 ): Promise<Millis> {
   const began = performance.now();
-  await until(what, probe, { every: 10, ...options });
+  await until(what, probe, { every: 10, isStrict: true, ...options });
   return performance.now() - began;
 }
 

@@ -32,8 +32,8 @@ test("a program that is not there is an error like any other", async () => {
   );
 });
 
-test("one that is not ready in time is killed", async () => {
+test("one that is not ready in time is ended", async () => {
   const child = new Program("web1", ["sleep", "60"]);
   await expect(child.becomes("is ready", () => false, 0)).rejects.toThrow("in vain: web1 is ready");
-  expect(await child.ended).toBe("signal SIGKILL");
+  expect(await child.ended).toBe("signal SIGTERM");
 });
