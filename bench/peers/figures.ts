@@ -47,7 +47,7 @@ export const figures = {
   eventFirst: { title: "event, at the first other", unit: "ms", aim: noMoreThanSerf },
   eventMedian: { title: "event, at half of all", unit: "ms", aim: noMoreThanSerf },
   eventLast: { title: "event, at the last", unit: "ms", aim: noMoreThanSerf, worst: true },
-  eventMissed: { title: "events that a member missed", unit: "%", aim: noMoreThanSerf },
+  eventMissed: { title: "events that at least one member missed", unit: "%", aim: noMoreThanSerf },
   queryLast: { title: "query, all acks", unit: "ms", aim: noMoreThanSerf, worst: true },
   queryMissed: { title: "query, acks missing", unit: "%", aim: noMoreThanSerf },
   lost: { title: "events lost", unit: "%", aim: noMoreThanSerf },

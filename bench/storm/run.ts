@@ -56,10 +56,10 @@ export function benchStorm(args: readonly string[]): void {
   }
   if (rumours > 0) {
     write(
-      `\n${rumours} rumours each in a group at rest: how many miss a member; time to the last, ms\n`,
+      `\n${rumours} rumours each in a group at rest: how many miss at least one member; time to the last, ms\n`,
     );
     write(
-      "| members | rumour | group | missed by a member | median | p99 | worst | packets each |",
+      "| members | rumour | group | missed by at least one member | median | p99 | worst | packets each |",
     );
     write("| ---: | --- | --- | ---: | ---: | ---: | ---: | ---: |");
     for (const members of numbers(values.groups)) {

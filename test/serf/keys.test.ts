@@ -54,7 +54,7 @@ describe("a rotation", () => {
     expect(group.keys("list")).toMatchObject({ ...allWell, keys: new Map([[base64(newKey), 3]]) });
   });
 
-  test("lets nobody in who knows the old key alone, and any member that knows the new one", () => {
+  test("lets in a member that knows the new key, and none that knows only the old", () => {
     const group = trio();
     for (const [operation, key] of [
       ["install", newKey],

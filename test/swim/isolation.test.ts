@@ -31,7 +31,7 @@ function told(bench: SwimBench): string[] {
 }
 
 describe("a member that hears nobody at all", () => {
-  test("tells nobody whom it suspects, and takes it back when it hears a member", () => {
+  test("tells nobody whom it suspects, and takes it back when it hears from a member", () => {
     const alone = bench(9);
     alone.run(6_000);
     expect(suspects(alone)).not.toEqual([]);

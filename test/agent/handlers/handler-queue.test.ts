@@ -144,7 +144,7 @@ test("members are bounded in number, the longest waiting are given up", () => {
   expect(queue.dropped).toBe(1);
 });
 
-/** What a script knows that was told these events in this order: `STATUS PORT TAG` by name, if it is gone the status. */
+/** What a script knows after being told these events in this order: `STATUS PORT TAG` by name, if it is gone the status. */
 class View {
   readonly known = new Map<string, string>();
   readonly faults: string[] = [];

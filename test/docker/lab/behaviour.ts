@@ -91,7 +91,7 @@ export function testLab(lab: Lab, stack: string): void {
     });
   });
 
-  test("it returns under its name at another address, though another member is at the old one", async () => {
+  test("it returns under its name at another address, though another container is at the old one", async () => {
     const [, returning = ""] = await lab.project.containers("web");
     const network = await lab.network();
     const old = await lab.project.address(returning);
