@@ -137,7 +137,8 @@ export class Load {
       if (pace !== undefined) await this.#sleepUntil(beat);
       else await polled();
       if (this.#end.signal.aborted) break;
-      const began = pace === undefined ? performance.now() : beat;
+      // A timer may come a little before its beat.
+      const began = pace === undefined ? performance.now() : Math.min(beat, performance.now());
       if (pace !== undefined) beat += pace.gap;
       if (connection !== undefined && !connection.usable) {
         this.#record.addClosedIdle();
