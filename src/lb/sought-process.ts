@@ -24,7 +24,8 @@ export class SoughtProcess<Known extends ProcessSearch> {
 
   async find(): Promise<Known> {
     const known = this.#known;
-    if (known !== undefined && ((await runs(known)) || this.#now() < this.#seekAt)) return known;
+    const holds = known?.process ? await runs(known.process) : this.#now() < this.#seekAt;
+    if (known !== undefined && holds) return known;
     this.#known = await this.#seek();
     this.#pause = this.#known.process ? firstPause : Math.min(2 * this.#pause, lastPause);
     this.#seekAt = this.#now() + this.#pause;
@@ -38,6 +39,6 @@ export class SoughtProcess<Known extends ProcessSearch> {
   }
 }
 
-async function runs({ process }: ProcessSearch): Promise<boolean> {
-  return process !== undefined && (await entryOf(process.pid))?.id === process.id;
+async function runs({ id, pid }: ProcessEntry): Promise<boolean> {
+  return (await entryOf(pid))?.id === id;
 }
