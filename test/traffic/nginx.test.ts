@@ -101,6 +101,27 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx", () => {
     expect(await kept.reasonToReload([])).toBeUndefined();
   });
 
+  test("is reloaded when the file changed after it was read, though before the workers began", async () => {
+    const kept = await KeptNginx.start({ ip });
+    const { nginx } = kept;
+    const one = await web("web1");
+    await kept.apply([of(one)]);
+    const withServer = kept.text;
+    await kept.apply([]);
+    await nginx.child.stop();
+    // While its port is taken, nginx tries again every 500 ms with the file as it has read it.
+    const owner = createServer().listen(nginx.place.port, ip);
+    await once(owner, "listening");
+    const started = nginx.run();
+    await waitUntil("it has read the file", () => nginx.log.includes("try again to bind()"));
+    writeFileSync(nginx.place.config, withServer);
+    owner.close();
+    await started;
+    expect(await answerOf(kept)).toBe("502");
+    await kept.apply([of(one)]);
+    expect(await answerOf(kept)).toBe("web1");
+  });
+
   test("that cannot have an address goes on as before, and the error says which", async () => {
     const kept = await KeptNginx.start({ ip, keys: { reload_timeout: "10s" } });
     const one = await web("web1");

@@ -29,7 +29,7 @@ import { confirmGeneration, reloadNginx } from "./reload.js";
 /** The block for the location that tells which configuration answers. */
 const generationBlock = "generation";
 
-/** A worker started so long after the file was changed has surely read it as it is. */
+/** By so much the times of a file and of a process may be off. */
 const clockSlack: Millis = 100;
 
 /** `isOutdated`: as in an {@link ProxyObservation}. */
@@ -250,7 +250,11 @@ class Nginx implements Proxy {
     const first = Math.min(...starts.map((start) => start ?? 0));
     // Not the time of the content: that of a file that was moved to its place is older.
     const { ctimeMs } = await stat(this.#config.file).catch(() => ({ ctimeMs: Number.NaN }));
-    if (serving.length > 0 && first > ctimeMs + clockSlack) return this.#note(processes, text);
+    // The master reads the file first; names, certificates and a taken port may then hold its workers up for
+    // seconds. That matters if the file has other servers than were loaded before.
+    const isAsBefore = this.#loaded.last?.generation === this.#generation(text);
+    const slack = clockSlack + (isAsBefore ? 0 : this.#config.reloadTimeout);
+    if (serving.length > 0 && first > ctimeMs + slack) return this.#note(processes, text);
     const servers = this.#loaded.last?.servers ?? this.#servers(text);
     const isOutdated = first > 0 && ctimeMs > first + clockSlack;
     return { generation: undefined, workers: [], servers, isOutdated };
