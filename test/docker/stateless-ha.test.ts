@@ -1,5 +1,5 @@
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
-import { waitUntil } from "../../src/kit/waiting.js";
+import { until, waitUntil } from "../../src/kit/waiting.js";
 import { Load } from "../traffic/support/load-client.js";
 import type { LoadReport } from "../traffic/support/load-record.js";
 import { docker } from "./support/engine.js";
@@ -291,9 +291,11 @@ describe.for([
     await docker("start", container);
     await inStep(holder);
     if (by === "gossipd") {
-      expect(await project.exec(holder, "gossipd lb status -all")).toContain(
-        `${host}/24: held by ${other}, ${holder} is ready`,
+      // While it warms up it wants nothing yet, and the command ends with 1 because the two differ.
+      const status = await until("both balancers agree", () =>
+        project.exec(holder, "gossipd lb status -all").catch(() => undefined),
       );
+      expect(status).toContain(`${host}/24: held by ${other}, ${holder} is ready`);
     }
   });
 });
