@@ -122,10 +122,15 @@ describe.skipIf(skips)("between machines", () => {
   });
 
   test("a member that is taken for failed, but is there, is a cluster in two parts", async () => {
-    const mend = network.isolate(hosts[2], 7_946);
-    await allShow(agents.slice(0, 1), { m2: "failed" });
-    mend();
-    const said = await diagnose();
+    // m2 answers but calls no member, so only the rare attempt to reconnect can come before the doctor.
+    for (const protocol of ["udp", "tcp"] as const) lose({ from: hosts[2], protocol, port: 7_946 });
+    const said = await until("the parts stay apart while the doctor looks", async () => {
+      const mend = network.isolate(hosts[2], 7_946);
+      await allShow(agents.slice(0, 2), { m2: "failed" });
+      mend();
+      const diagnosed = await diagnose();
+      return (await agents[0]?.statuses())?.m2 === "failed" && diagnosed;
+    });
     expect(wordsOf(said)).toContain("is taken for failed, but an agent answers there");
     expect(wordsOf(said)).toContain(
       `gossipd join -rpc-addr=${hosts[0].ip}:7373 ${hosts[2].ip}:7946`,
