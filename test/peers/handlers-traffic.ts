@@ -1,7 +1,7 @@
-import { type ChildProcess, spawn } from "node:child_process";
 import { Agent, createServer, request } from "node:http";
 import type { AddressInfo } from "node:net";
 import { expect, onTestFinished } from "vitest";
+import { Program } from "../../src/kit/program.js";
 import { until } from "../../src/kit/waiting.js";
 import type { ListedMember, Ran, Sandbox } from "../handlers/sandbox.js";
 
@@ -23,21 +23,12 @@ export function start(
   program: string,
   args: readonly string[],
   environment: Readonly<Record<string, string>> = {},
-): { readonly child: ChildProcess; said: string } {
-  const child = spawn(program, args, {
-    cwd: box.dir,
-    env: { PATH: `${process.env.PATH}:/usr/sbin:/sbin`, ...environment },
-  });
-  const started = { child, said: "" };
-  for (const stream of [child.stdout, child.stderr]) {
-    stream.setEncoding("utf8").on("data", (text: string) => {
-      started.said += text;
-    });
-  }
-  const ended = new Promise((resolve) => child.once("close", resolve));
+): Program {
+  const env = { PATH: `${process.env.PATH}:/usr/sbin:/sbin`, ...environment };
+  const started = new Program(program, [program, ...args], { cwd: box.dir, env });
   onTestFinished(async () => {
-    child.kill("SIGTERM");
-    await ended;
+    await started.stop();
+    await started.exited;
   });
   return started;
 }
