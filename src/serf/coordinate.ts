@@ -1,6 +1,6 @@
 import { difference, magnitude } from "../base/coordinate-distance.js";
 import type { Random } from "../base/random.js";
-import type { CoordinateMessage } from "../wire/serf-messages.js";
+import type { CoordinateMessage } from "../wire/hot-layouts.js";
 
 /** A point in Vivaldi's space of round-trip times: all in seconds but `error`, which has no unit. */
 export type Coordinate = CoordinateMessage;

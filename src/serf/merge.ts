@@ -9,7 +9,6 @@ import type {
 } from "../wire/serf-messages.js";
 import type { Announcements } from "./announcements.js";
 import { successor } from "./lamport.js";
-import type { Membership } from "./membership.js";
 import type { SerfParts } from "./parts.js";
 import type { UserEvents } from "./user-events.js";
 

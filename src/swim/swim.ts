@@ -18,7 +18,6 @@ import type { SwimCounters } from "./counters.js";
 import type { Delegate } from "./delegate.js";
 import { Gossiper } from "./gossiper.js";
 import type { Host, StreamId } from "./host.js";
-import type { Isolation } from "./isolation.js";
 import { type JoinResult, type JoinTarget, joinAll } from "./join.js";
 import { LocalMember } from "./local-member.js";
 import { isGone, type SwimMember } from "./member.js";

@@ -2,7 +2,7 @@ import { assert } from "../base/errors.js";
 import type { Bytes } from "../base/units.js";
 import { DecodeError } from "./errors.js";
 import { maxCompoundParts } from "./limits.js";
-import { messageTypes } from "./message-table.js";
+import { messageTypes } from "./swim-messages.js";
 
 /** What a compound costs besides its parts. */
 export const compoundOverheadBytes = 2;

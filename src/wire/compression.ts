@@ -2,16 +2,14 @@ import { assert } from "../base/errors.js";
 import type { Bytes } from "../base/units.js";
 import { DecodeError } from "./errors.js";
 import { compress, decompress } from "./lzw.js";
-import { messageTypes } from "./message-table.js";
 import { Reader } from "./msgpack-reader.js";
 import { Writer } from "./msgpack-writer.js";
+import { noBytes } from "./plain-bytes.js";
 import { Struct } from "./struct.js";
-import { noBytes, payload, u8 } from "./values.js";
+import { messageTypes } from "./swim-messages.js";
+import { payload, u8 } from "./values.js";
 
-const compressed = new Struct<{ readonly algorithm: number; readonly lzw: Bytes | undefined }>({
-  algorithm: ["Algo", u8],
-  lzw: ["Buf", payload],
-});
+const compressed = new Struct({ algorithm: ["Algo", u8], lzw: ["Buf", payload] });
 const writer = new Writer();
 
 /** `frame` (not empty: memberlist 0.2.2 dies of that) in a compressed frame, be it shorter or not. */

@@ -6,10 +6,9 @@ import { deflateFrame } from "./compression.js";
 import { DecodeError } from "./errors.js";
 import type { Keyring } from "./keyring.js";
 import { maxLabelBytes, maxPacketBytes } from "./limits.js";
-import { messageTypes } from "./message-table.js";
-import { plainBytes } from "./plain-bytes.js";
+import { concat, noBytes, plainBytes, readUnsigned, writeU32 } from "./plain-bytes.js";
+import { messageTypes } from "./swim-messages.js";
 import { decodeText, encodeText } from "./text.js";
-import { readU32, writeU32 } from "./u32.js";
 
 /** What makes a packet one of our own cluster. */
 export interface PacketSecrets {
@@ -39,7 +38,7 @@ export function encryptionOverheadBytes(keyring: Keyring | undefined): number {
 
 /** What the label adds to each packet. */
 export function labelOverheadBytes(label: string): number {
-  return label === "" ? 0 : addLabel(label, new Uint8Array(0)).length;
+  return label === "" ? 0 : addLabel(label, noBytes).length;
 }
 
 /**
@@ -56,7 +55,7 @@ export function openPacket(datagram: Bytes, secrets: PacketSecrets): Bytes {
   }
   if (frame[0] !== messageTypes.checksum || frame.length < checksumBytes) return frame;
   const inner = frame.subarray(checksumBytes);
-  if (crc32(inner) !== readU32(frame, 1)) {
+  if (crc32(inner) !== readUnsigned(frame, 1, 4)) {
     throw new DecodeError("checksum", "checksum of the packet does not match");
   }
   return inner;
@@ -89,12 +88,7 @@ export function addLabel(label: string, payload: Bytes): Bytes {
   if (label === "") return payload;
   const text = encodeText(label);
   assert(text.length <= maxLabelBytes, "a label has at most 255 bytes");
-  const labelled = new Uint8Array(headBytes + text.length + payload.length);
-  labelled[0] = messageTypes.label;
-  labelled[1] = text.length;
-  labelled.set(text, headBytes);
-  labelled.set(payload, headBytes + text.length);
-  return labelled;
+  return concat([Uint8Array.of(messageTypes.label, text.length), text, payload]);
 }
 
 /**

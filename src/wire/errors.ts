@@ -1,3 +1,5 @@
+import type { Bytes } from "../base/units.js";
+
 /** Why bytes were refused; a fixed list, so that failures can be counted by reason. */
 export type DecodeReason =
   | "truncated"
@@ -34,5 +36,18 @@ export class AuthenticationError extends DecodeError {
 
   constructor(message: string) {
     super("encryption", message, true);
+  }
+}
+
+/** What `decode` makes of `bytes`, or why they are no message. */
+export function tryDecode<Value>(
+  decode: (bytes: Bytes) => Value,
+  bytes: Bytes,
+): Value | DecodeError {
+  try {
+    return decode(bytes);
+  } catch (thrown) {
+    if (thrown instanceof DecodeError) return thrown;
+    throw thrown;
   }
 }

@@ -1,9 +1,9 @@
 import type { Bytes } from "../base/units.js";
 import { fieldCount, maxU16, maxU32, namesOf } from "./msgpack-reader.js";
-import type { CoordinateMessage } from "./serf-messages.js";
+import { noBytes } from "./plain-bytes.js";
 import type { Layout } from "./struct.js";
 import type { Ack, Alive, Dead, Ping, Suspect } from "./swim-messages.js";
-import { noBytes, versions } from "./values.js";
+import { versions } from "./values.js";
 
 /*
  * The messages that a group sends all day, written and read by hand: a {@link Struct} does the same, and
@@ -18,22 +18,11 @@ export const ping: Layout<Ping> = {
     const sources =
       Number(sourceIp.length > 0) + Number(sourceNode !== "") + Number(sourcePort > 0);
     writer.map(2 + sources);
-    writer.text("Node");
-    writer.text(node);
-    writer.text("SeqNo");
-    writer.int(seq);
-    if (sourceIp.length > 0) {
-      writer.text("SourceAddr");
-      writer.bytes(sourceIp);
-    }
-    if (sourceNode !== "") {
-      writer.text("SourceNode");
-      writer.text(sourceNode);
-    }
-    if (sourcePort > 0) {
-      writer.text("SourcePort");
-      writer.int(sourcePort);
-    }
+    writer.key("Node").text(node);
+    writer.key("SeqNo").int(seq);
+    if (sourceIp.length > 0) writer.key("SourceAddr").bytes(sourceIp);
+    if (sourceNode !== "") writer.key("SourceNode").text(sourceNode);
+    if (sourcePort > 0) writer.key("SourcePort").int(sourcePort);
   },
   read(reader) {
     let seq = 0;
@@ -60,10 +49,8 @@ const ackFields = namesOf("SeqNo", "Payload");
 export const ack: Layout<Ack> = {
   write(writer, { payload, seq }) {
     writer.map(2);
-    writer.text("Payload");
-    writer.bytes(payload);
-    writer.text("SeqNo");
-    writer.int(seq);
+    writer.key("Payload").bytes(payload);
+    writer.key("SeqNo").int(seq);
   },
   read(reader) {
     let seq = 0;
@@ -88,12 +75,9 @@ function accusation<Kind extends "suspect" | "dead">(
   return {
     write(writer, { from, incarnation, node }) {
       writer.map(3);
-      writer.text("From");
-      writer.text(from);
-      writer.text("Incarnation");
-      writer.int(incarnation);
-      writer.text("Node");
-      writer.text(node);
+      writer.key("From").text(from);
+      writer.key("Incarnation").int(incarnation);
+      writer.key("Node").text(node);
     },
     read(reader) {
       let node = "";
@@ -120,16 +104,11 @@ const aliveFields = namesOf("Incarnation", "Node", "Addr", "Port", "Meta", "Vsn"
 export const alive: Layout<Alive> = {
   write(writer, claim) {
     writer.map(6);
-    writer.text("Addr");
-    writer.bytes(claim.ip);
-    writer.text("Incarnation");
-    writer.int(claim.incarnation);
-    writer.text("Meta");
-    writer.bytes(claim.meta);
-    writer.text("Node");
-    writer.text(claim.node);
-    writer.text("Port");
-    writer.int(claim.port);
+    writer.key("Addr").bytes(claim.ip);
+    writer.key("Incarnation").int(claim.incarnation);
+    writer.key("Meta").bytes(claim.meta);
+    writer.key("Node").text(claim.node);
+    writer.key("Port").int(claim.port);
     writer.text("Vsn");
     versions.write(writer, claim.versions);
   },
@@ -155,20 +134,24 @@ export const alive: Layout<Alive> = {
   },
 };
 
+/** The coordinate in a ping ack, in seconds. */
+export interface CoordinateMessage {
+  readonly vec: readonly number[];
+  readonly error: number;
+  readonly adjustment: number;
+  readonly height: number;
+}
+
 const coordinateFields = namesOf("Vec", "Error", "Adjustment", "Height");
 
 /** Each ack has one. Any number of dimensions and any float: whether it is sane is for the receiver to say. */
 export const coordinate: Layout<CoordinateMessage> = {
   write(writer, { adjustment, error, height, vec }) {
     writer.map(4);
-    writer.text("Adjustment");
-    writer.float(adjustment);
-    writer.text("Error");
-    writer.float(error);
-    writer.text("Height");
-    writer.float(height);
-    writer.text("Vec");
-    writer.array(vec.length);
+    writer.key("Adjustment").float(adjustment);
+    writer.key("Error").float(error);
+    writer.key("Height").float(height);
+    writer.key("Vec").array(vec.length);
     for (const component of vec) writer.float(component);
   },
   read(reader) {

@@ -11,12 +11,11 @@ import type { Bytes } from "../base/units.js";
  */
 export class Keyring {
   /** Few: an operator installs them one by one. Each is our own copy and never written to. */
-  #keys: readonly Bytes[];
+  #keys: readonly Bytes[] = [];
 
   /** The first of `keys` is the primary; repeated keys count once. */
   constructor(keys: readonly Bytes[]) {
     if (keys.length === 0) throw new OperatorError("a keyring needs at least one key");
-    this.#keys = [];
     for (const key of keys) this.install(key);
   }
 
@@ -31,7 +30,8 @@ export class Keyring {
 
   /** Makes `key` decrypt; does nothing if it does already. */
   install(key: Bytes): void {
-    checkKeySize(key);
+    const isAesKey = [16, 24, 32].includes(key.length);
+    if (!isAesKey) throw new OperatorError("key size must be 16, 24 or 32 bytes");
     if (!this.#has(key)) this.#keys = [...this.#keys, Uint8Array.from(key)];
   }
 
@@ -57,12 +57,5 @@ export class Keyring {
 
   #has(key: Bytes): boolean {
     return this.#keys.some((one) => sameBytes(one, key));
-  }
-}
-
-/** Throws {@link OperatorError} unless `key` is an AES-128, -192 or -256 key. */
-function checkKeySize(key: Bytes): void {
-  if (key.length !== 16 && key.length !== 24 && key.length !== 32) {
-    throw new OperatorError("key size must be 16, 24 or 32 bytes");
   }
 }

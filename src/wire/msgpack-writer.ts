@@ -1,5 +1,6 @@
 import { assert, InvariantError } from "../base/errors.js";
 import type { Bytes } from "../base/units.js";
+import { writeU32 } from "./plain-bytes.js";
 import { encodeText } from "./text.js";
 
 /** Small messages are cut from one slab: a buffer of its own costs each three times as much. */
@@ -77,6 +78,12 @@ export class Writer {
       this.#textHeader(bytes.length);
       this.raw(bytes);
     }
+  }
+
+  /** The key of a map's entry; its value is written next. */
+  key(name: string): this {
+    this.text(name);
+    return this;
   }
 
   /** Undefined is nil, which a peer can tell from no bytes. */
@@ -162,10 +169,7 @@ export class Writer {
     const high = Math.floor(value / two32);
     this.#sized(header, high, 4);
     const at = this.#reserve(4);
-    const low = value - high * two32;
-    for (let index = 0; index < 4; index += 1) {
-      this.#slab[at + index] = low >>> (24 - 8 * index);
-    }
+    writeU32(this.#slab, at, value - high * two32);
   }
 
   #refuse(): never {

@@ -8,19 +8,26 @@ import {
   maxPacketInflatedBytes,
   maxPacketMessages,
 } from "./limits.js";
-import { messageTypes } from "./message-table.js";
 import { Reader } from "./msgpack-reader.js";
 import { Writer } from "./msgpack-writer.js";
 import { hashOf, matchesAt } from "./recent-values.js";
 import { packetMessages } from "./swim-layouts.js";
-import type { Alive, PacketMessage } from "./swim-messages.js";
+import { type Alive, messageTypes, type PacketMessage } from "./swim-messages.js";
 
 const writer = new Writer();
 
-interface Entry {
+/** Neither is ever written to. */
+interface RecentClaim {
   readonly frame: Bytes;
   readonly claim: Alive;
 }
+
+/**
+ * Alive claims and how they lie in bytes, as they were read last. A member that joins is told of to each
+ * other one a dozen times in the same bytes: all but the first time they need not be taken apart again.
+ * By a hash of the frame, and for all members in the process: the simulator's thousands hear the same claims.
+ */
+const recentClaims = new Map<number, RecentClaim>();
 
 /** Claims of so many members are remembered; beyond, all are forgotten and the latest come again. */
 const maxEntries = 4_096;
@@ -35,7 +42,8 @@ export function encodePacketMessage(message: PacketMessage): Bytes {
     writer.raw(message.payload);
   } else packetMessages.write(writer, message);
   const frame = writer.take();
-  return message.kind === "alive" ? recentClaims.shared(frame) : frame;
+  // Kept once: every member that passes a claim on has the same bytes.
+  return findClaim(frame, 0, frame.length)?.frame ?? frame;
 }
 
 /**
@@ -88,10 +96,9 @@ class PacketWalk {
       if (this.messages.length >= maxPacketMessages) {
         throw new DecodeError("limit", "packet has too many messages");
       }
-      const known =
-        frame[start] === messageTypes.alive ? recentClaims.find(frame, start, end) : undefined;
+      const known = findClaim(frame, start, end);
       if (known === undefined) this.#enter(frame.subarray(start, end), depth + 1);
-      else this.messages.push(known);
+      else this.messages.push(known.claim);
     }
     if (cut) throw new DecodeError("truncated", "compound ends within a part");
   }
@@ -112,41 +119,19 @@ function readPacketMessage(frame: Bytes): PacketMessage {
   if (type === messageTypes.user) return { kind: "user", payload: frame.subarray(1) };
   const message = packetMessages.read(type, new Reader(frame, 1));
   if (message === undefined) throw new DecodeError("type", `UDP msg type (${type}) not supported`);
-  if (message.kind === "alive") recentClaims.note(frame, message);
+  if (message.kind === "alive") rememberClaim(frame, message);
   return message;
 }
 
-/**
- * Alive claims and how they lie in bytes, as they were read last. A member that joins is told of to each
- * other one a dozen times in the same bytes: all but the first time they need not be taken apart again.
- */
-class RecentClaims {
-  /** By a hash of the frame: at most {@link maxEntries}. */
-  readonly #entries = new Map<number, Entry>();
-
-  /** What was read when the bytes from `start` to `end` were read before; undefined if that is not known. */
-  find(bytes: Bytes, start: number, end: number): Alive | undefined {
-    const entry = this.#entries.get(hashOf(bytes, start, end));
-    return entry !== undefined && matchesAt(entry.frame, bytes, start, end)
-      ? entry.claim
-      : undefined;
-  }
-
-  /** The same bytes as `frame`, kept once if they were read: every member that passes a claim on has them. */
-  shared(frame: Bytes): Bytes {
-    const entry = this.#entries.get(hashOf(frame, 0, frame.length));
-    return entry !== undefined && matchesAt(entry.frame, frame, 0, frame.length)
-      ? entry.frame
-      : frame;
-  }
-
-  /** The bytes are copied; the claim, once it is handed out, must never be written to. */
-  note(frame: Bytes, claim: Alive): void {
-    if (frame.length > maxFrameBytes) return;
-    if (this.#entries.size >= maxEntries) this.#entries.clear();
-    this.#entries.set(hashOf(frame, 0, frame.length), { frame: Uint8Array.from(frame), claim });
-  }
+/** The alive claim in the bytes from `start` to `end`, if they were read lately. */
+function findClaim(bytes: Bytes, start: number, end: number): RecentClaim | undefined {
+  if (bytes[start] !== messageTypes.alive) return undefined;
+  const recent = recentClaims.get(hashOf(bytes, start, end));
+  return recent !== undefined && matchesAt(recent.frame, bytes, start, end) ? recent : undefined;
 }
 
-/** Of all members in the process: the simulator has thousands, and they hear of the same claims. */
-const recentClaims = new RecentClaims();
+function rememberClaim(frame: Bytes, claim: Alive): void {
+  if (frame.length > maxFrameBytes) return;
+  if (recentClaims.size >= maxEntries) recentClaims.clear();
+  recentClaims.set(hashOf(frame, 0, frame.length), { frame: Uint8Array.from(frame), claim });
+}

@@ -1,4 +1,5 @@
 import type { Bytes } from "../base/units.js";
+import { noBytes } from "./plain-bytes.js";
 
 /*
  * What was read last, so that equal bytes become one value, however many packets bring them.
@@ -13,18 +14,16 @@ const longest = 64;
 /** The short byte strings that were read last: each hash has place for one. */
 const recent: Bytes[] = [];
 
-const none: Bytes = new Uint8Array();
-
 /**
  * The `length` bytes from `start` on, apart from the packet they came in. They must not be written to:
- * as long as they are remembered, all who read the same bytes have them. A short array of its own would
+ * as long as they are remembered, all readers of the same bytes share them. A short array of its own would
  * take many times what is in it.
  */
 export function recentBytes(bytes: Bytes, start: number, length: number): Bytes {
   if (length > longest) return copyOf(bytes, start, length);
   const end = start + length;
   const slot = slotOf(bytes, start, end);
-  while (recent.length <= slot) recent.push(none);
+  while (recent.length <= slot) recent.push(noBytes);
   const known = recent[slot] as Bytes;
   if (matchesAt(known, bytes, start, end)) return known;
   const own = copyOf(bytes, start, length);

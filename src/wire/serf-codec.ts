@@ -1,31 +1,32 @@
 import type { Bytes } from "../base/units.js";
 import type { KnownValues } from "./encoded-list.js";
-import { DecodeError } from "./errors.js";
-import { coordinate as coordinateLayout } from "./hot-layouts.js";
-import type { MessageTable } from "./message-table.js";
+import { DecodeError, tryDecode } from "./errors.js";
+import { type CoordinateMessage, coordinate as coordinateLayout } from "./hot-layouts.js";
 import { Reader } from "./msgpack-reader.js";
 import { Writer } from "./msgpack-writer.js";
-import { queryFilters, serfMessages, tagMap, writeStatusLtime } from "./serf-layouts.js";
-import type {
-  CoordinateMessage,
-  LamportTime,
-  QueryFilter,
-  SentSerfPushPull,
-  SerfMessage,
+import {
+  type LamportTime,
+  type QueryFilter,
+  queryFilters,
+  type SentSerfMessage,
+  type SerfMessage,
+  serfMessages,
 } from "./serf-messages.js";
+import type { MessageTable } from "./struct.js";
 import { decodeText, encodeText } from "./text.js";
+import { tagMap } from "./values.js";
 
 const writer = new Writer();
 
 /** An entry of {@link SerfPushPull.statusLtimes}. */
 export function encodeStatusLtime(name: string, ltime: LamportTime): Bytes {
   writer.start();
-  writeStatusLtime(writer, name, ltime);
+  writer.key(name).int(ltime);
   return writer.take();
 }
 
 /** The bytes of one message, type byte included; the caller owns them. */
-export function encodeSerfMessage(message: SerfMessage | SentSerfPushPull): Bytes {
+export function encodeSerfMessage(message: SentSerfMessage): Bytes {
   serfMessages.write(writer, message);
   return writer.take();
 }
@@ -82,11 +83,7 @@ export function encodeTags(tags: ReadonlyMap<string, string>, delegateVersion: n
 export function decodeTags(meta: Bytes): Map<string, string> {
   if (meta[0] !== tagsMarker) return new Map([["role", decodeText(meta)]]);
   const tags = new Map<string, string>();
-  try {
-    tagMap.read(new Reader(meta, 1), tags);
-  } catch (error) {
-    if (!(error instanceof DecodeError)) throw error;
-  }
+  tryDecode((bytes) => tagMap.read(new Reader(bytes, 1), tags), meta);
   return tags;
 }
 

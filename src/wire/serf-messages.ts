@@ -1,4 +1,29 @@
-import type { Bytes, Millis } from "../base/units.js";
+import { assert } from "../base/errors.js";
+import type { Bytes } from "../base/units.js";
+import { DecodeError } from "./errors.js";
+import { maxBufferedEvents, maxEventSlots, maxPushPullMembers } from "./limits.js";
+import { maxLtime } from "./msgpack-reader.js";
+import { noBytes } from "./plain-bytes.js";
+import { type FieldLayout, type Layout, MessageTable, Struct, type ValueOf } from "./struct.js";
+import {
+  bool,
+  bounded,
+  ip,
+  listOf,
+  ltime,
+  nanoseconds,
+  orNil,
+  payload,
+  tagMap,
+  text,
+  u8,
+  u16,
+  u32,
+} from "./values.js";
+
+/*
+ * Serf's messages and how they lie in MessagePack: the rows are the Go structs of its messages.go.
+ */
 
 /** In the flags of a query: members that are meant ack it at once. In those of a response: it is an ack. */
 export const flagAck = 1;
@@ -12,35 +37,158 @@ export const flagNoBroadcast = 2;
  */
 export type LamportTime = number;
 
-export interface LeaveIntent {
-  readonly kind: "leave";
-  readonly ltime: LamportTime;
-  readonly node: string;
-  readonly prune: boolean;
+export type LeaveIntent = ValueOf<typeof leave>;
+const leave = new Struct({
+  kind: "leave",
+  ltime: ["LTime", ltime],
+  node: ["Node", text],
+  prune: ["Prune", bool],
+});
+
+export type JoinIntent = ValueOf<typeof join>;
+const join = new Struct({ kind: "join", ltime: ["LTime", ltime], node: ["Node", text] });
+
+export type UserEventMessage = ValueOf<typeof userEvent>;
+const userEvent = new Struct({
+  kind: "user-event",
+  ltime: ["LTime", ltime],
+  name: ["Name", text],
+  payload: ["Payload", payload],
+  /** True if the receivers may merge it with others of its name. */
+  coalesce: ["CC", bool],
+});
+
+/** Real Serf dies of an empty filter: none is sent, and a query with one is refused whole. */
+const filter: Layout<Bytes> = {
+  write(writer, bytes) {
+    assert(bytes.length > 0, "a filter has a type byte");
+    writer.bytes(bytes);
+  },
+  read(reader) {
+    const bytes = reader.bytes() ?? noBytes;
+    if (bytes.length === 0) throw new DecodeError("malformed", "query has an empty filter");
+    return bytes;
+  },
+};
+
+const someFilters = listOf(filter);
+
+/** No filters are nil, and an empty list means the same. */
+const filters: FieldLayout<readonly Bytes[] | undefined> = {
+  absent: undefined,
+  write(writer, list) {
+    if (list === undefined || list.length === 0) writer.nil();
+    else someFilters.write(writer, list);
+  },
+  read(reader) {
+    const list = someFilters.read(reader);
+    return list.length === 0 ? undefined : list;
+  },
+};
+
+export type QueryMessage = ValueOf<typeof query>;
+const query = new Struct({
+  kind: "query",
+  ltime: ["LTime", ltime],
+  /** Tells apart queries of one Lamport time. */
+  id: ["ID", u32],
+  /** Where answers go. */
+  ip: ["Addr", ip],
+  port: ["Port", u16],
+  sourceNode: ["SourceNode", text],
+  /** Each an encoded {@link QueryFilter}. */
+  filters: ["Filters", filters],
+  flags: ["Flags", u32],
+  relayFactor: ["RelayFactor", u8],
+  timeout: ["Timeout", nanoseconds],
+  name: ["Name", text],
+  payload: ["Payload", payload],
+});
+
+export type QueryResponse = ValueOf<typeof queryResponse>;
+const queryResponse = new Struct({
+  kind: "query-response",
+  ltime: ["LTime", ltime],
+  id: ["ID", u32],
+  from: ["From", text],
+  flags: ["Flags", u32],
+  payload: ["Payload", payload],
+});
+
+/** What the answer to `_serf_conflict` says about a member. */
+export type ConflictMember = ValueOf<typeof conflictMember>;
+const conflictMember = new Struct({
+  name: ["Name", text],
+  ip: ["Addr", ip],
+  port: ["Port", u16],
+  tags: ["Tags", tagMap],
+  /** 0 none, 1 alive, 2 leaving, 3 left, 4 failed. */
+  status: ["Status", u32],
+  protocolMin: ["ProtocolMin", u8],
+  protocolMax: ["ProtocolMax", u8],
+  protocolCur: ["ProtocolCur", u8],
+  delegateMin: ["DelegateMin", u8],
+  delegateMax: ["DelegateMax", u8],
+  delegateCur: ["DelegateCur", u8],
+});
+
+interface ConflictResponse {
+  readonly kind: "conflict-response";
+  /** Undefined if the answerer does not know the name. */
+  readonly member: ConflictMember | undefined;
 }
 
-export interface JoinIntent {
-  readonly kind: "join";
-  readonly ltime: LamportTime;
-  readonly node: string;
+const maybeMember = orNil(conflictMember);
+
+const conflictResponse: Layout<ConflictResponse> = {
+  write: (writer, { member }) => maybeMember.write(writer, member),
+  read: (reader) => ({ kind: "conflict-response", member: maybeMember.read(reader) }),
+};
+
+type KeyRequest = ValueOf<typeof keyRequest>;
+const keyRequest = new Struct({ kind: "key-request", key: ["Key", payload] });
+
+const texts = listOf(text);
+
+export type KeyResponse = ValueOf<typeof keyResponse>;
+const keyResponse = new Struct({
+  kind: "key-response",
+  result: ["Result", bool],
+  message: ["Message", text],
+  keys: ["Keys", orNil(texts)],
+  primaryKey: ["PrimaryKey", text],
+});
+
+const udpAddress = new Struct({
+  destIp: ["IP", ip],
+  destPort: ["Port", u16],
+  destZone: ["Zone", text],
+});
+
+const relayHeader = new Struct({ address: ["DestAddr", udpAddress], destNode: ["DestName", text] });
+
+/** A message that `destNode` cannot be sent directly: the receiver passes `message` on. */
+export interface RelayMessage extends ValueOf<typeof udpAddress> {
+  readonly kind: "relay";
+  readonly destNode: string;
+  /** The wrapped Serf message, type byte included. */
+  readonly message: Bytes;
 }
 
-/** All user events of one Lamport time, as a push/pull carries them. */
-export interface EventSlot {
-  readonly ltime: LamportTime;
-  readonly events: readonly { readonly name: string; readonly payload: Bytes | undefined }[];
-}
-
-export interface SerfPushPull {
-  readonly kind: "push-pull";
-  readonly ltime: LamportTime;
-  readonly eventLtime: LamportTime;
-  readonly queryLtime: LamportTime;
-  readonly statusLtimes: ReadonlyMap<string, LamportTime>;
-  readonly leftMembers: readonly string[];
-  /** 512 from a stock agent; any number is accepted. */
-  readonly events: readonly (EventSlot | undefined)[];
-}
+/** The message stands behind the struct as it is. */
+const relay: Layout<RelayMessage> = {
+  write(writer, one) {
+    assert(one.message.length > 0, "a relayed message has a type byte");
+    relayHeader.write(writer, { address: one, destNode: one.destNode });
+    writer.raw(one.message);
+  },
+  read(reader) {
+    const { address, destNode } = relayHeader.read(reader);
+    const message = reader.rest();
+    if (message.length === 0) throw new DecodeError("truncated", "relay without a message");
+    return { kind: "relay", ...address, destNode, message };
+  },
+};
 
 /** Names and their Lamport times that are encoded already. */
 interface EncodedLtimes {
@@ -49,97 +197,77 @@ interface EncodedLtimes {
   readonly pieces: readonly Bytes[];
 }
 
-/** As a push/pull is sent; it is read with a map of the times. */
-export interface SentSerfPushPull extends Omit<SerfPushPull, "statusLtimes"> {
-  readonly statusLtimes: SerfPushPull["statusLtimes"] | EncodedLtimes;
+/** Those that the reader knows are left out. */
+const statusLtimes: FieldLayout<ReadonlyMap<string, LamportTime> | EncodedLtimes> = {
+  absent: new Map(),
+  write(writer, times) {
+    if ("pieces" in times) {
+      writer.map(times.members);
+      for (const piece of times.pieces) writer.raw(piece);
+      return;
+    }
+    writer.map(times.size);
+    for (const [name, time] of times) writer.key(name).int(time);
+  },
+  read(reader) {
+    const count = bounded(reader.map(), maxPushPullMembers);
+    const times = new Map<string, LamportTime>();
+    for (let index = 0; index < count; index += 1) {
+      index += reader.passKnown(count - index);
+      if (index >= count) break;
+      const name = reader.text();
+      times.set(name, reader.uint(maxLtime));
+      reader.known?.noteRead(name);
+    }
+    return times;
+  },
+};
+
+const bufferedEvent = new Struct({ name: ["Name", text], payload: ["Payload", payload] });
+
+/** All user events of one Lamport time, as a push/pull carries them. */
+export type EventSlot = ValueOf<typeof eventSlot>;
+const eventSlot = new Struct({
+  ltime: ["LTime", ltime],
+  events: ["Events", listOf(bufferedEvent, maxBufferedEvents)],
+});
+
+const slot = orNil(eventSlot);
+
+/** 512 from a stock agent. */
+const slots: FieldLayout<readonly (EventSlot | undefined)[]> = {
+  ...listOf(slot),
+  /** The events of all slots together are bounded too. */
+  read(reader) {
+    const count = bounded(reader.array() ?? 0, maxEventSlots);
+    const read: (EventSlot | undefined)[] = [];
+    let events = 0;
+    for (let index = 0; index < count; index += 1) {
+      const one = slot.read(reader);
+      events = bounded(events + (one?.events.length ?? 0), maxBufferedEvents);
+      read.push(one);
+    }
+    return read;
+  },
+};
+
+export type SentSerfPushPull = ValueOf<typeof pushPull>;
+const pushPull = new Struct({
+  kind: "push-pull",
+  ltime: ["LTime", ltime],
+  statusLtimes: ["StatusLTimes", statusLtimes],
+  leftMembers: ["LeftMembers", listOf(text, maxPushPullMembers)],
+  eventLtime: ["EventLTime", ltime],
+  events: ["Events", slots],
+  queryLtime: ["QueryLTime", ltime],
+});
+
+/** As a push/pull is read: always with a map of the times. */
+export interface SerfPushPull extends SentSerfPushPull {
+  readonly statusLtimes: ReadonlyMap<string, LamportTime>;
 }
 
-export interface UserEventMessage {
-  readonly kind: "user-event";
-  readonly ltime: LamportTime;
-  readonly name: string;
-  readonly payload: Bytes | undefined;
-  /** True if the receivers may merge it with others of its name (CC). */
-  readonly coalesce: boolean;
-}
-
-export interface QueryMessage {
-  readonly kind: "query";
-  readonly ltime: LamportTime;
-  /** u32 that tells apart queries of one Lamport time. */
-  readonly id: number;
-  /** Where answers go. */
-  readonly ip: Bytes;
-  readonly port: number;
-  readonly sourceNode: string;
-  /** Encoded filters, see {@link QueryFilter}; undefined when there are none. */
-  readonly filters: readonly Bytes[] | undefined;
-  /** {@link flagAck}, {@link flagNoBroadcast}. */
-  readonly flags: number;
-  readonly relayFactor: number;
-  /** On the wire in nanoseconds. */
-  readonly timeout: Millis;
-  readonly name: string;
-  readonly payload: Bytes | undefined;
-}
-
-export interface QueryResponse {
-  readonly kind: "query-response";
-  readonly ltime: LamportTime;
-  readonly id: number;
-  readonly from: string;
-  /** {@link flagAck}. */
-  readonly flags: number;
-  readonly payload: Bytes | undefined;
-}
-
-/** A message that `destNode` cannot be sent directly: the receiver passes `message` on. */
-export interface RelayMessage {
-  readonly kind: "relay";
-  readonly destIp: Bytes;
-  readonly destPort: number;
-  readonly destZone: string;
-  readonly destNode: string;
-  /** The wrapped Serf message, type byte included. */
-  readonly message: Bytes;
-}
-
-/** What the answer to `_serf_conflict` says about a member. */
-export interface ConflictMember {
-  readonly name: string;
-  readonly ip: Bytes;
-  readonly port: number;
-  readonly tags: ReadonlyMap<string, string>;
-  /** 0 none, 1 alive, 2 leaving, 3 left, 4 failed. */
-  readonly status: number;
-  readonly protocolMin: number;
-  readonly protocolMax: number;
-  readonly protocolCur: number;
-  readonly delegateMin: number;
-  readonly delegateMax: number;
-  readonly delegateCur: number;
-}
-
-export interface ConflictResponse {
-  readonly kind: "conflict-response";
-  /** Undefined if the answerer does not know the name. */
-  readonly member: ConflictMember | undefined;
-}
-
-export interface KeyRequest {
-  readonly kind: "key-request";
-  readonly key: Bytes | undefined;
-}
-
-export interface KeyResponse {
-  readonly kind: "key-response";
-  readonly result: boolean;
-  readonly message: string;
-  readonly keys: readonly string[] | undefined;
-  readonly primaryKey: string;
-}
-
-/** Of a decoded message all byte fields are views into what was received: who keeps one copies it. */
+/** Of a decoded message all byte fields are views into what was received: copy one to keep it. */
 export type SerfMessage =
   | LeaveIntent
   | JoinIntent
@@ -152,14 +280,31 @@ export type SerfMessage =
   | KeyResponse
   | RelayMessage;
 
+export type SentSerfMessage = Exclude<SerfMessage, SerfPushPull> | SentSerfPushPull;
+
+export const serfMessages = new MessageTable<SentSerfMessage>({
+  leave: [0, leave],
+  join: [1, join],
+  "push-pull": [2, pushPull],
+  "user-event": [3, userEvent],
+  query: [4, query],
+  "query-response": [5, queryResponse],
+  "conflict-response": [6, conflictResponse],
+  "key-request": [7, keyRequest],
+  "key-response": [8, keyResponse],
+  relay: [9, relay],
+});
+
 export type QueryFilter =
   | { readonly kind: "nodes"; readonly nodes: readonly string[] }
   | { readonly kind: "tag"; readonly tag: string; readonly expr: string };
 
-/** The coordinate in a ping ack, in seconds. */
-export interface CoordinateMessage {
-  readonly vec: readonly number[];
-  readonly error: number;
-  readonly adjustment: number;
-  readonly height: number;
-}
+const nodesFilter: Layout<Extract<QueryFilter, { kind: "nodes" }>> = {
+  write: (writer, { nodes }) => texts.write(writer, nodes),
+  read: (reader) => ({ kind: "nodes", nodes: texts.read(reader) }),
+};
+
+export const queryFilters = new MessageTable<QueryFilter>({
+  nodes: [0, nodesFilter],
+  tag: [1, new Struct({ kind: "tag", tag: ["Tag", text], expr: ["Expr", text] })],
+});

@@ -7,17 +7,11 @@ import {
   maxUserMessageBytes,
   maxUserStateBytes,
 } from "./limits.js";
-import { messageTypes } from "./message-table.js";
 import { Reader } from "./msgpack-reader.js";
 import { Scanner } from "./msgpack-scanner.js";
-import {
-  type PushPullHeader,
-  pushPullHeader,
-  readMemberState,
-  streamMessages,
-  userHeader,
-} from "./swim-layouts.js";
-import type { PushedMember, StreamMessage } from "./swim-messages.js";
+import type { ValueOf } from "./struct.js";
+import { pushPullHeader, readMemberState, streamMessages, userHeader } from "./swim-layouts.js";
+import { messageTypes, type PushedMember, type StreamMessage } from "./swim-messages.js";
 
 /** Undefined if there is nothing to find. */
 export type FindKnown = () => KnownValues | undefined;
@@ -32,7 +26,7 @@ export class StreamBody {
   /** Finds the end of the value at {@link #position}. */
   #scanner: Scanner;
   readonly #type: number;
-  #header: PushPullHeader | undefined;
+  #header: ValueOf<typeof pushPullHeader> | undefined;
   #userBytes: number | undefined;
   /** What was listed and how much of it was kept: a state that is none of the four is passed over. */
   readonly #members: PushedMember[] = [];

@@ -1,41 +1,33 @@
 import type { Bytes } from "../base/units.js";
 import { boxOverheadBytes, open, seal } from "./aead.js";
 import { deflateFrame, inflateFrame } from "./compression.js";
-import { addLabel, labelHeaderBytes } from "./envelope.js";
+import { addLabel, labelHeaderBytes, type PacketSealing, type PacketSecrets } from "./envelope.js";
 import { AuthenticationError, DecodeError } from "./errors.js";
 import type { Keyring } from "./keyring.js";
 import { maxStreamBoxBytes, maxStreamBytes } from "./limits.js";
-import { messageTypes } from "./message-table.js";
 import { Scanner } from "./msgpack-scanner.js";
 import { Writer } from "./msgpack-writer.js";
-import { plainBytes } from "./plain-bytes.js";
+import { concat, noBytes, plainBytes, readUnsigned, writeU32 } from "./plain-bytes.js";
 import { type FindKnown, StreamBody } from "./stream-body.js";
 import { memberState, pushPullHeader, streamMessages, userHeader } from "./swim-layouts.js";
-import type {
-  EncodedPushPull,
-  PushedMember,
-  SentStreamMessage,
-  StreamMessage,
+import {
+  type EncodedPushPull,
+  messageTypes,
+  type PushedMember,
+  type PushPullMessage,
+  type SentStreamMessage,
+  type StreamMessage,
 } from "./swim-messages.js";
 import { encodeText } from "./text.js";
-import { readU32, writeU32 } from "./u32.js";
 
 /** What makes a stream one of our own cluster. */
-export interface StreamSecrets {
-  /** Present if and only if the cluster is encrypted. */
-  readonly keyring: Keyring | undefined;
-  /** Empty for none; at most 255 bytes. */
-  readonly label: string;
+export interface StreamSecrets extends PacketSecrets {
   /** True at the side that connected: it sends the label header and gets none back. */
   readonly dialled: boolean;
 }
 
-export interface StreamSealing extends StreamSecrets {
-  /** Whether to compress, be the message shorter by it or not. */
-  readonly compression: boolean;
-  /** 12 bytes, never the same twice with one key; called only if there is a keyring. */
-  readonly nonce: () => Bytes;
-}
+/** A stream is compressed even if the message gets longer by it. */
+export type StreamSealing = StreamSecrets & Omit<PacketSealing, "checksum">;
 
 /** Type byte and length before a sealed box. */
 const boxHeaderBytes = 5;
@@ -45,7 +37,7 @@ export class StreamReader {
   readonly #secrets: StreamSecrets;
   readonly #findKnown: FindKnown | undefined;
   /** What came so far: at most `maxStreamBytes`, and at most twice that much room. */
-  #bytes: Bytes = new Uint8Array(0);
+  #bytes: Bytes = noBytes;
   #length = 0;
   /** Where the frame behind the label begins, once that is known. */
   #start: number | undefined;
@@ -119,7 +111,7 @@ export class StreamReader {
   #readBox(start: number, keyring: Keyring): StreamMessage | undefined {
     const boxStart = start + boxHeaderBytes;
     if (this.#length < boxStart) return undefined;
-    const size = readU32(this.#bytes, start + 1);
+    const size = readUnsigned(this.#bytes, start + 1, 4);
     if (size > maxStreamBoxBytes) {
       throw new DecodeError("limit", `Remote node state is larger than limit (${size})`, true);
     }
@@ -142,7 +134,7 @@ export class StreamReader {
 
   #finish(): void {
     this.#done = true;
-    this.#bytes = new Uint8Array(0);
+    this.#bytes = noBytes;
     this.#body = undefined;
   }
 }
@@ -168,7 +160,7 @@ function readWhole(frame: Bytes): StreamMessage {
 
 /** What is authenticated with a box on a stream, in both directions. */
 function boxData(header: Bytes, label: string): Bytes {
-  return label === "" ? header : concat(header, encodeText(label));
+  return label === "" ? header : concat([header, encodeText(label)]);
 }
 
 const writer = new Writer();
@@ -186,14 +178,7 @@ function sealBox(frame: Bytes, keyring: Keyring, label: string, nonce: Bytes): B
   const header = new Uint8Array(boxHeaderBytes);
   header[0] = messageTypes.encrypted;
   writeU32(header, 1, boxOverheadBytes + frame.length);
-  return concat(header, seal(keyring, nonce, frame, boxData(header, label)));
-}
-
-function concat(head: Bytes, tail: Bytes): Bytes {
-  const whole = new Uint8Array(head.length + tail.length);
-  whole.set(head);
-  whole.set(tail, head.length);
-  return whole;
+  return concat([header, seal(keyring, nonce, frame, boxData(header, label))]);
 }
 
 /** As a push/pull carries it. */
@@ -203,36 +188,17 @@ export function encodeMemberState(member: PushedMember): Bytes {
   return writer.take();
 }
 
-/** The long pieces are copied once, into their place. */
-function encodeWhole({ join, members, states, userState }: EncodedPushPull): Bytes {
-  writer.begin(messageTypes.pushPull);
-  pushPullHeader.write(writer, { join, members, userStateBytes: userState.length });
-  const pieces = [writer.take(), ...states, userState];
-  let length = 0;
-  for (const piece of pieces) length += piece.length;
-  const whole = new Uint8Array(length);
-  let position = 0;
-  for (const piece of pieces) {
-    whole.set(piece, position);
-    position += piece.length;
-  }
-  return whole;
-}
-
 function encodeStreamMessage(message: SentStreamMessage): Bytes {
   switch (message.kind) {
     case "push-pull":
-      writer.begin(messageTypes.pushPull);
-      pushPullHeader.write(writer, {
-        join: message.join,
-        members: message.members.length,
-        userStateBytes: message.userState.length,
-      });
+      beginPushPull(message, message.members.length);
       for (const member of message.members) memberState.write(writer, member);
       writer.raw(message.userState);
       break;
     case "encoded-push-pull":
-      return encodeWhole(message);
+      beginPushPull(message, message.members);
+      // The long pieces are copied once, into their place.
+      return concat([writer.take(), ...message.states, message.userState]);
     case "user":
       writer.begin(messageTypes.user);
       userHeader.write(writer, { payloadBytes: message.payload.length });
@@ -242,4 +208,10 @@ function encodeStreamMessage(message: SentStreamMessage): Bytes {
       streamMessages.write(writer, message);
   }
   return writer.take();
+}
+
+function beginPushPull(message: PushPullMessage | EncodedPushPull, members: number): void {
+  const { join, userState } = message;
+  writer.begin(messageTypes.pushPull);
+  pushPullHeader.write(writer, { join, members, userStateBytes: userState.length });
 }

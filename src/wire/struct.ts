@@ -16,14 +16,17 @@ export interface FieldLayout<Value> extends Layout<Value> {
   omits?(value: Value): boolean;
 }
 
-/** A row for each property, in the order of the Go struct: how the field is called there and what it holds. */
-type Rows<Value> = {
-  readonly [Key in keyof Value]-?: Key extends "kind"
-    ? Value[Key]
-    : readonly [name: string, layout: FieldLayout<Value[Key]>];
-};
+export type ValueOf<Given> = Given extends { read(reader: Reader): infer Value } ? Value : never;
 
-type AnyRow = readonly [name: string, layout: FieldLayout<unknown>];
+/**
+ * A row for each property, in the order of the Go struct: how the field is called there and what it holds. A
+ * bare text, the kind of a message, is not on the wire.
+ */
+type Rows = Record<string, string | readonly [name: string, layout: FieldLayout<unknown>]>;
+
+type Values<Given extends Rows> = {
+  readonly [Key in keyof Given]: Given[Key] extends string ? Given[Key] : ValueOf<Given[Key][1]>;
+};
 
 interface Row {
   readonly key: string;
@@ -35,15 +38,15 @@ interface Row {
  * A Go struct as go-msgpack writes and reads it. It is written as a map with its keys in byte order;
  * it is read from a map in any order, or from an array in the order of the rows.
  */
-export class Struct<Value extends object> implements FieldLayout<Value> {
-  readonly absent: Value;
+export class Struct<const Given extends Rows> implements FieldLayout<Values<Given>> {
+  readonly absent: Values<Given>;
   readonly #fields: StructFields<Row>;
   readonly #omits: boolean;
 
-  constructor(rows: Rows<Value>) {
+  constructor(rows: Given) {
     const absent: Record<string, unknown> = {};
     const fields: Row[] = [];
-    for (const [key, row] of Object.entries(rows as Record<string, string | AnyRow>)) {
+    for (const [key, row] of Object.entries(rows)) {
       if (typeof row === "string") absent[key] = row;
       else {
         const [name, layout] = row;
@@ -51,12 +54,12 @@ export class Struct<Value extends object> implements FieldLayout<Value> {
         fields.push({ key, name, layout });
       }
     }
-    this.absent = absent as Value;
+    this.absent = absent as Values<Given>;
     this.#fields = new StructFields(fields);
     this.#omits = fields.some(({ layout }) => layout.omits !== undefined);
   }
 
-  write(writer: Writer, value: Value): void {
+  write(writer: Writer, value: Values<Given>): void {
     const given = value as Record<string, unknown>;
     const { written } = this.#fields;
     const sent = this.#omits
@@ -69,7 +72,7 @@ export class Struct<Value extends object> implements FieldLayout<Value> {
     }
   }
 
-  read(reader: Reader): Value {
+  read(reader: Reader): Values<Given> {
     const value = { ...this.absent } as Record<string, unknown>;
     const struct = reader.struct();
     for (let index = 0; index < fieldCount(struct); index += 1) {
@@ -77,6 +80,31 @@ export class Struct<Value extends object> implements FieldLayout<Value> {
       if (field === undefined) reader.skip();
       else value[field.key] = field.layout.read(reader);
     }
-    return value as Value;
+    return value as Values<Given>;
+  }
+}
+
+type MessageRow<One> = readonly [type: number, layout: Layout<One>];
+
+/** Messages that are told apart by their first byte. */
+export class MessageTable<Any extends { readonly kind: string }> {
+  readonly #byKind: ReadonlyMap<string, MessageRow<Any>>;
+  readonly #byType: (Layout<Any> | undefined)[] = [];
+
+  constructor(rows: { readonly [Kind in Any["kind"]]: MessageRow<Extract<Any, { kind: Kind }>> }) {
+    this.#byKind = new Map(Object.entries<MessageRow<Any>>(rows));
+    for (const [type, layout] of this.#byKind.values()) this.#byType[type] = layout;
+  }
+
+  /** Begins the message with its type byte. */
+  write(writer: Writer, message: Any): void {
+    const [type, layout] = this.#byKind.get(message.kind) as MessageRow<Any>;
+    writer.begin(type);
+    layout.write(writer, message);
+  }
+
+  /** What follows the type byte; undefined for a type that is not in the table. */
+  read(type: number, reader: Reader): Any | undefined {
+    return this.#byType[type]?.read(reader);
   }
 }

@@ -1,18 +1,14 @@
 import { ack, alive, dead, ping, suspect } from "./hot-layouts.js";
-import { MessageTable, messageTypes } from "./message-table.js";
 import type { Reader } from "./msgpack-reader.js";
-import { Struct } from "./struct.js";
-import type {
-  Ack,
-  Alive,
-  Dead,
-  ErrorMessage,
-  IndirectPing,
-  Nack,
-  Ping,
-  PushedMember,
-  RemoteState,
-  Suspect,
+import { type FieldLayout, MessageTable, Struct } from "./struct.js";
+import {
+  type Ack,
+  type ErrorMessage,
+  messageTypes,
+  type PacketMessage,
+  type Ping,
+  type PushedMember,
+  type RemoteState,
 } from "./swim-messages.js";
 import { bool, ip, keptBytes, text, u16, u32, unlessEmpty, versions } from "./values.js";
 
@@ -20,7 +16,7 @@ import { bool, ip, keptBytes, text, u16, u32, unlessEmpty, versions } from "./va
  * How memberlist's messages lie in MessagePack: the rows are the Go structs of its net.go.
  */
 
-const indirectPing = new Struct<IndirectPing>({
+const indirectPing = new Struct({
   kind: "indirect-ping",
   seq: ["SeqNo", u32],
   targetIp: ["Target", ip],
@@ -32,12 +28,10 @@ const indirectPing = new Struct<IndirectPing>({
   sourceNode: ["SourceNode", unlessEmpty(text)],
 });
 
-const nack = new Struct<Nack>({ kind: "nack", seq: ["SeqNo", u32] });
+const nack = new Struct({ kind: "nack", seq: ["SeqNo", u32] });
 
 /** What a packet carries, the messages of the layer above aside: those have no layout. */
-export const packetMessages = new MessageTable<
-  Ping | IndirectPing | Ack | Nack | Alive | Suspect | Dead
->({
+export const packetMessages = new MessageTable<Exclude<PacketMessage, { kind: "user" }>>({
   ping: [messageTypes.ping, ping],
   "indirect-ping": [messageTypes.indirectPing, indirectPing],
   ack: [messageTypes.ack, ack],
@@ -51,46 +45,37 @@ export const packetMessages = new MessageTable<
 export const streamMessages = new MessageTable<Ping | Ack | ErrorMessage>({
   ping: [messageTypes.ping, ping],
   ack: [messageTypes.ack, ack],
-  error: [messageTypes.error, new Struct<ErrorMessage>({ kind: "error", error: ["Error", text] })],
+  error: [messageTypes.error, new Struct({ kind: "error", error: ["Error", text] })],
 });
 
 /** What stands before the members in a push/pull. The reader checks the counts against its limits. */
-export interface PushPullHeader {
-  readonly members: number;
-  readonly userStateBytes: number;
-  readonly join: boolean;
-}
-
-export const pushPullHeader = new Struct<PushPullHeader>({
+export const pushPullHeader = new Struct({
   members: ["Nodes", u32],
   userStateBytes: ["UserStateLen", u32],
   join: ["Join", bool],
 });
 
 /** What stands before a message of the layer above on a stream. */
-export const userHeader = new Struct<{ readonly payloadBytes: number }>({
+export const userHeader = new Struct({
   payloadBytes: ["UserMsgLen", u32],
 });
 
 const states: readonly RemoteState[] = ["alive", "suspect", "dead", "left"];
 
 /** Undefined is any number that is none of the four. */
-type AnyState = Omit<PushedMember, "state"> & { readonly state: RemoteState | undefined };
+const state: FieldLayout<RemoteState | undefined> = {
+  absent: "alive",
+  write: (writer, value) => writer.int(states.indexOf(value as RemoteState)),
+  read: (reader) => states[reader.int()],
+};
 
-export const memberState = new Struct<AnyState>({
+export const memberState = new Struct({
   node: ["Name", text],
   ip: ["Addr", ip],
   port: ["Port", u16],
   meta: ["Meta", keptBytes],
   incarnation: ["Incarnation", u32],
-  state: [
-    "State",
-    {
-      absent: "alive",
-      write: (writer, state) => writer.int(states.indexOf(state as RemoteState)),
-      read: (reader) => states[reader.int()],
-    },
-  ],
+  state: ["State", state],
   versions: ["Vsn", versions],
 });
 

@@ -1,6 +1,25 @@
 import type { Bytes } from "../base/units.js";
 
-/** Who asks, so that the answer finds its way; all three are empty in a ping without source fields. */
+/** The first byte of each memberlist frame. */
+export const messageTypes = {
+  ping: 0,
+  indirectPing: 1,
+  ack: 2,
+  suspect: 3,
+  alive: 4,
+  dead: 5,
+  pushPull: 6,
+  compound: 7,
+  user: 8,
+  compressed: 9,
+  encrypted: 10,
+  nack: 11,
+  checksum: 12,
+  error: 13,
+  label: 0xf4,
+} as const;
+
+/** The member that asks, so that the answer finds its way; all three are empty in a ping without source fields. */
 export interface PingSource {
   /** Empty if absent. */
   readonly sourceIp: Bytes;
@@ -62,12 +81,7 @@ export interface Suspect {
 }
 
 /** `from` equal to `node` means that it left on purpose. */
-export interface Dead {
-  readonly kind: "dead";
-  readonly node: string;
-  readonly incarnation: number;
-  readonly from: string;
-}
+export type Dead = Omit<Suspect, "kind"> & { readonly kind: "dead" };
 
 /** A message of the layer above; in a packet the payload has no length of its own. */
 interface UserMessage {
@@ -84,15 +98,7 @@ export interface ErrorMessage {
 export type RemoteState = "alive" | "suspect" | "dead" | "left";
 
 /** One member as a push/pull describes it. */
-export interface PushedMember {
-  readonly node: string;
-  readonly incarnation: number;
-  readonly ip: Bytes;
-  readonly port: number;
-  readonly meta: Bytes | undefined;
-  readonly state: RemoteState;
-  readonly versions: Bytes;
-}
+export type PushedMember = Omit<Alive, "kind"> & { readonly state: RemoteState };
 
 /** The whole of what a member knows, exchanged over a stream. */
 export interface PushPullMessage {

@@ -1,13 +1,12 @@
-import type { Bytes } from "../base/units.js";
+import { type Bytes, type Millis, nanosPerMilli } from "../base/units.js";
 import { DecodeError } from "./errors.js";
 import { maxLtime, maxU8, maxU16, maxU32 } from "./msgpack-reader.js";
+import { noBytes } from "./plain-bytes.js";
 import type { FieldLayout, Layout } from "./struct.js";
 
 /*
  * What the fields of messages hold, for the rows of a {@link Struct}. nil is read as the zero value.
  */
-
-export const noBytes: Bytes = new Uint8Array(0);
 
 export const u8 = whole(maxU8);
 export const u16 = whole(maxU16);
@@ -53,6 +52,33 @@ export const ip: FieldLayout<Bytes> = {
   write: (writer, value) => writer.bytes(value),
   read: (reader) => reader.ownBytes() ?? noBytes,
 };
+
+export const nanoseconds: FieldLayout<Millis> = {
+  absent: 0,
+  write: (writer, time) => writer.int(Math.round(time * nanosPerMilli)),
+  read: (reader) => reader.int() / nanosPerMilli,
+};
+
+/** Sorted by key, so that the same tags are always the same bytes (Go's order is random). */
+export const tagMap = {
+  absent: new Map<string, string>(),
+  write(writer, tags) {
+    writer.map(tags.size);
+    for (const key of [...tags.keys()].sort()) {
+      writer.text(key);
+      writer.text(tags.get(key) as string);
+    }
+  },
+  /** Puts the tags into `tags` one by one: what came before a fault stays there. */
+  read(reader, tags: Map<string, string> = new Map()): ReadonlyMap<string, string> {
+    const count = reader.map();
+    for (let index = 0; index < count; index += 1) {
+      const key = reader.text();
+      tags.set(key, reader.text());
+    }
+    return tags;
+  },
+} satisfies FieldLayout<ReadonlyMap<string, string>>;
 
 const versionsBytes = 6;
 

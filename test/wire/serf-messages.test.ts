@@ -1,6 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { InvariantError } from "../../src/base/errors.js";
 import { DecodeError } from "../../src/wire/errors.js";
+import type { CoordinateMessage } from "../../src/wire/hot-layouts.js";
 import {
   decodeAckPayload,
   decodeFilter,
@@ -11,12 +12,7 @@ import {
   encodeSerfMessage,
   encodeTags,
 } from "../../src/wire/serf-codec.js";
-import type {
-  CoordinateMessage,
-  QueryFilter,
-  QueryMessage,
-  SerfMessage,
-} from "../../src/wire/serf-messages.js";
+import type { QueryFilter, QueryMessage, SerfMessage } from "../../src/wire/serf-messages.js";
 import { concat, hex, loadVectors, unhex } from "./vectors.js";
 
 interface Vector {
