@@ -30,6 +30,15 @@ export class Overlay<Value> {
     return this.#own.get(name);
   }
 
+  /** The entry to write to: a copy of `shared` at first, and the same object from then on. */
+  writable(name: string, shared: Value): Value {
+    const own = this.#own.get(name);
+    if (own !== undefined) return own;
+    const copy = { ...shared };
+    this.set(name, copy);
+    return copy;
+  }
+
   /** The entries that were set here. */
   ownEntries(): Iterable<[string, Value]> {
     return this.#own.entries();

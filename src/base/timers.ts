@@ -1,4 +1,4 @@
-import type { Instant } from "./units.js";
+import type { Instant, Millis } from "./units.js";
 
 /** What a timer runs; `now` is the instant the driver fed, at or after the one asked for. */
 export type TimerCallback = (now: Instant) => void;
@@ -9,6 +9,15 @@ export type TimerCallback = (now: Instant) => void;
  */
 export interface Timers {
   at(when: Instant, run: TimerCallback): void;
+}
+
+/** Calls `run` again and again, each time `interval` after the last call; first `interval` after `now`. */
+export function repeat(timers: Timers, now: Instant, interval: Millis, run: TimerCallback): void {
+  const again = (then: Instant): void => {
+    run(then);
+    timers.at(then + interval, again);
+  };
+  timers.at(now + interval, again);
 }
 
 interface Entry {

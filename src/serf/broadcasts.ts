@@ -2,8 +2,8 @@ import type { Bytes } from "../base/units.js";
 import { BroadcastQueue } from "../swim/broadcast-queue.js";
 import { copiedTo } from "../swim/scaling.js";
 import { packetRoom, userPartBytes } from "../swim/sender.js";
+import type { Ground } from "./ground.js";
 import type { Membership } from "./membership.js";
-import type { Ground } from "./surroundings.js";
 
 type Needs = Ground & { readonly membership: Membership };
 
@@ -36,7 +36,7 @@ export class Broadcasts {
     const { config } = parts;
     const { maxQueueDepth, timing } = config;
     const population = (): number =>
-      copiedTo({ known: parts.membership.size, here: parts.swim.aliveCount }, config);
+      copiedTo({ known: parts.membership.size, here: parts.swim.members.here }, config);
     const queue = (retransmitMult: number): BroadcastQueue => {
       const made = new BroadcastQueue({ retransmitMult, population, capacity: 2 * maxQueueDepth });
       made.onAdd = () => parts.swim.noteBroadcast();
@@ -78,30 +78,29 @@ export class Broadcasts {
    * Serf also queues what no packet can hold, and keeps it until the queue overflows.
    */
   add(kind: BroadcastKind, message: Bytes, finished?: () => void): void {
-    if (message.length > packetRoom(this.#parts.config) - userPartBytes) {
-      this.#parts.counters.unsendable += 1;
-      this.#parts.log.warn(
-        { kind, bytes: message.length },
-        "message too long for a packet not gossiped",
-      );
+    const { config, counters, log } = this.#parts;
+    if (message.length > packetRoom(config) - userPartBytes) {
+      counters.unsendable += 1;
+      log.warn({ kind, bytes: message.length }, "message too long for a packet not gossiped");
       finished?.();
       return;
     }
-    this.#queues[kind].add(message, finished === undefined ? {} : { finished });
+    this.#queues[kind].add(message, { finished });
   }
 
   /** Messages for a packet with `budget` bytes left, `overhead` counted for each. */
   take(overhead: number, budget: number): Bytes[] {
     const taken: Bytes[] = [];
     if (!this.waiting) return taken;
+    const { counters, meter } = this.#parts;
     let left = budget;
     for (const kind of broadcastKinds) {
       for (const message of this.#queues[kind].take(overhead, left)) {
         taken.push(message);
         left -= message.length + overhead;
-        this.#parts.counters.messagesSent += 1;
-        this.#parts.counters.messageBytesSent += message.length;
-        this.#parts.meter.sample("serf.msgs.sent", message.length);
+        counters.messagesSent += 1;
+        counters.messageBytesSent += message.length;
+        meter.sample("serf.msgs.sent", message.length);
       }
     }
     return taken;
@@ -109,15 +108,16 @@ export class Broadcasts {
 
   /** Warns of long queues and cuts those that are too long. */
   checkDepth(): void {
-    const { queueDepthWarning, maxQueueDepth } = this.#parts.config;
+    const { config, log, meter } = this.#parts;
+    const { queueDepthWarning, maxQueueDepth } = config;
     for (const kind of broadcastKinds) {
       const queue = this.#queues[kind];
       const depth = queue.length;
       const name = queueNames[kind];
-      this.#parts.meter.sample(`serf.queue.${name}`, depth);
-      if (depth >= queueDepthWarning) this.#parts.log.warn({}, `${name} queue depth: ${depth}`);
+      meter.sample(`serf.queue.${name}`, depth);
+      if (depth >= queueDepthWarning) log.warn({}, `${name} queue depth: ${depth}`);
       if (depth > maxQueueDepth) {
-        this.#parts.log.warn(
+        log.warn(
           {},
           `${name} queue depth (${depth}) exceeds limit (${maxQueueDepth}), dropping messages!`,
         );

@@ -1,43 +1,23 @@
-import type { Address } from "../base/address.js";
+import { type Address, sameAddress } from "../base/address.js";
 import { OperatorError } from "../base/errors.js";
-import type { Log } from "../base/log.js";
-import type { Bytes } from "../base/units.js";
+import type { Bytes, Instant } from "../base/units.js";
+import { askAtEach } from "../swim/asking.js";
+import { noBytes } from "../wire/plain-bytes.js";
 import { encodeSerfMessage } from "../wire/serf-codec.js";
 import type { ConflictMember, QueryMessage } from "../wire/serf-messages.js";
 import { decodeText } from "../wire/text.js";
 import type { Member, MemberStatus } from "./events.js";
-import type { KeyAnswers } from "./key-answers.js";
-import type { Membership } from "./membership.js";
+import { changeKeys, listKeys } from "./key-answers.js";
+import { encodeReply, type ReplyParts, sendResponse } from "./query-replies.js";
 
 /** Names that begin so belong to Serf itself; such queries are never delivered. */
 const internalPrefix = "_serf_";
 
-/** What an answer is made of. */
-export interface InternalKnowledge {
-  readonly self: string;
-  readonly membership: Membership;
-  readonly log: Log;
-  readonly keys: KeyAnswers;
-  /** Where a member is that asks for itself, if we hold it elsewhere and were wrong. */
-  readonly claimedAt: Address | undefined;
-  /** What a response may have, in bytes. */
-  readonly responseLimit: number;
-  /** True if a response with this payload is not longer than that. */
-  fits(payload: Bytes): boolean;
-}
+/** Looks at one time; any further claimant is answered with what we hold. */
+const maxLooks = 16;
 
-const statusNumbers: Readonly<Record<MemberStatus, number>> = {
-  none: 0,
-  alive: 1,
-  leaving: 2,
-  left: 3,
-  failed: 4,
-};
-
-/** True if it asks where we hold a member whose name two claim. */
-export function isConflictQuery(name: string): boolean {
-  return name === `${internalPrefix}conflict`;
-}
+/** In the order of their numbers on the wire. */
+const statuses: readonly MemberStatus[] = ["none", "alive", "leaving", "left", "failed"];
 
 export function isInternal(name: string): boolean {
   return name.startsWith(internalPrefix);
@@ -55,52 +35,81 @@ export function refuseInternal({ name, payload }: Pick<QueryMessage, "name" | "p
   throw new OperatorError(`Queries cannot contain the '${internalPrefix}' prefix`);
 }
 
-/** The payload of our answer to one of Serf's own queries; undefined if we have none. */
-export function answerInternalQuery(
-  query: QueryMessage,
-  knowledge: InternalKnowledge,
-): Bytes | undefined {
-  const { keys, log } = knowledge;
-  switch (query.name.slice(internalPrefix.length)) {
-    case "ping":
-      // The ack, which has been sent, is all that is asked for.
-      return undefined;
-    case "conflict":
-      return answerConflict(query, knowledge);
-    case "install-key":
-      return keys.change("install", query.payload);
-    case "use-key":
-      return keys.change("use", query.payload);
-    case "remove-key":
-      return keys.change("remove", query.payload);
-    case "list-keys":
-      return keys.list(knowledge.responseLimit, (answer) => knowledge.fits(answer));
-    default:
-      log.debug({ query: query.name }, "internal query left to others");
-      return undefined;
+/** Answers Serf's own queries. */
+export class InternalQueries {
+  readonly #parts: ReplyParts;
+  #looks = 0;
+
+  constructor(parts: ReplyParts) {
+    this.#parts = parts;
+  }
+
+  /** Of a ping, the ack is all that is asked for. */
+  answer(now: Instant, query: QueryMessage): void {
+    const parts = this.#parts;
+    const { config, log } = parts;
+    const respond = (answer: Bytes | undefined): void => {
+      const reason = answer && sendResponse(parts, query, answer);
+      if (reason) log.error({ query: query.name, reason }, "failed to answer internal query");
+    };
+    const fits = (answer: Bytes): boolean =>
+      encodeReply(parts, query, answer).length <= config.queryResponseSizeLimit;
+    const asked = query.name.slice(internalPrefix.length);
+    if (asked === "conflict") this.look(now, query, (at) => respond(this.#placeOf(query, at)));
+    else if (asked === "install-key") respond(changeKeys(parts, "install", query.payload));
+    else if (asked === "use-key") respond(changeKeys(parts, "use", query.payload));
+    else if (asked === "remove-key") respond(changeKeys(parts, "remove", query.payload));
+    else if (asked === "list-keys") respond(listKeys(parts, fits));
+    else if (asked !== "ping") log.debug({ query: query.name }, "internal query left to others");
+  }
+
+  /**
+   * A claimant that asks the members where they hold its name may be a stock agent that was killed and
+   * has returned elsewhere: if they answer with what they hold, it ends itself. So we look before we
+   * answer. If nobody is left where we hold it, and the claimant answers by the name, it is right.
+   * Then `answer` is called with where it is; with undefined if what we hold stands.
+   */
+  look(now: Instant, query: QueryMessage, answer: (claimedAt: Address | undefined) => void): void {
+    const { config, membership, swim } = this.#parts;
+    const name = decodeText(query.payload ?? noBytes);
+    const claimedAt = { ip: query.ip, port: query.port };
+    const held = membership.get(name);
+    const isClaimant = query.sourceNode === name && name !== config.name;
+    const isFree = config.inquires !== false && this.#looks < maxLooks;
+    if (!isClaimant || !isFree || held === undefined || sameAddress(held.address, claimedAt)) {
+      answer(undefined);
+      return;
+    }
+    this.#looks += 1;
+    const places = [held.address, claimedAt];
+    askAtEach(swim.asking, now, name, places, (then, [isHeldThere, isClaimedThere]) => {
+      this.#looks -= 1;
+      const isRight = isClaimedThere && !isHeldThere;
+      // We may not have heard yet what it says of itself.
+      if (isRight) swim.exchange(then, claimedAt);
+      answer(isRight ? claimedAt : undefined);
+    });
+  }
+
+  /** Where we believe the member to be whose name two claim; those two do not answer. */
+  #placeOf(query: QueryMessage, claimedAt: Address | undefined): Bytes | undefined {
+    const { config, log, membership } = this.#parts;
+    const name = decodeText(query.payload ?? noBytes);
+    if (name === config.name) return undefined;
+    log.debug({}, `Got conflict resolution query for '${name}'`);
+    const held = membership.get(name);
+    const member = held && conflictMember(held, claimedAt ?? held.address);
+    return encodeSerfMessage({ kind: "conflict-response", member });
   }
 }
 
-/** Where we believe the member to be whose name two claim; those two are asked by others. */
-function answerConflict(query: QueryMessage, knowledge: InternalKnowledge): Bytes | undefined {
-  const { claimedAt, self, membership, log } = knowledge;
-  const name = decodeText(query.payload ?? new Uint8Array(0));
-  if (name === self) return undefined;
-  log.debug({}, `Got conflict resolution query for '${name}'`);
-  const member = membership.get(name);
-  return encodeSerfMessage({
-    kind: "conflict-response",
-    member: member && conflictMember({ ...member, address: claimedAt ?? member.address }),
-  });
-}
-
-function conflictMember(member: Member): ConflictMember {
+function conflictMember(member: Member, { ip, port }: Address): ConflictMember {
   return {
     name: member.name,
-    ip: member.address.ip,
-    port: member.address.port,
+    ip,
+    port,
     tags: member.tags,
-    status: statusNumbers[member.status],
+    status: statuses.indexOf(member.status),
     protocolMin: member.protocol.min,
     protocolMax: member.protocol.max,
     protocolCur: member.protocol.current,

@@ -1,14 +1,12 @@
 import { OperatorError } from "../base/errors.js";
-import type { Log } from "../base/log.js";
 import type { Bytes, Instant } from "../base/units.js";
-import { DecodeError } from "../wire/errors.js";
+import { DecodeError, tryDecode } from "../wire/errors.js";
+import { noBytes } from "../wire/plain-bytes.js";
 import { decodeSerfMessage, encodeSerfMessage } from "../wire/serf-codec.js";
 import type { KeyResponse } from "../wire/serf-messages.js";
 import type { KeyChange } from "./key-answers.js";
 import type { SerfParts } from "./parts.js";
-import { plainQuestion, type Queries, type RunningQuery } from "./queries.js";
-
-type Needs = SerfParts & { readonly queries: Queries };
+import { plainQuestion } from "./queries.js";
 
 /** What can be done with the keys of the whole group at once. */
 export type KeyOperation = KeyChange | "list";
@@ -27,6 +25,8 @@ export interface KeyReport {
   readonly error: string | undefined;
 }
 
+type KeyAnswer = Pick<KeyResponse, "keys" | "message" | "result">;
+
 interface Job {
   readonly operation: KeyOperation;
   readonly key: Bytes;
@@ -39,16 +39,14 @@ const maxWaiting = 64;
 /** Different keys of which the owners are counted, far more than a group has. */
 const maxKeys = 1_024;
 
-/**
- * Asks the group to change or list its keys, one operation after the other as Serf does.
- */
+/** Asks the group to change or list its keys, one operation after the other as Serf does. */
 export class Keys {
-  readonly #parts: Needs;
+  readonly #parts: SerfParts;
   /** At most {@link maxWaiting}. */
   readonly #waiting: Job[] = [];
   #busy = false;
 
-  constructor(parts: Needs) {
+  constructor(parts: SerfParts) {
     this.#parts = parts;
   }
 
@@ -62,7 +60,7 @@ export class Keys {
     if (this.#waiting.length >= maxWaiting) {
       throw new OperatorError(`more than ${maxWaiting} key operations are waiting`);
     }
-    this.#waiting.push({ operation, key: key ?? new Uint8Array(0), done });
+    this.#waiting.push({ operation, key: key ?? noBytes, done });
     this.#next(now);
   }
 
@@ -71,100 +69,60 @@ export class Keys {
     const job = this.#waiting.shift();
     if (job === undefined) return;
     this.#busy = true;
-    this.#begin(now, job, (then, report) => {
+    askGroup(this.#parts, now, job, (then, report) => {
       this.#busy = false;
       job.done(report);
       this.#next(then);
     });
   }
+}
 
-  #begin(
-    now: Instant,
-    { operation, key }: Job,
-    settle: (now: Instant, report: KeyReport) => void,
-  ): void {
-    const { log, queries, swim } = this.#parts;
-    const tally = new Tally(swim.aliveCount, log);
-    const name = `_serf_${operation}-key${operation === "list" ? "s" : ""}`;
-    const question = plainQuestion(name, encodeSerfMessage({ kind: "key-request", key }));
-    try {
-      const query: RunningQuery = queries.start(now, question, {
-        handleAck: () => {},
-        handleResponse: (then, from, payload) => {
-          tally.add(from, payload);
-          if (tally.isComplete) query.end(then);
-        },
-        handleDone: (then) => settle(then, tally.report()),
-      });
-    } catch (thrown) {
-      if (!(thrown instanceof OperatorError)) throw thrown;
-      settle(now, { ...new Tally(0, log).report(), error: thrown.message });
+function askGroup(
+  { log, queries, swim }: SerfParts,
+  now: Instant,
+  { key, operation }: Job,
+  done: (now: Instant, report: KeyReport) => void,
+): void {
+  /** One for each response at most, which are bounded. */
+  const messages = new Map<string, string>();
+  const keys = new Map<string, number>();
+  const tally = { messages, keys, numNodes: swim.members.here, numResponses: 0, numErrors: 0 };
+  const count = (from: string, { keys: held, message, result }: KeyAnswer): void => {
+    tally.numResponses += 1;
+    if (!result) tally.numErrors += 1;
+    else if (message !== "") log.warn({ from, remark: message }, "keys listed with a remark");
+    if (!result || message !== "") messages.set(from, message);
+    for (const one of new Set(held)) {
+      if (keys.has(one) || keys.size < maxKeys) keys.set(one, (keys.get(one) ?? 0) + 1);
     }
+  };
+  const name = `_serf_${operation}-key${operation === "list" ? "s" : ""}`;
+  const question = plainQuestion(name, encodeSerfMessage({ kind: "key-request", key }));
+  try {
+    const query = queries.start(now, question, {
+      handleAck: () => {},
+      handleResponse: (then, from, payload) => {
+        count(from, answerIn(payload));
+        if (tally.numResponses === tally.numNodes) query.end(then);
+      },
+      handleDone: (then) => done(then, { ...tally, error: errorOf(tally) }),
+    });
+  } catch (thrown) {
+    if (!(thrown instanceof OperatorError)) throw thrown;
+    done(now, { ...tally, numNodes: 0, error: thrown.message });
   }
 }
 
-/** Counts the answers to one operation. */
-class Tally {
-  readonly #log: Log;
-  readonly #numNodes: number;
-  /** One for each response at most, which are bounded. */
-  readonly #messages = new Map<string, string>();
-  /** At most {@link maxKeys}. */
-  readonly #keys = new Map<string, number>();
-  #numResponses = 0;
-  #numErrors = 0;
+/** Serf also shows the bytes of what it cannot read; there may be keys among them. */
+function answerIn(payload: Bytes): KeyAnswer {
+  const failure = (message: string): KeyAnswer => ({ result: false, message, keys: undefined });
+  const answer = tryDecode(decodeSerfMessage, payload);
+  if (answer instanceof DecodeError) return failure("Failed to decode key query response");
+  return answer.kind === "key-response" ? answer : failure("Invalid key query response type");
+}
 
-  constructor(numNodes: number, log: Log) {
-    this.#numNodes = numNodes;
-    this.#log = log;
-  }
-
-  /** True once there is nothing left to wait for. */
-  get isComplete(): boolean {
-    return this.#numResponses === this.#numNodes;
-  }
-
-  add(from: string, payload: Bytes): void {
-    this.#numResponses += 1;
-    const response = this.#decode(payload);
-    if (typeof response === "string" || !response.result) {
-      this.#numErrors += 1;
-      this.#messages.set(from, typeof response === "string" ? response : response.message);
-    } else if (response.message !== "") {
-      this.#messages.set(from, response.message);
-      this.#log.warn({ from, remark: response.message }, "keys listed with a remark");
-    }
-    if (typeof response !== "string") this.#count(response.keys ?? []);
-  }
-
-  report(): KeyReport {
-    const numNodes = this.#numNodes;
-    const numResponses = this.#numResponses;
-    const numErrors = this.#numErrors;
-    let error: string | undefined;
-    if (numErrors > 0) error = `${numErrors}/${numNodes} nodes reported failure`;
-    else if (!this.isComplete) error = `${numResponses}/${numNodes} nodes reported success`;
-    const [messages, keys] = [this.#messages, this.#keys];
-    return { messages, keys, numNodes, numResponses, numErrors, error };
-  }
-
-  /** Serf also shows the bytes of what it cannot read; there may be keys among them. */
-  #decode(payload: Bytes): KeyResponse | string {
-    try {
-      const message = decodeSerfMessage(payload);
-      if (message.kind === "key-response") return message;
-      return "Invalid key query response type";
-    } catch (thrown) {
-      if (!(thrown instanceof DecodeError)) throw thrown;
-      return "Failed to decode key query response";
-    }
-  }
-
-  #count(keys: readonly string[]): void {
-    for (const key of new Set(keys)) {
-      const known = this.#keys.get(key);
-      if (known === undefined && this.#keys.size >= maxKeys) continue;
-      this.#keys.set(key, (known ?? 0) + 1);
-    }
-  }
+function errorOf({ numErrors, numNodes, numResponses }: Omit<KeyReport, "error">) {
+  if (numErrors > 0) return `${numErrors}/${numNodes} nodes reported failure`;
+  if (numResponses !== numNodes) return `${numResponses}/${numNodes} nodes reported success`;
+  return undefined;
 }

@@ -3,16 +3,9 @@ import { byName } from "../base/compare-texts.js";
 import { Overlay } from "../base/overlay.js";
 import type { Instant } from "../base/units.js";
 import { CoalesceWindow } from "./coalescer.js";
-import type { SerfCounters } from "./counters.js";
 import type { LastTold, Member, MemberEventKind, Presence, VersionRange } from "./events.js";
-import type { SnapshotRecorder } from "./snapshot-recorder.js";
-import type { Ground } from "./surroundings.js";
+import type { Ground } from "./ground.js";
 import { sameTags } from "./tags.js";
-
-type Needs = Ground & {
-  readonly recorder: SnapshotRecorder | undefined;
-  readonly reclaim: { meetOther(now: Instant): void };
-};
 
 /** What became of a member, as {@link Membership} sees it. */
 export interface MemberChange {
@@ -35,6 +28,15 @@ interface Seen {
   readonly went: Exclude<Presence, "here"> | undefined;
 }
 
+/** How each kind of change is counted, and what Serf calls it in the log. */
+const kinds = {
+  "member-join": { counter: "joins", logged: "EventMemberJoin" },
+  "member-update": { counter: "updates", logged: "EventMemberUpdate" },
+  "member-leave": { counter: "leaves", logged: "EventMemberLeave" },
+  "member-failed": { counter: "failures", logged: "EventMemberFailed" },
+  "member-reap": { counter: "reaps", logged: "EventMemberReap" },
+} as const;
+
 /**
  * Decides what is told of members: whether a change is a join or an update, who hears of it, and in which
  * order.
@@ -52,14 +54,16 @@ interface Seen {
  * compared with what is ({@link newsOf}).
  */
 export class MemberEvents {
-  readonly #parts: Needs;
+  /** When we first heard of another member. */
+  metOthersAt: Instant | undefined;
+  readonly #parts: Ground;
   readonly #window: CoalesceWindow;
   /** What was told of each member; one that was told to be forgotten is not in it. */
   readonly #told: Overlay<LastTold>;
   /** At most one for each member; emptied with every window. */
   readonly #seen = new Map<string, Seen>();
 
-  constructor(parts: Needs) {
+  constructor(parts: Ground) {
     this.#parts = parts;
     const { coalescePeriod: coalesce, quiescentPeriod: quiescent, stores } = parts.config;
     this.#told = stores?.told ?? new Overlay();
@@ -83,12 +87,12 @@ export class MemberEvents {
   }
 
   #tell(now: Instant, step: MemberChange): void {
-    const { config, coordinates, counters, log, reclaim, recorder } = this.#parts;
+    const { config, coordinates, counters, log, noteChange, recorder } = this.#parts;
     const { kind, member } = step;
-    counters[counterOf[kind]] += 1;
+    counters[kinds[kind].counter] += 1;
     log.info({}, logLine(step));
-    this.#parts.noteChange();
-    if (member.name !== config.name) reclaim.meetOther(now);
+    noteChange();
+    if (member.name !== config.name) this.metOthersAt ??= now;
     if (kind === "member-reap") coordinates.forget(member.name);
     recorder?.member(kind, member);
     this.#seen.set(member.name, follow(this.#seen.get(member.name), step));
@@ -225,25 +229,9 @@ function sameRange(one: VersionRange, other: VersionRange): boolean {
   return one.min === other.min && one.max === other.max && one.current === other.current;
 }
 
-const counterOf = {
-  "member-join": "joins",
-  "member-leave": "leaves",
-  "member-failed": "failures",
-  "member-update": "updates",
-  "member-reap": "reaps",
-} as const satisfies Record<MemberEventKind, keyof SerfCounters>;
-
-const logged = {
-  "member-join": "EventMemberJoin",
-  "member-leave": "EventMemberLeave",
-  "member-failed": "EventMemberFailed",
-  "member-update": "EventMemberUpdate",
-  "member-reap": "EventMemberReap",
-} as const satisfies Record<MemberEventKind, string>;
-
 /** As Serf logs it, for which scripts look. */
 function logLine({ forced = false, kind, member: { address, name } }: MemberChange): string {
   const isShort = kind === "member-update" || (kind === "member-reap" && !forced);
   const who = isShort ? name : `${name} ${formatIp(address.ip)}`;
-  return `${logged[kind]}${forced ? " (forced)" : ""}: ${who}`;
+  return `${kinds[kind].logged}${forced ? " (forced)" : ""}: ${who}`;
 }

@@ -18,7 +18,7 @@ export interface MembershipRecord {
   statusLtime: LamportTime;
   /** When it failed or left; undefined while it is here. */
   goneAt: Instant | undefined;
-  /** That it left, as others say whom SWIM can only prove right or wrong; undefined if nobody does. */
+  /** Others say that it left, and SWIM will prove them right or wrong; undefined if none does. */
   rumour: LeaveRumour | undefined;
   /** True while a timer waits to forget it. */
   pruning: boolean;

@@ -4,10 +4,10 @@ import type { SwimMember } from "../swim/member.js";
 import type { PreparedEntries } from "../swim/member-store.js";
 import type { JoinIntent, LamportTime, LeaveIntent } from "../wire/serf-messages.js";
 import type { Member, MemberStatus } from "./events.js";
+import type { Ground } from "./ground.js";
 import { IntentBuffer } from "./intents.js";
 import type { MemberEvents } from "./member-events.js";
 import { type LeaveRumour, type MembershipRecord, memberOf } from "./membership-record.js";
-import type { Ground } from "./surroundings.js";
 
 type Needs = Ground & { readonly memberEvents: MemberEvents };
 
@@ -22,7 +22,7 @@ const defaultCapacity = 131_072;
 
 /**
  * All members that we know of, with what became of them: SWIM says who is there, intents say whether
- * those who go do so on purpose.
+ * a member goes on purpose.
  */
 export class Membership {
   /** What a push/pull says of Lamport times, at hand as bytes; undefined if it is made member by member. */
@@ -50,6 +50,11 @@ export class Membership {
     return this.#records.size;
   }
 
+  /** Members that have neither failed nor left, ourselves included. */
+  get here(): number {
+    return this.#records.size - this.#failed.size - this.#left.size;
+  }
+
   /** Intents of members that were not met yet. */
   get bufferedIntents(): number {
     return this.#intents.size;
@@ -63,7 +68,7 @@ export class Membership {
     return this.#left;
   }
 
-  /** Those who said that they leave, or of whom others did, and whom SWIM holds for here. */
+  /** Members that are said to leave, by themselves or by others, and are still here for SWIM. */
   get leaving(): ReadonlyMap<string, MembershipRecord> {
     return this.#leaving;
   }
@@ -89,9 +94,9 @@ export class Membership {
     return false;
   }
 
-  /** True if a member other than us is here, and be it about to leave. */
+  /** True if a member other than us is here, even one that is about to leave. */
   hasOthersHere(): boolean {
-    return this.#records.size - this.#failed.size - this.#left.size > 1;
+    return this.here > 1;
   }
 
   /** SWIM has met `peer`, or met it again. */
@@ -106,26 +111,21 @@ export class Membership {
   handleLeave(now: Instant, peer: SwimMember): void {
     const record = this.#own(peer.name);
     if (record === undefined) return;
-    switch (record.member.status) {
-      case "leaving":
-        record.goneAt = now;
-        this.#leave(now, record);
-        break;
-      case "alive":
-        record.goneAt = now;
-        if (record.rumour?.incarnation === peer.incarnation) {
-          record.statusLtime = Math.max(record.statusLtime, record.rumour.ltime);
-          this.#leave(now, record);
-          break;
-        }
-        this.#setStatus(record, "failed");
-        this.#parts.memberEvents.handle(now, { kind: "member-failed", member: record.member });
-        break;
-      default:
-        this.#parts.log.warn(
-          { member: peer.name, status: record.member.status },
-          "a member that is gone went once more",
-        );
+    const { log, memberEvents } = this.#parts;
+    const { status } = record.member;
+    if (status !== "alive" && status !== "leaving") {
+      log.warn({ member: peer.name, status }, "a member that is gone went once more");
+      return;
+    }
+    record.goneAt = now;
+    if (status === "leaving") {
+      this.#leave(now, record);
+    } else if (record.rumour?.incarnation === peer.incarnation) {
+      record.statusLtime = Math.max(record.statusLtime, record.rumour.ltime);
+      this.#leave(now, record);
+    } else {
+      this.#setStatus(record, "failed");
+      memberEvents.handle(now, { kind: "member-failed", member: record.member });
     }
   }
 
@@ -151,7 +151,7 @@ export class Membership {
     if (isOurs && intent.ltime === known.statusLtime && intent.ltime > 0) return "refute";
     if (intent.ltime <= known.statusLtime) return "ignore";
     if (isOurs) return "refute";
-    const record = this.#copied(known);
+    const record = this.#records.writable(intent.node, known);
     record.statusLtime = intent.ltime;
     if (record.member.status === "alive") {
       this.#setStatus(record, "leaving");
@@ -163,7 +163,7 @@ export class Membership {
   }
 
   /**
-   * Others hold a member that is here, and that SWIM suspects, for one that left at `ltime`. If it goes
+   * Others say that a member left at `ltime` that is here, and that SWIM suspects. If it goes
    * under this incarnation it has left; if it refutes, it has come back and they have missed it.
    */
   noteLeave(name: string, rumour: LeaveRumour): void {
@@ -177,7 +177,7 @@ export class Membership {
     const known = this.#records.get(intent.node);
     if (known === undefined) return this.#intents.add(now, intent.node, intent);
     if (intent.ltime <= known.statusLtime) return false;
-    const record = this.#copied(known);
+    const record = this.#records.writable(intent.node, known);
     record.statusLtime = intent.ltime;
     if (record.member.status === "leaving") {
       this.#setStatus(record, "alive");
@@ -230,7 +230,7 @@ export class Membership {
     return record;
   }
 
-  /** Forgets who left longest ago, or else failed longest ago; false if all are here. */
+  /** Forgets the member that left longest ago, or else failed longest ago; false if all are here. */
   #makeRoom(now: Instant): boolean {
     const [oldest] = this.#left.size > 0 ? this.#left.values() : this.#failed.values();
     if (oldest === undefined) return false;
@@ -288,15 +288,6 @@ export class Membership {
   /** The record of a known member to write to. */
   #own(name: string): MembershipRecord | undefined {
     const known = this.#records.get(name);
-    return known && this.#copied(known);
-  }
-
-  #copied(known: MembershipRecord): MembershipRecord {
-    const { name } = known.member;
-    const own = this.#records.own(name);
-    if (own !== undefined) return own;
-    const record = { ...known };
-    this.#records.set(name, record);
-    return record;
+    return known && this.#records.writable(name, known);
   }
 }

@@ -1,19 +1,35 @@
-import { formatAddress } from "../base/address.js";
-import { type Instant, type Millis, minutes, seconds } from "../base/units.js";
-import type { NamePoll } from "./name-poll.js";
-import {
-  type Claimants,
-  countVotes,
-  judgeVotes,
-  majorityOf,
-  type Opinion,
-  type VoteVerdict,
-  winsTie,
-} from "./name-poll.js";
+import { type Address, formatAddress, sameAddress } from "../base/address.js";
+import { OperatorError } from "../base/errors.js";
+import type { Log } from "../base/log.js";
+import { type Bytes, type Instant, type Millis, minutes, seconds } from "../base/units.js";
+import { DecodeError, tryDecode } from "../wire/errors.js";
+import { decodeSerfMessage } from "../wire/serf-codec.js";
+import { encodeText } from "../wire/text.js";
 import type { SerfParts } from "./parts.js";
+import { plainQuestion, type RunningQuery } from "./queries.js";
 import type { KnownRival } from "./rivals.js";
 
-type Needs = SerfParts & { readonly namePoll: NamePoll };
+/** Where one member believes us to be; undefined if it does not know us. */
+export interface Opinion {
+  readonly from: string;
+  readonly address: Address | undefined;
+}
+
+/** The two that answer by one name. */
+interface Claimants {
+  readonly ours: Address;
+  readonly theirs: Address;
+}
+
+interface Votes {
+  /** All that answered, also those who know nothing. */
+  readonly responses: number;
+  readonly ours: number;
+  readonly theirs: number;
+}
+
+/** `tie`: neither has more votes than the other, and we did not join the other's group. */
+type VoteVerdict = "stay" | "stop" | "tie";
 
 /** A rival that stays is told of again after this. */
 const quietTime: Millis = minutes(1);
@@ -38,10 +54,10 @@ interface Contest {
  * ends itself.
  */
 export class NameContest {
-  readonly #parts: Needs;
+  readonly #parts: SerfParts;
   #contest: Contest | undefined;
 
-  constructor(parts: Needs) {
+  constructor(parts: SerfParts) {
     this.#parts = parts;
   }
 
@@ -57,7 +73,7 @@ export class NameContest {
     counters.conflicts += 1;
     rival.quietUntil = now + quietTime;
     rival.silentAt = undefined;
-    const own = swim.ownName.address;
+    const own = swim.local.address;
     const [ours, theirs] = [own, address].map(formatAddress);
     const enabled = config.nameResolution;
     log.error(
@@ -72,7 +88,7 @@ export class NameContest {
 
   #vote(now: Instant, contest: Contest): void {
     this.#contest = contest;
-    this.#parts.namePoll.start(now, (then, opinions) => this.#handleVotes(then, contest, opinions));
+    pollMembers(this.#parts, now, (then, opinions) => this.#handleVotes(then, contest, opinions));
   }
 
   #handleVotes(now: Instant, contest: Contest, opinions: readonly Opinion[]): void {
@@ -105,21 +121,21 @@ export class NameContest {
   }
 
   #lose({ claimants }: Contest, count: string): void {
-    const { config, log, staying, stop } = this.#parts;
+    const { config, log, own, staying } = this.#parts;
     this.#contest = undefined;
     if (!staying()) return;
     log.warn({}, `minority in name conflict resolution, quitting ${count}`);
     const theirs = formatAddress(claimants.theirs);
-    stop(
-      `the name '${config.name}' is in use by another node at ${theirs}, which the others hold for the right one ${count}`,
-    );
+    const reason = `the name '${config.name}' is in use by another node at ${theirs}, which the others hold for the right one ${count}`;
+    own.stopped = true;
+    own.outbox.push({ kind: "stop", reason });
   }
 
   /** Goes on with `run` if the rival still answers after `wait`. */
   #later(now: Instant, wait: Millis, contest: Contest, run: (now: Instant) => void): void {
     const { swim, timers } = this.#parts;
     timers.at(now + wait, (then) => {
-      swim.ownName.ask(then, contest.claimants.theirs, this.#patience, (end, answered) => {
+      swim.asking.ask(then, swim.local.name, contest.claimants.theirs, (end, answered) => {
         if (answered) {
           run(end);
           return;
@@ -131,7 +147,7 @@ export class NameContest {
   }
 
   /**
-   * Who lost may not have heard of us: those who believe it pass nothing on that we say. That it is of our
+   * The loser may not have heard of us: members that believe it pass nothing on that we say. That it is of our
    * group is known from the members that hold our name there.
    */
   #tell(now: Instant, { claimants }: Contest, believers: number): void {
@@ -145,14 +161,83 @@ export class NameContest {
     const { staying, swim, timers } = this.#parts;
     timers.at(now + watchInterval, (then) => {
       if (!staying() || this.#contest !== undefined) return;
-      swim.ownName.ask(then, contest.claimants.theirs, this.#patience, (end, answered) => {
+      swim.asking.ask(then, swim.local.name, contest.claimants.theirs, (end, answered) => {
         if (answered) this.#watch(end, contest, left - 1);
         else contest.won(end);
       });
     });
   }
+}
 
-  get #patience(): Millis {
-    return this.#parts.config.timing.gossipInterval;
+/**
+ * Asks all members where they believe us to be; a member with our name does not answer.
+ *
+ * `done` is called once: at the deadline of a query, or when `each`, which sees every answer and how
+ * many have come, ended it.
+ */
+export function pollMembers(
+  parts: SerfParts,
+  now: Instant,
+  done: (now: Instant, opinions: readonly Opinion[]) => void,
+  each: (now: Instant, opinion: Opinion, running: RunningQuery, count: number) => void = () => {},
+): void {
+  const { config, log, queries } = parts;
+  /** One for each member that may answer; {@link Queries} sees to that. */
+  const opinions: Opinion[] = [];
+  const question = plainQuestion("_serf_conflict", encodeText(config.name));
+  try {
+    const running = queries.start(now, question, {
+      handleAck: () => {},
+      handleResponse: (then, from, payload) => {
+        const opinion = opinionIn(log, from, payload);
+        if (opinion === undefined) return;
+        opinions.push(opinion);
+        each(then, opinion, running, opinions.length);
+      },
+      handleDone: (then) => done(then, opinions),
+    });
+  } catch (thrown) {
+    if (!(thrown instanceof OperatorError)) throw thrown;
+    log.error({ reason: thrown.message }, "members cannot be asked where they hold us");
+    done(now, []);
   }
+}
+
+function opinionIn(log: Log, from: string, payload: Bytes): Opinion | undefined {
+  const answer = tryDecode(decodeSerfMessage, payload);
+  if (answer instanceof DecodeError) {
+    log.error({ from, reason: answer.message }, "undecodable answer to a conflict query");
+    return undefined;
+  }
+  if (answer.kind !== "conflict-response") return undefined;
+  const { member } = answer;
+  return { from, address: member && { ip: member.ip, port: member.port } };
+}
+
+export function countVotes(opinions: readonly Opinion[], { ours, theirs }: Claimants): Votes {
+  const votesFor = (claimant: Address): number =>
+    opinions.filter(({ address }) => address !== undefined && sameAddress(address, claimant))
+      .length;
+  return { responses: opinions.length, ours: votesFor(ours), theirs: votesFor(theirs) };
+}
+
+/**
+ * Whether we keep a name that another one answers by as well: with the majority of all answers. Without any
+ * answer both of Serf's claimants end; here only the `younger` does, the one that met the other by joining
+ * its group: a member that takes a name cannot end the one that had it.
+ */
+export function judgeVotes({ ours, responses, theirs }: Votes, younger: boolean): VoteVerdict {
+  if (ours >= majorityOf(responses)) return "stay";
+  if (younger) return "stop";
+  if (responses === 0) return "stay";
+  return ours === theirs ? "tie" : "stop";
+}
+
+function majorityOf(responses: number): number {
+  return Math.floor(responses / 2) + 1;
+}
+
+/** True if we stay when the tie does not go away; any rule would do that both claimants apply alike. */
+export function winsTie({ ours, theirs }: Claimants): boolean {
+  return formatAddress(ours) <= formatAddress(theirs);
 }

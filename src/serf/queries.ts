@@ -9,10 +9,11 @@ import {
   type QueryMessage,
   type QueryResponse,
 } from "../wire/serf-messages.js";
-import type { SerfParts } from "./parts.js";
+import type { Broadcasts } from "./broadcasts.js";
+import type { Ground } from "./ground.js";
 import type { QueryInbox } from "./query-inbox.js";
 
-type Needs = SerfParts & { readonly inbox: QueryInbox };
+type Needs = Ground & { readonly broadcasts: Broadcasts; readonly inbox: QueryInbox };
 
 /** A question to the group. */
 export interface QueryQuestion {
@@ -43,7 +44,7 @@ export function plainQuestion(name: string, payload: Bytes): QueryQuestion {
   };
 }
 
-/** Who hears the answers; called while a packet or a timer is handled. */
+/** Hears the answers; called while a packet or a timer is handled. */
 export interface QueryListener {
   /** At most once for each `from`. */
   handleAck(now: Instant, from: string): void;
@@ -70,7 +71,7 @@ const firstProtocolWithQueries = 4;
 const maxRunning = 4_096;
 
 /**
- * Who may answer one query besides those that were here when it was asked: members that join
+ * How many may answer one query besides those that were here when it was asked: members that join
  * meanwhile. Answers beyond come from nobody real.
  */
 const latecomers = 128;
@@ -79,46 +80,17 @@ const latecomers = 128;
 const idBound = 2 ** 31;
 
 /** Collects the answers to one query: one ack and one response of each sender. */
-class Collector implements RunningQuery {
+interface Collector extends RunningQuery {
   readonly ltime: LamportTime;
-  readonly deadline: Instant;
   readonly wantsAcks: boolean;
   readonly listener: QueryListener;
   /** Each at most {@link capacity}. */
-  readonly acks = new Set<string>();
-  readonly responses = new Set<string>();
+  readonly acks: Set<string>;
+  readonly responses: Set<string>;
   readonly capacity: number;
-  readonly #onEnd: () => void;
-  #open = true;
-
-  constructor(
-    query: { readonly ltime: LamportTime; readonly deadline: Instant; readonly wantsAcks: boolean },
-    listener: QueryListener,
-    capacity: number,
-    onEnd: () => void,
-  ) {
-    this.ltime = query.ltime;
-    this.deadline = query.deadline;
-    this.wantsAcks = query.wantsAcks;
-    this.listener = listener;
-    this.capacity = capacity;
-    this.#onEnd = onEnd;
-  }
-
-  end(now: Instant): void {
-    if (!this.#open) return;
-    this.#open = false;
-    // The timer holds on to us until the deadline.
-    this.acks.clear();
-    this.responses.clear();
-    this.#onEnd();
-    this.listener.handleDone(now);
-  }
 }
 
-/**
- * Queries of ours: each is gossiped, and its answers are collected until its deadline.
- */
+/** Queries of ours: each is gossiped, and its answers are collected until its deadline. */
 export class Queries {
   readonly #parts: Needs;
   /**
@@ -142,7 +114,7 @@ export class Queries {
    * that has no queries.
    */
   start(now: Instant, question: QueryQuestion, listener: QueryListener): RunningQuery {
-    const { broadcasts, clocks, config, inbox, swim, timers } = this.#parts;
+    const { broadcasts, config, inbox, swim, timers } = this.#parts;
     if (config.delegateVersion < firstProtocolWithQueries) {
       throw new OperatorError("Feature not supported");
     }
@@ -154,13 +126,24 @@ export class Queries {
       throw new OperatorError(`more than ${maxRunning} queries are running`);
     }
     const deadline = now + message.timeout;
-    const { id } = message;
-    const collector = new Collector(
-      { ltime: clocks.query.time, deadline, wantsAcks: question.requestAck },
+    const { id, ltime } = message;
+    const collector: Collector = {
+      ltime,
+      deadline,
+      wantsAcks: question.requestAck,
       listener,
-      swim.aliveCount + latecomers,
-      () => this.#running.delete(id),
-    );
+      acks: new Set(),
+      responses: new Set(),
+      capacity: swim.members.here + latecomers,
+      end: (then) => {
+        if (this.#running.get(id) !== collector) return;
+        this.#running.delete(id);
+        // The timer holds on to the collector until the deadline.
+        collector.acks.clear();
+        collector.responses.clear();
+        listener.handleDone(then);
+      },
+    };
     this.#running.set(id, collector);
     timers.at(deadline, (then) => collector.end(then));
     inbox.handle(now, message);
@@ -170,7 +153,7 @@ export class Queries {
 
   /** Takes in an ack or a response; what belongs to no running query of ours is dropped. */
   handleReply(now: Instant, reply: QueryResponse): void {
-    const { log } = this.#parts;
+    const { counters, log } = this.#parts;
     const { from, id, ltime } = reply;
     const collector = this.#running.get(id);
     if (collector === undefined || collector.ltime !== ltime) {
@@ -179,46 +162,25 @@ export class Queries {
     }
     // The timer may be late: what comes now is too late as well.
     if (now > collector.deadline) return;
-    if ((reply.flags & flagAck) !== 0) this.#handleAck(now, collector, from);
-    else this.#handleResponse(now, collector, reply);
-  }
-
-  #handleAck(now: Instant, collector: Collector, from: string): void {
-    const { counters } = this.#parts;
-    if (!collector.wantsAcks) return;
-    if (collector.acks.has(from)) {
-      counters.duplicateQueryAcks += 1;
-      return;
+    const isAck = (reply.flags & flagAck) !== 0;
+    if (isAck && !collector.wantsAcks) return;
+    const senders = isAck ? collector.acks : collector.responses;
+    if (senders.has(from)) {
+      counters[isAck ? "duplicateQueryAcks" : "duplicateQueryResponses"] += 1;
+    } else if (senders.size >= collector.capacity) {
+      counters.overflows += 1;
+      log.warn({ from }, "more answers to a query than members dropped");
+    } else {
+      senders.add(from);
+      counters[isAck ? "queryAcks" : "queryResponses"] += 1;
+      if (isAck) collector.listener.handleAck(now, from);
+      else collector.listener.handleResponse(now, from, Uint8Array.from(reply.payload ?? []));
     }
-    if (!this.#note(collector.acks, collector, from)) return;
-    counters.queryAcks += 1;
-    collector.listener.handleAck(now, from);
-  }
-
-  #handleResponse(now: Instant, collector: Collector, { from, payload }: QueryResponse): void {
-    const { counters } = this.#parts;
-    if (collector.responses.has(from)) {
-      counters.duplicateQueryResponses += 1;
-      return;
-    }
-    if (!this.#note(collector.responses, collector, from)) return;
-    counters.queryResponses += 1;
-    collector.listener.handleResponse(now, from, Uint8Array.from(payload ?? []));
-  }
-
-  #note(senders: Set<string>, collector: Collector, from: string): boolean {
-    if (senders.size >= collector.capacity) {
-      this.#parts.counters.overflows += 1;
-      this.#parts.log.warn({ from }, "more answers to a query than members dropped");
-      return false;
-    }
-    senders.add(from);
-    return true;
   }
 
   #messageOf(question: QueryQuestion): QueryMessage {
     const { clocks, config, swim } = this.#parts;
-    const { ip, port } = swim.ownName.address;
+    const { ip, port } = swim.local.address;
     return {
       kind: "query",
       ltime: clocks.query.time,
@@ -244,7 +206,7 @@ export class Queries {
   #timeoutOf({ timeout }: QueryQuestion): Millis {
     if (timeout !== undefined && timeout > 0) return timeout;
     const { config, swim } = this.#parts;
-    return queryTimeout(config.timing.gossipInterval, timeoutMult, swim.aliveCount);
+    return queryTimeout(config.timing.gossipInterval, timeoutMult, swim.members.here);
   }
 }
 

@@ -1,31 +1,22 @@
-import type { Address } from "../base/address.js";
 import { OperatorError } from "../base/errors.js";
 import type { Bytes, Instant } from "../base/units.js";
-import { encodeSerfMessage } from "../wire/serf-codec.js";
-import {
-  flagAck,
-  flagNoBroadcast,
-  type LamportTime,
-  type QueryMessage,
-} from "../wire/serf-messages.js";
-import type { ConflictLook } from "./conflict-look.js";
-import { answerInternalQuery, isConflictQuery, isInternal } from "./internal-queries.js";
-import type { KeyAnswers } from "./key-answers.js";
-import type { SerfParts } from "./parts.js";
-import type { QueryOrigin, QueryReplies } from "./query-replies.js";
-import { RecentTimes } from "./recent-times.js";
-
-type Needs = SerfParts & {
-  readonly conflictLook: ConflictLook;
-  readonly keyAnswers: KeyAnswers;
-  readonly replies: QueryReplies;
-};
+import { DecodeError, tryDecode } from "../wire/errors.js";
+import { decodeFilter } from "../wire/serf-codec.js";
+import { flagAck, flagNoBroadcast, type QueryMessage } from "../wire/serf-messages.js";
+import type { Ground } from "./ground.js";
+import { InternalQueries, isInternal } from "./internal-queries.js";
+import { expressionCost, PatternCache } from "./pattern.js";
+import { type QueryOrigin, type ReplyParts, sendAck, sendResponse } from "./query-replies.js";
+import { noteDropped, RecentTimes } from "./recent-times.js";
 
 /** Queries of which the ids are remembered, all Lamport times together. */
 const maxRemembered = 65_536;
 
 /** Queries that wait for an answer of ours; beyond, the one that came first cannot be answered any more. */
 const maxOpen = 1_024;
+
+/** What all expressions of one query together may cost, see {@link expressionCost}. */
+const maxQueryCost = 4_096;
 
 /** A query that was delivered and may be answered. */
 interface OpenQuery {
@@ -36,20 +27,18 @@ interface OpenQuery {
 
 /** Queries of others: each is acked, delivered and passed on once. */
 export class QueryInbox {
-  readonly #parts: Needs;
-  readonly #recent: RecentTimes<undefined>;
+  readonly #parts: ReplyParts;
+  readonly recent: RecentTimes<undefined>;
+  readonly #internal: InternalQueries;
+  readonly #patterns = new PatternCache();
   /** At most {@link maxOpen}; those past their deadline go when the next one comes. */
   readonly #open = new Map<number, OpenQuery>();
   #lastId = 0;
 
-  constructor(parts: Needs) {
+  constructor(parts: ReplyParts) {
     this.#parts = parts;
-    this.#recent = new RecentTimes(parts.clocks.query, parts.config.queryBuffer, maxRemembered);
-  }
-
-  /** Queries that are not taken in twice. */
-  get remembered(): number {
-    return this.#recent.weight;
+    this.#internal = new InternalQueries(parts);
+    this.recent = new RecentTimes(parts.clocks.query, parts.config.queryBuffer, maxRemembered);
   }
 
   /** Queries that may still be answered, or could until a while ago. */
@@ -59,105 +48,41 @@ export class QueryInbox {
 
   /** Takes in a query; true if it is new and others should hear of it, also if we are not meant. */
   handle(now: Instant, message: QueryMessage): boolean {
+    const { clocks, counters, log, meter } = this.#parts;
     if (message.filters?.some((filter) => filter.length === 0)) {
       // A stock member dies of an empty filter: it has not passed this on, and nor do we.
-      this.#parts.counters.undecodable += 1;
-      this.#parts.log.warn({ from: message.sourceNode }, "query with an empty filter dropped");
+      counters.undecodable += 1;
+      log.warn({ from: message.sourceNode }, "query with an empty filter dropped");
       return false;
     }
-    this.#parts.clocks.query.witness(message.ltime);
-    if (!this.#isNew(message)) return false;
-    this.#parts.counters.queries += 1;
-    this.#parts.meter.count(`serf.queries.${message.name}`);
-    if (this.#parts.queryFilters.match(message.filters ?? [])) this.#accept(now, message);
+    clocks.query.witness(message.ltime);
+    const novelty = this.recent.add(message.ltime, String(message.id), 1, undefined);
+    if (novelty !== "new") {
+      noteDropped(this.#parts, "query", message, novelty);
+      return false;
+    }
+    counters.queries += 1;
+    meter.count(`serf.queries.${message.name}`);
+    if (matchesFilters(this.#parts, this.#patterns, message.filters)) this.#accept(now, message);
     return (message.flags & flagNoBroadcast) === 0;
-  }
-
-  /** Whatever was asked before `ltime` is not delivered. */
-  ignoreBefore(ltime: LamportTime): void {
-    this.#recent.ignoreBefore(ltime);
   }
 
   /** Answers a delivered query. Throws {@link OperatorError} if that is not possible (any more). */
   respond(now: Instant, id: number, payload: Bytes): void {
     const query = this.#open.get(id);
     if (query === undefined) throw new OperatorError("No pending queries matching ID");
-    const response = this.#encodeResponse(query.origin, payload);
-    if (query.answered) refuse("response already sent");
-    if (now > query.deadline) refuse("response is past the deadline");
+    const lateness = now > query.deadline ? "response is past the deadline" : undefined;
+    const obstacle = query.answered ? "response already sent" : lateness;
+    const failure = sendResponse(this.#parts, query.origin, payload, obstacle);
+    if (failure !== undefined) throw new OperatorError(failure);
     query.answered = true;
-    this.#parts.replies.send(query.origin, response);
-    this.#parts.counters.responsesSent += 1;
-  }
-
-  #isNew({ ltime, id, name }: QueryMessage): boolean {
-    const { clocks, counters, log } = this.#parts;
-    switch (this.#recent.add(ltime, String(id), 1, undefined)) {
-      case "new":
-        return true;
-      case "old":
-        counters.tooOld += 1;
-        log.warn(
-          {},
-          `received old query ${name} from time ${ltime} (current: ${clocks.query.time})`,
-        );
-        return false;
-      case "full":
-        counters.overflows += 1;
-        log.warn({ query: name, ltime }, "no room to remember a query");
-        return false;
-      case "duplicate":
-        counters.duplicates += 1;
-        return false;
-      case "ignored":
-        return false;
-    }
   }
 
   #accept(now: Instant, message: QueryMessage): void {
-    this.#parts.recorder?.query(message.ltime);
-    if ((message.flags & flagAck) !== 0) this.#ack(message);
-    if (isConflictQuery(message.name)) {
-      const { conflictLook } = this.#parts;
-      conflictLook.look(now, message, (claimedAt) => this.#answerInternally(message, claimedAt));
-    } else if (isInternal(message.name)) this.#answerInternally(message, undefined);
+    this.#parts.recorder?.witness("query-clock", message.ltime);
+    if ((message.flags & flagAck) !== 0) sendAck(this.#parts, message);
+    if (isInternal(message.name)) this.#internal.answer(now, message);
     else this.#deliver(now, message);
-  }
-
-  #ack(message: QueryMessage): void {
-    const { config, counters, replies } = this.#parts;
-    const { ltime, id } = message;
-    const ack = encodeSerfMessage({
-      kind: "query-response",
-      ltime,
-      id,
-      from: config.name,
-      flags: flagAck,
-      payload: undefined,
-    });
-    replies.send(message, ack);
-    counters.acksSent += 1;
-  }
-
-  #answerInternally(message: QueryMessage, claimedAt: Address | undefined): void {
-    const { config, counters, keyAnswers: keys, log, membership, replies } = this.#parts;
-    const answer = answerInternalQuery(message, {
-      self: config.name,
-      membership,
-      log,
-      keys,
-      claimedAt,
-      responseLimit: config.queryResponseSizeLimit,
-      fits: (payload) => this.#isShort(this.#responseTo(message, payload)),
-    });
-    if (answer === undefined) return;
-    try {
-      replies.send(message, this.#encodeResponse(message, answer));
-      counters.responsesSent += 1;
-    } catch (thrown) {
-      if (!(thrown instanceof OperatorError)) throw thrown;
-      log.error({ query: message.name, reason: thrown.message }, "failed to answer internal query");
-    }
   }
 
   #deliver(now: Instant, message: QueryMessage): void {
@@ -181,28 +106,35 @@ export class QueryInbox {
       if (query.deadline < now || this.#open.size >= maxOpen) this.#open.delete(id);
     }
   }
-
-  #encodeResponse(query: QueryOrigin, payload: Bytes): Bytes {
-    const response = this.#responseTo(query, payload);
-    if (!this.#isShort(response)) {
-      refuse(`response exceeds limit of ${this.#parts.config.queryResponseSizeLimit} bytes`);
-    }
-    return response;
-  }
-
-  #responseTo({ ltime, id }: QueryOrigin, payload: Bytes): Bytes {
-    const from = this.#parts.config.name;
-    return encodeSerfMessage({ kind: "query-response", ltime, id, from, flags: 0, payload });
-  }
-
-  #isShort(response: Bytes): boolean {
-    return response.length <= this.#parts.config.queryResponseSizeLimit;
-  }
 }
 
-/** Serf words the failure of every response so, whatever the query. */
-function refuse(reason: string): never {
-  throw new OperatorError(`failed to respond to key query: ${reason}`);
+/**
+ * True if a query is meant for us: all its filters match. A filter that cannot be read, or an expression that
+ * is invalid or too large, matches no member.
+ */
+export function matchesFilters(
+  { config, log, own }: Ground,
+  patterns: PatternCache,
+  filters: readonly Bytes[] = [],
+): boolean {
+  let cost = 0;
+  return filters.every((bytes) => {
+    const filter = tryDecode(decodeFilter, bytes);
+    if (filter instanceof DecodeError) {
+      log.warn({ reason: filter.message }, "failed to decode a query filter");
+      return false;
+    }
+    if (filter.kind === "nodes") return filter.nodes.includes(config.name);
+    cost += expressionCost(filter.expr);
+    if (cost > maxQueryCost) {
+      log.warn({ cost }, "query filters too large to evaluate");
+      return false;
+    }
+    const pattern = patterns.compile(filter.expr);
+    if (pattern !== undefined) return pattern.test(own.tags.get(filter.tag) ?? "");
+    log.warn({}, `failed to compile filter regex (${filter.expr.slice(0, 256)})`);
+    return false;
+  });
 }
 
 /** What may be kept of a query when the packet it came in is gone. */

@@ -1,4 +1,5 @@
-import type { LamportTime } from "../wire/serf-messages.js";
+import type { LamportTime, QueryMessage, UserEventMessage } from "../wire/serf-messages.js";
+import type { Ground } from "./ground.js";
 import type { LamportClock } from "./lamport.js";
 
 /** Everything of one Lamport time, by what tells one thing from the other. */
@@ -114,12 +115,27 @@ export class RecentTimes<T> {
     const present = this.#slots[index];
     if (present !== undefined) return present;
     const slot = { ltime, entries: new Map<string, T>(), weight: 0 };
-    if (this.#slots.length === 0) this.#slots = this.#emptyRing();
+    if (this.#slots.length === 0) this.#slots = new Array(this.#length).fill(undefined);
     this.#slots[index] = slot;
     return slot;
   }
+}
 
-  #emptyRing(): (WeighedSlot<T> | undefined)[] {
-    return new Array<WeighedSlot<T> | undefined>(this.#length).fill(undefined);
+/** Counts and logs why a user event or a query is not taken in. */
+export function noteDropped(
+  { clocks, counters, log }: Ground,
+  kind: "event" | "query",
+  { ltime, name }: UserEventMessage | QueryMessage,
+  novelty: Exclude<Novelty, "new">,
+): void {
+  if (novelty === "duplicate") {
+    counters.duplicates += 1;
+  } else if (novelty === "old") {
+    counters.tooOld += 1;
+    log.warn({}, `received old ${kind} ${name} from time ${ltime} (current: ${clocks[kind].time})`);
+  } else if (novelty === "full") {
+    counters.overflows += 1;
+    const what = kind === "event" ? "user event" : kind;
+    log.warn({ [kind]: name, ltime }, `no room to remember a ${what}`);
   }
 }

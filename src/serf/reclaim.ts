@@ -1,18 +1,12 @@
 import { type Address, formatAddress, sameAddress } from "../base/address.js";
 import { type Instant, type Millis, seconds } from "../base/units.js";
-import type { Rival } from "../swim/delegate.js";
-import type { FormerPlace } from "../swim/own-name.js";
-import type { NameContest } from "./name-contest.js";
-import type { NamePoll, Opinion } from "./name-poll.js";
+import type { Rival } from "../swim/host.js";
+import type { FormerPlace } from "../swim/local-member.js";
+import { isGone } from "../swim/member.js";
+import { NameContest, type Opinion, pollMembers } from "./name-contest.js";
 import type { SerfParts } from "./parts.js";
-import type { Release } from "./release.js";
+import { Release } from "./release.js";
 import { isWorthAsking, type KnownRival, Rivals } from "./rivals.js";
-
-type Needs = SerfParts & {
-  readonly nameContest: NameContest;
-  readonly namePoll: NamePoll;
-  readonly release: Release;
-};
 
 /** Waits before the members are asked (again) where they hold us, in gossip intervals. */
 const pollRounds = [2, 2, 10, 25, 50] as const;
@@ -49,41 +43,41 @@ interface Holdout {
  *
  * The push/pull of a join tells us so. Then the old address is asked by name; if there is an answer, two
  * members use one name, which is {@link NameContest}'s. If not, our claim goes out straight and under a
- * higher incarnation. Members of our own make have asked the old address as well and believe it.
+ * higher incarnation. Members that run gossipd have asked the old address as well and believe it.
  *
  * memberlist believes it only of a member that has left; Serf holds a name for as long as it remembers
- * the failed member, 48 s and more. Who they are tells Serf's own query for name conflicts, to which
+ * the failed member, 48 s and more. We find such members by Serf's own query for name conflicts, to which
  * every member answers where it believes us to be. Those that name another address are told that we
  * have left it, and shortly after that we are here.
  */
 export class Reclaim {
-  readonly #parts: Needs;
+  readonly #parts: SerfParts;
   readonly #rivals = new Rivals();
+  readonly #release: Release;
+  readonly #nameContest: NameContest;
   #attempt: Attempt | undefined;
   /** When those that we left are told of us next, or were last. */
   #announcedAt: Instant = Number.NEGATIVE_INFINITY;
 
-  constructor(parts: Needs) {
+  constructor(parts: SerfParts) {
     this.#parts = parts;
-  }
-
-  /** There is another member. */
-  meetOther(now: Instant): void {
-    this.#rivals.meetOther(now);
+    this.#release = new Release(parts);
+    this.#nameContest = new NameContest(parts);
   }
 
   /** We are held or claimed to be elsewhere. */
   handleRival(now: Instant, rival: Rival): void {
     const { staying, swim, timers } = this.#parts;
     if (!staying()) return;
-    // Whom we left believes us anywhere; we only let all know soon, unless it is we who told them so.
+    // A member that treats us as left believes us anywhere: we only tell all soon, unless we said that we left.
     if (rival.state === "left") {
-      if (!this.#parts.release.isUnderWay(now)) this.#announceSoon(now);
+      if (!this.#release.isUnderWay(now)) this.#announceSoon(now);
       return;
     }
-    const known = this.#rivals.note(now, rival, this.#parts.release.incarnation);
-    if (this.#attempt !== undefined || this.#parts.nameContest.isOpen) return;
-    if (!isWorthAsking(now, known, swim.ownName.incarnation)) return;
+    const { metOthersAt } = this.#parts.memberEvents;
+    const known = this.#rivals.note(now, rival, this.#release.incarnation, metOthersAt);
+    if (this.#attempt !== undefined || this.#nameContest.isOpen) return;
+    if (!isWorthAsking(now, known, swim.local.incarnation)) return;
     const attempt = { rival: known, polls: 0 };
     this.#attempt = attempt;
     // When the members that the same push/pull tells of are known.
@@ -96,19 +90,19 @@ export class Reclaim {
     if (now < this.#announcedAt) return;
     const soon = Math.max(now, this.#announcedAt + this.#rounds(1));
     this.#announcedAt = soon;
-    timers.at(soon, () => swim.ownName.announce());
+    timers.at(soon, () => swim.self.announce());
   }
 
-  /** Members of our own make begin to ask when they hear of us first: the sooner all do, the better. */
+  /** Members that run gossipd begin to ask when they hear of us first: the sooner all do, the better. */
   #ask(now: Instant, attempt: Attempt): void {
     const { log, swim, timers } = this.#parts;
     const { address, source } = attempt.rival.latest;
     log.info({}, `We are held at ${formatAddress(address)}, which is asked for us`);
     if (source !== "gossip") {
-      swim.ownName.announce();
-      timers.at(now + this.#rounds(0.5), () => swim.ownName.announce());
+      swim.self.announce();
+      timers.at(now + this.#rounds(0.5), () => swim.self.announce());
     }
-    swim.ownName.ask(now, address, this.#rounds(1), (then, answered) => {
+    swim.asking.ask(now, swim.local.name, address, (then, answered) => {
       if (answered) this.#contest(then, attempt.rival);
       else this.#takeBack(then, attempt);
     });
@@ -117,7 +111,7 @@ export class Reclaim {
   /** Both of us are there: who stays is not decided here. */
   #contest(now: Instant, rival: KnownRival): void {
     this.#attempt = undefined;
-    this.#parts.nameContest.open(now, rival, (then) => {
+    this.#nameContest.open(now, rival, (then) => {
       if (this.#attempt !== undefined) return;
       const attempt = { rival, polls: 0 };
       this.#attempt = attempt;
@@ -130,10 +124,10 @@ export class Reclaim {
     if (!staying()) return;
     const { rival } = attempt;
     rival.silentAt = now;
-    swim.ownName.reassert(this.#rivals.held);
-    swim.ownName.announce();
-    this.#parts.release.handleClaim(now);
-    const { incarnation } = swim.ownName;
+    swim.self.reassert(this.#rivals.held);
+    swim.self.announce();
+    this.#release.handleClaim(now);
+    const { incarnation } = swim.local;
     log.info({ incarnation }, `Nobody answers for us at ${formatAddress(rival.latest.address)}`);
     this.#pollLater(now, attempt);
   }
@@ -154,17 +148,18 @@ export class Reclaim {
   }
 
   #poll(now: Instant, attempt: Attempt): void {
-    const { namePoll, swim, timers } = this.#parts;
+    const { swim, timers } = this.#parts;
     let found = false;
-    namePoll.start(
+    pollMembers(
+      this.#parts,
       now,
       (then, opinions) => this.#handleOpinions(then, attempt, opinions),
       (then, opinion, running, count) => {
-        if (count >= swim.aliveCount - 1) running.end(then);
+        if (count >= swim.members.here - 1) running.end(then);
         if (found || opinion.address === undefined) return;
-        if (sameAddress(opinion.address, swim.ownName.address)) return;
+        if (sameAddress(opinion.address, swim.local.address)) return;
         found = true;
-        const rounds = holdoutRounds * Math.ceil(Math.log10(swim.aliveCount + 1));
+        const rounds = holdoutRounds * Math.ceil(Math.log10(swim.members.here + 1));
         timers.at(then + this.#rounds(rounds), (later) => running.end(later));
       },
     );
@@ -173,20 +168,19 @@ export class Reclaim {
   #handleOpinions(now: Instant, attempt: Attempt, opinions: readonly Opinion[]): void {
     const { log, swim } = this.#parts;
     const holdouts = opinions.flatMap(({ address, from }) =>
-      address === undefined || sameAddress(address, swim.ownName.address)
-        ? []
-        : [{ from, address }],
+      address === undefined || sameAddress(address, swim.local.address) ? [] : [{ from, address }],
     );
     const strangers = opinions.filter(({ address }) => address === undefined);
-    swim.ownName.announceTo(strangers.map(({ from }) => from));
+    swim.self.announceTo(strangers.map(({ from }) => from));
     const [first] = holdouts;
     if (first !== undefined) {
-      // Whose answer got lost is likely to hold what others do.
+      // A member whose answer got lost is likely to hold what others do.
       const heard = new Set(opinions.map(({ from }) => from));
-      const silent = [...swim.ownName.others()].filter((name) => !heard.has(name));
-      const likely = silent.map((from) => ({ from, address: first.address }));
+      const likely = [...swim.members.all()]
+        .filter((member) => member !== swim.local && !isGone(member) && !heard.has(member.name))
+        .map(({ name }) => ({ from: name, address: first.address }));
       this.#askForHoldouts(now, attempt, [...holdouts, ...likely]);
-    } else if (strangers.length > 0 || opinions.length < swim.aliveCount - 1) {
+    } else if (strangers.length > 0 || opinions.length < swim.members.here - 1) {
       this.#pollLater(now, attempt);
     } else {
       log.info({ members: opinions.length }, "all members hold us where we are");
@@ -196,16 +190,18 @@ export class Reclaim {
 
   /** What they hold may be another address than the one that we heard of, or one that woke up. */
   #askForHoldouts(now: Instant, attempt: Attempt, holdouts: readonly Holdout[]): void {
+    const { swim } = this.#parts;
     const places = new Map(holdouts.map(({ address }) => [formatAddress(address), address]));
     const asked = [...places.values()].slice(0, maxAddressesAsked);
     if (attempt.polls > 1) {
-      for (const { from } of holdouts.slice(0, maxExchanges))
-        this.#parts.swim.ownName.exchange(now, from);
+      // A push/pull tells us what exactly a member holds of us.
+      const names = holdouts.slice(0, maxExchanges).map(({ from }) => from);
+      for (const { address } of swim.self.othersNamed(names)) swim.exchange(now, address);
     }
     let waiting = asked.length;
     let over = false;
     for (const address of asked) {
-      this.#parts.swim.ownName.ask(now, address, this.#rounds(1), (then, answered) => {
+      swim.asking.ask(now, swim.local.name, address, (then, answered) => {
         waiting -= 1;
         if (over) return;
         if (answered) {
@@ -217,25 +213,25 @@ export class Reclaim {
   }
 
   #rivalAt(now: Instant, address: Address, { rival }: Attempt): KnownRival {
+    const { metOthersAt } = this.#parts.memberEvents;
     return (
       this.#rivals.at(address) ??
-      this.#rivals.note(now, { ...rival.latest, address }, rival.latest.incarnation)
+      this.#rivals.note(now, { ...rival.latest, address }, rival.latest.incarnation, metOthersAt)
     );
   }
 
   #releaseHoldouts(now: Instant, attempt: Attempt, holdouts: readonly Holdout[]): void {
-    const { release, staying } = this.#parts;
+    const { staying } = this.#parts;
     if (!staying()) {
       this.#end(now, attempt);
       return;
     }
-    const { address, meta, versions } = attempt.rival.latest;
-    const placeOf = (held: Address): FormerPlace => {
-      const { latest } = this.#rivals.at(held) ?? { latest: { address, meta, versions } };
-      return { address: held, meta: latest.meta, versions: latest.versions };
+    const placeOf = (address: Address): FormerPlace => {
+      const { meta, versions } = (this.#rivals.at(address) ?? attempt.rival).latest;
+      return { address, meta, versions };
     };
     const former = new Map(holdouts.map((holdout) => [holdout.from, placeOf(holdout.address)]));
-    release.start(now, former, this.#rivals.held, (then) => this.#pollLater(then, attempt));
+    this.#release.start(now, former, this.#rivals.held, (then) => this.#pollLater(then, attempt));
   }
 
   #end(now: Instant, attempt: Attempt): void {

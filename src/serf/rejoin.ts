@@ -72,9 +72,8 @@ export class Rejoin {
     const { config, membership, random } = this.#parts;
     const late = now - this.#startedAt > config.reconnectTimeout;
     const missing = late ? [] : this.#targets.filter(({ name }) => !membership.get(name));
-    const here = membership.size - membership.failed.size - membership.left.size;
     const target = missing[intBelow(random, Math.max(1, missing.length))];
-    if (target === undefined || random.next() > missing.length / Math.max(1, here)) {
+    if (target === undefined || random.next() > missing.length / Math.max(1, membership.here)) {
       this.#lookAgain(now);
       return;
     }
@@ -86,14 +85,14 @@ export class Rejoin {
     target: JoinTarget,
     done: (now: Instant, answered: boolean) => void,
   ): void {
-    const { log, now: currently, staying, swim } = this.#parts;
+    const { log, own, staying, swim } = this.#parts;
     if (!staying()) return;
     const where = `${target.name}: ${formatAddress(target.address)}`;
     const level = this.#isFirst ? "info" : "debug";
     log[level]({}, `Attempting re-join to previously known node: ${where}`);
     swim.join(now, [target], ({ contacted }) => {
       if (contacted > 0) log.info({}, `Re-joined to previously known node: ${where}`);
-      done(currently(), contacted > 0);
+      done(own.now, contacted > 0);
     });
   }
 }

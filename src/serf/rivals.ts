@@ -1,6 +1,6 @@
 import { type Address, formatAddress } from "../base/address.js";
 import { type Instant, minutes, seconds } from "../base/units.js";
-import type { Rival } from "../swim/delegate.js";
+import type { Rival } from "../swim/host.js";
 
 /** Addresses that our name was heard at; beyond, the one that was met first is forgotten. */
 const maxRivals = 16;
@@ -27,7 +27,6 @@ export interface KnownRival {
 export class Rivals {
   /** Oldest first; at most {@link maxRivals}. */
   readonly #known = new Map<string, KnownRival>();
-  #metOthersAt: Instant | undefined;
   /** The highest incarnation that was claimed for us elsewhere, and not by us. */
   #held = 0;
 
@@ -35,16 +34,16 @@ export class Rivals {
     return this.#held;
   }
 
-  /** Another member was met. */
-  meetOther(now: Instant): void {
-    this.#metOthersAt ??= now;
-  }
-
-  /** `released` is the incarnation that we gave away ourselves. */
-  note(now: Instant, rival: Rival, released: number | undefined): KnownRival {
+  /** `released` is the incarnation that we gave away ourselves, `metOthersAt` when we first met a member. */
+  note(
+    now: Instant,
+    rival: Rival,
+    released: number | undefined,
+    metOthersAt?: Instant,
+  ): KnownRival {
     const place = formatAddress(rival.address);
     if (rival.incarnation !== released) this.#held = Math.max(this.#held, rival.incarnation);
-    const isNew = now - (this.#metOthersAt ?? now) < newcomerTime;
+    const isNew = now - (metOthersAt ?? now) < newcomerTime;
     const younger = rival.source === "join" && isNew;
     const known = this.#known.get(place);
     if (known !== undefined) {

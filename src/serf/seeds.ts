@@ -2,9 +2,9 @@ import { formatAddress } from "../base/address.js";
 import { formatDuration } from "../base/duration.js";
 import type { Log } from "../base/log.js";
 import { shuffle } from "../base/random.js";
-import type { Instant, Millis } from "../base/units.js";
-import { seconds } from "../base/units.js";
-import type { JoinResult, JoinTarget } from "../swim/join.js";
+import { type Instant, type Millis, seconds } from "../base/units.js";
+import type { JoinTarget } from "../swim/join.js";
+import { joinGroups } from "./announcements.js";
 import type { SerfParts } from "./parts.js";
 
 /** Where members are found: a DNS name, the local network, or anything else that knows addresses. */
@@ -15,7 +15,7 @@ export interface SeedSource {
   find(now: Instant, done: (now: Instant, found: readonly JoinTarget[] | string) => void): void;
 }
 
-/** Whom an operator has us look for, and who wants to know what comes of it. */
+/** The seeds that the operator has us look for, and what the agent hears of the search. */
 export interface SeedPlan {
   /** One of these has to be reached. */
   readonly awaited: readonly SeedSource[];
@@ -31,13 +31,6 @@ export interface SeedPlan {
   readonly onContact: () => void;
   readonly onGiveUp: () => void;
 }
-
-/** Joins a target, as an operator does. */
-type Join = (
-  now: Instant,
-  target: JoinTarget,
-  done: (now: Instant, result: JoinResult) => void,
-) => void;
 
 /** A source or a target that is silent for so long does not keep us from the next any more. */
 const headStart: Millis = 250;
@@ -83,7 +76,6 @@ const costPerSecond = 25;
 export class Seeds {
   readonly #plan: SeedPlan;
   readonly #parts: SerfParts;
-  readonly #join: Join;
   /** Sources that are asked, and addresses that are called. */
   readonly #underWay = new Set<string>();
   /** Why sources and addresses were not reached, the last reason of each; until that is told, or one is reached. */
@@ -106,10 +98,9 @@ export class Seeds {
   #calls = 0;
   #cost = 0;
 
-  constructor(plan: SeedPlan, parts: SerfParts, join: Join) {
+  constructor(plan: SeedPlan, parts: SerfParts) {
     this.#plan = plan;
     this.#parts = parts;
-    this.#join = join;
     this.#reached = plan.awaited.length === 0 ? undefined : new Set();
   }
 
@@ -185,8 +176,8 @@ export class Seeds {
     reached: Set<string> | undefined,
     done: (now: Instant) => void,
   ): void {
-    const { staying } = this.#parts;
-    const { log, onContact } = this.#plan;
+    const { own, staying } = this.#parts;
+    const { log, onContact, replay } = this.#plan;
     const key = formatAddress(target.address);
     const noteContact = (): void => {
       this.#failures.delete(key);
@@ -198,7 +189,7 @@ export class Seeds {
       this.#calls += 1;
       this.#cost += 1;
       this.#underWay.add(key);
-      this.#join(now, target, (then, { failures: [failure] }) => {
+      joinGroups(this.#parts, now, [target], replay, ({ failures: [failure] }) => {
         this.#underWay.delete(key);
         if (failure !== undefined) {
           this.#noteFailure(key, `Failed to join ${key}: ${failure.reason}`);
@@ -208,7 +199,7 @@ export class Seeds {
           else this.#cost += exchangeCost;
           noteContact();
         }
-        done(then);
+        done(own.now);
       });
       return;
     }

@@ -1,61 +1,34 @@
 import type { Address } from "../base/address.js";
 import { byName } from "../base/compare-texts.js";
-import { assert, OperatorError } from "../base/errors.js";
-import type { Log } from "../base/log.js";
-import { type Meter, noMeter } from "../base/meter.js";
-import type { Random } from "../base/random.js";
-import { TimerQueue, type Timers } from "../base/timers.js";
+import { assert } from "../base/errors.js";
+import { repeat, type TimerQueue } from "../base/timers.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
 import type { SwimCounters } from "../swim/counters.js";
-import type { Host, StreamId } from "../swim/host.js";
+import type { StreamId } from "../swim/host.js";
 import type { JoinResult, JoinTarget } from "../swim/join.js";
 import type { SwimMember } from "../swim/member.js";
-import type { Observation } from "../swim/observation.js";
-import { type OpenSuspicion, Swim } from "../swim/swim.js";
+import type { OpenSuspicion, Swim } from "../swim/swim.js";
 import type { RemoteState } from "../wire/swim-messages.js";
-import { type Assembly, assemble } from "./assembly.js";
+import { announceLeave, joinGroups, leaveGroup } from "./announcements.js";
 import type { SerfConfig } from "./config.js";
-import type { Coordinate } from "./coordinate.js";
-import type { CoordinateCounters } from "./coordinate-client.js";
-import { SerfCounters } from "./counters.js";
-import { Departure, type SerfState } from "./departure.js";
+import type { Coordinate, CoordinateCounters } from "./coordinate.js";
+import type { SerfCounters } from "./counters.js";
 import type { Member, SerfOutput } from "./events.js";
+import type { OwnState, SerfHost, SerfState } from "./ground.js";
 import { refuseInternal } from "./internal-queries.js";
-import type { KeyOperation, KeyReport } from "./keys.js";
-import { versionsOf } from "./membership-record.js";
+import { type KeyOperation, type KeyReport, Keys } from "./keys.js";
+import { assemble, type SerfParts } from "./parts.js";
 import type { QueryListener, QueryQuestion, RunningQuery } from "./queries.js";
-import { Reaper } from "./reaper.js";
+import { startReaper } from "./reaper.js";
 import { Rejoin } from "./rejoin.js";
 import { type SeedPlan, Seeds } from "./seeds.js";
 import { type Holdings, holdingsOf, type SerfStats, statsOf } from "./stats.js";
-import type { Surroundings } from "./surroundings.js";
+import { SwimDelegate } from "./swim-delegate.js";
 import { encodeOwnTags } from "./tags.js";
 import { checkUserEventLimit } from "./user-events.js";
 
-/** All that a member needs of the outside. */
-export interface SerfHost {
-  readonly random: Random;
-  /** Where the two layers write; Serf's users know them as components `serf` and `memberlist`. */
-  readonly logs: { readonly serf: Log; readonly swim: Log };
-  /** 12 bytes that are never used twice with one key; unpredictable in an agent, seeded in a simulation. */
-  nonce(): Bytes;
-  /**
-   * Keeps changed keys beyond our end, primary first; without it they are lost then. Called before
-   * the change is answered with yes. Throws {@link OperatorError}: then nothing has changed.
-   */
-  readonly saveKeyring?: (keys: readonly Bytes[]) => void;
-  /**
-   * What {@link Serf.members} or {@link Serf.suspects} say has changed. Called at once, before events
-   * are collected, and in the middle of handling an input: a driver that wants to know more asks later.
-   */
-  readonly noteChange?: () => void;
-  /** Nobody measures if there is none. */
-  readonly meter?: Meter;
-  /** Hears what the failure detector finds out; called in the middle of handling an input. */
-  readonly observe?: (observation: Observation) => void;
-  /** Gives the timers of what sends, made of those of all; a simulation may hold them back. */
-  readonly sendTimers?: (timers: Timers) => Timers;
-}
+/** Learns what went wrong, if anything. */
+type CommandDone = (error: string | undefined) => void;
 
 export interface Health {
   /** There should be others, and we hear nobody at all. */
@@ -72,126 +45,68 @@ export interface Health {
  * have throws {@link OperatorError}.
  */
 export class Serf {
-  readonly counters = new SerfCounters();
+  readonly counters: SerfCounters;
 
-  readonly #parts: Assembly;
+  readonly #parts: SerfParts;
+  readonly #keys: Keys;
   /** Of {@link #parts}, for what is called with each packet: a simulation has thousands of members. */
   readonly #timers: TimerQueue;
   readonly #swim: Swim;
-  readonly #reaper: Reaper;
-  readonly #rejoin: Rejoin;
-  readonly #departure: Departure;
-  #seeds: Seeds | undefined;
-  #outbox: SerfOutput[] = [];
-  /** True once we gave up our name to another member. */
-  #stopped = false;
-  #tags: ReadonlyMap<string, string>;
-  /** Joins under way that do not want to hear of the past. */
-  #joinsIgnoringOld = 0;
-  /** The instant of the input that is being handled. */
-  #now: Instant = 0;
+  readonly #own: OwnState;
 
   /** Throws {@link OperatorError} if the tags are too long or a limit is more than there can be. */
   constructor(config: SerfConfig, host: SerfHost) {
     checkUserEventLimit(config.userEventSizeLimit);
     encodeOwnTags(config.tags, config.delegateVersion);
-    this.#tags = new Map(config.tags);
-    const timers = new TimerQueue();
-    const { meter = noMeter, random } = host;
-    const noteChange = (): void => {
-      this.#seeds?.noteChange(this.#now);
-      host.noteChange?.();
-    };
-    const surroundings: Surroundings = {
-      config,
-      timers,
-      log: host.logs.serf,
-      random,
-      counters: this.counters,
-      meter,
-      now: () => this.#now,
-      tags: () => this.#tags,
-      staying: () => this.state === "alive" && !this.#stopped,
-      ignoresOld: () => this.#joinsIgnoringOld > 0,
-      emit: (event) => this.#outbox.push({ kind: "event", event }),
-      noteChange,
-      record: (record) => this.#outbox.push({ kind: "record", record }),
-      saveKeyring: (keys) => host.saveKeyring?.(keys),
-      stop: (reason) => {
-        this.#stopped = true;
-        this.#outbox.push({ kind: "stop", reason });
-      },
-    };
-    const swimConfig = {
-      versions: versionsOf(config.delegateVersion),
-      store: config.stores?.swim,
-      ...config,
-    };
-    const swimHost: Host = {
-      timers,
-      sendTimers: host.sendTimers?.(timers) ?? timers,
-      random,
-      log: host.logs.swim,
-      emit: (output) => this.#outbox.push(output),
-      nonce: () => host.nonce(),
-      noteSuspicion: () => host.noteChange?.(),
-      meter,
-      ...(host.observe !== undefined && { observe: host.observe }),
-    };
-    const parts = assemble(surroundings, (delegate) => new Swim(swimConfig, swimHost, delegate));
+    const parts = assemble(config, host, (all) => new SwimDelegate(all));
+    this.counters = parts.counters;
     this.#parts = parts;
+    this.#keys = new Keys(parts);
     this.#timers = parts.timers;
     this.#swim = parts.swim;
-    this.#reaper = new Reaper(parts);
-    this.#rejoin = new Rejoin(parts);
-    this.#departure = new Departure(parts);
+    this.#own = parts.own;
   }
 
   /** Begins to be a member; alone at first. */
   start(now: Instant): void {
-    this.#now = now;
-    this.#swim.start(now);
-    this.#reaper.start(now);
-    this.#parts.recorder?.start(now);
-    this.#rejoin.start(now);
-    this.#checkQueuesAt(now + this.#parts.config.queueCheckInterval);
+    const { broadcasts, config, meter, recorder, swim, timers } = this.#at(now);
+    swim.start(now);
+    startReaper(this.#parts, now);
+    recorder?.start(timers, now);
+    new Rejoin(this.#parts).start(now);
+    repeat(timers, now, config.queueCheckInterval, () => {
+      broadcasts.checkDepth();
+      meter.sample("memberlist.queue.broadcasts", swim.queuedClaims);
+    });
   }
 
   receivePacket(now: Instant, from: Address, datagram: Bytes): void {
-    this.#now = now;
+    this.#own.now = now;
     this.#swim.receivePacket(now, from, datagram);
   }
 
   /** A peer connected; undefined if it is refused and to be closed at once. */
   acceptStream(now: Instant, from: Address): StreamId | undefined {
-    this.#now = now;
-    return this.#swim.acceptStream(now, from);
+    return this.#at(now).swim.streams.accept(now, from);
   }
 
   receiveStream(now: Instant, stream: StreamId, chunk: Bytes): void {
-    this.#now = now;
-    this.#swim.receiveStream(now, stream, chunk);
+    this.#at(now).swim.receiveStream(now, stream, chunk);
   }
 
   /** A connection that we asked for stands. */
   streamStands(stream: StreamId): void {
-    this.#swim.streamStands(stream);
+    this.#swim.streams.stands(stream);
   }
 
   /** A stream is over: `reason` is undefined if the other side just closed it. */
-  streamClosed(
-    now: Instant,
-    stream: StreamId,
-    reason: string | undefined,
-    refused?: boolean,
-  ): void {
-    this.#now = now;
-    this.#swim.streamClosed(now, stream, reason, refused);
+  streamClosed(now: Instant, stream: StreamId, reason: string | undefined, refused = false): void {
+    this.#at(now).swim.streams.closed(now, stream, reason, refused);
   }
 
   /** Runs what is due; to be called at {@link deadline}. */
   handleTimeout(now: Instant): void {
-    this.#now = now;
+    this.#own.now = now;
     this.#timers.runDue(now);
   }
 
@@ -202,8 +117,8 @@ export class Serf {
 
   /** What is to be done now, in order; each output is given once. */
   drain(): SerfOutput[] {
-    const outputs = this.#outbox;
-    this.#outbox = [];
+    const outputs = this.#own.outbox;
+    this.#own.outbox = [];
     return outputs;
   }
 
@@ -217,77 +132,50 @@ export class Serf {
     replay: boolean,
     done: (result: JoinResult) => void,
   ): void {
-    this.#now = now;
-    if (this.state !== "alive") {
-      throw new OperatorError("Serf can't Join after Leave or Shutdown");
-    }
-    if (!replay) this.#joinsIgnoringOld += 1;
-    this.#swim.join(now, targets, (result) => {
-      if (!replay) this.#joinsIgnoringOld -= 1;
-      // Serf announces it all the same, and a member that hears that last takes our leave for a failure.
-      const staying = this.state === "alive";
-      if (staying && result.contacted > 0) this.#parts.announcements.announceJoin(this.#now);
-      done(result);
-    });
+    joinGroups(this.#at(now), now, targets, replay, done);
   }
 
   /** Joins seeds, and keeps us together with them; to be called once. */
   joinSeeds(now: Instant, plan: SeedPlan): void {
-    this.#now = now;
-    this.#seeds = new Seeds(plan, this.#parts, (at, target, finished) =>
-      this.join(at, [target], plan.replay, (result) => finished(this.#now, result)),
-    );
-    this.#seeds.start(now);
+    const seeds = new Seeds(plan, this.#at(now));
+    this.#own.seeds = seeds;
+    seeds.start(now);
   }
 
-  /** Others reach us at `address` from now on: tells all, also those who let no name move (see `Reclaim`). */
+  /** Others reach us at `address` from now on: tells all, also members that let no name move (see `Reclaim`). */
   move(now: Instant, address: Address): void {
-    this.#now = now;
-    this.#swim.ownName.move(now, address);
+    this.#at(now).swim.self.move(now, address);
   }
 
   /** Leaves the group; afterwards every member has been told. Throws if it leaves already. */
   leave(now: Instant, done: () => void): void {
-    this.#now = now;
-    this.#departure.leave(now, done);
+    leaveGroup(this.#at(now), now, done);
   }
 
   /**
    * Declares that `node` has left: a failed member counts as left, with `prune` it is forgotten. An
    * unknown name is no error.
    */
-  forceLeave(
-    now: Instant,
-    node: string,
-    prune: boolean,
-    done: (error: string | undefined) => void,
-  ): void {
-    this.#now = now;
-    this.#departure.forceLeave(now, node, prune, done);
+  forceLeave(now: Instant, node: string, prune: boolean, done: CommandDone): void {
+    announceLeave(this.#at(now), now, { node, prune }, (_then, inTime) =>
+      done(inTime ? undefined : "timed out broadcasting node removal"),
+    );
   }
 
   /** Replaces our tags. Throws {@link OperatorError} if they are too long. */
-  setTags(
-    now: Instant,
-    tags: ReadonlyMap<string, string>,
-    done: (error: string | undefined) => void,
-  ): void {
-    this.#now = now;
+  setTags(now: Instant, tags: ReadonlyMap<string, string>, done: CommandDone): void {
+    this.#own.now = now;
     encodeOwnTags(tags, this.#parts.config.delegateVersion);
-    this.#tags = new Map(tags);
+    this.#own.tags = new Map(tags);
     this.#swim.updateMeta(now, this.#parts.config.broadcastTimeout, (inTime) => {
       const error = inTime ? undefined : "timeout waiting for update broadcast";
-      this.#timers.at(this.#now, () => done(error));
+      this.#timers.at(this.#own.now, () => done(error));
     });
   }
 
   /** Says something to all members, us included. Throws {@link OperatorError} if it is too long. */
   userEvent(now: Instant, name: string, payload: Bytes, coalesce: boolean): void {
-    this.#now = now;
-    this.#parts.broadcasts.add(
-      "event",
-      this.#parts.userEvents.originate(now, name, payload, coalesce),
-    );
+    this.#at(now).userEvents.originate(now, name, payload, coalesce);
   }
 
   /**
@@ -295,7 +183,7 @@ export class Serf {
    * {@link OperatorError} if the question is too long or bears a name of Serf's own.
    */
   query(now: Instant, question: QueryQuestion, listener: QueryListener): RunningQuery {
-    this.#now = now;
+    this.#own.now = now;
     refuseInternal(question);
     return this.#parts.queries.start(now, question, listener);
   }
@@ -310,18 +198,17 @@ export class Serf {
     key: Bytes | undefined,
     done: (report: KeyReport) => void,
   ): void {
-    this.#now = now;
-    this.#parts.keys.ask(now, operation, key, done);
+    this.#own.now = now;
+    this.#keys.ask(now, operation, key, done);
   }
 
   /** Answers a delivered query. Throws {@link OperatorError} if it is over, answered, or too long. */
   respond(now: Instant, id: number, payload: Bytes): void {
-    this.#now = now;
-    this.#parts.inbox.respond(now, id, payload);
+    this.#at(now).inbox.respond(now, id, payload);
   }
 
   get state(): SerfState {
-    return this.#departure.state;
+    return this.#own.state;
   }
 
   /** Ourselves, from the start on. */
@@ -384,7 +271,7 @@ export class Serf {
 
   /** All members as SWIM holds them, in no particular order; to be read before the next input. */
   swimMembers(): Iterable<SwimMember> {
-    return this.#swim.members();
+    return this.#swim.members.all();
   }
 
   /** Claims that wait to be gossiped. */
@@ -405,11 +292,9 @@ export class Serf {
     return statsOf(this.#parts);
   }
 
-  #checkQueuesAt(when: Instant): void {
-    this.#timers.at(when, (now) => {
-      this.#parts.broadcasts.checkDepth();
-      this.#parts.meter.sample("memberlist.queue.broadcasts", this.#swim.queuedClaims);
-      this.#checkQueuesAt(now + this.#parts.config.queueCheckInterval);
-    });
+  /** Begins to handle an input. */
+  #at(now: Instant): SerfParts {
+    this.#own.now = now;
+    return this.#parts;
   }
 }

@@ -1,8 +1,9 @@
+import { repeat, type Timers } from "../base/timers.js";
 import type { Instant, Millis } from "../base/units.js";
 import type { LamportTime } from "../wire/serf-messages.js";
 import type { Member, MemberEventKind } from "./events.js";
-import type { SnapshotRecord, SnapshotState } from "./snapshot.js";
-import type { Ground } from "./surroundings.js";
+import type { LamportClock } from "./lamport.js";
+import type { ClockKind, SnapshotRecord, SnapshotState } from "./snapshot.js";
 
 /** How often the clock of the members is looked at. */
 const clockInterval: Millis = 500;
@@ -12,74 +13,63 @@ const clockInterval: Millis = 500;
  * coalesced.
  */
 export class SnapshotRecorder {
-  readonly #parts: Ground;
-  #clock: LamportTime;
-  #eventClock: LamportTime;
-  #queryClock: LamportTime;
+  readonly #clock: LamportClock;
+  readonly #record: (record: SnapshotRecord) => void;
+  /** The times that the file has. */
+  readonly #times: Record<ClockKind, LamportTime>;
   #leaving = false;
 
-  /** `recovered` is what the file says already. */
-  constructor(recovered: SnapshotState, parts: Ground) {
-    this.#parts = parts;
-    this.#clock = recovered.clock;
-    this.#eventClock = recovered.eventClock;
-    this.#queryClock = recovered.queryClock;
+  /** `recovered` is what the file says already, `clock` that of the members. */
+  constructor(
+    recovered: SnapshotState,
+    clock: LamportClock,
+    record: (record: SnapshotRecord) => void,
+  ) {
+    const { eventClock, queryClock } = recovered;
+    this.#clock = clock;
+    this.#record = record;
+    this.#times = { clock: recovered.clock, "event-clock": eventClock, "query-clock": queryClock };
   }
 
-  start(now: Instant): void {
-    this.#parts.timers.at(now + clockInterval, (then) => {
-      this.#recordClock();
-      this.start(then);
-    });
+  start(timers: Timers, now: Instant): void {
+    repeat(timers, now, clockInterval, () => this.#recordClock());
   }
 
   member(kind: MemberEventKind, member: Member): void {
     if (this.#leaving) return;
     const record = recordOf(kind, member);
-    if (record !== undefined) this.#parts.record(record);
+    if (record !== undefined) this.#record(record);
     this.#recordClock();
   }
 
-  /** A user event of this time was delivered. */
-  userEvent(ltime: LamportTime): void {
-    if (this.#leaving || ltime <= this.#eventClock) return;
-    this.#eventClock = ltime;
-    this.#parts.record({ kind: "event-clock", ltime });
-  }
-
-  /** A query of this time was taken in, and be it one of Serf's own. */
-  query(ltime: LamportTime): void {
-    if (this.#leaving || ltime <= this.#queryClock) return;
-    this.#queryClock = ltime;
-    this.#parts.record({ kind: "query-clock", ltime });
+  /** A user event or a query of this time was taken in, even one of Serf's own. */
+  witness(kind: "event-clock" | "query-clock", ltime: LamportTime): void {
+    if (!this.#leaving) this.#advance(kind, ltime);
   }
 
   /** We leave on purpose: what happens from now on is no matter of the next start. */
   leave(): void {
     if (this.#leaving) return;
     this.#leaving = true;
-    this.#parts.record({ kind: "leave" });
+    this.#record({ kind: "leave" });
   }
 
   /** The last time that was seen, which is one before the next to be given. */
   #recordClock(): void {
-    const ltime = this.#parts.clocks.member.time - 1;
-    if (ltime <= this.#clock) return;
-    this.#clock = ltime;
-    this.#parts.record({ kind: "clock", ltime });
+    this.#advance("clock", this.#clock.time - 1);
+  }
+
+  #advance(kind: ClockKind, ltime: LamportTime): void {
+    if (ltime <= this.#times[kind]) return;
+    this.#times[kind] = ltime;
+    this.#record({ kind, ltime });
   }
 }
 
 /** What a change of a member adds to the file: nothing, if others are to be tried in its stead. */
 export function recordOf(kind: MemberEventKind, member: Member): SnapshotRecord | undefined {
-  switch (kind) {
-    case "member-join":
-      return { kind: "alive", name: member.name, address: member.address };
-    case "member-leave":
-    case "member-failed":
-      return { kind: "not-alive", name: member.name };
-    case "member-update":
-    case "member-reap":
-      return undefined;
-  }
+  const { address, name } = member;
+  if (kind === "member-join") return { kind: "alive", name, address };
+  if (kind === "member-leave" || kind === "member-failed") return { kind: "not-alive", name };
+  return undefined;
 }

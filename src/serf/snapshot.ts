@@ -8,7 +8,7 @@ export type SnapshotRecord =
   | { readonly kind: ClockKind; readonly ltime: LamportTime }
   | { readonly kind: "leave" };
 
-type ClockKind = "clock" | "event-clock" | "query-clock";
+export type ClockKind = "clock" | "event-clock" | "query-clock";
 
 /** What a snapshot file adds up to. The clocks are the last times that were seen. */
 export interface SnapshotState {
@@ -131,30 +131,18 @@ export class SnapshotTally implements SnapshotState {
   /** One entry for each name in the records that are read, or for each member that is here. */
   readonly alive = new Map<string, Address>();
   readonly #rejoinAfterLeave: boolean;
-  #clock: LamportTime = 0;
-  #eventClock: LamportTime = 0;
-  #queryClock: LamportTime = 0;
+  clock: LamportTime = 0;
+  eventClock: LamportTime = 0;
+  queryClock: LamportTime = 0;
 
   /** Goes on from `state`. A leave makes all before it void, unless `rejoinAfterLeave`. */
   constructor(rejoinAfterLeave: boolean, state?: SnapshotState) {
     this.#rejoinAfterLeave = rejoinAfterLeave;
     if (state === undefined) return;
     for (const [name, address] of state.alive) this.alive.set(name, address);
-    this.#clock = state.clock;
-    this.#eventClock = state.eventClock;
-    this.#queryClock = state.queryClock;
-  }
-
-  get clock(): LamportTime {
-    return this.#clock;
-  }
-
-  get eventClock(): LamportTime {
-    return this.#eventClock;
-  }
-
-  get queryClock(): LamportTime {
-    return this.#queryClock;
+    this.clock = state.clock;
+    this.eventClock = state.eventClock;
+    this.queryClock = state.queryClock;
   }
 
   add(record: SnapshotRecord): void {
@@ -166,13 +154,13 @@ export class SnapshotTally implements SnapshotState {
         this.alive.delete(record.name);
         return;
       case "clock":
-        this.#clock = record.ltime;
+        this.clock = record.ltime;
         return;
       case "event-clock":
-        this.#eventClock = record.ltime;
+        this.eventClock = record.ltime;
         return;
       case "query-clock":
-        this.#queryClock = record.ltime;
+        this.queryClock = record.ltime;
         return;
       case "leave":
         if (!this.#rejoinAfterLeave) this.#forgetAll();
@@ -181,8 +169,8 @@ export class SnapshotTally implements SnapshotState {
 
   #forgetAll(): void {
     this.alive.clear();
-    this.#clock = 0;
-    this.#eventClock = 0;
-    this.#queryClock = 0;
+    this.clock = 0;
+    this.eventClock = 0;
+    this.queryClock = 0;
   }
 }

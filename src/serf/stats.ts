@@ -1,23 +1,9 @@
-import type { SwimHoldings } from "../swim/swim.js";
-import type { Assembly } from "./assembly.js";
+import type { SerfParts } from "./parts.js";
 
 /** Numbers about a member, for `info`. */
-export interface SerfStats {
-  readonly members: number;
-  readonly failed: number;
-  readonly left: number;
-  readonly healthScore: number;
-  readonly memberTime: number;
-  readonly eventTime: number;
-  readonly queryTime: number;
-  readonly intentQueue: number;
-  readonly eventQueue: number;
-  readonly queryQueue: number;
-  readonly encrypted: boolean;
-  readonly coordinateResets: number;
-}
+export type SerfStats = Readonly<ReturnType<typeof statsOf>>;
 
-export function statsOf(parts: Assembly): SerfStats {
+export function statsOf(parts: SerfParts) {
   const { broadcasts, clocks, config, coordinates, membership, swim } = parts;
   return {
     members: membership.size,
@@ -36,24 +22,9 @@ export function statsOf(parts: Assembly): SerfStats {
 }
 
 /** What a member holds at a moment, piece by piece; each has a bound where it is declared. */
-export interface Holdings extends SwimHoldings {
-  readonly timers: number;
-  /** Members of which a coordinate is known, ourselves included. */
-  readonly coordinates: number;
-  /** Intents of members that were not met yet. */
-  readonly intents: number;
-  /** What the remembered user events weigh, in bytes. */
-  readonly eventBytes: number;
-  readonly queriesRemembered: number;
-  /** Our own, of which answers are collected. */
-  readonly queriesRunning: number;
-  /** Those of others that may still be answered. */
-  readonly queriesOpen: number;
-  /** Names of which handlers were told, or will be. */
-  readonly namesTold: number;
-}
+export type Holdings = Readonly<ReturnType<typeof holdingsOf>>;
 
-export function holdingsOf(parts: Assembly): Holdings {
+export function holdingsOf(parts: SerfParts) {
   const { coordinates, inbox, memberEvents, membership, queries, swim, timers, userEvents } = parts;
   const { inquiries, openStreams, pendingAcks, questions } = swim.holdings();
   // Named one by one: the simulator looks after every step, and copying them with `...` takes longer.
@@ -63,12 +34,18 @@ export function holdingsOf(parts: Assembly): Holdings {
     questions,
     inquiries,
     timers: timers.length,
+    /** Members of which a coordinate is known, ourselves included. */
     coordinates: coordinates.size,
+    /** Intents of members that were not met yet. */
     intents: membership.bufferedIntents,
-    eventBytes: userEvents.rememberedBytes,
-    queriesRemembered: inbox.remembered,
+    /** What the remembered user events weigh, in bytes. */
+    eventBytes: userEvents.recent.weight,
+    queriesRemembered: inbox.recent.weight,
+    /** Our own, of which answers are collected. */
     queriesRunning: queries.running,
+    /** Those of others that may still be answered. */
     queriesOpen: inbox.open,
+    /** Names of which handlers were told, or will be. */
     namesTold: memberEvents.size,
   };
 }

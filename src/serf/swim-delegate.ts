@@ -1,45 +1,39 @@
 import { type Address, formatAddress } from "../base/address.js";
 import { distanceNanos } from "../base/coordinate-distance.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
-import type { Delegate, Rival } from "../swim/delegate.js";
+import type { Delegate, Rival } from "../swim/host.js";
 import type { SwimMember } from "../swim/member.js";
-import { DecodeError } from "../wire/errors.js";
-import type { CoordinateMessage } from "../wire/hot-layouts.js";
+import { DecodeError, tryDecode } from "../wire/errors.js";
 import { maxSerfMessageBytes } from "../wire/limits.js";
 import { recentBytes } from "../wire/recent-values.js";
 import { decodeAckPayload, decodeSerfMessage, encodeAckPayload } from "../wire/serf-codec.js";
 import type { SerfMessage } from "../wire/serf-messages.js";
-import type { Announcements } from "./announcements.js";
-import type { UserState } from "./merge.js";
+import { handleLeaveIntent } from "./announcements.js";
+import type { BroadcastKind, Broadcasts } from "./broadcasts.js";
+import type { Membership } from "./membership.js";
+import { encodeState, mergeState } from "./merge.js";
 import type { SerfParts } from "./parts.js";
-import type { Queries } from "./queries.js";
-import type { QueryInbox } from "./query-inbox.js";
-import type { QueryReplies } from "./query-replies.js";
-import type { Reclaim } from "./reclaim.js";
+import { forwardReply } from "./query-replies.js";
+import { Reclaim } from "./reclaim.js";
 import { encodeOwnTags } from "./tags.js";
-import type { UserEvents } from "./user-events.js";
-
-type Needs = SerfParts & {
-  readonly announcements: Announcements;
-  readonly inbox: QueryInbox;
-  readonly queries: Queries;
-  readonly reclaim: Reclaim;
-  readonly replies: QueryReplies;
-  readonly userEvents: UserEvents;
-  readonly userState: UserState;
-};
 
 /** Serf as SWIM sees it: every message and who handles it. */
 export class SwimDelegate implements Delegate {
-  readonly #parts: Needs;
+  readonly membership: Membership;
+  readonly broadcasts: Broadcasts;
+  readonly #parts: SerfParts;
+  readonly #reclaim: Reclaim;
 
-  constructor(parts: Needs) {
+  constructor(parts: SerfParts) {
+    this.membership = parts.membership;
+    this.broadcasts = parts.broadcasts;
     this.#parts = parts;
+    this.#reclaim = new Reclaim(parts);
   }
 
   meta(): Bytes {
-    const { config, tags } = this.#parts;
-    return encodeOwnTags(tags(), config.delegateVersion);
+    const { config, own } = this.#parts;
+    return encodeOwnTags(own.tags, config.delegateVersion);
   }
 
   ackPayload(): Bytes | undefined {
@@ -47,12 +41,7 @@ export class SwimDelegate implements Delegate {
     return config.coordinates ? encodeAckPayload(coordinates.coordinate) : undefined;
   }
 
-  handleRoundTrip(
-    _now: Instant,
-    member: SwimMember,
-    rtt: Millis,
-    payload: Bytes | undefined,
-  ): void {
+  handleRoundTrip(member: SwimMember, rtt: Millis, payload: Bytes | undefined): void {
     const { config, coordinates, membership, meter } = this.#parts;
     if (!config.coordinates || payload === undefined) return;
     if (membership.get(member.name) === undefined) return;
@@ -83,47 +72,26 @@ export class SwimDelegate implements Delegate {
     if (kind !== undefined) broadcasts.add(kind, recentBytes(payload, 0, payload.length));
   }
 
-  hasBroadcasts(): boolean {
-    return this.#parts.broadcasts.waiting;
-  }
-
-  waitingBytes(): number {
-    return this.#parts.broadcasts.waitingBytes;
-  }
-
-  takeBroadcasts(_now: Instant, overhead: number, budget: number): readonly Bytes[] {
-    return this.#parts.broadcasts.take(overhead, budget);
-  }
-
   localState(): Bytes {
-    return this.#parts.userState.encode();
+    return encodeState(this.#parts);
   }
 
   mergeRemoteState(now: Instant, state: Bytes, join: boolean, ours: boolean): void {
-    const { ignoresOld, log, userState } = this.#parts;
-    const remote = this.#decode(state, (bytes) => userState.decode(bytes));
+    const { log, membership, own } = this.#parts;
+    // Lamport times that we hold already are left out.
+    const remote = this.#decode(state, (bytes) =>
+      decodeSerfMessage(bytes, membership.ltimes?.known()),
+    );
     if (remote === undefined) return;
     if (remote.kind !== "push-pull") {
       log.error({ kind: remote.kind }, "remote state is another message");
       return;
     }
-    userState.merge(now, remote, join && ours && ignoresOld());
+    mergeState(this.#parts, now, remote, join && ours && own.joinsIgnoringOld > 0);
   }
 
-  handleJoin(now: Instant, member: SwimMember): void {
-    this.#parts.membership.handleJoin(now, member);
-  }
-
-  handleLeave(now: Instant, member: SwimMember): void {
-    this.#parts.membership.handleLeave(now, member);
-  }
-
-  handleUpdate(now: Instant, member: SwimMember): void {
-    this.#parts.membership.handleUpdate(now, member);
-  }
-
-  /** Two addresses claim the name of another member; of ours does {@link NameContest}. */
-  handleConflict(_now: Instant, { address, name }: SwimMember, claimed: Address): void {
+  /** Two addresses claim the name of another member; a conflict about our own is for {@link NameContest}. */
+  handleConflict({ address, name }: SwimMember, claimed: Address): void {
     const { counters, log } = this.#parts;
     const [held, other] = [address, claimed].map(formatAddress);
     counters.conflicts += 1;
@@ -131,15 +99,15 @@ export class SwimDelegate implements Delegate {
   }
 
   handleRival(now: Instant, rival: Rival): void {
-    this.#parts.reclaim.handleRival(now, rival);
+    this.#reclaim.handleRival(now, rival);
   }
 
   /** The queue in which the message is passed on; undefined if it is not. */
-  #dispatch(now: Instant, message: SerfMessage): "intent" | "event" | "query" | undefined {
-    const { announcements, inbox, log, membership, queries, replies, userEvents } = this.#parts;
+  #dispatch(now: Instant, message: SerfMessage): BroadcastKind | undefined {
+    const { inbox, log, membership, queries, userEvents } = this.#parts;
     switch (message.kind) {
       case "leave":
-        return announcements.handleLeave(now, message) ? "intent" : undefined;
+        return handleLeaveIntent(this.#parts, now, message) ? "intent" : undefined;
       case "join":
         return membership.handleJoinIntent(now, message) ? "intent" : undefined;
       case "user-event":
@@ -147,7 +115,7 @@ export class SwimDelegate implements Delegate {
       case "query":
         return inbox.handle(now, message) ? "query" : undefined;
       case "relay":
-        replies.forward(message);
+        forwardReply(this.#parts, message);
         return undefined;
       case "query-response":
         queries.handleReply(now, message);
@@ -162,19 +130,13 @@ export class SwimDelegate implements Delegate {
   }
 
   /** Undefined if the bytes are nothing that we understand: the peer's fault, noted and dropped. */
-  #decode<T extends SerfMessage | CoordinateMessage>(
-    bytes: Bytes,
-    decode: (bytes: Bytes) => T | undefined,
-  ): T | undefined {
-    try {
-      return decode(bytes);
-    } catch (thrown) {
-      if (!(thrown instanceof DecodeError)) throw thrown;
-      const { counters, log } = this.#parts;
-      counters.undecodable += 1;
-      const level = thrown.reason === "type" ? "warn" : "debug";
-      log[level]({ type: bytes[0], reason: thrown.message }, "undecodable message dropped");
-      return undefined;
-    }
+  #decode<Value>(bytes: Bytes, decode: (bytes: Bytes) => Value): Value | undefined {
+    const decoded = tryDecode(decode, bytes);
+    if (!(decoded instanceof DecodeError)) return decoded;
+    const { counters, log } = this.#parts;
+    counters.undecodable += 1;
+    const level = decoded.reason === "type" ? "warn" : "debug";
+    log[level]({ type: bytes[0], reason: decoded.message }, "undecodable message dropped");
+    return undefined;
   }
 }

@@ -1,6 +1,5 @@
 import { OperatorError } from "../base/errors.js";
 import type { Bytes } from "../base/units.js";
-import { DecodeError } from "../wire/errors.js";
 import { maxMetaBytes } from "../wire/limits.js";
 import { decodeTags, encodeTags } from "../wire/serf-codec.js";
 
@@ -18,13 +17,8 @@ const noTags: ReadonlyMap<string, string> = new Map();
 
 /** The tags of a member; none if what it announces is no tag map. */
 export function decodeMemberTags(meta: Bytes): ReadonlyMap<string, string> {
-  try {
-    const tags = decodeTags(meta);
-    return tags.size === 0 ? noTags : tags;
-  } catch (thrown) {
-    if (thrown instanceof DecodeError) return noTags;
-    throw thrown;
-  }
+  const tags = decodeTags(meta);
+  return tags.size === 0 ? noTags : tags;
 }
 
 /** True if both hold the same tags, in whatever order. */

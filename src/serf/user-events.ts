@@ -1,17 +1,19 @@
 import { OperatorError } from "../base/errors.js";
 import type { Bytes, Instant } from "../base/units.js";
+import { noBytes } from "../wire/plain-bytes.js";
 import { encodeSerfMessage } from "../wire/serf-codec.js";
-import type { EventSlot, LamportTime, UserEventMessage } from "../wire/serf-messages.js";
+import type { EventSlot, UserEventMessage } from "../wire/serf-messages.js";
 import { decodeText, encodeText } from "../wire/text.js";
-import { maxUserEventBytes } from "./config.js";
+import type { Broadcasts } from "./broadcasts.js";
+import { UserCoalescer } from "./coalescer.js";
 import type { UserEvent } from "./events.js";
-import type { SerfParts } from "./parts.js";
-import { RecentTimes } from "./recent-times.js";
+import type { Ground } from "./ground.js";
+import { noteDropped, RecentTimes } from "./recent-times.js";
 
-interface BufferedEvent {
-  readonly name: string;
-  readonly payload: Bytes | undefined;
-}
+type Needs = Ground & { readonly broadcasts: Broadcasts };
+
+/** No user event may be longer than this, whatever is configured (Serf's UserEventSizeLimit). */
+const maxUserEventBytes = 9_216;
 
 /**
  * What all remembered events together may weigh, in bytes: 512 of the longest ones there can be fit,
@@ -29,24 +31,22 @@ const memory = 8;
 /** What an event weighs besides its name and payload; keeps their number below what peers accept. */
 const entryBytes = 128;
 
-const nothing: Bytes = new Uint8Array(0);
-
 /** User events: each is delivered once and passed on once. */
 export class UserEvents {
-  readonly #parts: SerfParts;
-  readonly #recent: RecentTimes<BufferedEvent>;
+  readonly #parts: Needs;
+  readonly recent: RecentTimes<EventSlot["events"][number]>;
+  readonly coalescer: UserCoalescer;
 
-  constructor(parts: SerfParts) {
+  constructor(parts: Needs) {
     this.#parts = parts;
-    const { clocks, config } = parts;
-    this.#recent = new RecentTimes(clocks.event, memory * config.eventBuffer, capacityBytes);
+    const { clocks, config, emit, timers } = parts;
+    const { userCoalescePeriod: coalesce, userQuiescentPeriod: quiescent } = config;
+    this.coalescer = new UserCoalescer(timers, { coalesce, quiescent }, emit);
+    this.recent = new RecentTimes(clocks.event, memory * config.eventBuffer, capacityBytes);
   }
 
-  /**
-   * Says something to all members, us included, and gives the message to gossip. Throws
-   * {@link OperatorError} if it is too long.
-   */
-  originate(now: Instant, name: string, payload: Bytes, coalesce: boolean): Bytes {
+  /** Says something to all members, us included. Throws {@link OperatorError} if it is too long. */
+  originate(now: Instant, name: string, payload: Bytes, coalesce: boolean): void {
     const { clocks, config } = this.#parts;
     const limit = config.userEventSizeLimit;
     if (encodeText(name).length + payload.length > limit) {
@@ -63,62 +63,34 @@ export class UserEvents {
       );
     }
     this.handle(now, message);
-    return encoded;
+    this.#parts.broadcasts.add("event", encoded);
   }
 
   /** Takes in an event; true if it is new, and others should hear of it. */
   handle(now: Instant, message: UserEventMessage): boolean {
-    const { clocks, counters, log } = this.#parts;
+    const { clocks, counters, meter, recorder } = this.#parts;
     const { ltime, name, coalesce } = message;
     clocks.event.witness(ltime);
     const payload = message.payload === undefined ? undefined : Uint8Array.from(message.payload);
     const encodedName = encodeText(name);
     const weight = entryBytes + encodedName.length + (payload?.length ?? 0);
-    const identity = `${name.length}:${name}${decodeText(payload ?? nothing)}`;
-    switch (this.#recent.add(ltime, identity, weight, { name, payload })) {
-      case "new":
-        counters.userEvents += 1;
-        this.#deliver(now, { kind: "user", ltime, name, payload: payload ?? nothing, coalesce });
-        return true;
-      case "old":
-        counters.tooOld += 1;
-        log.warn(
-          {},
-          `received old event ${name} from time ${ltime} (current: ${clocks.event.time})`,
-        );
-        return false;
-      case "full":
-        counters.overflows += 1;
-        log.warn({ event: name, ltime }, "no room to remember a user event");
-        return false;
-      case "duplicate":
-        counters.duplicates += 1;
-        return false;
-      case "ignored":
-        return false;
+    const identity = `${name.length}:${name}${decodeText(payload ?? noBytes)}`;
+    const novelty = this.recent.add(ltime, identity, weight, { name, payload });
+    if (novelty !== "new") {
+      noteDropped(this.#parts, "event", message, novelty);
+      return false;
     }
-  }
-
-  #deliver(now: Instant, event: UserEvent): void {
-    const { meter, recorder, userCoalescer } = this.#parts;
-    recorder?.userEvent(event.ltime);
-    meter.count(`serf.events.${event.name}`);
-    userCoalescer.handle(now, event);
-  }
-
-  /** What all remembered events together weigh. */
-  get rememberedBytes(): number {
-    return this.#recent.weight;
-  }
-
-  /** Whatever was said before `ltime` is not delivered. */
-  ignoreBefore(ltime: LamportTime): void {
-    this.#recent.ignoreBefore(ltime);
+    counters.userEvents += 1;
+    recorder?.witness("event-clock", ltime);
+    meter.count(`serf.events.${name}`);
+    const event: UserEvent = { kind: "user", ltime, name, payload: payload ?? noBytes, coalesce };
+    this.coalescer.handle(now, event);
+    return true;
   }
 
   /** What is remembered, as a push/pull shows it: one slot for each Lamport time of the buffer. */
   slots(): (EventSlot | undefined)[] {
-    return this.#recent
+    return this.recent
       .latest(this.#parts.config.eventBuffer)
       .map((slot) => slot && { ltime: slot.ltime, events: [...slot.entries.values()] });
   }

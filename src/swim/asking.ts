@@ -1,15 +1,14 @@
 import { type Address, sameAddress } from "../base/address.js";
-import type { Instant, Millis } from "../base/units.js";
+import type { Instant } from "../base/units.js";
 import type { Ping } from "../wire/swim-messages.js";
-import type { Parts } from "./parts.js";
+import { type Ground, pickOthers } from "./ground.js";
 import type { Sender } from "./sender.js";
 import type { Streams } from "./streams.js";
 
-/** Whether a member answers by this name at this address. */
-export interface Question {
-  readonly name: string;
-  readonly address: Address;
-}
+/** Called once: with true at the first answer, with false after a gossip interval without one. */
+type Answered = (now: Instant, answered: boolean) => void;
+
+type Needs = Ground & { readonly sender: Sender; readonly streams: Streams };
 
 /**
  * Finds out who is at an address, by pings that carry a name: a member with another one stays silent,
@@ -19,19 +18,15 @@ export interface Question {
  * with a probe: it may be only our own way to that address that is broken.
  */
 export class Asking {
-  readonly #parts: Parts;
-  readonly #sender: Sender;
-  readonly #streams: Streams;
+  readonly #parts: Needs;
   /**
    * What ends the questions that are open, by the number of their pings: two of an inquiry, a few of our
    * own.
    */
-  readonly #open = new Map<number, (now: Instant, answered: boolean) => void>();
+  readonly #open = new Map<number, Answered>();
 
-  constructor(parts: Parts, sender: Sender, streams: Streams) {
+  constructor(parts: Needs) {
     this.#parts = parts;
-    this.#sender = sender;
-    this.#streams = streams;
   }
 
   /** Questions that are open. */
@@ -39,36 +34,31 @@ export class Asking {
     return this.#open.size;
   }
 
-  /** `done` is called once: with true at the first answer, with false after `time` without one. */
-  ask(
-    now: Instant,
-    { address, name }: Question,
-    time: Millis,
-    done: (now: Instant, answered: boolean) => void,
-  ): void {
-    const { acks, host } = this.#parts;
-    let open = true;
-    const end = (then: Instant, answered: boolean): void => {
-      if (!open) return;
-      open = false;
+  /** Learns whether a member answers by `name` at `address`; our own answer does not count. */
+  ask(now: Instant, name: string, address: Address, done: Answered): void {
+    const { acks, config, host, sender, streams } = this.#parts;
+    const { gossipInterval: time, indirectChecks } = config.timing;
+    const end: Answered = (then, answered) => {
+      if (!this.#open.delete(seq)) return;
       acks.forget(seq);
-      this.#open.delete(seq);
       done(then, answered);
     };
     const seq = acks.expect({ handleAck: (then) => end(then, true) });
     this.#open.set(seq, end);
-    const ping = this.#sender.ping(seq, name);
-    // Alone: who listens there may belong to another group, which is not to hear of this one.
-    this.#sender.sendAlone(address, ping);
-    this.#streams.dial(address, ping, now + time, (then, outcome) => {
+    const ping = sender.ping(seq, name);
+    // Alone: the process there may belong to another group, which is not to hear of this one.
+    sender.sendAlone(address, ping);
+    streams.dial(address, ping, now + time, (then, outcome) => {
       if (outcome.kind !== "answer") return;
       const { message } = outcome;
       if (message.kind === "ack" && message.seq === seq) end(then, true);
     });
     host.timers.at(now + time / 2, () => {
-      if (!open) return;
-      this.#sender.sendAlone(address, ping);
-      this.#askOthers({ address, name }, seq);
+      if (!this.#open.has(seq)) return;
+      sender.sendAlone(address, ping);
+      for (const helper of pickOthers(this.#parts, indirectChecks, name)) {
+        sender.sendAlone(helper.address, sender.indirectPing(seq, name, address, false));
+      }
     });
     host.timers.at(now + time, (then) => end(then, false));
   }
@@ -82,21 +72,23 @@ export class Asking {
     if (sourceNode !== name || !sameAddress(address, { ip: sourceIp, port: sourcePort })) return;
     this.#open.get(seq)?.(now, false);
   }
+}
 
-  #askOthers({ address, name }: Question, seq: number): void {
-    const { config, local, members } = this.#parts;
-    const helpers = members.pick(
-      config.timing.indirectChecks,
-      (member) => member.state === "alive" && member !== local && member.name !== name,
-    );
-    for (const helper of helpers) {
-      this.#sender.sendAlone(helper.address, {
-        ...this.#sender.ping(seq, name),
-        kind: "indirect-ping",
-        targetIp: address.ip,
-        targetPort: address.port,
-        nack: false,
-      });
-    }
+/** Asks for `name` at all `addresses` at once; `done` learns in their order where a member answered. */
+export function askAtEach(
+  asking: Pick<Asking, "ask">,
+  now: Instant,
+  name: string,
+  addresses: readonly Address[],
+  done: (now: Instant, answered: readonly boolean[]) => void,
+): void {
+  const answers = addresses.map(() => false);
+  let waiting = addresses.length;
+  for (const [index, address] of addresses.entries()) {
+    asking.ask(now, name, address, (then, answered) => {
+      answers[index] = answered;
+      waiting -= 1;
+      if (waiting === 0) done(then, answers);
+    });
   }
 }

@@ -6,7 +6,7 @@ export interface BroadcastOptions {
   /** A broadcast replaces the waiting one of the same name; without a name it replaces none. */
   readonly name?: string;
   /** Called once: when the last copy was taken, or when it was replaced or dropped. */
-  readonly finished?: () => void;
+  readonly finished?: (() => void) | undefined;
 }
 
 export interface BroadcastQueueConfig {

@@ -1,28 +1,15 @@
 import type { Address } from "../base/address.js";
-import type { Bytes, Millis } from "../base/units.js";
+import type { Bytes } from "../base/units.js";
 import type { Keyring } from "../wire/keyring.js";
 import type { MemberStore } from "./member-store.js";
 
-/** What a profile fixes. */
-export interface Timing {
-  /** How long a whole exchange over a stream may take. */
-  readonly streamTimeout: Millis;
-  /** How many others are asked to ping a silent member. */
-  readonly indirectChecks: number;
-  readonly retransmitMult: number;
-  readonly suspicionMult: number;
-  readonly suspicionMaxTimeoutMult: number;
-  readonly pushPullInterval: Millis;
-  readonly probeInterval: Millis;
-  readonly probeTimeout: Millis;
-  readonly awarenessMaxMultiplier: number;
-  readonly gossipNodes: number;
-  readonly gossipInterval: Millis;
-  readonly gossipToTheDeadTime: Millis;
-}
+/** What a profile fixes; times are {@link Millis}. */
+export type Timing = Readonly<typeof lan>;
 
-const lan: Timing = {
+const lan = {
+  /** How long a whole exchange over a stream may take. */
   streamTimeout: 10_000,
+  /** How many others are asked to ping a silent member. */
   indirectChecks: 3,
   retransmitMult: 4,
   suspicionMult: 4,
@@ -64,33 +51,28 @@ export const profiles = {
 } as const satisfies Record<string, Timing>;
 
 /** Which parts of Lifeguard are on; the simulator takes them away one by one, as the paper does. */
-export interface LifeguardParts {
-  /** LHA-Probe: who does badly itself probes more slowly, and is told by nacks that it does. */
-  readonly probe: boolean;
-  /** LHA-Suspicion: a suspect has longer until others confirm; without it always the shortest time. */
-  readonly suspicion: boolean;
-  /** Buddy System: the ping to a suspect tells it that it is one. */
-  readonly buddy: boolean;
-}
+export type LifeguardParts = Readonly<typeof wholeLifeguard>;
 
-export const wholeLifeguard: LifeguardParts = { probe: true, suspicion: true, buddy: true };
+export const wholeLifeguard = {
+  /** LHA-Probe: a member that does badly probes more slowly, and is told by nacks that it does. */
+  probe: true,
+  /** LHA-Suspicion: a suspect has longer until others confirm; without it always the shortest time. */
+  suspicion: true,
+  /** Buddy System: the ping to a suspect tells it that it is one. */
+  buddy: true,
+};
 
 /** What we do beyond memberlist, without another word on the wire, so that gossip misses nobody. */
-export interface Thoroughness {
-  /** Some copies go to our {@link Neighbours}, and a small group gets as many as one of ten. */
-  readonly neighbours: boolean;
-  /** The first copies of what is new go at once, see {@link Gossiper}. */
-  readonly promptness: boolean;
-  /** Who saw many come at once makes sure of them, see {@link Surge}. */
-  readonly surge: boolean;
-  /** The first push/pull comes within an interval, see {@link PushPull.start}. */
-  readonly earlyExchange: boolean;
-}
+export type Thoroughness = Readonly<typeof wholeThoroughness>;
 
-export const wholeThoroughness: Thoroughness = {
+export const wholeThoroughness = {
+  /** Some copies go to our {@link Neighbours}, and a small group gets as many as one of ten. */
   neighbours: true,
+  /** The first copies of what is new go at once, see {@link Gossiper}. */
   promptness: true,
+  /** A member that saw many come at once makes sure of them, see {@link Surge}. */
   surge: true,
+  /** The first push/pull comes within an interval, see {@link PushPull.start}. */
   earlyExchange: true,
 };
 
@@ -128,7 +110,7 @@ export interface SwimConfig {
    * {@link Refusals}. Off unless set; it is nothing that memberlist does.
    */
   readonly refusals?: boolean;
-  /** True: who hears nobody at all keeps to itself whom it suspects, see {@link Isolation}. Off unless set. */
+  /** True: a member that hears nobody keeps its suspicions to itself, see {@link Isolation}. Off unless set. */
   readonly isolation?: boolean;
   /** {@link wholeLifeguard} unless set; plain SWIM has none of it. */
   readonly lifeguard?: LifeguardParts;

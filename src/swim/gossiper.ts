@@ -1,8 +1,6 @@
 import type { Instant, Millis } from "../base/units.js";
-import { wholeThoroughness } from "./config.js";
-import type { MemberRecord, SwimMember } from "./member.js";
+import type { KnownMember, SwimMember } from "./member.js";
 import type { Parts } from "./parts.js";
-import type { Sender } from "./sender.js";
 import { packetRoom } from "./sender.js";
 
 /**
@@ -32,7 +30,6 @@ const turnsInRound = 3;
  */
 export class Gossiper {
   readonly #parts: Parts;
-  readonly #sender: Sender;
   /** The next turn, or while we sleep the first that was left out; undefined before the start. */
   #due: Instant | undefined;
   #asleep = true;
@@ -44,9 +41,8 @@ export class Gossiper {
   /** The last turn, or the start: what is asked for at an instant so long ago is due at once. */
   #latest: Instant = 0;
 
-  constructor(parts: Parts, sender: Sender) {
+  constructor(parts: Parts) {
     this.#parts = parts;
-    this.#sender = sender;
     const { gossipInterval, gossipNodes } = parts.config.timing;
     this.#allowance = new Allowance(gossipNodes, gossipInterval, savedTurns * gossipNodes);
     parts.queue.onAdd = () => this.wake();
@@ -69,14 +65,15 @@ export class Gossiper {
     this.#parts.host.sendTimers.at(due, (now) => {
       const { gossipInterval } = this.#parts.config.timing;
       const turns = Math.ceil((now - due) / gossipInterval);
-      this.#turnAt(due + turns * gossipInterval, now);
+      const next = due + turns * gossipInterval;
+      if (next <= now) this.#take(next, now);
+      else this.#parts.host.sendTimers.at(next, (then) => this.#take(next, then));
     });
   }
 
   #hurrySoon(): void {
-    const { config, host } = this.#parts;
-    const { promptness } = config.thoroughness ?? wholeThoroughness;
-    if (!promptness || this.#hurrying) return;
+    const { host, thoroughness } = this.#parts;
+    if (!thoroughness.promptness || this.#hurrying) return;
     this.#hurrying = true;
     host.sendTimers.at(this.#latest, (now) => {
       this.#hurrying = false;
@@ -88,12 +85,7 @@ export class Gossiper {
     const targets = this.#targets(now, 0, this.#parts.config.timing.gossipNodes);
     if (targets.length === 0 || !this.#allowance.take(now, targets.length)) return;
     this.#turn = 1;
-    for (const target of targets) if (!this.#sender.gossip(now, target)) return;
-  }
-
-  #turnAt(due: Instant, now: Instant): void {
-    if (due <= now) this.#take(due, now);
-    else this.#parts.host.sendTimers.at(due, (then) => this.#take(due, then));
+    for (const target of targets) if (!this.#parts.sender.gossip(target)) return;
   }
 
   /** Turns that are missed because the driver came late are left out. */
@@ -108,30 +100,29 @@ export class Gossiper {
 
   #isNeeded(): boolean {
     const { delegate, queue } = this.#parts;
-    return queue.length > 0 || delegate.hasBroadcasts();
+    return queue.length > 0 || delegate.broadcasts.waiting;
   }
 
   #gossip(now: Instant): void {
     this.#latest = now;
-    const { config, delegate } = this.#parts;
+    const { config, delegate, sender } = this.#parts;
     if (!this.#isNeeded()) return;
     const { gossipNodes } = config.timing;
-    const waiting = Math.ceil(delegate.waitingBytes() / packetRoom(config));
+    const waiting = Math.ceil(delegate.broadcasts.waitingBytes / packetRoom(config));
     const packets = Math.max(gossipNodes, Math.min(waiting, haste * gossipNodes));
     const targets = this.#targets(now, this.#turn, packets);
     this.#turn = (this.#turn + 1) % turnsInRound;
     this.#allowance.spend(now, targets.length);
-    for (const target of targets) if (!this.#sender.gossip(now, target)) return;
+    for (const target of targets) if (!sender.gossip(target)) return;
   }
 
-  #targets(now: Instant, turn: number, count: number): readonly Readonly<MemberRecord>[] {
-    const { config, local, members, neighbours } = this.#parts;
-    const { thoroughness = wholeThoroughness, timing } = config;
+  #targets(now: Instant, turn: number, count: number): readonly KnownMember[] {
+    const { config, local, members, neighbours, thoroughness } = this.#parts;
     const theirs = thoroughness.neighbours && turn < turnsInRound - 1;
     const near = theirs ? neighbours.at(turn).slice(0, count) : [];
     const others = members.pick(count - near.length, (member) => {
       if (member === local || near.includes(member)) return false;
-      return hears(member, now, timing.gossipToTheDeadTime);
+      return hears(member, now, config.timing.gossipToTheDeadTime);
     });
     return [...near, ...others];
   }
@@ -142,15 +133,8 @@ export class Gossiper {
  * that left does not care.
  */
 function hears(member: SwimMember, now: Instant, graceTime: number): boolean {
-  switch (member.state) {
-    case "alive":
-    case "suspect":
-      return true;
-    case "dead":
-      return now - member.changedAt <= graceTime;
-    case "left":
-      return false;
-  }
+  if (member.state === "dead") return now - member.changedAt <= graceTime;
+  return member.state !== "left";
 }
 
 /**

@@ -1,6 +1,7 @@
 import type { Address } from "../base/address.js";
 import type { Instant } from "../base/units.js";
-import type { PushPull } from "./push-pull.js";
+import type { Parts } from "./parts.js";
+import { exchange } from "./push-pull.js";
 
 /** A member to join. */
 export interface JoinTarget {
@@ -22,8 +23,8 @@ interface JoinFailure {
 
 /** Exchanges all with each of `targets`, one after the other as Serf does, also after a success. */
 export function joinAll(
+  parts: Parts,
   now: Instant,
-  pushPull: PushPull,
   targets: readonly JoinTarget[],
   done: (result: JoinResult) => void,
 ): void {
@@ -34,7 +35,7 @@ export function joinAll(
       done({ contacted: targets.length - failures.length, failures });
       return;
     }
-    pushPull.exchange(then, target.address, true, (later, reason) => {
+    exchange(parts, then, target.address, true, (later, reason) => {
       if (reason !== undefined) failures.push({ address: target.address, reason });
       next(later, index + 1);
     });

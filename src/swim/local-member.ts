@@ -2,14 +2,25 @@ import { type Address, formatAddress, formatIp, sameAddress, sameBytes } from ".
 import { assert } from "../base/errors.js";
 import type { Bytes, Instant } from "../base/units.js";
 import { maxMetaBytes } from "../wire/limits.js";
-import type { Alive } from "../wire/swim-messages.js";
-import type { ClaimSource } from "./delegate.js";
-import type { Parts } from "./parts.js";
-import { refutingIncarnation } from "./precedence.js";
+import { noBytes } from "../wire/plain-bytes.js";
+import type { Alive, PushedMember } from "../wire/swim-messages.js";
+import type { Ground } from "./ground.js";
+import type { ClaimSource } from "./host.js";
+import type { KnownMember, SwimMember } from "./member.js";
 import type { Sender } from "./sender.js";
 
 /** Where a member is claimed to be. */
 type Place = Pick<Alive, "incarnation" | "ip" | "node" | "port">;
+
+type Needs = Ground & { readonly sender: Sender };
+
+/** A place where a member still holds us. */
+export type FormerPlace = Pick<SwimMember, "address" | "meta" | "versions">;
+
+/** Members that are told something straight, in one go; the others hear of it by gossip. */
+const maxTold = 256;
+
+const highestIncarnation = 0xffff_ffff;
 
 /** What we claim about ourselves; only we may raise our incarnation. */
 export class LocalMember {
@@ -17,16 +28,16 @@ export class LocalMember {
   leaving = false;
   /**
    * True once a member held our name elsewhere. From then on each refutation leaves one incarnation
-   * out, so that there is one between ours and theirs ({@link OwnName.release}).
+   * out, so that there is one between ours and theirs ({@link release}).
    */
-  contested = false;
+  #contested = false;
+  /** Until then no push/pull tells of us: none begins by itself, and our answers leave us out. */
+  hiddenUntil: Instant = Number.NEGATIVE_INFINITY;
 
-  readonly #parts: Parts;
-  readonly #sender: Sender;
+  readonly #parts: Needs;
 
-  constructor(parts: Parts, sender: Sender) {
+  constructor(parts: Needs) {
     this.#parts = parts;
-    this.#sender = sender;
   }
 
   /**
@@ -38,8 +49,8 @@ export class LocalMember {
     if (members.get(local.name) === local) return;
     members.add(local);
     members.setState(local, "alive", now);
-    this.#announce(meta);
-    delegate.handleJoin(now, local);
+    this.#spreadAnew(meta);
+    delegate.membership.handleJoin(now, local);
   }
 
   /**
@@ -53,25 +64,35 @@ export class LocalMember {
     if (isNews && sameAddress(local.address, { ip, port })) local.address = { ip, port };
   }
 
-  /** We are reached at `address` from now on, and tell the group under a new incarnation. */
+  /** Others reach us at `address` from now on; the place where they still hold us is a rival to our name. */
   move(now: Instant, address: Address): void {
     const { delegate, host, local, neighbours } = this.#parts;
-    const { address: before, name: node } = local;
+    if (this.leaving || sameAddress(local.address, address)) return;
+    const before = this.#claim();
     local.address = address;
     neighbours.move();
-    this.#announce(local.meta);
-    const { incarnation } = local;
-    const [from, to] = [before, address].map(formatAddress) as [string, string];
-    host.observe?.({ kind: "moved", node, from, to, incarnation });
-    delegate.handleUpdate(now, local);
+    this.#spreadAnew(local.meta);
+    const [from, to] = [formatAddress(before), formatAddress(address)];
+    host.observe?.({ kind: "moved", node: local.name, from, to, incarnation: local.incarnation });
+    delegate.membership.handleUpdate(now, local);
+    this.meetRival(now, { ...before, state: "alive" }, "exchange");
+  }
+
+  /** Tells the layer above that a member holds our name elsewhere. */
+  meetRival(now: Instant, held: PushedMember, source: ClaimSource): void {
+    const { delegate } = this.#parts;
+    const { incarnation, ip, meta = noBytes, port, state, versions } = held;
+    const address = { ip, port };
+    this.#contested = true;
+    delegate.handleRival(now, { address, incarnation, meta, versions, state, source });
   }
 
   /** Tells the group our data under a new incarnation; `finished` as in {@link Sender.spread}. */
   update(now: Instant, meta: Bytes, finished: () => void): void {
     const { delegate, local } = this.#parts;
     const changed = !sameBytes(local.meta, meta);
-    this.#announce(meta, finished);
-    if (changed) delegate.handleUpdate(now, local);
+    this.#spreadAnew(meta, finished);
+    if (changed) delegate.membership.handleUpdate(now, local);
   }
 
   /**
@@ -81,32 +102,89 @@ export class LocalMember {
    * waits there.
    */
   refute(accused: number): void {
-    const { awareness, counters, local } = this.#parts;
+    const { awareness, counters, local, sender } = this.#parts;
     counters.refutations += 1;
     awareness.apply(1);
-    local.incarnation = refutingIncarnation(local.incarnation, accused + (this.contested ? 1 : 0));
-    this.#sender.spread(this.claim(), formatIp(local.address.ip));
+    local.incarnation = refutingIncarnation(local.incarnation, accused + (this.#contested ? 1 : 0));
+    sender.spread(this.#claim(), formatIp(local.address.ip));
   }
 
-  /** Claims our name anew, at least two above what others hold; nobody had reason to accuse us. */
+  /** Claims our name anew, at least two above what others hold: one stays free for {@link release}. */
   reassert(held: number): void {
-    const { local } = this.#parts;
+    const { local, sender } = this.#parts;
+    if (this.leaving) return;
     local.incarnation = refutingIncarnation(local.incarnation, held + 1);
-    this.#sender.spread(this.claim(), local.name);
+    sender.spread(this.#claim(), local.name);
+  }
+
+  /** Sends our claim straight to all members, or to as many as that is good for. */
+  announce(): void {
+    const { local, members, sender } = this.#parts;
+    if (this.leaving) return;
+    for (const member of members.pick(maxTold, (one) => one !== local && one.state !== "left")) {
+      sender.sendTogether(member, [this.#claim()]);
+    }
+  }
+
+  announceTo(names: Iterable<string>): void {
+    for (const member of this.othersNamed(names)) {
+      this.#parts.sender.sendTogether(member, [this.#claim()]);
+    }
+  }
+
+  /**
+   * Lets `name` believe that we have left `place`, which is the one thing that makes memberlist free a
+   * name at once. A member that failed is not told to have left; so it is said to be
+   * back before. The incarnation is one below ours: a member that knows where we are is above that.
+   */
+  release(name: string, place: FormerPlace): void {
+    const { local, sender } = this.#parts;
+    const incarnation = local.incarnation - 1;
+    const { address, meta, versions } = place;
+    const { ip, port } = address;
+    for (const member of this.othersNamed([name])) {
+      sender.sendTogether(member, [
+        { kind: "alive", node: local.name, incarnation, ip, port, meta, versions },
+        { kind: "dead", node: local.name, incarnation, from: local.name },
+      ]);
+    }
+  }
+
+  /** Members other than us, at most {@link maxTold}; none once we leave. */
+  *othersNamed(names: Iterable<string>): Iterable<KnownMember> {
+    const { local, members } = this.#parts;
+    if (this.leaving) return;
+    let told = 0;
+    for (const name of names) {
+      const member = members.get(name);
+      if (member === undefined || member === local) continue;
+      if (sameAddress(member.address, local.address)) continue;
+      if (told >= maxTold) return;
+      told += 1;
+      yield member;
+    }
   }
 
   /** What we say of ourselves now. */
-  claim(): Alive {
+  #claim(): Alive {
     const { address, incarnation, meta, name, versions } = this.#parts.local;
     const { ip, port } = address;
     return { kind: "alive", node: name, incarnation, ip, port, meta, versions };
   }
 
-  #announce(meta: Bytes, finished?: () => void): void {
-    const { local } = this.#parts;
+  #spreadAnew(meta: Bytes, finished?: () => void): void {
+    const { local, sender } = this.#parts;
     assert(meta.length <= maxMetaBytes, "the layer above keeps the meta within its limit");
     local.incarnation = refutingIncarnation(local.incarnation, 0);
     local.meta = meta;
-    this.#sender.spread(this.claim(), local.name, finished);
+    sender.spread(this.#claim(), local.name, finished);
   }
+}
+
+/**
+ * The incarnation that overrides an accusation at `accused`. It is a u32: an accusation at the highest
+ * one (only forged ones get there) cannot be refuted.
+ */
+export function refutingIncarnation(own: number, accused: number): number {
+  return Math.min(Math.max(own, accused) + 1, highestIncarnation);
 }

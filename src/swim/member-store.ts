@@ -42,10 +42,6 @@ class ArrayRing implements Ring {
     return this.#records.length;
   }
 
-  get records(): readonly MemberRecord[] {
-    return this.#records;
-  }
-
   at(place: number): MemberRecord {
     return this.#records[place] as MemberRecord;
   }

@@ -30,13 +30,18 @@ export function isGone(member: Pick<SwimMember, "state">): boolean {
   return member.state === "dead" || member.state === "left";
 }
 
+/** True if the member speaks this version of memberlist's protocol. */
+export function understands(member: SwimMember, version: number): boolean {
+  return (member.versions[1] ?? 0) >= version;
+}
+
 /** As a push/pull describes it. */
 export function stateOf(member: SwimMember): PushedMember {
   const { address, incarnation, meta, name, state, versions } = member;
   return { node: name, incarnation, ip: address.ip, port: address.port, meta, state, versions };
 }
 
-/** A member as the table holds it. Only {@link Claims} writes to it, and to what {@link Members.own} gives. */
+/** A member as the table holds it. Only what {@link Members.own} gives may be written to. */
 export interface MemberRecord extends Mutable<SwimMember> {
   /** Present if and only if the state is suspect. */
   suspicion: Suspicion | undefined;
@@ -44,7 +49,38 @@ export interface MemberRecord extends Mutable<SwimMember> {
   believed?: Alive | undefined;
 }
 
+/** A record that other members of the process may share. */
+export type KnownMember = Readonly<MemberRecord>;
+
+/** What decides about a claim besides the claim itself. */
+export interface ClaimContext {
+  /** What we hold of the member that the claim names. */
+  readonly known: SwimMember | undefined;
+  /** True if that is ourselves. */
+  readonly local: boolean;
+  /** True once we have begun to leave. */
+  readonly leaving: boolean;
+}
+
 type Mutable<T> = { -readonly [Field in keyof T]: T[Field] };
+
+/** A member that was unknown so far. It is dead until its first claim is believed, so that this is a join. */
+export function newRecord(
+  now: Instant,
+  { address, meta, name, versions }: Pick<SwimMember, "address" | "meta" | "name" | "versions">,
+): MemberRecord {
+  return {
+    name,
+    address,
+    meta,
+    versions,
+    incarnation: 0,
+    state: "dead",
+    changedAt: now,
+    suspicion: undefined,
+    believed: undefined,
+  };
+}
 
 /**
  * What is wrong with a name by the rules of Serf's `ValidateNodeNames`, undefined if nothing is.

@@ -2,7 +2,7 @@ import type { Overlay } from "../base/overlay.js";
 import { intBelow, type Random } from "../base/random.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
 import type { RemoteState } from "../wire/swim-messages.js";
-import { isGone, type MemberRecord, type SwimMember } from "./member.js";
+import { isGone, type KnownMember, type MemberRecord, type SwimMember } from "./member.js";
 import { emptyStore, type PreparedEntries, type Ring } from "./member-store.js";
 
 /** How long a member that is gone stays in the table; a cluster's restarts take less. */
@@ -60,21 +60,16 @@ export class Members {
   }
 
   /** To be read only: others may share it. It may be another object once it has changed. */
-  get(name: string): Readonly<MemberRecord> | undefined {
+  get(name: string): KnownMember | undefined {
     return this.#records.get(name);
   }
 
   /** The record of a known member to write to; from then on it stays the same. */
-  own(known: Readonly<MemberRecord>): MemberRecord {
-    const { name } = known;
-    const own = this.#records.own(name);
-    if (own !== undefined) return own;
-    const record = { ...known };
-    this.#records.set(name, record);
-    return record;
+  own(known: KnownMember): MemberRecord {
+    return this.#records.writable(known.name, known);
   }
 
-  all(): Iterable<Readonly<MemberRecord>> {
+  all(): Iterable<KnownMember> {
     return this.#records.values();
   }
 
@@ -110,11 +105,7 @@ export class Members {
    * is not told that others still treat it as gone, and those ignore its first incarnation. Here
    * nobody ignores it after the grace time ({@link judgeAlive}), and all tell it for much longer.
    */
-  nextToProbe(
-    now: Instant,
-    local: SwimMember,
-    graceTime: Millis,
-  ): Readonly<MemberRecord> | undefined {
+  nextToProbe(now: Instant, local: SwimMember, graceTime: Millis): KnownMember | undefined {
     const ring = this.#ring;
     for (let looked = 0; looked < ring.length; looked += 1) {
       if (this.#cursor >= ring.length) this.#beginRound(now, local, graceTime);
@@ -133,11 +124,8 @@ export class Members {
    * As exhaustive as the newest memberlist is in small groups; older ones may miss some, which costs
    * them the copies of a broadcast. Nothing is copied: a draw looks at as many members as it needs.
    */
-  pick(
-    count: number,
-    accept: (member: Readonly<MemberRecord>) => boolean,
-  ): Readonly<MemberRecord>[] {
-    const picked: Readonly<MemberRecord>[] = [];
+  pick(count: number, accept: (member: KnownMember) => boolean): KnownMember[] {
+    const picked: KnownMember[] = [];
     /** A shuffle of the ring that only notes what it has moved. */
     const moved = new Map<number, number>();
     for (let left = this.#ring.length; left > 0 && picked.length < count; left -= 1) {
@@ -149,7 +137,7 @@ export class Members {
     return picked;
   }
 
-  /** Equal ones are kept once ({@link Claims}). */
+  /** Equal ones are kept once (see alive-claims.ts). */
   #noteVersions(versions: Bytes): void {
     this.#commonVersions ??= versions;
     if (versions !== this.#commonVersions) this.#versionsDiffer = true;

@@ -1,5 +1,5 @@
 import { type Address, unmapped } from "../base/address.js";
-import { isGone, type MemberRecord, type SwimMember } from "./member.js";
+import { isGone, type KnownMember, type SwimMember } from "./member.js";
 import type { Members } from "./members.js";
 
 /** How many we know on each side of us: the second is there for when the first is not. */
@@ -37,7 +37,7 @@ export class Neighbours {
   }
 
   /** One of each side at most: with `rank` 0 the nearest, with 1 the next, if they are others. */
-  at(rank: number): Readonly<MemberRecord>[] {
+  at(rank: number): KnownMember[] {
     this.#sides ??= this.#find();
     const { after, before } = this.#sides;
     const names = new Set<string>();

@@ -2,7 +2,7 @@ import type { Millis } from "../base/units.js";
 
 /**
  * What one member's failure detector found out, told as it happens (see {@link Host.observe}): facts for
- * those who later ask why. Plain values that JSON can carry; nothing here decides anything.
+ * an operator who later asks why. Plain values that JSON can carry; nothing here decides anything.
  */
 export type Observation =
   | Acked
@@ -18,10 +18,14 @@ export type Observation =
   | Accused
   | HealthChanged;
 
-/** Our own ping of `node` was acked in time. */
-export interface Acked {
-  readonly kind: "acked";
+interface AboutMember {
+  /** Our own name if it is about us, so that all records about one member are found by it. */
   readonly node: string;
+}
+
+/** Our own ping of `node` was acked in time. */
+export interface Acked extends AboutMember {
+  readonly kind: "acked";
   readonly rtt: Millis;
 }
 
@@ -33,9 +37,8 @@ export interface Acked {
  * `tcp`: only the ping over TCP was answered, so UDP is blocked on the way. `lost`: nobody got an answer;
  * the member is suspected for it.
  */
-export interface TroubledProbe {
+export interface TroubledProbe extends AboutMember {
   readonly kind: "probe";
-  readonly node: string;
   readonly outcome: "late" | "helped" | "tcp" | "lost";
   /** From the ping to the outcome. */
   readonly took: Millis;
@@ -60,9 +63,8 @@ export interface TroubledProbe {
 }
 
 /** A suspicion of `node` began here. */
-interface Suspected {
+interface Suspected extends AboutMember {
   readonly kind: "suspected";
-  readonly node: string;
   /** The accuser: our own name if it is our own verdict. */
   readonly by: string;
   /**
@@ -76,18 +78,16 @@ interface Suspected {
 }
 
 /** Another member suspects `node` as well; at most 15 of each suspicion. */
-interface Confirmed {
+interface Confirmed extends AboutMember {
   readonly kind: "confirmed";
-  readonly node: string;
   readonly by: string;
   /** How many agree with the first accuser by now. */
   readonly confirmations: number;
 }
 
 /** A suspicion is over and the member is here: it refuted, or we hear again that we heard nobody. */
-interface Cleared {
+interface Cleared extends AboutMember {
   readonly kind: "cleared";
-  readonly node: string;
   readonly why: "refuted" | "we were cut off";
   readonly incarnation: number;
   /** How long it was suspected here. */
@@ -95,9 +95,8 @@ interface Cleared {
 }
 
 /** `node` counts as failed or left from now on. */
-export interface Gone {
+export interface Gone extends AboutMember {
   readonly kind: "gone";
-  readonly node: string;
   readonly state: "failed" | "left";
   /** Who says so: our own name if we decided it, the member's own if it left. */
   readonly by: string;
@@ -109,9 +108,8 @@ export interface Gone {
 }
 
 /** `node` is new here, or back after it was gone. */
-interface Appeared {
+interface Appeared extends AboutMember {
   readonly kind: "appeared";
-  readonly node: string;
   /** `ip:port`. */
   readonly address: string;
   /** What it was to us before; undefined: unknown. */
@@ -122,37 +120,32 @@ interface Appeared {
 }
 
 /** `node` lives and is elsewhere now: it was replaced before it was missed, or its host got another address. */
-interface Moved {
+interface Moved extends AboutMember {
   readonly kind: "moved";
-  readonly node: string;
   readonly from: string;
   readonly to: string;
   readonly incarnation: number;
 }
 
 /** `node` is missed where it says that it is, and its packets, or its host, have another address. */
-interface Strayed {
+interface Strayed extends AboutMember {
   readonly kind: "strayed";
-  readonly node: string;
   /** `ip:port` where the others look for it, and where it is. */
   readonly held: string;
   readonly seen: string;
 }
 
 /** Two agents have the name `node`: asked by it, both addresses answered. Of each pair once in a minute. */
-interface Contested {
+interface Contested extends AboutMember {
   readonly kind: "contested";
-  readonly node: string;
   /** `ip:port` where it goes on to be for us, and where the other is. */
   readonly held: string;
   readonly claimed: string;
 }
 
 /** We ourselves were said to be suspect or dead, and refuted that. */
-interface Accused {
+interface Accused extends AboutMember {
   readonly kind: "accused";
-  /** Our own name, so that all records about one member are found by it. */
-  readonly node: string;
   readonly by: string;
   /** As in {@link Suspected}. */
   readonly exchanged?: true | undefined;
@@ -161,9 +154,7 @@ interface Accused {
 }
 
 /** Our own Lifeguard score changed: 0 is healthy. */
-interface HealthChanged {
+interface HealthChanged extends AboutMember {
   readonly kind: "health";
-  /** Our own name. */
-  readonly node: string;
   readonly score: number;
 }

@@ -1,75 +1,83 @@
 import { type Address, formatAddress, sameAddress } from "../base/address.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
-import type { Suspect } from "../wire/swim-messages.js";
-import type { Claims } from "./claims.js";
-import { wholeLifeguard } from "./config.js";
-import type { Host } from "./host.js";
-import type { MemberRecord, SwimMember } from "./member.js";
+import { handleSuspect, suspectClaim } from "./accusations.js";
+import { pickOthers } from "./ground.js";
+import { type KnownMember, understands } from "./member.js";
 import type { TroubledProbe } from "./observation.js";
 import type { Parts } from "./parts.js";
 import type { Refusals } from "./refusals.js";
-import type { Sender } from "./sender.js";
-import type { Dialled, Streams } from "./streams.js";
+import type { Dialled } from "./streams.js";
 
 /** What timers of a process that has time are never late by. */
 const muchDelay: Millis = 20;
 
-interface Probe {
+class Probe {
   readonly seq: number;
-  readonly target: Readonly<MemberRecord>;
+  readonly target: KnownMember;
   /** When we last knew better: a claim that comes meanwhile is not overridden by our verdict. */
   readonly incarnation: number;
   readonly sentAt: Instant;
   readonly deadline: Instant;
   /** True once the ack may come from a helper, or be that of a later ping. */
-  indirect: boolean;
-  /** Who was asked to ping it for us. */
-  helpers: readonly Readonly<MemberRecord>[];
-  expectedNacks: number;
-  nacks: number;
+  indirect = false;
+  /** The members that were asked to ping it for us. */
+  helpers: readonly KnownMember[] = [];
+  expectedNacks = 0;
+  nacks = 0;
   /** True if the target answered over TCP. */
-  contacted: boolean;
+  contacted = false;
   /** The last connection to it. */
   dialled: Dialled | undefined;
   /** True if that is over and brought no answer. */
-  dialFailed: boolean;
+  dialFailed = false;
   /** Connections that its host refused; at most two. */
-  refusals: number;
+  refusals = 0;
   /** True once it is accused for these, before the probe is over. */
-  accused: boolean;
+  accused = false;
   /** True once the host heard that it failed. */
-  observed: boolean;
+  observed = false;
   /** True once a packet of the target came that does not answer this probe. */
-  heard: boolean;
+  heard = false;
   /** The most that a timer of it came late. */
-  delay: Millis;
+  delay: Millis = 0;
+
+  constructor(now: Instant, seq: number, target: KnownMember, interval: Millis) {
+    this.seq = seq;
+    this.target = target;
+    this.incarnation = target.incarnation;
+    this.sentAt = now;
+    this.deadline = now + interval;
+  }
 }
 
 /** The failure detector: a ping, then help from others, then a verdict (SWIM section 3.1). */
 export class Prober {
   readonly #parts: Parts;
-  readonly #claims: Claims;
-  readonly #sender: Sender;
-  readonly #streams: Streams;
   readonly #refusals: Refusals;
   #current: Probe | undefined;
   /** True if a turn came while the last probe was still open; the next one then begins at its end. */
   #behind = false;
 
-  constructor(parts: Parts, claims: Claims, sender: Sender, streams: Streams, refusals: Refusals) {
+  constructor(parts: Parts, refusals: Refusals) {
     this.#parts = parts;
-    this.#claims = claims;
-    this.#sender = sender;
-    this.#streams = streams;
     this.#refusals = refusals;
   }
 
+  /**
+   * The first turn comes after a random part of the interval, so that members that start together do not act
+   * together. Turns that are missed because the driver came late are left out.
+   */
   start(now: Instant): void {
     const { config, host } = this.#parts;
-    startTicker(host, now, config.timing.probeInterval, (then) => {
+    const { probeInterval } = config.timing;
+    let due = now + host.random.next() * probeInterval;
+    const takeTurn = (then: Instant): void => {
+      due += probeInterval * (Math.floor((then - due) / probeInterval) + 1);
+      host.timers.at(due, takeTurn);
       if (this.#current === undefined) this.#begin(then);
       else this.#behind = true;
-    });
+    };
+    host.timers.at(due, takeTurn);
   }
 
   /** A packet came that could be read. */
@@ -93,27 +101,9 @@ export class Prober {
         probe.nacks += 1;
       },
     });
-    const probe: Probe = {
-      seq,
-      target,
-      incarnation: target.incarnation,
-      sentAt: now,
-      deadline: now + interval,
-      indirect: false,
-      helpers: [],
-      expectedNacks: 0,
-      nacks: 0,
-      contacted: false,
-      dialled: undefined,
-      dialFailed: false,
-      refusals: 0,
-      accused: false,
-      observed: false,
-      heard: false,
-      delay: 0,
-    };
+    const probe = new Probe(now, seq, target, interval);
     this.#current = probe;
-    this.#ping(now, probe);
+    this.#ping(probe);
     // Nearly all are answered by then: one timer does for them.
     host.timers.at(now + probeTimeout / 2, (then) => this.#awaitLonger(then, probe));
   }
@@ -126,7 +116,7 @@ export class Prober {
     if (this.#current !== probe) return;
     const { config, host } = this.#parts;
     noteDelay(probe, now, config.timing.probeTimeout / 2);
-    if (this.#refusals.enabled) this.#pingOverTcp(now, probe);
+    if (config.refusals === true) this.#pingOverTcp(now, probe);
     // Not stretched with the interval: waiting does not help a packet that was lost (Lifeguard).
     const timeout = probe.sentAt + config.timing.probeTimeout;
     host.sendTimers.at(timeout, (then) => this.#askOthers(then, probe));
@@ -134,11 +124,12 @@ export class Prober {
   }
 
   /** A suspect is told that it is one, so that it can refute at once (Lifeguard, Buddy System). */
-  #ping(now: Instant, { seq, target }: Probe): void {
-    const ping = this.#sender.ping(seq, target.name);
-    const { lifeguard = wholeLifeguard } = this.#parts.config;
-    if (target.state === "alive" || !lifeguard.buddy) this.#sender.send(now, target.address, ping);
-    else this.#sender.sendTogether(target, [ping, this.#suspect(target, target.incarnation)]);
+  #ping({ seq, target }: Probe): void {
+    const { lifeguard, sender } = this.#parts;
+    const { address, incarnation, name, state } = target;
+    const ping = sender.ping(seq, name);
+    if (state === "alive" || !lifeguard.buddy) sender.send(address, ping);
+    else sender.sendTogether(target, [ping, suspectClaim(this.#parts, name, incarnation)]);
   }
 
   #handleAck(now: Instant, probe: Probe, payload: Bytes | undefined, from: Address): void {
@@ -147,7 +138,7 @@ export class Prober {
     if (probe.refusals > 0) this.#refusals.handleAnswer(now, probe.target);
     if (!probe.indirect && rtt <= config.timing.probeTimeout) {
       host.observe?.({ kind: "acked", node: probe.target.name, rtt });
-      delegate.handleRoundTrip(now, probe.target, rtt, payload);
+      delegate.handleRoundTrip(probe.target, rtt, payload);
     } else {
       const helped = probe.helpers.some(({ address }) => sameAddress(address, from));
       this.#observe(now, probe, helped ? "helped" : "late");
@@ -157,28 +148,17 @@ export class Prober {
 
   #askOthers(now: Instant, probe: Probe): void {
     if (this.#current !== probe) return;
-    const { config, host, local, members } = this.#parts;
-    const { lifeguard = wholeLifeguard } = config;
+    const { config, host, lifeguard, sender } = this.#parts;
     const { target } = probe;
-    const ping = this.#sender.ping(probe.seq, target.name);
     noteDelay(probe, now, config.timing.probeTimeout);
     probe.indirect = true;
     host.log.debug({}, `Failed UDP ping: ${target.name} (timeout reached)`);
-    const helpers = members.pick(
-      config.timing.indirectChecks,
-      (member) => member.state === "alive" && member !== local && member.name !== target.name,
-    );
-    probe.helpers = helpers;
-    for (const helper of helpers) {
+    probe.helpers = pickOthers(this.#parts, config.timing.indirectChecks, target.name);
+    for (const helper of probe.helpers) {
       const nack = lifeguard.probe && understands(helper, 4);
       if (nack) probe.expectedNacks += 1;
-      this.#sender.send(now, helper.address, {
-        ...ping,
-        kind: "indirect-ping",
-        targetIp: target.address.ip,
-        targetPort: target.address.port,
-        nack,
-      });
+      const request = sender.indirectPing(probe.seq, target.name, target.address, nack);
+      sender.send(helper.address, request);
     }
     if (probe.dialled === undefined) this.#pingOverTcp(now, probe);
   }
@@ -186,12 +166,12 @@ export class Prober {
   /** Tells a member that is gone from a network that lets no UDP through. */
   #pingOverTcp(now: Instant, probe: Probe): void {
     if (this.#current !== probe || !understands(probe.target, 3)) return;
-    const { host } = this.#parts;
+    const { host, sender, streams } = this.#parts;
     const { address, name } = probe.target;
-    const ping = this.#sender.ping(probe.seq, name);
+    const ping = sender.ping(probe.seq, name);
     probe.dialFailed = false;
     const deadline = Math.max(now, probe.deadline);
-    probe.dialled = this.#streams.dial(address, ping, deadline, (then, outcome) => {
+    probe.dialled = streams.dial(address, ping, deadline, (then, outcome) => {
       if (outcome.kind === "answer") {
         const { message } = outcome;
         probe.contacted = message.kind === "ack" && message.seq === probe.seq;
@@ -215,8 +195,8 @@ export class Prober {
     if (probe.refusals === 1) {
       // Of a member behind a firewall that refuses connections, it may be only a ping that was lost.
       const { probeTimeout } = config.timing;
-      this.#pingAgain(now, probe);
-      host.timers.at(now + probeTimeout / 4, (then) => this.#pingAgain(then, probe));
+      this.#pingAgain(probe);
+      host.timers.at(now + probeTimeout / 4, () => this.#pingAgain(probe));
       const again = Math.max(now, probe.sentAt + probeTimeout);
       host.timers.at(again, (then) => this.#pingOverTcp(then, probe));
       return;
@@ -226,10 +206,10 @@ export class Prober {
     this.#refusals.accuse(now, target, probe.incarnation);
   }
 
-  #pingAgain(now: Instant, probe: Probe): void {
+  #pingAgain(probe: Probe): void {
     if (this.#current !== probe) return;
     probe.indirect = true;
-    this.#ping(now, probe);
+    this.#ping(probe);
   }
 
   #conclude(now: Instant, probe: Probe): void {
@@ -249,9 +229,9 @@ export class Prober {
     if (!probe.accused) {
       host.log.info({ member: name }, `Suspect ${name} has failed, no acks received`);
     }
-    const unheard = isolation.since(probe.sentAt);
+    const source = isolation.since(probe.sentAt) ? "isolation" : "claim";
     this.#observe(now, probe, "lost");
-    this.#claims.handleSuspect(now, this.#suspect(target, probe.incarnation), unheard);
+    handleSuspect(this.#parts, now, suspectClaim(this.#parts, name, probe.incarnation), source);
     // Helpers that send no nack either: it may be our own network or machine that is at fault.
     const missingNacks = Math.max(0, probe.expectedNacks - probe.nacks);
     const blame = probe.expectedNacks > 0 ? missingNacks : 1;
@@ -278,10 +258,6 @@ export class Prober {
     });
   }
 
-  #suspect(target: SwimMember, incarnation: number): Suspect {
-    return { kind: "suspect", node: target.name, incarnation, from: this.#parts.local.name };
-  }
-
   #end(now: Instant, probe: Probe, awarenessDelta: number): void {
     const { acks, awareness, meter } = this.#parts;
     meter.sample("memberlist.probeNode", now - probe.sentAt);
@@ -306,29 +282,4 @@ function foundOverTcp(probe: Probe, over: boolean): TroubledProbe["tcp"] {
   if (dialled === undefined) return "untried";
   if (dialled.stood) return dialled.ended ? "closed" : "silent";
   return dialFailed || over ? "unreachable" : "untried";
-}
-
-/** True if the member speaks this version of memberlist's protocol. */
-function understands(member: SwimMember, version: number): boolean {
-  return (member.versions[1] ?? 0) >= version;
-}
-
-/**
- * Calls `run` every `interval`, for the first time after a random part of it, so that members that
- * start together do not act together. Calls that are missed because the driver came late are left out.
- */
-function startTicker(
-  host: Pick<Host, "random" | "timers">,
-  now: Instant,
-  interval: Millis,
-  run: (now: Instant) => void,
-): void {
-  const first = now + host.random.next() * interval;
-  const tick = (due: Instant, then: Instant): void => {
-    const missed = Math.floor((then - due) / interval);
-    const next = due + interval * (missed + 1);
-    host.timers.at(next, (later) => tick(next, later));
-    run(then);
-  };
-  host.timers.at(first, (then) => tick(first, then));
 }

@@ -1,205 +1,173 @@
-import { type Address, formatAddress, sameBytes } from "../base/address.js";
+import { type Address, formatAddress, sameAddress, sameBytes } from "../base/address.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
 import type {
   PushedMember,
   PushPullMessage,
-  RemoteState,
   SentStreamMessage,
+  StreamMessage,
 } from "../wire/swim-messages.js";
-import type { Claims } from "./claims.js";
-import { wholeThoroughness } from "./config.js";
-import { isGone, stateOf } from "./member.js";
+import { handleDead, handleSuspect, suspectClaim } from "./accusations.js";
+import { handleAlive, isSound } from "./alive-claims.js";
+import { noteFault, pickOthers } from "./ground.js";
+import type { ClaimSource } from "./host.js";
+import { isGone, type SwimMember, stateOf } from "./member.js";
 import type { Parts } from "./parts.js";
 import { pushPullInterval } from "./scaling.js";
-import type { StreamOutcome, Streams } from "./streams.js";
-import type { Surge } from "./surge.js";
+import type { Reply } from "./streams.js";
+
+/*
+ * Two members tell each other all they know, over a stream: a newcomer and one it joins, and now and
+ * then any two. What gossip lost is found here.
+ */
 
 /** How an exchange ended; `failure` is undefined if both sides know the same now. */
-export type ExchangeDone = (now: Instant, failure: string | undefined) => void;
+type ExchangeDone = (now: Instant, failure: string | undefined) => void;
 
-/** One member of either side of a push/pull. */
-export interface Versioned {
-  readonly name: string;
-  readonly state: RemoteState;
-  /** PMin, PMax, PCur, DMin, DMax, DCur; empty or cut short counts as zeros. */
-  readonly versions: Bytes;
-}
+/** One member of either side; versions that are empty or cut short count as zeros. */
+export type Versioned = Pick<SwimMember, "name" | "state" | "versions">;
 
-/** One of the two protocols: where its numbers stand and what the message calls it. */
-interface Protocol {
-  readonly first: 0 | 3;
-  readonly title: string;
-}
-
-const protocols: readonly Protocol[] = [
+/** Where the numbers of each protocol stand in a member's versions, and what messages call it. */
+const protocols = [
   { first: 0, title: "protocol" },
   { first: 3, title: "delegate protocol" },
 ];
 
 /**
- * Two members tell each other all they know, over a stream: a newcomer and one it joins, and now and
- * then any two. What gossip lost is found here.
+ * The first exchange comes within an interval: that of a small group, for a member starts alone. memberlist
+ * waits for another, scaled one before it; but the sooner a newcomer hears what others hold of it from
+ * before, the sooner it can refute that.
  */
-export class PushPull {
-  readonly #parts: Parts;
-  readonly #claims: Claims;
-  readonly #streams: Streams;
-  readonly #surge: Surge | undefined;
-  #heldUntil: Instant = Number.NEGATIVE_INFINITY;
-
-  constructor(parts: Parts, claims: Claims, streams: Streams, surge: Surge | undefined) {
-    this.#parts = parts;
-    this.#surge = surge;
-    this.#claims = claims;
-    this.#streams = streams;
-  }
-
-  /**
-   * The first exchange comes within an interval: that of a small group, for who starts is alone. memberlist
-   * waits for another, scaled one before it; but the sooner a newcomer hears what others hold of it from
-   * before, the sooner it can refute that.
-   */
-  start(now: Instant): void {
-    const { config, host, members } = this.#parts;
-    const interval = pushPullInterval(config.timing.pushPullInterval, members.known);
-    const delay = host.random.next() * interval;
-    const first = (then: Instant): void => {
-      const { earlyExchange } = config.thoroughness ?? wholeThoroughness;
-      if (earlyExchange) this.#exchangeInTurn(then);
-      else this.#waitForTurn(then);
-    };
-    host.sendTimers.at(now + delay, first);
-  }
-
-  /**
-   * An exchange whose turn comes before `until` waits for it, and a member that asks before hears nothing
-   * of ourselves.
-   */
-  holdUntil(until: Instant): void {
-    this.#heldUntil = until;
-  }
-
-  /** Begins an exchange; `join` says that we want to become one group with the other side's. */
-  exchange(now: Instant, to: Address, join: boolean, done: ExchangeDone): void {
-    const { config, counters, host, meter } = this.#parts;
-    host.log.debug({ join }, `Initiating push/pull sync with: ${formatAddress(to)}`);
-    counters.pushPulls += 1;
-    const deadline = now + config.timing.streamTimeout;
-    this.#streams.dial(to, this.#localState(now, join), deadline, (then, outcome) => {
-      const failure = this.#conclude(then, to, join, outcome);
-      if (failure !== undefined) counters.pushPullsFailed += 1;
-      if (!join) meter.sample("memberlist.pushPullNode", then - now);
-      done(then, failure);
-    });
-  }
-
-  /** Begins an exchange with any member that is there. */
-  exchangeWithAnyMember(now: Instant): void {
-    const { host, local, members } = this.#parts;
-    if (now < this.#heldUntil) return;
-    const [peer] = members.pick(1, (member) => member.state === "alive" && member !== local);
-    if (peer === undefined) return;
-    this.exchange(now, peer.address, false, (_then, failure) => {
-      if (failure === undefined) return;
-      host.log.warn({ member: peer.name }, `Push/Pull with ${peer.name} failed: ${failure}`);
-    });
-  }
-
-  /** Answers an exchange that `from` began. */
-  answer(
-    now: Instant,
-    from: Address,
-    request: PushPullMessage,
-    reply: (message: SentStreamMessage) => void,
-  ): void {
-    const { counters, host } = this.#parts;
-    counters.pushPulls += 1;
-    // Before merging: the newcomer must not be told of itself as if we had known it.
-    reply(this.#localState(now, request.join));
-    const failure = this.#merge(now, from, request, false);
-    if (failure === undefined) return;
-    counters.pushPullsFailed += 1;
-    host.log.warn({ from: formatAddress(from) }, `Failed push/pull merge: ${failure}`);
-  }
-
-  #exchangeInTurn(now: Instant): void {
-    const { host } = this.#parts;
-    if (now < this.#heldUntil) {
-      host.sendTimers.at(this.#heldUntil, (then) => this.#exchangeInTurn(then));
+export function startExchanges(parts: Parts, start: Instant): void {
+  const { config, host, members, self, thoroughness } = parts;
+  const interval = (): Millis => pushPullInterval(config.timing.pushPullInterval, members.known);
+  const waitForTurn = (now: Instant): void => host.sendTimers.at(now + interval(), takeTurn);
+  const takeTurn = (now: Instant): void => {
+    if (now < self.hiddenUntil) {
+      host.sendTimers.at(self.hiddenUntil, takeTurn);
       return;
     }
-    this.#waitForTurn(now);
-    this.exchangeWithAnyMember(now);
-  }
+    waitForTurn(now);
+    exchangeWithAnyMember(parts, now);
+  };
+  const first = thoroughness.earlyExchange ? takeTurn : waitForTurn;
+  host.sendTimers.at(start + host.random.next() * interval(), first);
+}
 
-  #waitForTurn(now: Instant): void {
-    const { config, host, members } = this.#parts;
-    const wait: Millis = pushPullInterval(config.timing.pushPullInterval, members.known);
-    host.sendTimers.at(now + wait, (then) => this.#exchangeInTurn(then));
-  }
+/** Begins an exchange; `join` says that we want to become one group with the other side's. */
+export function exchange(
+  parts: Parts,
+  now: Instant,
+  to: Address,
+  join: boolean,
+  done: ExchangeDone,
+): void {
+  const { config, counters, host, meter, streams } = parts;
+  host.log.debug({ join }, `Initiating push/pull sync with: ${formatAddress(to)}`);
+  counters.pushPulls += 1;
+  const conclude = (then: Instant, answer: StreamMessage): string | undefined =>
+    answer.kind === "push-pull"
+      ? merge(parts, then, to, { ...answer, join }, join)
+      : `received a message of kind ${answer.kind}, expected push-pull`;
+  const deadline = now + config.timing.streamTimeout;
+  streams.dial(to, localState(parts, now, join), deadline, (then, outcome) => {
+    const failure = outcome.kind === "failure" ? outcome.reason : conclude(then, outcome.message);
+    if (failure !== undefined) counters.pushPullsFailed += 1;
+    if (!join) meter.sample("memberlist.pushPullNode", then - now);
+    done(then, failure);
+  });
+}
 
-  #conclude(
-    now: Instant,
-    peer: Address,
-    join: boolean,
-    outcome: StreamOutcome,
-  ): string | undefined {
-    if (outcome.kind === "failure") return outcome.reason;
-    const { message } = outcome;
-    if (message.kind === "push-pull") return this.#merge(now, peer, { ...message, join }, join);
-    return `received a message of kind ${message.kind}, expected push-pull`;
-  }
+/** Begins an exchange with any member that is there. */
+export function exchangeWithAnyMember(parts: Parts, now: Instant): void {
+  const { host, self } = parts;
+  if (now < self.hiddenUntil) return;
+  const [peer] = pickOthers(parts, 1);
+  if (peer === undefined) return;
+  exchange(parts, now, peer.address, false, (_then, failure) => {
+    if (failure === undefined) return;
+    host.log.warn({ member: peer.name }, `Push/Pull with ${peer.name} failed: ${failure}`);
+  });
+}
 
-  /** Undefined if the members were merged, else why not. */
-  #merge(now: Instant, peer: Address, remote: PushPullMessage, ours: boolean): string | undefined {
-    const { counters, delegate, faults, members } = this.#parts;
-    const failure = speakAlike(members.commonVersions, remote.members)
-      ? undefined
-      : findIncompatible([...members.all()], remote.members.map(versioned));
-    if (failure !== undefined) return failure;
-    const source = ours ? "join" : "exchange";
-    const believed = counters.aliveClaims;
-    for (const state of remote.members) this.#claims.handleState(now, state, source);
-    const theirs = remote.members.reduce((count, state) => count + (isGone(state) ? 0 : 1), 0);
-    const differed = counters.aliveClaims !== believed || theirs !== members.here;
-    // That a newcomer knew nobody is no sign of others being missed.
-    this.#surge?.noteExchange(differed && !remote.join);
-    if (remote.userState.length === 0) return undefined;
-    try {
-      delegate.mergeRemoteState(now, remote.userState, remote.join, ours);
-    } catch (thrown) {
-      // The groups are one all the same, and Serf counts the exchange as a success.
-      faults.note(peer, thrown);
-    }
-    return undefined;
-  }
+/** Answers an exchange that `from` began. */
+export function answerExchange(
+  parts: Parts,
+  now: Instant,
+  from: Address,
+  request: PushPullMessage,
+  reply: Reply,
+): void {
+  const { counters, host } = parts;
+  counters.pushPulls += 1;
+  // Before merging: the newcomer must not be told of itself as if we had known it.
+  reply(localState(parts, now, request.join));
+  const failure = merge(parts, now, from, request, false);
+  if (failure === undefined) return;
+  counters.pushPullsFailed += 1;
+  host.log.warn({ from: formatAddress(from) }, `Failed push/pull merge: ${failure}`);
+}
 
-  /** Everyone we know, whatever their state, and what the layer above adds. */
-  #localState(now: Instant, join: boolean): SentStreamMessage {
-    const { delegate, local, members } = this.#parts;
-    const held = now < this.#heldUntil;
-    const encoded = held ? undefined : members.states?.encoded();
-    if (encoded !== undefined) {
-      const userState = delegate.localState(now, join);
-      return {
-        kind: "encoded-push-pull",
-        join,
-        members: members.known,
-        states: encoded,
-        userState,
-      };
-    }
-    const told: PushedMember[] = [];
-    for (const member of members.all()) {
-      if (!held || member !== local) told.push(stateOf(member));
-    }
-    return {
-      kind: "push-pull",
-      join,
-      members: told,
-      userState: delegate.localState(now, join),
-    };
+/** Undefined if the members were merged, else why not. */
+function merge(
+  parts: Parts,
+  now: Instant,
+  peer: Address,
+  remote: PushPullMessage,
+  ours: boolean,
+): string | undefined {
+  const { counters, delegate, members, surge } = parts;
+  const failure = speakAlike(members.commonVersions, remote.members)
+    ? undefined
+    : findIncompatible([...members.all()], remote.members.map(versioned));
+  if (failure !== undefined) return failure;
+  const source = ours ? "join" : "exchange";
+  const believed = counters.aliveClaims;
+  for (const state of remote.members) mergeMember(parts, now, state, source);
+  const theirs = remote.members.reduce((count, state) => count + (isGone(state) ? 0 : 1), 0);
+  const differed = counters.aliveClaims !== believed || theirs !== members.here;
+  // That a newcomer knew nobody is no sign of others being missed.
+  surge?.noteExchange(differed && !remote.join);
+  if (remote.userState.length === 0) return undefined;
+  try {
+    delegate.mergeRemoteState(now, remote.userState, remote.join, ours);
+  } catch (thrown) {
+    // The groups are one all the same, and Serf counts the exchange as a success.
+    noteFault(parts, peer, thrown);
   }
+  return undefined;
+}
+
+function mergeMember(parts: Parts, now: Instant, pushed: PushedMember, source: ClaimSource): void {
+  const { local, self } = parts;
+  const { incarnation, node, state } = pushed;
+  self.heedForm(pushed, source);
+  // Gossip does not say which address a suspicion or a departure is about; here we learn that it is not ours.
+  const isElsewhere = node === local.name && !sameAddress(local.address, pushed);
+  if (isElsewhere && !self.leaving && isSound({ ...pushed, kind: "alive" })) {
+    self.meetRival(now, pushed, source);
+    if (state !== "left") return;
+  }
+  if (state === "alive") {
+    handleAlive(parts, now, { ...pushed, kind: "alive" });
+  } else if (state === "left") {
+    handleDead(parts, now, { kind: "dead", node, incarnation, from: node });
+  } else {
+    // Not dead at once: the member gets the time to refute that gossip would have given it.
+    handleSuspect(parts, now, suspectClaim(parts, node, incarnation), "exchange");
+  }
+}
+
+/** All members that we know, whatever their state, and what the layer above adds. */
+function localState(parts: Parts, now: Instant, join: boolean): SentStreamMessage {
+  const { delegate, local, members, self } = parts;
+  const isHidden = now < self.hiddenUntil;
+  const states = isHidden ? undefined : members.states?.encoded();
+  const userState = delegate.localState();
+  if (states !== undefined) {
+    return { kind: "encoded-push-pull", join, members: members.known, states, userState };
+  }
+  const shown = [...members.all()].filter((member) => !isHidden || member !== local);
+  return { kind: "push-pull", join, members: shown.map(stateOf), userState };
 }
 
 function versioned({ node, state, versions }: PushedMember): Versioned {
@@ -214,15 +182,19 @@ export function findIncompatible(
   local: readonly Versioned[],
   remote: readonly Versioned[],
 ): string | undefined {
-  const common = protocols.map((protocol) => commonRange(protocol, local, remote));
-  for (const side of [remote, local]) {
-    for (const member of side) {
-      for (const [index, { first, title }] of protocols.entries()) {
-        const { min, max } = common[index] as Range;
-        const current = numberAt(member, first + 2);
-        if (current >= min && current <= max) continue;
-        return `Node '${member.name}' ${title} version (${current}) is incompatible: [${min}, ${max}]`;
-      }
+  const all = [...remote, ...local];
+  const alive = all.filter(({ state, versions }) => state === "alive" && versions.length >= 6);
+  const understood = protocols.map(({ first, title }) => ({
+    first,
+    title,
+    min: alive.reduce((min, member) => Math.max(min, numberAt(member, first)), 0),
+    max: alive.reduce((max, member) => Math.min(max, numberAt(member, first + 1)), 255),
+  }));
+  for (const member of all) {
+    for (const { first, max, min, title } of understood) {
+      const current = numberAt(member, first + 2);
+      if (current >= min && current <= max) continue;
+      return `Node '${member.name}' ${title} version (${current}) is incompatible: [${min}, ${max}]`;
     }
   }
   return undefined;
@@ -232,37 +204,11 @@ export function findIncompatible(
  * True if all of `remote` speak as all members here do: with `common` versions, which are undefined if
  * those differ. Then {@link findIncompatible} need not look at thousands that are all the same.
  */
-function speakAlike(
-  common: Bytes | undefined,
-  remote: readonly Pick<Versioned, "versions">[],
-): boolean {
+function speakAlike(common: Bytes | undefined, remote: readonly PushedMember[]): boolean {
   if (common === undefined) return false;
   const one: Versioned = { name: "", state: "alive", versions: common };
   if (findIncompatible([one], []) !== undefined) return false;
   return remote.every(({ versions }) => sameBytes(versions, common));
-}
-
-interface Range {
-  readonly min: number;
-  readonly max: number;
-}
-
-/** What all members that are alive understand. */
-function commonRange(
-  { first }: Protocol,
-  local: readonly Versioned[],
-  remote: readonly Versioned[],
-): Range {
-  let min = 0;
-  let max = 255;
-  for (const side of [remote, local]) {
-    for (const member of side) {
-      if (member.state !== "alive" || member.versions.length < 6) continue;
-      min = Math.max(min, numberAt(member, first));
-      max = Math.min(max, numberAt(member, first + 1));
-    }
-  }
-  return { min, max };
 }
 
 function numberAt({ versions }: Versioned, index: number): number {

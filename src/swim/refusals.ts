@@ -1,13 +1,11 @@
 import { type Address, sameAddress } from "../base/address.js";
 import type { Instant, Millis } from "../base/units.js";
 import type { Dead, Suspect } from "../wire/swim-messages.js";
-import type { Claims } from "./claims.js";
-import { isConclusive } from "./evidence.js";
-import type { MemberRecord } from "./member.js";
+import { deadClaim, declareDead, handleSuspect, suspectClaim } from "./accusations.js";
+import { pickOthers } from "./ground.js";
+import type { MemberRecord, SwimMember } from "./member.js";
 import type { Parts } from "./parts.js";
-import type { Sender } from "./sender.js";
-import type { Streams } from "./streams.js";
-import type { Suspicion } from "./suspicion.js";
+import { isConclusive, type Suspicion } from "./suspicion.js";
 
 /** Suspects that are looked at, or were and may be again; beyond, others are left to Lifeguard. */
 const maxCases = 64;
@@ -29,7 +27,7 @@ interface Case {
   readonly suspicion: Suspicion;
   /** True once we accuse it ourselves. */
   accused: boolean;
-  /** As in {@link Evidence}. */
+  /** As in {@link CrashEvidence}. */
   rounds: number;
   /** Rounds since the last accusation by another member. */
   roundsInVain: number;
@@ -60,9 +58,6 @@ type Answer = "refusal" | "ack" | "none";
  */
 export class Refusals {
   readonly #parts: Parts;
-  readonly #claims: Claims;
-  readonly #sender: Sender;
-  readonly #streams: Streams;
   /** By name; at most {@link maxCases}. */
   readonly #cases = new Map<string, Case>();
   /** Suspicions of which we have decided once whether to look. */
@@ -71,21 +66,13 @@ export class Refusals {
   readonly #deaf = new WeakMap<MemberRecord, Address>();
   #looks = 0;
 
-  constructor(parts: Parts, claims: Claims, sender: Sender, streams: Streams) {
+  constructor(parts: Parts) {
     this.#parts = parts;
-    this.#claims = claims;
-    this.#sender = sender;
-    this.#streams = streams;
-  }
-
-  /** False: refusals are not looked at, as with memberlist. */
-  get enabled(): boolean {
-    return this.#parts.config.refusals === true;
   }
 
   /** True if refusals of this member mean anything. */
   isMeaningful(member: MemberRecord): boolean {
-    return this.enabled && this.#deaf.get(member) !== member.address;
+    return this.#parts.config.refusals === true && this.#deaf.get(member) !== member.address;
   }
 
   /** A probe of ours was refused twice, and its ping not answered in time. */
@@ -98,8 +85,8 @@ export class Refusals {
       return;
     }
     host.log.info({ member: name }, `Suspect ${name} has failed, connection refused`);
-    const claim = this.#accusationOf(name, incarnation);
-    this.#claims.handleSuspect(now, claim);
+    const claim = suspectClaim(this.#parts, name, incarnation);
+    handleSuspect(this.#parts, now, claim);
     const { suspicion } = suspect;
     if (suspicion === undefined) return;
     const opened = known ?? this.#open(suspect, suspicion);
@@ -107,13 +94,13 @@ export class Refusals {
     opened.accused = true;
     // Told at once: gossip alone would take them a few hundred milliseconds.
     const asked = 2 * this.#hoped + 1;
-    this.#tell(claim, this.#pickWitnesses(asked, suspect));
+    this.#tell(claim, pickOthers(this.#parts, asked, suspect.name));
     this.#look(now, opened);
   }
 
   /** A suspicion that came from `from`, after it was believed or not. */
   handleSuspicion(now: Instant, claim: Suspect, from: Address): void {
-    if (!this.enabled) return;
+    if (this.#parts.config.refusals !== true) return;
     const { host, local, members } = this.#parts;
     const suspect = members.get(claim.node);
     if (suspect?.suspicion === undefined || suspect === local) return;
@@ -206,7 +193,7 @@ export class Refusals {
    */
   #look(now: Instant, open: Case): void {
     if (!isOpen(open) || open.looking || this.#looks >= maxLooks) return;
-    const { acks, host } = this.#parts;
+    const { acks, host, sender } = this.#parts;
     const { suspect } = open;
     open.looking = true;
     this.#looks += 1;
@@ -218,11 +205,8 @@ export class Refusals {
     });
     const ping = (): void => {
       if (acked || !isOpen(open)) return;
-      const { incarnation, name } = suspect;
-      this.#sender.sendTogether(suspect, [
-        this.#sender.ping(seq, name),
-        this.#accusationOf(name, incarnation),
-      ]);
+      const claim = suspectClaim(this.#parts, suspect.name, suspect.incarnation);
+      sender.sendTogether(suspect, [sender.ping(seq, suspect.name), claim]);
     };
     const end = (then: Instant, answer: Answer): void => {
       acks.forget(seq);
@@ -245,8 +229,8 @@ export class Refusals {
     { address, name }: MemberRecord,
     done: (now: Instant, answer: Answer) => void,
   ): void {
-    const ping = this.#sender.ping(0, name);
-    this.#streams.dial(address, ping, now + this.#roundTime / 2, (then, outcome) => {
+    const ping = this.#parts.sender.ping(0, name);
+    this.#parts.streams.dial(address, ping, now + this.#roundTime / 2, (then, outcome) => {
       if (outcome.kind === "answer") {
         done(then, outcome.message.kind === "ack" ? "ack" : "none");
         return;
@@ -279,8 +263,7 @@ export class Refusals {
       const accusers = open.suspicion.accusersBesides(this.#parts.local.name);
       const witnesses = { hoped: this.#hoped, available: members.here - 2 };
       if (isConclusive({ rounds: open.rounds, accusers }, witnesses)) {
-        this.#claims.convict(now, suspect, open.suspicion);
-        this.#announce(suspect);
+        this.#convict(now, suspect);
         return;
       }
     }
@@ -298,14 +281,12 @@ export class Refusals {
     const { host, local, members } = this.#parts;
     const { incarnation, name } = suspect;
     host.log.debug({ member: name }, "suspect refuses connections");
-    const claim = this.#accusationOf(name, incarnation);
-    this.#claims.handleSuspect(now, claim);
-    const accusers = [...suspicion.accusers].map((accuser) => members.get(accuser));
-    const listeners = new Set(
-      accusers.filter((member) => member !== undefined && member !== local && member !== suspect),
-    );
-    for (const member of this.#pickWitnesses(this.#hoped, suspect)) listeners.add(member);
-    this.#tell(claim, listeners);
+    const claim = suspectClaim(this.#parts, name, incarnation);
+    handleSuspect(this.#parts, now, claim);
+    const accusers = [...suspicion.accusers]
+      .flatMap((accuser) => members.get(accuser) ?? [])
+      .filter((member) => member !== local && member !== suspect);
+    this.#tell(claim, new Set([...accusers, ...pickOthers(this.#parts, this.#hoped, name)]));
   }
 
   /**
@@ -313,28 +294,15 @@ export class Refusals {
    * less than ten a claim has so few copies that a member might get none, and keep its own patience:
    * such a group is told directly.
    */
-  #announce(suspect: MemberRecord): void {
-    const { incarnation, name: node } = suspect;
-    const claim: Dead = { kind: "dead", node, incarnation, from: this.#parts.local.name };
-    this.#tell(claim, this.#pickWitnesses(maxAnnounced, suspect));
+  #convict(now: Instant, suspect: MemberRecord): void {
+    const parts = this.#parts;
+    parts.counters.suspicionsShortened += 1;
+    declareDead(parts, now, suspect, "refused");
+    this.#tell(deadClaim(parts, suspect), pickOthers(parts, maxAnnounced, suspect.name));
   }
 
-  #accusationOf(node: string, incarnation: number): Suspect {
-    return { kind: "suspect", node, incarnation, from: this.#parts.local.name };
-  }
-
-  /** Up to `count` members by chance that are neither us nor the suspect. */
-  #pickWitnesses(count: number, suspect: MemberRecord): readonly Readonly<MemberRecord>[] {
-    const { local, members } = this.#parts;
-    const isWitness = (member: MemberRecord): boolean =>
-      member.state === "alive" && member !== local && member !== suspect;
-    return members.pick(count, isWitness);
-  }
-
-  #tell(claim: Suspect | Dead, listeners: Iterable<MemberRecord | undefined>): void {
-    for (const member of listeners) {
-      if (member !== undefined) this.#sender.sendTogether(member, [claim]);
-    }
+  #tell(claim: Suspect | Dead, listeners: Iterable<SwimMember>): void {
+    for (const member of listeners) this.#parts.sender.sendTogether(member, [claim]);
   }
 }
 

@@ -1,5 +1,6 @@
 import type { Millis } from "../base/units.js";
 import { type SwimConfig, wholeThoroughness } from "./config.js";
+import type { Members } from "./members.js";
 
 /**
  * Of fewer members a limit of 4 holds, and one rumour in twenty to a hundred misses one of them until the
@@ -18,20 +19,12 @@ export function retransmitLimit(mult: number, known: number): number {
   return mult * Math.ceil(Math.log10(known + 1));
 }
 
-/** A group as far as it is asked how many copies it needs. */
-export interface Audience {
-  /** Whatever their state. */
-  readonly known: number;
-  /** Those that are neither dead nor left, ourselves included. */
-  readonly here: number;
-}
-
 /**
  * For how many members copies are made; memberlist makes them for those that are known. Where one tick
  * reaches all others, more copies would only make a leave take longer.
  */
 export function copiedTo(
-  { here, known }: Audience,
+  { here, known }: Pick<Members, "here" | "known">,
   { thoroughness, timing }: Pick<SwimConfig, "thoroughness" | "timing">,
 ): number {
   const { neighbours } = thoroughness ?? wholeThoroughness;

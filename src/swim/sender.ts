@@ -1,5 +1,5 @@
 import type { Address } from "../base/address.js";
-import type { Bytes, Instant } from "../base/units.js";
+import type { Bytes } from "../base/units.js";
 import { compoundOverheadBytes, compoundPartBytes, packCompound } from "../wire/compound.js";
 import {
   encryptionOverheadBytes,
@@ -8,13 +8,23 @@ import {
   sealPacket,
 } from "../wire/envelope.js";
 import { encodePacketMessage } from "../wire/packet.js";
-import type { Alive, Dead, PacketMessage, Ping, Suspect } from "../wire/swim-messages.js";
+import type {
+  Alive,
+  Dead,
+  IndirectPing,
+  PacketMessage,
+  Ping,
+  Suspect,
+} from "../wire/swim-messages.js";
 import type { SwimConfig } from "./config.js";
-import type { SwimMember } from "./member.js";
-import type { Parts } from "./parts.js";
+import type { Ground } from "./ground.js";
+import { type SwimMember, understands } from "./member.js";
 import { add, type PacketKind, packetKindOf } from "./traffic.js";
 
 const none: readonly Bytes[] = [];
+
+/** memberlist protocol 5 brought the checksum. */
+const checksumProtocol = 5;
 
 /** What memberlist puts into one datagram; the checksum comes on top. */
 const packetBytes = 1_400;
@@ -29,11 +39,11 @@ export const userPartBytes = compoundPartBytes + 1;
  * understands it. All else it sends to an address whose member it does not look up.
  */
 export class Sender {
-  readonly #parts: Parts;
+  readonly #parts: Ground;
   readonly #sealing: PacketSealing;
   readonly #sealingWithChecksum: PacketSealing;
 
-  constructor(parts: Parts) {
+  constructor(parts: Ground) {
     this.#parts = parts;
     const { config, host } = parts;
     const { compression, keyring, label } = config;
@@ -49,19 +59,21 @@ export class Sender {
     return { kind: "ping", seq, node, sourceIp: ip, sourcePort: port, sourceNode: name };
   }
 
+  /** Asks a helper to ping `node` at `address` for us. */
+  indirectPing(seq: number, node: string, address: Address, nack: boolean): IndirectPing {
+    const { ip: targetIp, port: targetPort } = address;
+    return { ...this.ping(seq, node), kind: "indirect-ping", targetIp, targetPort, nack };
+  }
+
   /** Sends `message` and, in what room it leaves, whatever is to be gossiped. */
-  send(now: Instant, to: Address, message: PacketMessage): void {
+  send(to: Address, message: PacketMessage): void {
     const frame = encodePacketMessage(message);
     const room = packetRoom(this.#parts.config) - frame.length;
     // Only the name in a forged indirect ping makes a message that long; we are nobody's amplifier.
     if (room < 0) return;
-    const others = this.#takeBroadcasts(now, room);
-    this.#seal(
-      to,
-      others.length === 0 ? frame : packCompound([frame, ...others]),
-      false,
-      packetKindOf(message),
-    );
+    const others = this.#takeBroadcasts(room);
+    const whole = others.length === 0 ? frame : packCompound([frame, ...others]);
+    this.#seal(to, whole, false, packetKindOf(message));
   }
 
   /** Sends exactly `message`, to any program that listens there. */
@@ -72,20 +84,15 @@ export class Sender {
   /** Sends exactly `messages`, of which the first one says what the packet is for. */
   sendTogether(to: SwimMember, messages: readonly [PacketMessage, ...PacketMessage[]]): void {
     const frame = packCompound(messages.map(encodePacketMessage));
-    this.#seal(to.address, frame, checksums(to), packetKindOf(messages[0]));
+    this.#seal(to.address, frame, understands(to, checksumProtocol), packetKindOf(messages[0]));
   }
 
   /** Sends what is to be gossiped; false if there was nothing. */
-  gossip(now: Instant, to: SwimMember): boolean {
-    const frames = this.#takeBroadcasts(now, packetRoom(this.#parts.config));
+  gossip(to: SwimMember): boolean {
+    const frames = this.#takeBroadcasts(packetRoom(this.#parts.config));
     if (frames.length === 0) return false;
-    this.#seal(to.address, packCompound(frames), checksums(to), "gossip");
+    this.#seal(to.address, packCompound(frames), understands(to, checksumProtocol), "gossip");
     return true;
-  }
-
-  /** Sends one message of the layer above, and nothing with it. */
-  sendUser(to: Address, payload: Bytes): void {
-    this.#seal(to, encodePacketMessage({ kind: "user", payload }), false, "gossip");
   }
 
   /**
@@ -99,18 +106,18 @@ export class Sender {
       finished?.();
       return;
     }
-    this.#parts.queue.add(message, finished === undefined ? { name } : { name, finished });
+    this.#parts.queue.add(message, { name, finished });
   }
 
   /** Claims come first; the layer above gets the room they leave. */
-  #takeBroadcasts(now: Instant, room: number): readonly Bytes[] {
+  #takeBroadcasts(room: number): readonly Bytes[] {
     const { delegate, queue } = this.#parts;
-    if (queue.length === 0 && !delegate.hasBroadcasts()) return none;
+    if (queue.length === 0 && !delegate.broadcasts.waiting) return none;
     const frames = queue.take(compoundPartBytes, room);
     let left = room;
     for (const frame of frames) left -= frame.length + compoundPartBytes;
     if (left <= userPartBytes) return frames;
-    for (const payload of delegate.takeBroadcasts(now, userPartBytes, left)) {
+    for (const payload of delegate.broadcasts.take(userPartBytes, left)) {
       frames.push(encodePacketMessage({ kind: "user", payload }));
     }
     return frames;
@@ -125,11 +132,6 @@ export class Sender {
     meter.count("memberlist.udp.sent", payload.length);
     host.emit({ kind: "packet", to, payload });
   }
-}
-
-/** memberlist protocol 5 brought the checksum. */
-function checksums(to: SwimMember): boolean {
-  return (to.versions[1] ?? 0) >= 5;
 }
 
 /** What a packet can carry besides the overhead of its envelope and of a compound. */

@@ -3,9 +3,9 @@ import type { Bytes, Instant } from "../base/units.js";
 import type { DecodeError } from "../wire/errors.js";
 import { StreamReader, sealStream } from "../wire/stream.js";
 import type { SentStreamMessage, StreamMessage } from "../wire/swim-messages.js";
+import { type Ground, noteFault } from "./ground.js";
 import type { StreamId } from "./host.js";
-import type { Parts } from "./parts.js";
-import { add, streamKindOf } from "./traffic.js";
+import { add } from "./traffic.js";
 
 /** Connections of others that are open at once. */
 const maxInboundStreams = 2_048;
@@ -19,16 +19,13 @@ const maxInboundBytes = 64 * 1_048_576;
 /** How an exchange that we began ended: with what the other side sent, or with why it did not. */
 export type StreamOutcome =
   | { readonly kind: "answer"; readonly message: StreamMessage }
-  /** `refused` as in {@link Swim.streamClosed}. */
+  /** `refused` as in {@link Streams.closed}. */
   | { readonly kind: "failure"; readonly reason: string; readonly refused?: boolean };
 
 /** Answers what came on a stream that another member opened; `reply` sends before the stream closes. */
-export type Serve = (
-  now: Instant,
-  from: Address,
-  message: StreamMessage,
-  reply: (message: SentStreamMessage) => void,
-) => void;
+type Serve = (from: Address, message: StreamMessage, reply: Reply) => void;
+
+export type Reply = (message: SentStreamMessage) => void;
 
 /** A connection of ours that is open, or is being made. */
 export interface Dialled {
@@ -55,17 +52,15 @@ interface Exchange {
 export class Streams {
   /** Those of others within the limits above, and ours: a probe's, a push/pull's and the joins'. */
   readonly #open = new Map<StreamId, Exchange>();
-  readonly #parts: Parts;
-  readonly #serve: Serve;
+  readonly #parts: Ground;
   #lastStream: StreamId = 0;
   #inbound = 0;
   /** Those of others that have sent a part of their message; the one that was heard last stands last. */
   readonly #halfRead = new Set<Exchange>();
   #inboundBytes = 0;
 
-  constructor(parts: Parts, serve: Serve) {
+  constructor(parts: Ground) {
     this.#parts = parts;
-    this.#serve = serve;
   }
 
   /** Connections that are open or being made. */
@@ -107,10 +102,11 @@ export class Streams {
     return this.#begin(from, now + config.timing.streamTimeout, undefined).stream;
   }
 
-  receive(now: Instant, stream: StreamId, chunk: Bytes): void {
+  /** `chunk` is ours from now on. */
+  receive(now: Instant, stream: StreamId, chunk: Bytes, serve: Serve): void {
     const exchange = this.#open.get(stream);
     if (exchange === undefined) return;
-    const { counters, faults } = this.#parts;
+    const { counters } = this.#parts;
     counters.streamBytesReceived += chunk.length;
     exchange.stood = true;
     exchange.receivedBytes += chunk.length;
@@ -118,15 +114,19 @@ export class Streams {
     try {
       message = exchange.reader.feed(chunk);
     } catch (thrown) {
-      this.#refuse(now, exchange, faults.note(exchange.peer, thrown));
+      this.#refuse(now, exchange, noteFault(this.#parts, exchange.peer, thrown));
       return;
     }
     if (message === undefined) this.#hold(exchange, chunk.length);
-    else this.#finish(now, exchange, message);
+    else this.#finish(now, exchange, message, serve);
   }
 
-  /** The other side closed, or the connection broke or never stood. */
-  closed(now: Instant, stream: StreamId, reason: string | undefined, refused: boolean): void {
+  /**
+   * The peer closed (no `reason`), the connection broke, or it could not be made. `refused` is true only
+   * if the peer's host answered that nobody listens there: timeouts, resets of a connection that stood
+   * and what routers say (unreachable, prohibited) are no such answer.
+   */
+  closed(now: Instant, stream: StreamId, reason: string | undefined, refused = false): void {
     const exchange = this.#open.get(stream);
     if (exchange === undefined) return;
     exchange.ended = true;
@@ -174,7 +174,7 @@ export class Streams {
     exchange.done?.(now, { kind: "failure", reason: fault.message });
   }
 
-  #finish(now: Instant, exchange: Exchange, message: StreamMessage): void {
+  #finish(now: Instant, exchange: Exchange, message: StreamMessage, serve: Serve): void {
     const { received } = this.#parts.counters.traffic.streamed;
     add(received[message.kind], exchange.receivedBytes);
     if (message.kind === "push-pull") {
@@ -187,9 +187,9 @@ export class Streams {
       return;
     }
     try {
-      this.#serve(now, exchange.peer, message, (reply) => this.#write(exchange, reply));
+      serve(exchange.peer, message, (reply) => this.#write(exchange, reply));
     } catch (thrown) {
-      this.#parts.faults.note(exchange.peer, thrown);
+      noteFault(this.#parts, exchange.peer, thrown);
     }
     this.#close(exchange);
   }
@@ -230,11 +230,10 @@ export class Streams {
     const nonce = (): Bytes => host.nonce();
     const bytes = sealStream(message, { compression, keyring, label, dialled, nonce });
     counters.streamBytesSent += bytes.length;
-    add(counters.traffic.streamed.sent[streamKindOf(message)], bytes.length);
+    const kind = message.kind === "encoded-push-pull" ? "push-pull" : message.kind;
+    add(counters.traffic.streamed.sent[kind], bytes.length);
     meter.count("memberlist.tcp.sent", bytes.length);
-    if (message.kind === "push-pull" || message.kind === "encoded-push-pull") {
-      meter.gauge("memberlist.size.local", bytes.length);
-    }
+    if (kind === "push-pull") meter.gauge("memberlist.size.local", bytes.length);
     host.emit({ kind: "write", stream: exchange.stream, bytes });
   }
 

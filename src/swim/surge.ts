@@ -1,5 +1,5 @@
 import { type Instant, type Millis, seconds } from "../base/units.js";
-import type { Parts } from "./parts.js";
+import type { Ground } from "./ground.js";
 
 /** So many members may come between two exchanges without being a surge. */
 const fewArrivals = 2;
@@ -21,7 +21,7 @@ const maxExchanges = 5;
  * nobody comes, or few do, there are none of them.
  */
 export class Surge {
-  readonly #parts: Parts;
+  readonly #parts: Ground;
   readonly #exchange: (now: Instant) => void;
   /** Members that came since we and another one told each other all. */
   #arrived = 0;
@@ -31,7 +31,7 @@ export class Surge {
   #unsure = false;
 
   /** `exchange` tells any one member all, and hears all from it. */
-  constructor(parts: Parts, exchange: (now: Instant) => void) {
+  constructor(parts: Ground, exchange: (now: Instant) => void) {
     this.#parts = parts;
     this.#exchange = exchange;
   }
@@ -58,7 +58,7 @@ export class Surge {
 
   #lookAfter(now: Instant, wait: Millis): void {
     const { random, sendTimers } = this.#parts.host;
-    // Not all at once: who has had an exchange before its own is due may be sure by then.
+    // Not all at once: a member that has had an exchange before its own is due may be sure by then.
     sendTimers.at(now + wait * (0.5 + random.next()), (then) => this.#look(then, wait));
   }
 

@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
 import { Broadcasts } from "../../src/serf/broadcasts.js";
 import { SerfCounters } from "../../src/serf/counters.js";
+import type { Members } from "../../src/swim/members.js";
 import { Keyring } from "../../src/wire/keyring.js";
 import { RecordedLog } from "../support/recorded-log.js";
 import { serfParts } from "../support/serf-parts.js";
@@ -13,7 +14,7 @@ class Fixture {
   constructor(population = 1, keyring?: Keyring) {
     const { counters, log } = this;
     const membership = { size: population };
-    const swim = { aliveCount: 1, noteBroadcast() {} };
+    const swim = { members: { here: 1 } as Members, noteBroadcast() {} };
     const config = { keyring };
     this.broadcasts = new Broadcasts(serfParts({ config, counters, log, membership, swim }));
   }

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { type Address, formatAddress, sameAddress } from "../../src/base/address.js";
-import { ConflictLook } from "../../src/serf/conflict-look.js";
+import { InternalQueries } from "../../src/serf/internal-queries.js";
 import type { QueryMessage } from "../../src/wire/serf-messages.js";
 import { memberOf } from "../support/members.js";
 import { serfParts } from "../support/serf-parts.js";
@@ -33,17 +33,19 @@ function look(query: QueryMessage, there: readonly Address[], inquires = true) {
     config: { inquires },
     membership: { get: (name) => (name === "n" ? { ...memberOf("n"), address: held } : undefined) },
     swim: {
-      ask: (now, { address: at }, _time, done) => {
-        asked.push(formatAddress(at));
-        done(
-          now,
-          there.some((one) => sameAddress(one, at)),
-        );
+      asking: {
+        ask: (now, _name, at, done) => {
+          asked.push(formatAddress(at));
+          done(
+            now,
+            there.some((one) => sameAddress(one, at)),
+          );
+        },
       },
       exchange: (_now, at) => void exchanged.push(formatAddress(at)),
     },
   });
-  new ConflictLook(parts).look(0, query, (at) => answers.push(at && formatAddress(at)));
+  new InternalQueries(parts).look(0, query, (at) => answers.push(at && formatAddress(at)));
   return { asked: asked.length, exchanged, answers };
 }
 

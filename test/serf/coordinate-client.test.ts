@@ -3,8 +3,12 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { distanceNanos } from "../../src/base/coordinate-distance.js";
 import { SeededRandom } from "../../src/base/random.js";
-import { type Coordinate, freshCoordinate, isPlausible } from "../../src/serf/coordinate.js";
-import { CoordinateClient } from "../../src/serf/coordinate-client.js";
+import {
+  type Coordinate,
+  CoordinateClient,
+  freshCoordinate,
+  isPlausible,
+} from "../../src/serf/coordinate.js";
 
 interface Recorded {
   readonly Vec: number[];

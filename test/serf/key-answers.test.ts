@@ -1,7 +1,8 @@
 import { describe, expect, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
 import type { Bytes } from "../../src/base/units.js";
-import { KeyAnswers } from "../../src/serf/key-answers.js";
+import { changeKeys, listKeys } from "../../src/serf/key-answers.js";
+import type { SerfParts } from "../../src/serf/parts.js";
 import { Keyring } from "../../src/wire/keyring.js";
 import { decodeSerfMessage, encodeSerfMessage } from "../../src/wire/serf-codec.js";
 import type { KeyResponse } from "../../src/wire/serf-messages.js";
@@ -19,7 +20,7 @@ const vectors = loadVectors<{ serf: { name: string; hex: string }[] }>("messages
 const vector = (name: string): string => vectors.find((one) => one.name === name)?.hex ?? "";
 
 interface Holder {
-  readonly keys: KeyAnswers;
+  readonly parts: SerfParts;
   readonly keyring: Keyring;
   readonly log: RecordedLog;
   /** What was saved, each time. */
@@ -35,7 +36,7 @@ function holderOf(ring: readonly Bytes[], fault?: string): Holder {
     saved.push(keys);
   };
   return {
-    keys: new KeyAnswers(serfParts({ config: { keyring }, log, saveKeyring: save })),
+    parts: serfParts({ config: { keyring }, log, saveKeyring: save }),
     keyring,
     log,
     saved,
@@ -50,18 +51,18 @@ function decode(answer: Bytes | undefined): KeyResponse {
 
 describe("a change", () => {
   test("is answered with Serf's bytes, from a request with Serf's bytes", () => {
-    const { keys, keyring } = holderOf([oldKey]);
-    expect(hex(keys.change("install", unhex(vector("key_request"))))).toBe(
+    const { parts, keyring } = holderOf([oldKey]);
+    expect(hex(changeKeys(parts, "install", unhex(vector("key_request"))))).toBe(
       vector("key_response_ok"),
     );
     expect(keyring.keys()[1]).toEqual(Uint8Array.from(Buffer.from("0123456789abcdef")));
   });
 
   test("is saved before it is answered, primary first", () => {
-    const { keys, saved } = holderOf([oldKey]);
-    keys.change("install", request(newKey));
-    keys.change("use", request(newKey));
-    keys.change("remove", request(oldKey));
+    const { parts, saved } = holderOf([oldKey]);
+    changeKeys(parts, "install", request(newKey));
+    changeKeys(parts, "use", request(newKey));
+    changeKeys(parts, "remove", request(oldKey));
     expect(saved).toEqual([[oldKey, newKey], [newKey, oldKey], [newKey]]);
   });
 
@@ -71,17 +72,17 @@ describe("a change", () => {
     { change: "remove", key: newKey, text: "Failed to remove key" },
   ] as const)("that cannot be saved is undone: $change", ({ change, key, text }) => {
     const fault = "Failed to write keyring file: open /etc/keys: permission denied";
-    const { keys, keyring, log } = holderOf([oldKey, newKey], fault);
-    const answer = decode(keys.change(change, request(key)));
+    const { parts, keyring, log } = holderOf([oldKey, newKey], fault);
+    const answer = decode(changeKeys(parts, change, request(key)));
     expect(answer).toMatchObject({ result: false, message: fault });
     expect(keyring.keys()).toEqual([oldKey, newKey]);
     expect(log.at("error")).toEqual([`${text}: ${fault}`]);
   });
 
   test("that is refused is not saved", () => {
-    const { keys, saved } = holderOf([oldKey]);
+    const { parts, saved } = holderOf([oldKey]);
     for (const key of [keyOf(1, 15), undefined]) {
-      const { result, message } = decode(keys.change("install", request(key)));
+      const { result, message } = decode(changeKeys(parts, "install", request(key)));
       expect([result, message]).toEqual([false, "key size must be 16, 24 or 32 bytes"]);
     }
     expect(saved).toEqual([]);
@@ -92,15 +93,15 @@ describe("a change", () => {
     const save = (): void => {
       throw new RangeError("ours");
     };
-    const keys = new KeyAnswers(serfParts({ config: { keyring }, saveKeyring: save }));
-    expect(() => keys.change("install", request(newKey))).toThrow(RangeError);
+    const parts = serfParts({ config: { keyring }, saveKeyring: save });
+    expect(() => changeKeys(parts, "install", request(newKey))).toThrow(RangeError);
   });
 
   test.for([undefined, "", "07", "0781a34b6579", "06c0", "ff"])(
     "that cannot be read is refused: %s",
     (payload) => {
-      const { keys, keyring, log } = holderOf([oldKey]);
-      const answer = keys.change("install", payload === undefined ? payload : unhex(payload));
+      const { parts, keyring, log } = holderOf([oldKey]);
+      const answer = changeKeys(parts, "install", payload === undefined ? payload : unhex(payload));
       expect(decode(answer)).toMatchObject({
         result: false,
         message: "Failed to decode key request",
@@ -118,15 +119,13 @@ describe("a list", () => {
       answer.length <= bytes;
 
   test("has Serf's bytes", () => {
-    const { keys } = holderOf([Uint8Array.from(Buffer.from("0123456789abcdef"))]);
-    expect(hex(keys.list(1_024, () => true) ?? new Uint8Array(0))).toBe(
-      vector("key_response_list"),
-    );
+    const { parts } = holderOf([Uint8Array.from(Buffer.from("0123456789abcdef"))]);
+    expect(hex(listKeys(parts, () => true) ?? new Uint8Array(0))).toBe(vector("key_response_list"));
   });
 
   test("names the primary, and all keys in order", () => {
-    const { keys } = holderOf([newKey, oldKey, keyOf(3, 32)]);
-    expect(decode(keys.list(1_024, () => true))).toEqual({
+    const { parts } = holderOf([newKey, oldKey, keyOf(3, 32)]);
+    expect(decode(listKeys(parts, () => true))).toEqual({
       kind: "key-response",
       result: true,
       message: "",
@@ -140,8 +139,8 @@ describe("a list", () => {
     { what: "fewer keys, of which Serf 0.9.4 dies", count: 30, size: 32 },
   ])("of $what shows as many as fit, and says so", ({ count, size }) => {
     const ring = Array.from({ length: count }, (_, index) => keyOf(index, size));
-    const { keys, log } = holderOf(ring);
-    const answer = decode(keys.list(1_024, fitsIn(950)));
+    const { parts, log } = holderOf(ring);
+    const answer = decode(listKeys(parts, fitsIn(950)));
     const shown = answer.keys ?? [];
     const message = `truncated key list response, showing first ${shown.length} of ${count} keys`;
     expect(answer).toMatchObject({ result: true, message, primaryKey: base64(keyOf(0, size)) });
@@ -159,7 +158,7 @@ describe("a list", () => {
   test("begins with as many keys as short ones could fit", () => {
     const ring = Array.from({ length: 60 }, (_, index) => keyOf(index));
     let first = 0;
-    holderOf(ring).keys.list(1_024, (answer) => {
+    listKeys(holderOf(ring).parts, (answer) => {
       const { keys = [] } = decode(answer);
       if (keys.length < ring.length) first ||= keys.length;
       return false;
@@ -168,8 +167,8 @@ describe("a list", () => {
   });
 
   test("of which nothing fits is not answered", () => {
-    const { keys, log } = holderOf([oldKey, newKey]);
-    expect(keys.list(1_024, () => false)).toBeUndefined();
+    const { parts, log } = holderOf([oldKey, newKey]);
+    expect(listKeys(parts, () => false)).toBeUndefined();
     expect(log.at("error")).toEqual(["Failed to truncate response so that it fits into message"]);
   });
 });

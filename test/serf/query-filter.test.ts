@@ -1,14 +1,16 @@
 import { expect, test } from "vitest";
-import { QueryFilters } from "../../src/serf/query-filter.js";
+import { PatternCache } from "../../src/serf/pattern.js";
+import { matchesFilters } from "../../src/serf/query-inbox.js";
 import { encodeFilter } from "../../src/wire/serf-codec.js";
 import type { QueryFilter } from "../../src/wire/serf-messages.js";
 import { RecordedLog } from "../support/recorded-log.js";
+import { serfParts } from "../support/serf-parts.js";
 
 const tags = new Map([["role", "web-frontend"]]);
 
 function match(encoded: readonly Uint8Array[]): { matched: boolean; warned: string[] } {
   const log = new RecordedLog();
-  const matched = new QueryFilters("self", () => tags, log).match(encoded);
+  const matched = matchesFilters(serfParts({ config: { tags }, log }), new PatternCache(), encoded);
   return { matched, warned: log.at("warn") };
 }
 

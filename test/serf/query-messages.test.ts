@@ -6,7 +6,8 @@ import type { SerfConfig } from "../../src/serf/config.js";
 import { LamportClock } from "../../src/serf/lamport.js";
 import { Queries } from "../../src/serf/queries.js";
 import { profiles } from "../../src/swim/config.js";
-import type { OwnName } from "../../src/swim/own-name.js";
+import type { SwimMember } from "../../src/swim/member.js";
+import type { Members } from "../../src/swim/members.js";
 import { decodeSerfMessage } from "../../src/wire/serf-codec.js";
 import type { QueryMessage } from "../../src/wire/serf-messages.js";
 import { Asked, question } from "../support/asked.js";
@@ -40,7 +41,7 @@ class Asker {
       timers: this.timers,
       random: { next: () => id / 2 ** 31 },
       clocks: { query: clock },
-      swim: { aliveCount: members, ownName: { address: loopback } as OwnName },
+      swim: { members: { here: members } as Members, local: { address: loopback } as SwimMember },
       inbox: {
         handle: (_now, message) => {
           clock.witness(message.ltime);

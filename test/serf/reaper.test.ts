@@ -2,7 +2,8 @@ import { expect, test } from "vitest";
 import { TimerQueue } from "../../src/base/timers.js";
 import { hours, seconds } from "../../src/base/units.js";
 import { Membership } from "../../src/serf/membership.js";
-import { Reaper } from "../../src/serf/reaper.js";
+import { startReaper } from "../../src/serf/reaper.js";
+import { decodeSerfMessage } from "../../src/wire/serf-codec.js";
 import { swimMember } from "../support/members.js";
 import { RecordedLog } from "../support/recorded-log.js";
 import { serfParts } from "../support/serf-parts.js";
@@ -17,8 +18,13 @@ function reaping({ here = 1, failed = 0, chance = 0 }) {
     timers,
     log,
     random: { next: () => chance },
-    announcements: { remind: ({ name }) => void reminded.push(name) },
-    swim: { join: (now, [target]) => void reconnects.push({ now, name: target?.name ?? "" }) },
+    swim: {
+      sendUser: (_to, bytes) => {
+        const message = decodeSerfMessage(bytes);
+        if (message.kind === "leave") reminded.push(message.node);
+      },
+      join: (now, [target]) => void reconnects.push({ now, name: target?.name ?? "" }),
+    },
   });
   const membership = new Membership(parts);
   membership.handleJoin(0, swimMember("self"));
@@ -27,7 +33,7 @@ function reaping({ here = 1, failed = 0, chance = 0 }) {
     membership.handleJoin(0, swimMember(`f${index}`));
     membership.handleLeave(0, swimMember(`f${index}`));
   }
-  new Reaper({ ...parts, membership }).start(0);
+  startReaper({ ...parts, membership }, 0);
   const runUntil = (end: number): void => {
     for (let due = timers.deadline(); due !== undefined && due <= end; due = timers.deadline()) {
       timers.runDue(due);

@@ -5,7 +5,8 @@ import { TimerQueue } from "../../src/base/timers.js";
 import type { Bytes, Instant, Millis } from "../../src/base/units.js";
 import { type SerfConfig, type SerfIdentity, serfDefaults } from "../../src/serf/config.js";
 import type { MemberEvent, SerfEvent, SerfOutput } from "../../src/serf/events.js";
-import { Serf, type SerfHost } from "../../src/serf/serf.js";
+import type { SerfHost } from "../../src/serf/ground.js";
+import { Serf } from "../../src/serf/serf.js";
 import {
   compactSnapshot,
   formatRecord,

@@ -4,8 +4,7 @@ import { SeededRandom } from "../../src/base/random.js";
 import { TimerQueue } from "../../src/base/timers.js";
 import type { Bytes, Instant, Millis } from "../../src/base/units.js";
 import { profiles, type SwimConfig } from "../../src/swim/config.js";
-import type { Delegate, Rival } from "../../src/swim/delegate.js";
-import type { Host, Output, StreamId } from "../../src/swim/host.js";
+import type { Delegate, Host, Output, Rival, StreamId } from "../../src/swim/host.js";
 import type { SwimMember } from "../../src/swim/member.js";
 import type { Observation } from "../../src/swim/observation.js";
 import { Swim } from "../../src/swim/swim.js";
@@ -91,6 +90,8 @@ export class TestHost implements Host {
 
 /** Writes down what it is told, and answers what it was given. */
 export class TestDelegate implements Delegate {
+  readonly membership = this;
+  readonly broadcasts = this;
   readonly events: string[] = [];
   readonly merges: { state: string; join: boolean; ours: boolean }[] = [];
   readonly userMessages: string[] = [];
@@ -98,7 +99,7 @@ export class TestDelegate implements Delegate {
   state: Bytes = noBytes;
   payload: Bytes | undefined = text("coordinate");
   /** Each is handed out once, if it fits. */
-  broadcasts: Bytes[] = [];
+  queued: Bytes[] = [];
   askedFor: { overhead: number; budget: number }[] = [];
   /** Thrown at the next message or state of the layer above. */
   fault: Error | undefined;
@@ -111,7 +112,7 @@ export class TestDelegate implements Delegate {
     return this.payload;
   }
 
-  handleRoundTrip(_now: Instant, member: SwimMember, rtt: Millis, payload?: Bytes): void {
+  handleRoundTrip(member: SwimMember, rtt: Millis, payload?: Bytes): void {
     const said = payload === undefined ? "nothing" : new TextDecoder().decode(payload);
     this.events.push(`rtt ${member.name} ${rtt} ${said}`);
   }
@@ -121,19 +122,19 @@ export class TestDelegate implements Delegate {
     this.userMessages.push(new TextDecoder().decode(payload));
   }
 
-  hasBroadcasts(): boolean {
-    return this.broadcasts.length > 0;
+  get waiting(): boolean {
+    return this.queued.length > 0;
   }
 
-  waitingBytes(): number {
-    return this.broadcasts.reduce((sum, { length }) => sum + length, 0);
+  get waitingBytes(): number {
+    return this.queued.reduce((sum, { length }) => sum + length, 0);
   }
 
-  takeBroadcasts(_now: Instant, overhead: number, budget: number): Bytes[] {
+  take(overhead: number, budget: number): Bytes[] {
     this.askedFor.push({ overhead, budget });
-    const [first] = this.broadcasts;
+    const [first] = this.queued;
     if (first === undefined || first.length + overhead > budget) return [];
-    this.broadcasts.shift();
+    this.queued.shift();
     return [first];
   }
 
@@ -163,7 +164,7 @@ export class TestDelegate implements Delegate {
     this.events.push(`rival ${formatAddress(address)} ${state} ${incarnation} by ${source}`);
   }
 
-  handleConflict(_now: Instant, existing: SwimMember, claimed: Address): void {
+  handleConflict(existing: SwimMember, claimed: Address): void {
     const addresses = `${formatAddress(existing.address)} ${formatAddress(claimed)}`;
     this.events.push(`conflict ${existing.name} ${addresses}`);
   }
@@ -251,7 +252,7 @@ export class SwimBench {
   /** Connects to the machine and sends `message`; what came back, and whether it closed. */
   request(message: StreamMessage): { reply: StreamMessage | undefined; closed: boolean } {
     const { keyring, label } = this.config;
-    const stream = this.swim.acceptStream(this.now, address("10.9.9.9:40000")) as StreamId;
+    const stream = this.swim.streams.accept(this.now, address("10.9.9.9:40000")) as StreamId;
     const nonce = (): Bytes => this.host.nonce();
     const sealing = { compression: false, keyring, label, dialled: true, nonce };
     this.takeOutputs();
@@ -289,7 +290,7 @@ export class SwimBench {
 
   /** `name`, incarnation and state of all that are known. */
   view(): Record<string, string> {
-    const members = [...this.swim.members()].map(
+    const members = [...this.swim.members.all()].map(
       ({ incarnation, name, state }) => [name, `${state} ${incarnation}`] as const,
     );
     return Object.fromEntries(members.sort(([one], [other]) => (one < other ? -1 : 1)));

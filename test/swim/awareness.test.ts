@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { Awareness } from "../../src/swim/awareness.js";
+import { Awareness } from "../../src/swim/local-health.js";
 
 test("the score stays between 0 and 7 and stretches the interval up to eightfold", () => {
   const awareness = new Awareness(8);

@@ -1,12 +1,10 @@
 import { describe, expect, test } from "vitest";
 import { mapped } from "../../src/base/address.js";
-import { Asking } from "../../src/swim/asking.js";
-import { Claims } from "../../src/swim/claims.js";
-import { LocalMember } from "../../src/swim/local-member.js";
+import { handleDead, handleSuspect } from "../../src/swim/accusations.js";
+import { handleAlive } from "../../src/swim/alive-claims.js";
+import { createGround } from "../../src/swim/ground.js";
 import { Members } from "../../src/swim/members.js";
-import { createParts, type Parts } from "../../src/swim/parts.js";
-import { Sender } from "../../src/swim/sender.js";
-import { Streams } from "../../src/swim/streams.js";
+import { createParts } from "../../src/swim/parts.js";
 import { decodePacket } from "../../src/wire/packet.js";
 import type { Dead, PacketMessage, Suspect } from "../../src/wire/swim-messages.js";
 import {
@@ -58,7 +56,7 @@ describe("alive", () => {
     const ip = mapped(aliveClaim("m2").ip);
     bench.receive(from, aliveClaim("m2", { incarnation: 2, ip }));
     expect(bench.delegate.events).toEqual([]);
-    expect(bench.swim.member("m2")).toMatchObject({ incarnation: 2, address: { ip } });
+    expect(bench.swim.members.get("m2")).toMatchObject({ incarnation: 2, address: { ip } });
     expect(waiting(bench)).toContainEqual(aliveClaim("m2", { incarnation: 2, ip }));
   });
 
@@ -68,7 +66,7 @@ describe("alive", () => {
     expect(bench.delegate.events).toEqual(["join m2"]);
     expect(bench.view()).toEqual({ m2: "alive 1", me: "alive 1" });
     expect(waiting(bench)).toContainEqual(aliveClaim("m2"));
-    expect(bench.swim.member("m2")).toMatchObject({ meta: text("meta"), changedAt: 0 });
+    expect(bench.swim.members.get("m2")).toMatchObject({ meta: text("meta"), changedAt: 0 });
   });
 
   test("with other meta is an update, with other versions nothing that is told", () => {
@@ -77,7 +75,11 @@ describe("alive", () => {
     const versions = Uint8Array.of(1, 5, 2, 2, 5, 4);
     bench.receive(from, aliveClaim("m2", { incarnation: 3, meta: text("new"), versions }));
     expect(bench.delegate.events).toEqual(["update m2"]);
-    expect(bench.swim.member("m2")).toMatchObject({ meta: text("new"), versions, incarnation: 3 });
+    expect(bench.swim.members.get("m2")).toMatchObject({
+      meta: text("new"),
+      versions,
+      incarnation: 3,
+    });
   });
 
   test("ends a suspicion without a word to the layer above", () => {
@@ -101,7 +103,7 @@ describe("alive", () => {
     bench.receive(from, aliveClaim("m2", { meta: text("other") }));
     expect(bench.delegate.events).toEqual([]);
     expect(bench.swim.queuedClaims).toBe(0);
-    expect(bench.swim.member("m2")).toMatchObject({ meta: text("meta") });
+    expect(bench.swim.members.get("m2")).toMatchObject({ meta: text("meta") });
   });
 
   test.for([
@@ -122,14 +124,14 @@ describe("alive", () => {
     bench.receive(from, aliveClaim("m2", { incarnation: 8 }), dead("m2", "m2", 8));
     bench.receive(from, aliveClaim("m2", { ip: Uint8Array.of(10, 0, 0, 9) }));
     expect(bench.view()).toMatchObject({ m2: "alive 1" });
-    expect(bench.swim.member("m2")?.address.ip).toEqual(Uint8Array.of(10, 0, 0, 9));
+    expect(bench.swim.members.get("m2")?.address.ip).toEqual(Uint8Array.of(10, 0, 0, 9));
     expect(bench.delegate.events.at(-1)).toBe("join m2");
   });
 
   test("3.1: without a port means our own bind port, also for those we tell", () => {
     const bench = SwimBench.started({ bindPort: 7_999 });
     bench.receive(from, aliveClaim("m2", { port: 0 }));
-    expect(bench.swim.member("m2")?.address.port).toBe(7_999);
+    expect(bench.swim.members.get("m2")?.address.port).toBe(7_999);
     expect(waiting(bench)).toContainEqual(aliveClaim("m2", { port: 7_999 }));
   });
 
@@ -190,33 +192,24 @@ describe("about us", () => {
   });
 });
 
-function claimsOf(parts: Parts, sender: Sender, self: LocalMember): Claims {
-  const streams = new Streams(parts, () => {});
-  return new Claims(parts, sender, self, new Asking(parts, sender, streams), undefined);
-}
-
 /** Claims alone: nobody is probed, so a suspicion hears of nothing but what the test says. */
 class Unprobed {
   readonly host = new TestHost();
   readonly delegate = new TestDelegate();
-  readonly parts = createParts(swimConfig(), this.host, this.delegate);
-  readonly claims: Claims;
+  readonly parts = createParts(createGround(swimConfig(), this.host, this.delegate), () => {});
   now = 0;
 
   constructor(others: number) {
-    const sender = new Sender(this.parts);
-    const self = new LocalMember(this.parts, sender);
-    this.claims = claimsOf(this.parts, sender, self);
-    self.introduce(0, text("meta"));
+    this.parts.self.introduce(0, text("meta"));
     for (let number = 2; number < 2 + others; number += 1) {
-      this.claims.handleAlive(0, aliveClaim(`m${number}`));
+      handleAlive(this.parts, 0, aliveClaim(`m${number}`));
     }
     this.delegate.events.length = 0;
     this.takeQueued();
   }
 
   suspect(...accusers: string[]): void {
-    for (const accuser of accusers) this.claims.handleSuspect(this.now, suspect("m2", accuser));
+    for (const accuser of accusers) handleSuspect(this.parts, this.now, suspect("m2", accuser));
   }
 
   stateAfter(time: number): string | undefined {
@@ -269,7 +262,7 @@ describe("a suspicion", () => {
     const bench = new Unprobed(2 + other);
     for (let number = 4; number < 4 + other; number += 1) {
       const name = `m${number}`;
-      bench.claims.handleDead(0, dead(name, how === "left" ? name : "m3"));
+      handleDead(bench.parts, 0, dead(name, how === "left" ? name : "m3"));
     }
     bench.now = since;
     bench.suspect("m3");
@@ -298,8 +291,8 @@ describe("a suspicion", () => {
     const bench = new Unprobed(2);
     bench.suspect("m3");
     bench.stateAfter(900);
-    bench.claims.handleAlive(bench.now, aliveClaim("m2", { incarnation: 2 }));
-    bench.claims.handleSuspect(bench.now, suspect("m2", "m3", 2));
+    handleAlive(bench.parts, bench.now, aliveClaim("m2", { incarnation: 2 }));
+    handleSuspect(bench.parts, bench.now, suspect("m2", "m3", 2));
     expect(bench.stateAfter(3_999)).toBe("suspect");
     expect(bench.stateAfter(1)).toBe("dead");
   });
@@ -308,13 +301,11 @@ describe("a suspicion", () => {
 test("a full table takes no further names, and goes on with those it has", () => {
   const host = new TestHost();
   const members = new Members(host.random, 3);
-  const parts = { ...createParts(swimConfig(), host, new TestDelegate()), members };
-  const sender = new Sender(parts);
-  const self = new LocalMember(parts, sender);
-  const claims = claimsOf(parts, sender, self);
-  self.introduce(0, noBytes);
-  for (const name of ["m2", "m3", "m4", "m5"]) claims.handleAlive(0, aliveClaim(name));
-  claims.handleAlive(0, aliveClaim("m3", { incarnation: 2 }));
+  const ground = { ...createGround(swimConfig(), host, new TestDelegate()), members };
+  const parts = createParts(ground, () => {});
+  parts.self.introduce(0, noBytes);
+  for (const name of ["m2", "m3", "m4", "m5"]) handleAlive(parts, 0, aliveClaim(name));
+  handleAlive(parts, 0, aliveClaim("m3", { incarnation: 2 }));
   expect([...members.all()].map(({ name }) => name).sort()).toEqual(["m2", "m3", "me"]);
   expect(members.get("m3")?.incarnation).toBe(2);
   expect(parts.counters.claimsRefused).toBe(2);

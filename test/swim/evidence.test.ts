@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { isConclusive } from "../../src/swim/evidence.js";
+import { isConclusive } from "../../src/swim/suspicion.js";
 
 test.for([
   { what: "two others accuse it, and two rounds were in vain", rounds: 2, accusers: 2, dead: true },

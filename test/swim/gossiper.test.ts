@@ -182,7 +182,7 @@ test.for([
     });
     introduce(bench, 30);
     bench.run(10_000);
-    bench.delegate.broadcasts.push(...Array.from({ length: waiting }, () => new Uint8Array(1_350)));
+    bench.delegate.queued.push(...Array.from({ length: waiting }, () => new Uint8Array(1_350)));
     bench.swim.noteBroadcast();
     expect(gossipOf(bench, 200)).toHaveLength(packets);
   },

@@ -52,7 +52,7 @@ function answer(bench: SwimBench, ...addresses: string[]): void {
 }
 
 const addressOf = (bench: SwimBench): number | undefined =>
-  bench.swim.member("m2")?.address.ip.at(-1);
+  bench.swim.members.get("m2")?.address.ip.at(-1);
 
 describe("a claim that puts a known member elsewhere", () => {
   test.for<RemoteState>(["alive", "suspect", "dead"])(
@@ -161,7 +161,7 @@ describe("a claim that puts a known member elsewhere", () => {
     b.receive(from, claim(6, { meta: text("new") }));
     b.run(patience);
     expect(b.delegate.events).toEqual(["update m2"]);
-    expect(b.swim.member("m2")?.meta).toEqual(text("new"));
+    expect(b.swim.members.get("m2")?.meta).toEqual(text("new"));
   });
 
   test("ends a suspicion when it is believed", () => {

@@ -12,7 +12,7 @@ function bench(others: number, isolation = true): SwimBench {
 }
 
 function suspects({ swim }: SwimBench): string[] {
-  const found = [...swim.members()].filter(({ state }) => state === "suspect");
+  const found = [...swim.members.all()].filter(({ state }) => state === "suspect");
   return found.map(({ name }) => name).toSorted();
 }
 

@@ -121,14 +121,14 @@ const stream = fc.oneof(streamBytes, damaged(streamBytes), fc.uint8Array({ maxLe
 /** What must hold whatever was said: a table in order, ourselves in it, nothing that only grows. */
 function checkOrder(bench: SwimBench, lastIncarnation: number): void {
   const { swim } = bench;
-  const members = [...swim.members()];
+  const members = [...swim.members.all()];
   const here = members.filter(({ state }) => state === "alive" || state === "suspect");
-  expect(new Set(members.map((member) => member.name)).size).toBe(swim.knownCount);
-  expect(here.length).toBe(swim.aliveCount);
-  expect(swim.member("me")).toBe(swim.local);
+  expect(new Set(members.map((member) => member.name)).size).toBe(swim.members.known);
+  expect(here.length).toBe(swim.members.here);
+  expect(swim.members.get("me")).toBe(swim.local);
   expect(swim.local).toMatchObject({ state: "alive", address: bench.config.advertise });
   expect(swim.local.incarnation).toBeGreaterThanOrEqual(lastIncarnation);
-  expect(swim.queuedClaims).toBeLessThanOrEqual(swim.knownCount + 1);
+  expect(swim.queuedClaims).toBeLessThanOrEqual(swim.members.known + 1);
   for (const member of members) {
     expect(member.versions).toHaveLength(6);
     expect([4, 16]).toContain(member.address.ip.length);
@@ -162,7 +162,7 @@ test("whatever comes on streams, nothing is thrown and each is closed", () => {
       const bench = SwimBench.started();
       const open = new Set<StreamId>();
       for (const [whole, size] of streams) {
-        const id = bench.swim.acceptStream(bench.now, from) as StreamId;
+        const id = bench.swim.streams.accept(bench.now, from) as StreamId;
         open.add(id);
         for (let at = 0; at < whole.length; at += size) {
           bench.swim.receiveStream(bench.now, id, whole.slice(at, at + size));
@@ -185,7 +185,7 @@ test("nor does junk open what is encrypted", () => {
       const bench = SwimBench.started({ keyring });
       for (const [datagram, whole] of inputs) {
         bench.swim.receivePacket(0, from, datagram);
-        bench.swim.receiveStream(0, bench.swim.acceptStream(0, from) as StreamId, whole);
+        bench.swim.receiveStream(0, bench.swim.streams.accept(0, from) as StreamId, whole);
       }
       expect(bench.view()).toEqual({ me: "alive 1" });
       expect(bench.delegate.userMessages).toEqual([]);
@@ -211,6 +211,6 @@ test("a flood of names is taken, and what waits to be gossiped has its bound", (
     );
     bench.swim.receivePacket(0, from, packCompound(claims));
   }
-  expect(bench.swim.knownCount).toBe(20_001);
+  expect(bench.swim.members.known).toBe(20_001);
   expect(bench.swim.queuedClaims).toBe(20_001);
 });

@@ -153,32 +153,32 @@ describe("of a probe is told", () => {
 
   const connections: [string, TroubledProbe["tcp"], (bench: SwimBench, stream: number) => void][] =
     [
-      ["stands and is silent", "silent", ({ swim }, stream) => swim.streamStands(stream)],
+      ["stands and is silent", "silent", ({ swim }, stream) => swim.streams.stands(stream)],
       [
         "stands and is reset",
         "closed",
         ({ now, swim }, stream) => {
-          swim.streamStands(stream);
-          swim.streamClosed(now, stream, "connection reset by peer");
+          swim.streams.stands(stream);
+          swim.streams.closed(now, stream, "connection reset by peer");
         },
       ],
       [
         "stands and is ended, as by another member",
         "closed",
         ({ now, swim }, stream) => {
-          swim.streamStands(stream);
-          swim.streamClosed(now, stream, undefined);
+          swim.streams.stands(stream);
+          swim.streams.closed(now, stream, undefined);
         },
       ],
       [
         "is refused",
         "refused",
-        ({ now, swim }, stream) => swim.streamClosed(now, stream, "connection refused", true),
+        ({ now, swim }, stream) => swim.streams.closed(now, stream, "connection refused", true),
       ],
       [
         "finds no way",
         "unreachable",
-        ({ now, swim }, stream) => swim.streamClosed(now, stream, "no route to host"),
+        ({ now, swim }, stream) => swim.streams.closed(now, stream, "no route to host"),
       ],
       ["does not come to be", "unreachable", () => {}],
     ];
@@ -224,7 +224,7 @@ describe("of a probe is told", () => {
     const { bench, target } = probing(1, { refusals: true });
     const refuse = (): void => {
       const { stream } = bench.takeDial() ?? { stream: 0 };
-      bench.swim.streamClosed(bench.now, stream, "connection refused", true);
+      bench.swim.streams.closed(bench.now, stream, "connection refused", true);
     };
     bench.run(250);
     refuse();
@@ -241,7 +241,7 @@ describe("of a probe is told", () => {
   test("that a process is back, if it acks after a refusal", () => {
     const { bench, target } = probing(1, { refusals: true });
     bench.run(250);
-    bench.swim.streamClosed(bench.now, bench.takeDial()?.stream ?? 0, "refused", true);
+    bench.swim.streams.closed(bench.now, bench.takeDial()?.stream ?? 0, "refused", true);
     bench.run(100);
     bench.receive(placeOf(target), ack);
     expect(troubled(bench)).toMatchObject({ outcome: "late", took: 350, tcp: "refused" });
@@ -314,7 +314,7 @@ describe("of a suspicion is told", () => {
     const bench = knowing(1, SwimBench.started({ refusals: true }));
     for (let time = 0; time < 6_000; time += 5) {
       const { stream } = bench.takeDial() ?? { stream: 0 };
-      bench.swim.streamClosed(bench.now, stream, "connection refused", true);
+      bench.swim.streams.closed(bench.now, stream, "connection refused", true);
       bench.run(5);
     }
     const gone = told(bench).filter(({ kind }) => kind === "gone");

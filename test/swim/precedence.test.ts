@@ -1,14 +1,9 @@
 import { describe, expect, test } from "vitest";
 import { mapped } from "../../src/base/address.js";
+import { departureOf, judgeDead, judgeSuspect } from "../../src/swim/accusations.js";
+import { isSound, judgeAlive } from "../../src/swim/alive-claims.js";
+import { refutingIncarnation } from "../../src/swim/local-member.js";
 import type { SwimMember } from "../../src/swim/member.js";
-import {
-  departureOf,
-  isSound,
-  judgeAlive,
-  judgeDead,
-  judgeSuspect,
-  refutingIncarnation,
-} from "../../src/swim/precedence.js";
 import type { Alive, RemoteState } from "../../src/wire/swim-messages.js";
 import { address, aliveClaim, noBytes, stockVersions, text } from "../support/swim-host.js";
 

@@ -62,7 +62,7 @@ describe("a ping without an ack", () => {
     const packets = bench.takePackets();
     const asked = indirectPings(packets);
     expect(asked).toHaveLength(3);
-    const target = bench.swim.member(ping.node);
+    const target = bench.swim.members.get(ping.node);
     for (const request of asked) {
       expect(request).toMatchObject({ seq: ping.seq, node: ping.node, nack: true });
       expect(request).toMatchObject({ targetIp: target?.address.ip, targetPort: 7_946 });

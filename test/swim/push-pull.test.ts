@@ -146,14 +146,14 @@ describe("a join", () => {
     const { bench, results } = joining(["10.0.0.2:1", "10.0.0.3:1", "10.0.0.4:1", "10.0.0.5:1"]);
     const first = bench.takeDial();
     expect(bench.takeDial()).toBeUndefined();
-    bench.swim.streamClosed(0, first?.stream ?? 0, "connection refused");
+    bench.swim.streams.closed(0, first?.stream ?? 0, "connection refused");
     const second = bench.takeDial();
     bench.answer(second?.stream ?? 0, pushPull([memberState("m3")]));
     const third = bench.takeDial();
     bench.answer(third?.stream ?? 0, { kind: "error", error: "go away" });
     const fourth = bench.takeDial();
     expect(results).toEqual([]);
-    bench.swim.streamClosed(0, fourth?.stream ?? 0, undefined);
+    bench.swim.streams.closed(0, fourth?.stream ?? 0, undefined);
     const failures = [
       { address: address("10.0.0.2:1"), reason: "connection refused" },
       { address: address("10.0.0.4:1"), reason: "remote error: go away" },
@@ -217,7 +217,7 @@ describe("now and then", () => {
       bench.run(30_000);
       const dial = bench.takeDial();
       expect(dial).toMatchObject({ to: "10.0.0.2:7946", message: { join: false } });
-      bench.swim.streamClosed(bench.now, dial?.stream ?? 0, "connection refused");
+      bench.swim.streams.closed(bench.now, dial?.stream ?? 0, "connection refused");
     }
     expect(
       bench.host.lines.filter((line) => /^warn Push\/Pull with m2 failed: /.test(line)),

@@ -84,7 +84,7 @@ class Watched {
       this.dials.push({ at: bench.now, to });
       if (!refusing.includes(to)) continue;
       const reason = `dial tcp ${to}: connect: connection refused`;
-      bench.swim.streamClosed(bench.now, stream, reason, true);
+      bench.swim.streams.closed(bench.now, stream, reason, true);
     }
     for (const { messages, to } of sent) {
       const [first] = messages;
@@ -205,7 +205,7 @@ describe("a probe", () => {
     expect(bench.takeDial()).toBeUndefined();
     bench.run(1);
     const stream = bench.takeDial()?.stream ?? 0;
-    bench.swim.streamClosed(bench.now, stream, "connection refused", true);
+    bench.swim.streams.closed(bench.now, stream, "connection refused", true);
     bench.run(499);
     expect(bench.view()).toMatchObject({ m2: "alive 1" });
     expect(bench.takeDial()).toBeUndefined();

@@ -46,7 +46,7 @@ describe("what travels along", () => {
   test("comes after the message: claims first, then the layer above, in one budget", () => {
     const bench = SwimBench.started();
     bench.receive("10.0.0.2:7946", aliveClaim("m2"));
-    bench.delegate.broadcasts = [text("intent")];
+    bench.delegate.queued = [text("intent")];
     bench.receive("10.0.0.2:7946", { ...ping, seq: 300 });
     const [packet] = bench.takePackets();
     expect(kinds(packet?.messages)).toEqual(["ack", "alive", "alive", "user"]);
@@ -84,7 +84,7 @@ describe("what travels along", () => {
     });
     // Long after the two claims have reached their limit, so that the whole packet is for the layer above.
     while (bench.swim.queuedClaims > 0) bench.run(100);
-    bench.delegate.broadcasts = ["one", "two", "three"].map(text);
+    bench.delegate.queued = ["one", "two", "three"].map(text);
     bench.swim.noteBroadcast();
     bench.run(600);
     return Math.max(...bench.delegate.askedFor.map(({ budget }) => budget));
@@ -93,7 +93,7 @@ describe("what travels along", () => {
   test("is nothing if the layer above could not even put one byte into it", () => {
     const bench = SwimBench.started({ timing: { ...profiles.lan, gossipInterval: 1e9 } });
     bench.delegate.payload = new Uint8Array(1_400 - 2 - 60);
-    bench.delegate.broadcasts = [text("x")];
+    bench.delegate.queued = [text("x")];
     bench.receive("10.0.0.2:7946", ping);
     expect(bench.delegate.askedFor).toHaveLength(1);
     bench.delegate.payload = new Uint8Array(1_400 - 2 - 22);
@@ -103,7 +103,7 @@ describe("what travels along", () => {
 
   test("is never on a message of the layer above itself", () => {
     const bench = SwimBench.started();
-    bench.delegate.broadcasts = [text("intent")];
+    bench.delegate.queued = [text("intent")];
     bench.swim.sendUser(address("10.0.0.2:7946"), text("answer"));
     const [packet] = bench.takePackets();
     expect(packet?.messages).toEqual([{ kind: "user", payload: text("answer") }]);
@@ -126,7 +126,7 @@ test("no packet is longer than 1405 bytes, however much there is to say", () => 
   for (let number = 2; number < 300; number += 1) {
     bench.receive("10.0.0.2:7946", aliveClaim(`m${number}`));
   }
-  bench.delegate.broadcasts = Array.from({ length: 50 }, () => text("an intent of some length"));
+  bench.delegate.queued = Array.from({ length: 50 }, () => text("an intent of some length"));
   bench.run(3_000);
   const packets = bench.takePackets();
   const longest = Math.max(...packets.map(({ bytes }) => bytes));

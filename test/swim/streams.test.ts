@@ -18,7 +18,7 @@ function plain(message: StreamMessage, compression = false): Uint8Array {
 }
 
 function accept(bench: SwimBench): StreamId {
-  const stream = bench.swim.acceptStream(bench.now, from);
+  const stream = bench.swim.streams.accept(bench.now, from);
   expect(stream).toBeDefined();
   return stream as StreamId;
 }
@@ -145,10 +145,10 @@ describe("a stream of another", () => {
     const bench = SwimBench.started();
     const stream = accept(bench);
     bench.swim.receiveStream(0, stream, Uint8Array.of(6));
-    bench.swim.streamClosed(0, stream, undefined);
+    bench.swim.streams.closed(0, stream, undefined);
     expect(bench.takeOutputs()).toEqual([{ kind: "close", stream }]);
-    bench.swim.streamClosed(0, accept(bench), "connection reset by peer");
-    bench.swim.streamClosed(0, 999, undefined);
+    bench.swim.streams.closed(0, accept(bench), "connection reset by peer");
+    bench.swim.streams.closed(0, 999, undefined);
     expect(bench.takeOutputs()).toEqual([]);
   });
 });
@@ -157,12 +157,12 @@ describe("the streams of others", () => {
   test("are 2048 at once", () => {
     const bench = SwimBench.started();
     const streams = Array.from({ length: 2_048 }, () => accept(bench));
-    expect(bench.swim.acceptStream(0, from)).toBeUndefined();
+    expect(bench.swim.streams.accept(0, from)).toBeUndefined();
     expect(bench.swim.counters.streamsRefused).toBe(1);
-    bench.swim.streamClosed(0, streams[7] as StreamId, undefined);
-    expect(bench.swim.acceptStream(0, from)).toBeDefined();
+    bench.swim.streams.closed(0, streams[7] as StreamId, undefined);
+    expect(bench.swim.streams.accept(0, from)).toBeDefined();
     bench.run(10_000);
-    expect(bench.swim.acceptStream(bench.now, from)).toBeDefined();
+    expect(bench.swim.streams.accept(bench.now, from)).toBeDefined();
   });
 
   test("1.9: of which 127 may be in the middle of their message: the most silent makes way", () => {
@@ -173,7 +173,7 @@ describe("the streams of others", () => {
     bench.swim.receiveStream(0, accept(bench), Uint8Array.of(6));
     expect(bench.takeOutputs()).toEqual([{ kind: "close", stream: streams[1] }]);
     expect(bench.request(ping).reply).toMatchObject({ kind: "ack" });
-    bench.swim.streamClosed(0, streams[0] as StreamId, undefined);
+    bench.swim.streams.closed(0, streams[0] as StreamId, undefined);
     bench.takeOutputs();
     bench.swim.receiveStream(0, accept(bench), Uint8Array.of(6));
     expect(bench.takeOutputs()).toEqual([]);
@@ -200,7 +200,7 @@ describe("the streams of others", () => {
       const stream = accept(bench);
       const { buffer } = Uint8Array.of(6);
       bench.swim.receiveStream(0, stream, new Uint8Array(buffer));
-      bench.swim.streamClosed(0, stream, reason);
+      bench.swim.streams.closed(0, stream, reason);
       return new WeakRef(buffer);
     });
     setFlagsFromString("--expose-gc");

@@ -25,7 +25,7 @@ describe("a start", () => {
     expect(bench.delegate.events).toEqual(["join me"]);
     expect(bench.swim.local).toMatchObject({ name: "me", incarnation: 1, state: "alive" });
     expect(bench.swim.local.meta).toEqual(text("meta"));
-    expect({ known: bench.swim.knownCount, alive: bench.swim.aliveCount }).toEqual({
+    expect({ known: bench.swim.members.known, alive: bench.swim.members.here }).toEqual({
       known: 1,
       alive: 1,
     });
@@ -40,7 +40,7 @@ describe("a leave", () => {
     const { seen, done } = outcomes();
     bench.swim.leave(0, 5_000, done);
     expect(bench.delegate.events).toEqual(["join m2", "left me"]);
-    expect(bench.swim.aliveCount).toBe(1);
+    expect(bench.swim.members.here).toBe(1);
     bench.run(399);
     expect(seen).toEqual([]);
     bench.run(201);

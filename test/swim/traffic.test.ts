@@ -73,7 +73,7 @@ test("messages on streams are counted once they are whole", () => {
   const bench = SwimBench.started();
   const members = [memberState("m2")];
   bench.request({ kind: "push-pull", join: false, members, userState: noBytes });
-  const stream = bench.swim.acceptStream(0, address("10.0.0.9:40000")) ?? 0;
+  const stream = bench.swim.streams.accept(0, address("10.0.0.9:40000")) ?? 0;
   bench.swim.receiveStream(0, stream, Uint8Array.of(6, 0x83));
   const { streamBytesReceived, streamBytesSent, traffic } = bench.swim.counters;
   expect(counts(traffic.streamed.received)).toEqual({ "push-pull": 1 });

@@ -1,4 +1,37 @@
-import type { Instant } from "../base/units.js";
+import type { Instant, Millis } from "../base/units.js";
+
+/**
+ * How well we ourselves do (Lifeguard, LHA-Probe): 0 is healthy; it rises when our probes fail
+ * without nacks and when we have to refute, and falls with every probe that succeeds.
+ */
+export class Awareness {
+  #score = 0;
+  readonly #multiplier: number;
+  readonly #stretches: boolean;
+  readonly #onChange: ((score: number) => void) | undefined;
+
+  /** The score stays below `multiplier`; it has no consequence unless it `stretches`. */
+  constructor(multiplier: number, stretches = true, onChange?: (score: number) => void) {
+    this.#multiplier = multiplier;
+    this.#stretches = stretches;
+    this.#onChange = onChange;
+  }
+
+  get score(): number {
+    return this.#score;
+  }
+
+  apply(delta: number): void {
+    const before = this.#score;
+    this.#score = Math.min(this.#multiplier - 1, Math.max(0, before + delta));
+    if (this.#score !== before) this.#onChange?.(this.#score);
+  }
+
+  /** Stretches the probe interval, and nothing else. */
+  scale(interval: Millis): Millis {
+    return this.#stretches ? interval * (this.#score + 1) : interval;
+  }
+}
 
 /**
  * Whether it is we who are cut off: a member that hears nobody at all, neither those that it pings nor
@@ -13,7 +46,7 @@ import type { Instant } from "../base/units.js";
 export class Isolation {
   readonly #enabled: boolean;
   #heardAt: Instant = Number.NEGATIVE_INFINITY;
-  /** Whom we suspect since we heard nobody; each member once at most. */
+  /** The members that we suspect since we heard nobody; each member once at most. */
   #suspects: string[] = [];
 
   constructor(enabled: boolean) {
@@ -34,7 +67,7 @@ export class Isolation {
     this.#suspects.push(name);
   }
 
-  /** A member is heard: gives those whom it was not for us to suspect. */
+  /** A member is heard: gives the members that we had no reason to suspect. */
   end(now: Instant): readonly string[] {
     this.#heardAt = now;
     const suspects = this.#suspects;

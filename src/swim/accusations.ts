@@ -1,0 +1,217 @@
+import type { Instant } from "../base/units.js";
+import type { Dead, Suspect } from "../wire/swim-messages.js";
+import {
+  type ClaimContext,
+  isGone,
+  type KnownMember,
+  type MemberRecord,
+  type SwimMember,
+} from "./member.js";
+import type { Gone } from "./observation.js";
+import type { Parts } from "./parts.js";
+import { minSuspicion } from "./scaling.js";
+import { Suspicion, type SuspicionBounds } from "./suspicion.js";
+
+/*
+ * What follows from the claim that a member is suspect or dead, and when we declare a suspect dead ourselves.
+ */
+
+/** `ignore`: it is old or known. `accept`: believe it and gossip it on. `refute`: it is about us and wrong. */
+type DeadVerdict = "ignore" | "accept" | "refute";
+
+/** `confirm`: one more member suspects. */
+type SuspectVerdict = DeadVerdict | "confirm";
+
+/** `exchange`: a push/pull, which names no accuser. `isolation`: a probe of ours while we heard nobody. */
+type SuspicionSource = "claim" | "exchange" | "isolation";
+
+/** memberlist state.go, suspectNode. */
+export function judgeSuspect(claim: Suspect, { known, local }: ClaimContext): SuspectVerdict {
+  if (known === undefined || claim.incarnation < known.incarnation) return "ignore";
+  if (known.state === "suspect") return "confirm";
+  if (isGone(known)) return "ignore";
+  return local ? "refute" : "accept";
+}
+
+/** memberlist state.go, deadNode. Whether it means failed or left is {@link departureOf}'s to say. */
+export function judgeDead(claim: Dead, { known, local, leaving }: ClaimContext): DeadVerdict {
+  if (known === undefined || claim.incarnation < known.incarnation) return "ignore";
+  if (isGone(known)) return "ignore";
+  return local && !leaving ? "refute" : "accept";
+}
+
+/** A member that says of itself that it is dead has left. */
+export function departureOf(claim: Dead): "dead" | "left" {
+  return claim.from === claim.node ? "left" : "dead";
+}
+
+/** Our own claim that `node` is suspect. */
+export function suspectClaim({ local }: Parts, node: string, incarnation: number): Suspect {
+  return { kind: "suspect", node, incarnation, from: local.name };
+}
+
+/** Our own claim that a member is dead; about ourselves, that we leave. */
+export function deadClaim({ local }: Parts, { incarnation, name }: SwimMember): Dead {
+  return { kind: "dead", node: name, incarnation, from: local.name };
+}
+
+export function handleSuspect(
+  parts: Parts,
+  now: Instant,
+  claim: Suspect,
+  source: SuspicionSource = "claim",
+): void {
+  const known = parts.members.get(claim.node);
+  if (known === undefined) return;
+  const verdict = judgeSuspect(claim, contextOf(parts, known));
+  if (verdict === "accept") beginSuspicion(parts, now, parts.members.own(known), claim, source);
+  else if (verdict === "confirm") confirm(parts, now, known, claim);
+  else if (verdict === "refute") refute(parts, claim, source === "exchange");
+}
+
+/** `finished` as in {@link Sender.spread}, if the claim is believed. */
+export function handleDead(
+  parts: Parts,
+  now: Instant,
+  claim: Dead,
+  why: Gone["why"] = "told",
+  finished?: () => void,
+): void {
+  const { counters, delegate, host, members, neighbours, sender } = parts;
+  const { from, incarnation, node } = claim;
+  const held = members.get(node);
+  if (held === undefined) return;
+  const verdict = judgeDead(claim, contextOf(parts, held));
+  if (verdict === "refute") refute(parts, claim, false);
+  if (verdict !== "accept") return;
+  const known = members.own(held);
+  counters.deadClaims += 1;
+  sender.spread(claim, claim.node, finished);
+  const confirmations = known.suspicion?.agreeing ?? 0;
+  const departure = departureOf(claim);
+  known.incarnation = incarnation;
+  known.suspicion = undefined;
+  members.setState(known, departure, now);
+  neighbours.depart(known);
+  host.log.debug({ member: known.name, incarnation, from }, `member is ${known.state}`);
+  const state = departure === "dead" ? "failed" : departure;
+  host.observe?.({ kind: "gone", node, state, by: from, why, incarnation, confirmations });
+  delegate.membership.handleLeave(now, known);
+}
+
+/** A member is heard: those that we suspect only because we heard none are suspected no longer. */
+export function handleSound(parts: Parts, now: Instant): void {
+  const { host, isolation, members } = parts;
+  for (const name of isolation.end(now)) {
+    const held = members.get(name);
+    if (held?.suspicion?.unheard !== true) continue;
+    const known = members.own(held);
+    const after = now - known.changedAt;
+    known.suspicion = undefined;
+    members.setState(known, "alive", now);
+    host.log.debug({ member: name }, "member is suspected no longer, we heard nobody at all");
+    const { incarnation } = known;
+    host.observe?.({ kind: "cleared", node: name, why: "we were cut off", incarnation, after });
+  }
+}
+
+/** Ends a suspicion: its time is over, or there is better evidence than silence (see {@link Refusals}). */
+export function declareDead(
+  parts: Parts,
+  now: Instant,
+  known: KnownMember,
+  why: "timeout" | "refused",
+): void {
+  const confirmations = known.suspicion?.confirmations;
+  const reason = why === "timeout" ? "suspect timeout reached" : "connection refused";
+  parts.host.log.info(
+    { member: known.name, confirmations },
+    `Marking ${known.name} as failed, ${reason} (${confirmations} peer confirmations)`,
+  );
+  handleDead(parts, now, deadClaim(parts, known), why);
+}
+
+function contextOf({ local, self }: Parts, known: KnownMember): ClaimContext {
+  return { known, local: known.name === local.name, leaving: self.leaving };
+}
+
+function refute({ host, self }: Parts, claim: Suspect | Dead, exchanged: boolean): void {
+  const { from, incarnation, kind, node } = claim;
+  host.log.warn({ from, incarnation }, `Refuting a ${kind} message (from: ${from})`);
+  const accusation = { node, by: from, of: kind, incarnation };
+  host.observe?.({ kind: "accused", ...accusation, ...(exchanged && { exchanged }) });
+  self.refute(incarnation);
+}
+
+function beginSuspicion(
+  parts: Parts,
+  now: Instant,
+  known: MemberRecord,
+  claim: Suspect,
+  source: SuspicionSource,
+): void {
+  const { counters, host, isolation, members, sender } = parts;
+  const unheard = source === "isolation";
+  const exchanged = source === "exchange";
+  const { from, incarnation } = claim;
+  counters.suspectClaims += 1;
+  if (unheard) isolation.noteSuspect(known.name);
+  else sender.spread(claim, claim.node);
+  known.incarnation = incarnation;
+  members.setState(known, "suspect", now);
+  host.log.debug({ member: known.name, incarnation, from }, "member is suspected");
+  const observed = { node: known.name, by: from, incarnation, unheard };
+  host.observe?.({ kind: "suspected", ...observed, ...(exchanged && { exchanged }) });
+  const suspicion = new Suspicion(now, from, suspicionBounds(parts), unheard);
+  known.suspicion = suspicion;
+  host.timers.at(suspicion.deadline, (then) => expire(parts, then, known, suspicion));
+  if (!unheard) host.noteSuspicion?.();
+}
+
+function confirm(parts: Parts, now: Instant, known: KnownMember, claim: Suspect): void {
+  const { suspicion } = known;
+  if (suspicion === undefined) return;
+  const { host, sender } = parts;
+  const before = suspicion.agreeing;
+  const isNews = suspicion.confirm(claim.from);
+  const { agreeing: confirmations } = suspicion;
+  if (confirmations > before) {
+    host.observe?.({ kind: "confirmed", node: known.name, by: claim.from, confirmations });
+  }
+  if (!isNews) return;
+  sender.spread(claim, claim.node);
+  host.log.debug({ member: known.name, from: claim.from }, "suspicion is confirmed");
+  // One timer more with every confirmation; the one that comes first ends the suspicion.
+  if (suspicion.deadline <= now) expire(parts, now, known, suspicion);
+  else host.timers.at(suspicion.deadline, (then) => expire(parts, then, known, suspicion));
+}
+
+/**
+ * Confirmations are hoped for only if there are enough members besides us and the suspect; two fewer
+ * than the multiplier, so that the shortest time is reached two probe intervals early.
+ *
+ * Members that are gone neither confirm nor need to hear of it. memberlist counts them until it has
+ * forgotten them, after the grace time; we remember them for longer.
+ */
+function suspicionBounds({ config, lifeguard, members }: Parts): SuspicionBounds {
+  const { probeInterval, suspicionMaxTimeoutMult, suspicionMult } = config.timing;
+  const min = minSuspicion(suspicionMult, members.here, probeInterval);
+  if (!lifeguard.suspicion) return { min, max: min, expected: 0 };
+  const hoped = suspicionMult - 2;
+  const expected = members.here - 2 < hoped ? 0 : hoped;
+  return { min, max: min * suspicionMaxTimeoutMult, expected };
+}
+
+function expire(parts: Parts, now: Instant, known: KnownMember, suspicion: Suspicion): void {
+  if (known.suspicion !== suspicion || now < suspicion.deadline) return;
+  const { config, counters, host, isolation } = parts;
+  const { probeInterval } = config.timing;
+  // The suspect may have refuted without our hearing it.
+  if (now < suspicion.latest && isolation.since(now - 2 * probeInterval)) {
+    const next = Math.min(suspicion.latest, now + probeInterval);
+    host.timers.at(next, (then) => expire(parts, then, known, suspicion));
+    return;
+  }
+  if (suspicion.degraded) counters.suspicionsDegraded += 1;
+  declareDead(parts, now, known, "timeout");
+}

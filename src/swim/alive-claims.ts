@@ -1,0 +1,216 @@
+import { formatAddress, sameAddress, sameBytes } from "../base/address.js";
+import type { Bytes, Instant } from "../base/units.js";
+import { noBytes } from "../wire/plain-bytes.js";
+import type { Alive } from "../wire/swim-messages.js";
+import type { Host } from "./host.js";
+import {
+  type ClaimContext,
+  isGone,
+  type KnownMember,
+  type MemberRecord,
+  newRecord,
+  nodeNameFault,
+  type SwimMember,
+} from "./member.js";
+import type { Parts } from "./parts.js";
+
+/*
+ * What follows from the claim that a member is alive: whether we believe it, and whether it is a join then.
+ */
+
+/**
+ * `ignore`: it is old or known. `introduce`: the first that we hear of this member. `accept`: believe it and
+ * gossip it on. `inquire`: it puts a member elsewhere, ask there. `rival`: it puts us elsewhere. `refute`: it
+ * is about us and wrong.
+ */
+type AliveVerdict = "ignore" | "introduce" | "accept" | "inquire" | "rival" | "refute";
+
+interface AliveContext extends ClaimContext {
+  /**
+   * True if it has been gone for so long that an alive claim cannot be one from before: memberlist
+   * has forgotten it by then, and so any claim is news.
+   */
+  readonly lapsed: boolean;
+}
+
+/**
+ * The most that name and meta of a member may take together: with more, its alive claim would not fit
+ * into a packet, and no memberlist could gossip it. Stock agents stay below 512 for the meta alone.
+ */
+const maxDescription = 1_280;
+
+export function handleAlive(parts: Parts, now: Instant, received: Alive): void {
+  const { config, members } = parts;
+  const held = members.get(received.node);
+  // Of a member that is here it says nothing new then, whatever its incarnation is by now.
+  if (held?.believed === received && !isGone(held)) return;
+  const claim = received.port === 0 ? { ...received, port: config.bindPort } : received;
+  const isMisnamed = config.validateNames === true && nodeNameFault(claim.node) !== undefined;
+  if (!isSound(claim)) refuse(parts, claim, "alive claim is unsound");
+  else if (isMisnamed) refuse(parts, claim, "member name is not valid");
+  else weigh(parts, now, claim);
+}
+
+/**
+ * False for an alive claim that no real member makes. The newest memberlist looks at the versions
+ * alone and at no more than three of them; but every member sends six, and passing on fewer would kill
+ * a memberlist 0.2.2. Nor can a member reach an address that is neither IPv4 nor IPv6.
+ */
+export function isSound({ node, ip, meta, versions }: Alive): boolean {
+  const [min = 0, max = 0] = versions;
+  if (versions.length !== 6 || min < 1 || max < min) return false;
+  if (ip.length !== 4 && ip.length !== 16) return false;
+  return node.length > 0 && node.length + (meta?.length ?? 0) <= maxDescription;
+}
+
+/** memberlist state.go, aliveNode; what that calls a conflict is inquired into here. */
+export function judgeAlive(claim: Alive, knowledge: AliveContext): AliveVerdict {
+  const { known, local, leaving, lapsed } = knowledge;
+  if (local && leaving) return "ignore";
+  // memberlist makes an entry for incarnation 0 that is dead at once; nobody can tell it from none.
+  if (known === undefined) return claim.incarnation > 0 ? "introduce" : "ignore";
+  if (lapsed) return claim.incarnation > 0 ? "accept" : "ignore";
+  if (!sameAddress(known.address, claim)) {
+    // The name of a member that left is free; that of a failed one once it is forgotten.
+    if (known.state === "left") return "accept";
+    return local ? "rival" : "inquire";
+  }
+  if (local) return judgeAliveAboutUs(claim, known);
+  return claim.incarnation > known.incarnation ? "accept" : "ignore";
+}
+
+/**
+ * A member that crashed and came back begins again at incarnation 1: the same number may then stand
+ * for other data, and only a higher one can tell the others.
+ */
+function judgeAliveAboutUs(claim: Alive, known: SwimMember): AliveVerdict {
+  if (claim.incarnation !== known.incarnation) {
+    return claim.incarnation < known.incarnation ? "ignore" : "refute";
+  }
+  const same =
+    sameBytes(claim.meta ?? noBytes, known.meta) && sameBytes(claim.versions, known.versions);
+  return same ? "ignore" : "refute";
+}
+
+function weigh(parts: Parts, now: Instant, claim: Alive): void {
+  const { config, host, inquiries, members, self } = parts;
+  self.heedForm(claim, "gossip");
+  const known = members.get(claim.node);
+  const lapsed =
+    known !== undefined &&
+    isGone(known) &&
+    now - known.changedAt > config.timing.gossipToTheDeadTime;
+  const local = claim.node === parts.local.name;
+  switch (judgeAlive(claim, { known, local, leaving: self.leaving, lapsed })) {
+    case "ignore":
+      return;
+    case "introduce":
+      if (members.full) refuse(parts, claim, "member table is full");
+      else introduce(parts, now, claim);
+      return;
+    case "accept":
+      if (known !== undefined) believe(parts, now, known, claim);
+      return;
+    case "inquire":
+      if (known === undefined || config.inquires === false) return;
+      inquiries.inquire(now, known, claim, {
+        handleMove: (then, held, newest) => believe(parts, then, held, newest),
+        reconsider: (then, newest) => weigh(parts, then, newest),
+      });
+      return;
+    case "rival":
+      self.meetRival(now, { ...claim, state: "alive" }, "gossip");
+      return;
+    case "refute":
+      host.log.warn(
+        { incarnation: claim.incarnation },
+        `Refuting an alive message for '${claim.node}' (${formatAddress(claim)})`,
+      );
+      self.refute(claim.incarnation);
+      return;
+  }
+}
+
+function refuse(parts: Parts, claim: Alive, why: string): void {
+  parts.counters.claimsRefused += 1;
+  parts.host.log.debug({ member: claim.node }, why);
+}
+
+function introduce(parts: Parts, now: Instant, claim: Alive): void {
+  const { local, members, surge } = parts;
+  const { ip, meta = noBytes, node: name, port } = claim;
+  surge?.noteArrival(now);
+  const versions = keepVersions(parts, claim.versions, local.versions);
+  const record = newRecord(now, { name, address: { ip, port }, meta, versions });
+  members.add(record);
+  believe(parts, now, record, claim, true);
+}
+
+function believe(parts: Parts, now: Instant, held: KnownMember, claim: Alive, isNew = false): void {
+  const { counters, delegate, host, members, neighbours, sender } = parts;
+  const known = members.own(held);
+  const { incarnation, meta = noBytes } = claim;
+  counters.aliveClaims += 1;
+  const joined = isGone(known);
+  const refuted = known.state === "suspect";
+  const updated = !sameBytes(known.meta, meta);
+  const moved = !sameAddress(known.address, claim);
+  sender.spread(claim, claim.node);
+  if (host.observe !== undefined) observe(host, now, known, claim, isNew);
+  if (moved) {
+    const [before, after] = [known.address, claim].map(formatAddress);
+    host.log.info({ incarnation }, `Member ${known.name} moved from ${before} to ${after}`);
+  }
+  // In the form that the member gives it now, see Address.
+  if (moved || !sameBytes(known.address.ip, claim.ip)) {
+    known.address = { ip: claim.ip, port: claim.port };
+  }
+  if (updated) known.meta = meta;
+  members.setVersions(known, keepVersions(parts, claim.versions, known.versions));
+  known.incarnation = incarnation;
+  known.suspicion = undefined;
+  known.believed = claim;
+  members.setState(known, "alive", now);
+  host.log.debug({ member: known.name, incarnation }, "member is alive");
+  if (joined || moved) neighbours.arrive(known);
+  if (joined) delegate.membership.handleJoin(now, known);
+  else if (updated || moved) delegate.membership.handleUpdate(now, known);
+  if (refuted) host.noteSuspicion?.();
+}
+
+/** Before the claim is taken over. */
+function observe(
+  host: Host,
+  now: Instant,
+  known: MemberRecord,
+  claim: Alive,
+  isNew: boolean,
+): void {
+  const { address, changedAt, name: node, state } = known;
+  const { incarnation } = claim;
+  if (state === "suspect") {
+    const after = now - changedAt;
+    host.observe?.({ kind: "cleared", node, why: "refuted", incarnation, after });
+  }
+  const to = formatAddress(claim);
+  const from = sameAddress(address, claim) ? undefined : formatAddress(address);
+  if (!isGone(known)) {
+    if (from !== undefined) host.observe?.({ kind: "moved", node, from, to, incarnation });
+    return;
+  }
+  const before = state === "left" ? "left" : "failed";
+  host.observe?.({
+    kind: "appeared",
+    node,
+    address: to,
+    ...(!isNew && { before }),
+    ...(from !== undefined && { from }),
+    incarnation,
+  });
+}
+
+/** Nearly all members have the same six bytes as we have: these are kept once. */
+function keepVersions({ local }: Parts, versions: Bytes, known: Bytes): Bytes {
+  if (sameBytes(versions, known)) return known;
+  return sameBytes(versions, local.versions) ? local.versions : versions;
+}
