@@ -6,7 +6,7 @@ export type Fields = Readonly<Record<string, unknown>>;
  *
  * `message` is constant, lower case and without punctuation, and `fields` carry what varies; the
  * lines that Serf's users grep are the exception: they come as Serf spells
- * them, values included. `error`: someone must act. `warn`: may need to. `info`: what an operator
+ * them, values included. `error`: the operator must act. `warn`: may need to. `info`: what an operator
  * wants in a quiet cluster's log. `debug`: one per protocol decision. `trace`: per packet.
  */
 export interface Log {

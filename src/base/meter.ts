@@ -13,5 +13,5 @@ export interface Meter {
   gauge(name: string, value: number): void;
 }
 
-/** For those who do not measure. */
+/** For a host that does not measure. */
 export const noMeter: Meter = { count: () => {}, sample: () => {}, gauge: () => {} };

@@ -10,8 +10,8 @@ export interface PlacesParts<Guest> {
 }
 
 /**
- * Who is connected, at most as many as there are places. When these are taken, the one that was silent longest
- * of those that may go gives up its own: strangers, however many come, cannot keep out those who belong here.
+ * The guests that are connected, at most as many as there are places. When these are taken, the one that was silent longest
+ * of those that may go gives up its own: strangers, however many come, cannot keep out guests that belong here.
  */
 export class Places<Guest> {
   readonly #parts: PlacesParts<Guest>;

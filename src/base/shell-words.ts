@@ -52,7 +52,7 @@ export function firstCommand(line: string): SimpleCommand {
 }
 
 /**
- * What a command line runs, for those who may not read the rest: arguments and assignments may hold secrets. A
+ * What a command line runs, for users who may not read the rest: arguments and assignments may hold secrets. A
  * line of which that cannot be told is the shell's.
  */
 export function programOf(line: string): string {

@@ -9,7 +9,7 @@ export type Millis = number;
  */
 export type Instant = number;
 
-/** Bytes as they are on the wire; who receives one owns it unless the function says otherwise. */
+/** Bytes as they are on the wire; the receiver owns them unless the function says otherwise. */
 export type Bytes = Uint8Array;
 
 export const seconds = (count: number): Millis => count * 1_000;

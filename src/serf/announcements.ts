@@ -21,6 +21,8 @@ export function joinGroups(
   done: (result: JoinResult) => void,
 ): void {
   const { own, swim } = parts;
+  // A source of seeds may answer in an input that has not passed Serf.
+  own.now = now;
   if (own.state !== "alive") throw new OperatorError("Serf can't Join after Leave or Shutdown");
   if (!replay) own.joinsIgnoringOld += 1;
   swim.join(now, targets, (result) => {
@@ -32,8 +34,7 @@ export function joinGroups(
 }
 
 /** Says that we are here, later than anything that was heard. */
-function announceJoin(parts: SerfParts, now: Instant): void {
-  const { broadcasts, clocks, config, membership } = parts;
+function announceJoin({ broadcasts, clocks, config, membership }: SerfParts, now: Instant): void {
   const intent: JoinIntent = { kind: "join", ltime: clocks.member.time, node: config.name };
   membership.handleJoinIntent(now, intent);
   broadcasts.add("intent", encodeSerfMessage(intent));
@@ -108,7 +109,7 @@ export function announceLeave(
 }
 
 /**
- * Others know of something at `ltime` that we are to have said. If it is later than what we did say, in
+ * Others know of something at `ltime` that we are supposed to have said. If it is later than what we did say, in
  * this life or in one that the snapshot remembers, it was said in our name: that we leave, and gossip
  * has missed us. Serf lets it stand. A join that is under way is given the time to say so itself.
  */

@@ -1,7 +1,7 @@
 import { difference, distanceNanos, magnitude, rawDistance } from "../base/coordinate-distance.js";
 import type { Random } from "../base/random.js";
 import { type Millis, nanosPerMilli } from "../base/units.js";
-import type { CoordinateMessage } from "../wire/hot-layouts.js";
+import type { CoordinateMessage } from "../wire/serf-codec.js";
 
 /** A point in Vivaldi's space of round-trip times: all in seconds but `error`, which has no unit. */
 export type Coordinate = CoordinateMessage;

@@ -54,7 +54,7 @@ export interface QueryEvent {
   readonly name: string;
   readonly payload: Bytes;
   readonly deadline: Instant;
-  /** Who asked. */
+  /** The member that asked. */
   readonly from: string;
 }
 

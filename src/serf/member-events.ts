@@ -1,8 +1,8 @@
 import { formatIp, sameAddress } from "../base/address.js";
 import { byName } from "../base/compare-texts.js";
 import { Overlay } from "../base/overlay.js";
-import type { Instant } from "../base/units.js";
-import { CoalesceWindow } from "./coalescer.js";
+import type { Timers } from "../base/timers.js";
+import type { Instant, Millis } from "../base/units.js";
 import type { LastTold, Member, MemberEventKind, Presence, VersionRange } from "./events.js";
 import type { Ground } from "./ground.js";
 import { sameTags } from "./tags.js";
@@ -15,6 +15,14 @@ export interface MemberChange {
   readonly before?: Member;
   /** An operator or another member said so; SWIM did not see it. */
   readonly forced?: boolean;
+}
+
+/** Until when changes are collected. */
+export interface CoalescePeriods {
+  /** At most so long after the first; 0 collects nothing. */
+  readonly coalesce: Millis;
+  /** At most so long after the last. */
+  readonly quiescent: Millis;
 }
 
 /** What happened to one member in the open window. */
@@ -130,6 +138,50 @@ export class MemberEvents {
   }
 }
 
+/** The window in which changes are collected, so that many of them make one event; user events have one too. */
+export class CoalesceWindow {
+  readonly #timers: Timers;
+  readonly #periods: CoalescePeriods;
+  readonly #flush: (now: Instant) => void;
+  /** The end of the open window; undefined if nothing was collected. */
+  #endsAt: Instant | undefined;
+  #quietAt: Instant = 0;
+  /** One timer waits at a time; it looks again when it finds that it came too early. */
+  #armed = false;
+
+  constructor(timers: Timers, periods: CoalescePeriods, flush: (now: Instant) => void) {
+    this.#timers = timers;
+    this.#periods = periods;
+    this.#flush = flush;
+  }
+
+  /** Something was collected. */
+  extend(now: Instant): void {
+    this.#endsAt ??= now + this.#periods.coalesce;
+    this.#quietAt = now + this.#periods.quiescent;
+    if (this.#periods.coalesce === 0) this.close(now);
+    else if (!this.#armed) this.#arm();
+  }
+
+  /** Tells what was collected without waiting any longer. */
+  close(now: Instant): void {
+    if (this.#endsAt === undefined) return;
+    this.#endsAt = undefined;
+    this.#flush(now);
+  }
+
+  #arm(): void {
+    if (this.#endsAt === undefined) return;
+    this.#armed = true;
+    this.#timers.at(Math.min(this.#endsAt, this.#quietAt), (now) => {
+      this.#armed = false;
+      if (this.#endsAt === undefined) return;
+      if (now >= Math.min(this.#endsAt, this.#quietAt)) this.close(now);
+      else this.#arm();
+    });
+  }
+}
+
 /** The members of updates as users know them, by name. */
 function formerOf(updates: readonly MemberChange[]): ReadonlyMap<string, Member> {
   return new Map(updates.flatMap(({ before }) => (before ? [[before.name, before]] : [])));
@@ -205,8 +257,8 @@ function newsOf(known: LastTold | undefined, seen: Seen): MemberChange[] {
 }
 
 function told({ kind, member }: MemberChange): LastTold {
-  const presence = kind === "member-leave" ? "left" : kind === "member-failed" ? "failed" : "here";
-  return { presence, member };
+  if (kind === "member-leave") return { presence: "left", member };
+  return { presence: kind === "member-failed" ? "failed" : "here", member };
 }
 
 /** A member that joined and went within one window is told to join as if it were still here. */

@@ -65,8 +65,8 @@ export function mergeState(
  * have met it since still tell that time. So for us it left one time before: whatever else was said
  * by then is older, and no member that is here is treated as leaving because of it, as in Serf.
  *
- * Others who are alive, also to SWIM now that it has heard the other side, came back and the other
- * side has missed it. Serf takes them for leaving from then on, which nobody contradicts, since they
+ * Members that are alive, also to SWIM now that it has heard the other side, came back and the other
+ * side has missed it. Serf treats them as leaving from then on, which nobody contradicts, since they
  * are not told. If SWIM suspects them it will find out ({@link Membership.noteLeave}).
  */
 function applyIntents(parts: SerfParts, now: Instant, remote: SerfPushPull): void {

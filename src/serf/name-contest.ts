@@ -22,7 +22,7 @@ interface Claimants {
 }
 
 interface Votes {
-  /** All that answered, also those who know nothing. */
+  /** All that answered, also members that know nothing. */
   readonly responses: number;
   readonly ours: number;
   readonly theirs: number;

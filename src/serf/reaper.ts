@@ -25,12 +25,11 @@ export function startReaper(parts: SerfParts, now: Instant): void {
  * Tells a member that we treat it as leaving, later than anything that was heard: if it stays it says
  * so to all. Serf lets it be treated as leaving as long as it is here.
  *
- * A member that leaves has left before the next look, or is dead. One that stays may be treated as leaving by few,
- * of whom it does not know: they heard of the leave of its life before, or an operator said it at the
+ * A member that leaves has left before the next look, or is dead. A few may treat one that stays as leaving
+ * without its knowledge: they heard of the leave of its life before, or an operator said it at the
  * Lamport time of its own join.
  */
-function remind(parts: SerfParts, { address, name }: Member): void {
-  const { clocks, log, swim } = parts;
+function remind({ clocks, log, swim }: SerfParts, { address, name }: Member): void {
   log.debug({ member: name }, "telling a member that we treat it as leaving");
   const { time: ltime } = clocks.member;
   const intent: LeaveIntent = { kind: "leave", ltime, node: name, prune: false };

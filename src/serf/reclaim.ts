@@ -108,7 +108,7 @@ export class Reclaim {
     });
   }
 
-  /** Both of us are there: who stays is not decided here. */
+  /** Both of us are there: the members vote on which one stays. */
   #contest(now: Instant, rival: KnownRival): void {
     this.#attempt = undefined;
     this.#nameContest.open(now, rival, (then) => {

@@ -132,7 +132,7 @@ export class Serf {
     replay: boolean,
     done: (result: JoinResult) => void,
   ): void {
-    joinGroups(this.#at(now), now, targets, replay, done);
+    joinGroups(this.#parts, now, targets, replay, done);
   }
 
   /** Joins seeds, and keeps us together with them; to be called once. */
@@ -239,7 +239,7 @@ export class Serf {
     return this.#swim.suspects(node);
   }
 
-  /** All of whom {@link suspects} is true; to be read before the next input. */
+  /** All members of which {@link suspects} is true; to be read before the next input. */
   suspicions(): Iterable<OpenSuspicion> {
     return this.#swim.suspicions();
   }

@@ -17,7 +17,7 @@ import { forwardReply } from "./query-replies.js";
 import { Reclaim } from "./reclaim.js";
 import { encodeOwnTags } from "./tags.js";
 
-/** Serf as SWIM sees it: every message and who handles it. */
+/** Serf as SWIM sees it: every message and the part that handles it. */
 export class SwimDelegate implements Delegate {
   readonly membership: Membership;
   readonly broadcasts: Broadcasts;
@@ -68,7 +68,7 @@ export class SwimDelegate implements Delegate {
     const message = this.#decode(payload, decodeSerfMessage);
     if (message === undefined) return;
     const kind = this.#dispatch(now, message);
-    // The bytes as they came: what this version of Serf does not know must reach those who do.
+    // The bytes as they came: what this version of Serf does not know must reach members that do.
     if (kind !== undefined) broadcasts.add(kind, recentBytes(payload, 0, payload.length));
   }
 

@@ -1,13 +1,14 @@
 import { OperatorError } from "../base/errors.js";
+import type { Timers } from "../base/timers.js";
 import type { Bytes, Instant } from "../base/units.js";
 import { noBytes } from "../wire/plain-bytes.js";
 import { encodeSerfMessage } from "../wire/serf-codec.js";
 import type { EventSlot, UserEventMessage } from "../wire/serf-messages.js";
 import { decodeText, encodeText } from "../wire/text.js";
 import type { Broadcasts } from "./broadcasts.js";
-import { UserCoalescer } from "./coalescer.js";
 import type { UserEvent } from "./events.js";
 import type { Ground } from "./ground.js";
+import { type CoalescePeriods, CoalesceWindow } from "./member-events.js";
 import { noteDropped, RecentTimes } from "./recent-times.js";
 
 type Needs = Ground & { readonly broadcasts: Broadcasts };
@@ -30,6 +31,9 @@ const memory = 8;
 
 /** What an event weighs besides its name and payload; keeps their number below what peers accept. */
 const entryBytes = 128;
+
+/** After so many waiting events the window closes early. */
+const maxPending = 4_096;
 
 /** User events: each is delivered once and passed on once. */
 export class UserEvents {
@@ -93,6 +97,53 @@ export class UserEvents {
     return this.recent
       .latest(this.#parts.config.eventBuffer)
       .map((slot) => slot && { ltime: slot.ltime, events: [...slot.entries.values()] });
+  }
+}
+
+/**
+ * Of the user events of one name in a window, keeps those with the highest Lamport time. An event that is
+ * not to be coalesced is told at once.
+ */
+export class UserCoalescer {
+  readonly #window: CoalesceWindow;
+  readonly #emit: (event: UserEvent) => void;
+  /** By name, all of the same Lamport time; together at most {@link maxPending}. */
+  readonly #pending = new Map<string, UserEvent[]>();
+  #count = 0;
+
+  constructor(timers: Timers, periods: CoalescePeriods, emit: (event: UserEvent) => void) {
+    this.#window = new CoalesceWindow(timers, periods, () => this.#tell());
+    this.#emit = emit;
+  }
+
+  handle(now: Instant, event: UserEvent): void {
+    if (!event.coalesce) {
+      this.#emit(event);
+      return;
+    }
+    const waiting = this.#pending.get(event.name) ?? [];
+    const ltime = waiting[0]?.ltime ?? -1;
+    if (event.ltime > ltime) {
+      this.#pending.set(event.name, [event]);
+      this.#count += 1 - waiting.length;
+    } else if (event.ltime === ltime) {
+      waiting.push(event);
+      this.#count += 1;
+    }
+    this.#window.extend(now);
+    if (this.#count >= maxPending) this.#window.close(now);
+  }
+
+  /** Tells at once what was collected. */
+  flush(now: Instant): void {
+    this.#window.close(now);
+  }
+
+  #tell(): void {
+    const events = [...this.#pending.values()].flat();
+    this.#pending.clear();
+    this.#count = 0;
+    for (const event of events) this.#emit(event);
   }
 }
 

@@ -100,8 +100,7 @@ export function handleDead(
 }
 
 /** A member is heard: those that we suspect only because we heard none are suspected no longer. */
-export function handleSound(parts: Parts, now: Instant): void {
-  const { host, isolation, members } = parts;
+export function handleSound({ host, isolation, members }: Parts, now: Instant): void {
   for (const name of isolation.end(now)) {
     const held = members.get(name);
     if (held?.suspicion?.unheard !== true) continue;

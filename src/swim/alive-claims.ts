@@ -7,7 +7,6 @@ import {
   type ClaimContext,
   isGone,
   type KnownMember,
-  type MemberRecord,
   newRecord,
   nodeNameFault,
   type SwimMember,
@@ -42,13 +41,13 @@ const maxDescription = 1_280;
 export function handleAlive(parts: Parts, now: Instant, received: Alive): void {
   const { config, members } = parts;
   const held = members.get(received.node);
-  // Of a member that is here it says nothing new then, whatever its incarnation is by now.
+  // The claim that we believed last is no news of a member that is here, whatever its incarnation is by now.
   if (held?.believed === received && !isGone(held)) return;
   const claim = received.port === 0 ? { ...received, port: config.bindPort } : received;
-  const isMisnamed = config.validateNames === true && nodeNameFault(claim.node) !== undefined;
   if (!isSound(claim)) refuse(parts, claim, "alive claim is unsound");
-  else if (isMisnamed) refuse(parts, claim, "member name is not valid");
-  else weigh(parts, now, claim);
+  else if (config.validateNames === true && nodeNameFault(claim.node) !== undefined) {
+    refuse(parts, claim, "member name is not valid");
+  } else weigh(parts, now, claim);
 }
 
 /**
@@ -179,13 +178,7 @@ function believe(parts: Parts, now: Instant, held: KnownMember, claim: Alive, is
 }
 
 /** Before the claim is taken over. */
-function observe(
-  host: Host,
-  now: Instant,
-  known: MemberRecord,
-  claim: Alive,
-  isNew: boolean,
-): void {
+function observe(host: Host, now: Instant, known: SwimMember, claim: Alive, isNew: boolean): void {
   const { address, changedAt, name: node, state } = known;
   const { incarnation } = claim;
   if (state === "suspect") {

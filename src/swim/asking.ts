@@ -11,7 +11,7 @@ type Answered = (now: Instant, answered: boolean) => void;
 type Needs = Ground & { readonly sender: Sender; readonly streams: Streams };
 
 /**
- * Finds out who is at an address, by pings that carry a name: a member with another one stays silent,
+ * Finds out which member is at an address, by pings that carry a name: a member with another one stays silent,
  * and over TCP closes, in all versions of memberlist.
  *
  * Each question goes by UDP and TCP at once. Halfway, by UDP again and through as many others as help
@@ -65,7 +65,7 @@ export class Asking {
 
   /**
    * A ping that we are about to answer. If it is our own, the address that we ask at leads to ourselves,
-   * as when we were told to advertise another one: that is nobody else who answers.
+   * as when we were told to advertise another one: no other member answers there.
    */
   handlePing(now: Instant, { seq, sourceIp, sourceNode, sourcePort }: Ping): void {
     const { address, name } = this.#parts.local;

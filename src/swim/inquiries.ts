@@ -1,10 +1,9 @@
 import { type Address, formatAddress, sameAddress } from "../base/address.js";
-import type { Instant } from "../base/units.js";
+import { type Instant, minutes } from "../base/units.js";
 import type { Alive } from "../wire/swim-messages.js";
 import { type Asking, askAtEach } from "./asking.js";
-import { Conflicts } from "./conflicts.js";
 import type { Ground } from "./ground.js";
-import type { KnownMember } from "./member.js";
+import type { KnownMember, SwimMember } from "./member.js";
 
 /** Members that are asked for at one time; claims about more are dropped, and come again. */
 const maxInquiries = 64;
@@ -14,6 +13,12 @@ const maxFindings = 256;
 
 /** Gossip intervals for which the silence of an address is good for the claim that follows. */
 const silentRounds = 10;
+
+/** A claim comes again with every packet that carries it: each pair is news once in so long. */
+const quietPeriod = minutes(1);
+
+/** Pairs that are news in one {@link quietPeriod}; a forger could name a new address with every packet. */
+const maxPairs = 256;
 
 /** What becomes of a claim that was inquired into. */
 interface InquiryListener {
@@ -141,5 +146,23 @@ export class Inquiries {
     if (now < finding.until && sameAddress(finding.address, address)) return finding;
     this.#findings.delete(name);
     return undefined;
+  }
+}
+
+/** Which conflicts, two addresses that claim one name, are worth telling of. */
+export class Conflicts {
+  /** When each pair was news last, oldest first; at most {@link maxPairs}. */
+  readonly #told = new Map<string, Instant>();
+
+  /** True if nothing was told of this pair lately; it counts as told then. */
+  isNews(now: Instant, existing: SwimMember, claimed: Address): boolean {
+    for (const [pair, since] of this.#told) {
+      if (now - since < quietPeriod) break;
+      this.#told.delete(pair);
+    }
+    const pair = `${formatAddress(existing.address)} ${formatAddress(claimed)} ${existing.name}`;
+    if (this.#told.has(pair) || this.#told.size >= maxPairs) return false;
+    this.#told.set(pair, now);
+    return true;
   }
 }

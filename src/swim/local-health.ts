@@ -34,7 +34,7 @@ export class Awareness {
 }
 
 /**
- * Whether it is we who are cut off: a member that hears nobody at all, neither those that it pings nor
+ * Whether we are cut off ourselves: a member that hears nobody at all, neither those that it pings nor
  * those that it asks for help nor any other, can tell that of others from its own silence only by
  * waiting. So it tells no member whom it suspects then, takes that back as soon as it hears one, and
  * lets no suspicion run out before the longest time. That is all the time that Lifeguard takes when

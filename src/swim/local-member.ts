@@ -55,7 +55,7 @@ export class LocalMember {
 
   /**
    * Takes over the form in which the group that we come to knows our IPv4 address, from a life of ours before
-   * this one: Serf's agents hold the other form for another member.
+   * this one: Serf's agents treat the other form as another member.
    */
   heedForm({ incarnation, ip, node, port }: Place, source: ClaimSource): void {
     const { local } = this.#parts;

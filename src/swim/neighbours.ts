@@ -62,7 +62,7 @@ export class Neighbours {
     if (this.#sides !== undefined) this.#weigh(this.#sides, member);
   }
 
-  /** A member is gone. Who comes next then takes a look at all, once for each that was next to us. */
+  /** A member is gone. If it was next to us, the next call of {@link at} looks at all members again. */
   depart({ name }: SwimMember): void {
     const { after = [], before = [] } = this.#sides ?? {};
     const isIt = (place: Place): boolean => place.name === name;
@@ -93,7 +93,7 @@ function insert(side: Place[], place: Place): void {
 
 const ringSize = 2 ** 32;
 
-/** Scattered, so that those who stand and fall together are not next to each other here (FNV-1a, mixed). */
+/** Scattered, so that members that stand and fall together are not next to each other here (FNV-1a, mixed). */
 function placeOf({ ip, port }: Address): number {
   let hash = 0x811c9dc5 ^ port;
   for (const byte of unmapped(ip)) hash = Math.imul(hash ^ byte, 0x01000193);

@@ -98,7 +98,7 @@ interface Cleared extends AboutMember {
 export interface Gone extends AboutMember {
   readonly kind: "gone";
   readonly state: "failed" | "left";
-  /** Who says so: our own name if we decided it, the member's own if it left. */
+  /** The member that says so: our own name if we decided it, the member's own if it left. */
   readonly by: string;
   /** `timeout`: the suspicion ran out here. `refused`: its host refuses connections. `told`: by others. */
   readonly why: "timeout" | "refused" | "told";

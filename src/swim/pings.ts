@@ -2,7 +2,7 @@ import { type Address, formatAddress, sameAddress } from "../base/address.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../base/units.js";
 import type { IndirectPing, Ping, PingSource } from "../wire/swim-messages.js";
 import { deadClaim } from "./accusations.js";
-import { Conflicts } from "./conflicts.js";
+import { Conflicts } from "./inquiries.js";
 import { isGone } from "./member.js";
 import type { Parts } from "./parts.js";
 import { exchange } from "./push-pull.js";

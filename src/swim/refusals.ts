@@ -276,7 +276,7 @@ export class Refusals {
     this.#parts.host.timers.at(now + this.#roundTime / 2, (then) => this.#look(then, open));
   }
 
-  /** Accuses, and tells those who do so already at once: they may wait for it. */
+  /** Accuses, and tells the other accusers at once: they may wait for it. */
   #confirm(now: Instant, { suspect, suspicion }: Case): void {
     const { host, local, members } = this.#parts;
     const { incarnation, name } = suspect;

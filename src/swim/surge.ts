@@ -36,7 +36,7 @@ export class Surge {
     this.#exchange = exchange;
   }
 
-  /** A member has come that was not known; one that comes back is told of by those who found it gone. */
+  /** A member has come that was not known; the members that found one gone tell of its return. */
   noteArrival(now: Instant): void {
     const { members } = this.#parts;
     this.#arrived += 1;

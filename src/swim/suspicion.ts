@@ -24,7 +24,7 @@ export function suspicionTimeout(confirmations: number, bounds: SuspicionBounds)
 /** Accusers of one suspect that are remembered, also those that no confirmation is hoped for from. */
 const maxAccusers = 16;
 
-/** One running suspicion: who holds it and when it ends. */
+/** One running suspicion: its accusers and when it ends. */
 export class Suspicion {
   /** How many independent members agree with the first accuser; at most `bounds.expected`. */
   confirmations = 0;
@@ -92,7 +92,7 @@ export interface CrashEvidence {
   readonly accusers: number;
 }
 
-/** Those who could say something. */
+/** The members that could confirm a suspicion. */
 export interface Witnesses {
   /** Confirmations with which Lifeguard, too, comes to its shortest time: the multiplier less two. */
   readonly hoped: number;

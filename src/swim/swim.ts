@@ -34,8 +34,8 @@ export interface OpenSuspicion {
 /**
  * Membership and failure detection of one member: SWIM with Lifeguard, as memberlist speaks it.
  *
- * It is fed with packets, streams and, through the host's timers, with time; what it wants done it
- * emits to the host. {@link start} comes first. Nothing that a peer sends makes a call throw.
+ * It is fed with packets, streams and, through the host's timers, with time; it emits to the host
+ * what it wants done. {@link start} comes first. Nothing that a peer sends makes a call throw.
  */
 export class Swim {
   readonly counters: SwimCounters;
@@ -104,7 +104,7 @@ export class Swim {
     return suspicion !== undefined && !suspicion.unheard;
   }
 
-  /** Those of whom {@link suspects} is true, in no particular order; to be read before the next input. */
+  /** The members of which {@link suspects} is true, in no particular order; to be read before the next input. */
   *suspicions(): Iterable<OpenSuspicion> {
     const { members } = this.#parts;
     for (const { changedAt: since, name: node, suspicion } of members.all()) {

@@ -1,7 +1,16 @@
+import { assert } from "../base/errors.js";
 import type { Bytes } from "../base/units.js";
 import { DecodeError } from "./errors.js";
+import { Reader } from "./msgpack-reader.js";
+import { Writer } from "./msgpack-writer.js";
+import { noBytes } from "./plain-bytes.js";
+import { Struct } from "./struct.js";
+import { messageTypes } from "./swim-messages.js";
+import { payload, u8 } from "./values.js";
 
 /*
+ * memberlist's compressed frames, and what is in them.
+ *
  * LZW as Go's compress/lzw writes it with least significant bit first and 8-bit literals: codes of 9
  * to 12 bits, the width grows when the next code reaches the power of two.
  */
@@ -23,6 +32,28 @@ const dictionary = new Uint32Array(hashSlots);
 /** Where in the output what a code stands for was first written, and how long it is. */
 const starts = new Uint32Array(lastCode + 1);
 const sizes = new Uint16Array(lastCode + 1);
+
+const compressed = new Struct({ algorithm: ["Algo", u8], lzw: ["Buf", payload] });
+const writer = new Writer();
+
+/** `frame` (not empty: memberlist 0.2.2 dies of that) in a compressed frame, even if that is longer. */
+export function deflateFrame(frame: Bytes): Bytes {
+  assert(frame.length > 0, "a compressed frame holds something");
+  writer.begin(messageTypes.compressed);
+  compressed.write(writer, { algorithm: 0, lzw: compress(frame) });
+  return writer.take();
+}
+
+/** What a compressed frame (type byte included) holds: 1 to `limit` bytes. */
+export function inflateFrame(frame: Bytes, limit: number): Bytes {
+  const { algorithm, lzw } = compressed.read(new Reader(frame, 1));
+  if (algorithm !== 0) {
+    throw new DecodeError("compression", `Cannot decompress unknown algorithm ${algorithm}`);
+  }
+  const inflated = decompress(lzw ?? noBytes, limit);
+  if (inflated.length === 0) throw new DecodeError("compression", "Compressed frame is empty");
+  return inflated;
+}
 
 /** The bytes Go would write for `plain`; no bytes become `00 03 02`. */
 export function compress(plain: Bytes): Bytes {

@@ -1,6 +1,5 @@
 import type { Bytes } from "../base/units.js";
 import { unpackCompound } from "./compound.js";
-import { inflateFrame } from "./compression.js";
 import { DecodeError } from "./errors.js";
 import {
   maxPacketDepth,
@@ -8,6 +7,7 @@ import {
   maxPacketInflatedBytes,
   maxPacketMessages,
 } from "./limits.js";
+import { inflateFrame } from "./lzw.js";
 import { Reader } from "./msgpack-reader.js";
 import { Writer } from "./msgpack-writer.js";
 import { hashOf, matchesAt } from "./recent-values.js";

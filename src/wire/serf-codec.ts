@@ -1,8 +1,7 @@
 import type { Bytes } from "../base/units.js";
 import type { KnownValues } from "./encoded-list.js";
 import { DecodeError, tryDecode } from "./errors.js";
-import { type CoordinateMessage, coordinate as coordinateLayout } from "./hot-layouts.js";
-import { Reader } from "./msgpack-reader.js";
+import { fieldCount, namesOf, Reader } from "./msgpack-reader.js";
 import { Writer } from "./msgpack-writer.js";
 import {
   type LamportTime,
@@ -12,7 +11,7 @@ import {
   type SerfMessage,
   serfMessages,
 } from "./serf-messages.js";
-import type { MessageTable } from "./struct.js";
+import type { Layout, MessageTable } from "./struct.js";
 import { decodeText, encodeText } from "./text.js";
 import { tagMap } from "./values.js";
 
@@ -86,6 +85,49 @@ export function decodeTags(meta: Bytes): Map<string, string> {
   tryDecode((bytes) => tagMap.read(new Reader(bytes, 1), tags), meta);
   return tags;
 }
+
+/** The coordinate in a ping ack, in seconds. */
+export interface CoordinateMessage {
+  readonly vec: readonly number[];
+  readonly error: number;
+  readonly adjustment: number;
+  readonly height: number;
+}
+
+const coordinateFields = namesOf("Vec", "Error", "Adjustment", "Height");
+
+/**
+ * Written and read by hand, as each ack has one.
+ * Any number of dimensions and any float: whether it is sane is for the receiver to say.
+ */
+const coordinateLayout: Layout<CoordinateMessage> = {
+  write(writer, { adjustment, error, height, vec }) {
+    writer.map(4);
+    writer.key("Adjustment").float(adjustment);
+    writer.key("Error").float(error);
+    writer.key("Height").float(height);
+    writer.key("Vec").array(vec.length);
+    for (const component of vec) writer.float(component);
+  },
+  read(reader) {
+    const vec: number[] = [];
+    let error = 0;
+    let adjustment = 0;
+    let height = 0;
+    const struct = reader.struct();
+    for (let index = 0; index < fieldCount(struct); index += 1) {
+      const name = reader.field(coordinateFields, struct, index)?.name;
+      if (name === "Vec") {
+        vec.length = 0;
+        for (let left = reader.array() ?? 0; left > 0; left -= 1) vec.push(reader.float());
+      } else if (name === "Error") error = reader.float();
+      else if (name === "Adjustment") adjustment = reader.float();
+      else if (name === "Height") height = reader.float();
+      else reader.skip();
+    }
+    return { vec, error, adjustment, height };
+  },
+};
 
 const pingVersion = 1;
 

@@ -1,10 +1,10 @@
 import type { Bytes } from "../base/units.js";
 import { boxOverheadBytes, open, seal } from "./aead.js";
-import { deflateFrame, inflateFrame } from "./compression.js";
 import { addLabel, labelHeaderBytes, type PacketSealing, type PacketSecrets } from "./envelope.js";
 import { AuthenticationError, DecodeError } from "./errors.js";
 import type { Keyring } from "./keyring.js";
 import { maxStreamBoxBytes, maxStreamBytes } from "./limits.js";
+import { deflateFrame, inflateFrame } from "./lzw.js";
 import { Scanner } from "./msgpack-scanner.js";
 import { Writer } from "./msgpack-writer.js";
 import { concat, noBytes, plainBytes, readUnsigned, writeU32 } from "./plain-bytes.js";

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { TimerQueue } from "../../src/base/timers.js";
-import { CoalesceWindow } from "../../src/serf/coalescer.js";
+import { CoalesceWindow } from "../../src/serf/member-events.js";
 
 /** When a window with 3 s in all and 1 s of quiet is flushed, if something happens at `times`. */
 function flushes(times: readonly number[], periods = { coalesce: 3_000, quiescent: 1_000 }) {

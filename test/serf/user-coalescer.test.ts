@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { TimerQueue } from "../../src/base/timers.js";
-import { UserCoalescer } from "../../src/serf/coalescer.js";
 import type { UserEvent } from "../../src/serf/events.js";
+import { UserCoalescer } from "../../src/serf/user-events.js";
 
 class Fixture {
   readonly events: UserEvent[] = [];

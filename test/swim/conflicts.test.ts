@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { minutes } from "../../src/base/units.js";
-import { Conflicts } from "../../src/swim/conflicts.js";
+import { Conflicts } from "../../src/swim/inquiries.js";
 import { swimMember } from "../support/members.js";
 import { address } from "../support/swim-host.js";
 

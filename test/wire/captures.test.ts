@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
 import { open } from "../../src/wire/aead.js";
 import { packCompound } from "../../src/wire/compound.js";
-import { deflateFrame, inflateFrame } from "../../src/wire/compression.js";
 import { openPacket, sealPacket } from "../../src/wire/envelope.js";
+import { deflateFrame, inflateFrame } from "../../src/wire/lzw.js";
 import { decodePacket, encodePacketMessage } from "../../src/wire/packet.js";
 import {
   decodeAckPayload,

@@ -1,6 +1,5 @@
 import { describe, expect, test } from "vitest";
 import { InvariantError } from "../../src/base/errors.js";
-import { deflateFrame } from "../../src/wire/compression.js";
 import {
   encryptionOverheadBytes,
   labelOverheadBytes,
@@ -10,6 +9,7 @@ import {
 } from "../../src/wire/envelope.js";
 import { AuthenticationError, DecodeError } from "../../src/wire/errors.js";
 import { Keyring } from "../../src/wire/keyring.js";
+import { deflateFrame } from "../../src/wire/lzw.js";
 import { capturedKey, hex, unhex } from "./vectors.js";
 
 const keyring = new Keyring([capturedKey]);

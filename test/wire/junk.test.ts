@@ -1,6 +1,5 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { deflateFrame } from "../../src/wire/compression.js";
 import { openPacket } from "../../src/wire/envelope.js";
 import { DecodeError } from "../../src/wire/errors.js";
 import { Keyring } from "../../src/wire/keyring.js";
@@ -9,7 +8,7 @@ import {
   maxPacketInflatedBytes,
   maxPacketMessages,
 } from "../../src/wire/limits.js";
-import { compress, decompress } from "../../src/wire/lzw.js";
+import { compress, decompress, deflateFrame } from "../../src/wire/lzw.js";
 import { decodePacket, encodePacketMessage } from "../../src/wire/packet.js";
 import {
   decodeAckPayload,

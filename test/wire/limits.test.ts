@@ -1,6 +1,5 @@
 import { describe, expect, test } from "vitest";
 import { packCompound } from "../../src/wire/compound.js";
-import { deflateFrame } from "../../src/wire/compression.js";
 import {
   maxBufferedEvents,
   maxEventSlots,
@@ -12,7 +11,7 @@ import {
   maxStreamBytes,
   maxStreamValueBytes,
 } from "../../src/wire/limits.js";
-import { compress } from "../../src/wire/lzw.js";
+import { compress, deflateFrame } from "../../src/wire/lzw.js";
 import { Writer } from "../../src/wire/msgpack-writer.js";
 import { decodePacket, encodePacketMessage } from "../../src/wire/packet.js";
 import { decodeSerfMessage, encodeSerfMessage } from "../../src/wire/serf-codec.js";

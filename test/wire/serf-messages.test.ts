@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
 import { InvariantError } from "../../src/base/errors.js";
 import { DecodeError } from "../../src/wire/errors.js";
-import type { CoordinateMessage } from "../../src/wire/hot-layouts.js";
 import {
+  type CoordinateMessage,
   decodeAckPayload,
   decodeFilter,
   decodeSerfMessage,

@@ -1,10 +1,10 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { seal } from "../../src/wire/aead.js";
-import { deflateFrame } from "../../src/wire/compression.js";
 import { addLabel } from "../../src/wire/envelope.js";
 import { AuthenticationError, DecodeError } from "../../src/wire/errors.js";
 import { Keyring } from "../../src/wire/keyring.js";
+import { deflateFrame } from "../../src/wire/lzw.js";
 import { StreamReader, type StreamSecrets, sealStream } from "../../src/wire/stream.js";
 import type { PushPullMessage, StreamMessage } from "../../src/wire/swim-messages.js";
 import { capturedKey, concat, hex, unhex } from "./vectors.js";

@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
 import { packCompound } from "../../src/wire/compound.js";
-import { deflateFrame, inflateFrame } from "../../src/wire/compression.js";
 import { openPacket, sealPacket } from "../../src/wire/envelope.js";
 import { DecodeError } from "../../src/wire/errors.js";
+import { deflateFrame, inflateFrame } from "../../src/wire/lzw.js";
 import { Reader } from "../../src/wire/msgpack-reader.js";
 import { Writer } from "../../src/wire/msgpack-writer.js";
 import { decodePacket, encodePacketMessage } from "../../src/wire/packet.js";
