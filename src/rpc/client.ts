@@ -1,5 +1,5 @@
 import { OperatorError } from "../base/errors.js";
-import { type Bytes, longestTimer, type Millis, nanosPerMilli } from "../base/units.js";
+import { type Bytes, longestTimer, type Millis } from "../base/units.js";
 import type { TopicName, Topics } from "../observe/topics.js";
 import type {
   KeyOperation,
@@ -12,10 +12,9 @@ import type {
   RpcQuestion,
   Stats,
 } from "./api.js";
-import { decodeBody } from "./bodies.js";
-import { type Follower, RpcConnection, type RpcTarget } from "./connection.js";
-import { logRecord, type RequestBody, rpcErrors } from "./protocol.js";
-import { decodeAnswer, decodeEvent } from "./records.js";
+import { RpcConnection, type RpcTarget } from "./connection.js";
+import { eventRecord, logRecord, queryRecord } from "./messages.js";
+import { rpcErrors } from "./protocol.js";
 
 /** A query that the agent has taken. */
 export interface RemoteQuery {
@@ -58,19 +57,17 @@ export class RpcClient {
   }
 
   async members(): Promise<readonly RpcMember[]> {
-    return (await this.#connection.call("members", undefined)).Members;
+    return await this.#connection.call("members", undefined);
   }
 
   async membersFiltered(filter: MemberFilter): Promise<readonly RpcMember[]> {
-    const body = { Name: filter.name, Status: filter.status, Tags: filter.tags };
-    return (await this.#connection.call("members-filtered", body)).Members;
+    return await this.#connection.call("members-filtered", filter);
   }
 
   /** Resolves with the number of addresses that answered. */
   async join(existing: readonly string[], replay: boolean): Promise<number> {
     const patience = this.#connection.timeouts.cluster * (1 + existing.length);
-    const body = { Existing: existing, Replay: replay };
-    return (await this.#connection.call("join", body, patience)).Num;
+    return await this.#connection.call("join", { existing, replay }, patience);
   }
 
   async leave(): Promise<void> {
@@ -78,19 +75,17 @@ export class RpcClient {
   }
 
   async forceLeave(node: string, prune: boolean): Promise<void> {
-    const body = { Node: node, Prune: prune };
-    await this.#connection.call("force-leave", body, this.#connection.timeouts.cluster);
+    await this.#connection.call("force-leave", { node, prune }, this.#connection.timeouts.cluster);
   }
 
   /** Deletes first, then sets. */
   async setTags(set: ReadonlyMap<string, string>, remove: readonly string[]): Promise<void> {
-    const body = { DeleteTags: remove, Tags: set };
+    const body = { deleteTags: remove, tags: set };
     await this.#connection.call("tags", body, this.#connection.timeouts.cluster);
   }
 
   async userEvent(name: string, payload: Bytes, coalesce: boolean): Promise<void> {
-    const body = { Coalesce: coalesce, Name: name, Payload: payload };
-    await this.#connection.call("event", body);
+    await this.#connection.call("event", { coalesce, name, payload });
   }
 
   async stats(): Promise<Stats> {
@@ -99,57 +94,54 @@ export class RpcClient {
 
   /** Follows the events that `filter` names; resolves with what {@link stop} takes. */
   async stream(filter: string, sink: (event: RpcEvent) => void): Promise<number> {
-    return await this.#connection.follow(
-      "stream",
-      { Type: filter },
-      {
-        take: (record) => {
-          sink(decodeEvent(record));
-          return false;
-        },
-        end: () => {},
-      },
-    );
+    const take = (record: unknown): void => sink(eventRecord.decode(record));
+    return await this.#connection.follow("stream", filter, { take });
   }
 
   /** Follows the log, from the lines that the agent has kept on. */
   async monitor(level: string, sink: (line: string) => void): Promise<number> {
-    return await this.#connection.follow(
-      "monitor",
-      { LogLevel: level },
-      {
-        take: (record) => {
-          sink(decodeBody(logRecord, record).Log);
-          return false;
-        },
-        end: () => {},
-      },
-    );
+    const take = (record: unknown): void => sink(logRecord.decode(record));
+    return await this.#connection.follow("monitor", level, { take });
   }
 
   /** Ends a stream or a monitor. */
   async stop(seq: number): Promise<void> {
-    await this.#connection.call("stop", { Stop: seq });
+    await this.#connection.call("stop", seq);
     this.#connection.forget(seq);
   }
 
   /** Asks the cluster; resolves when the agent has taken the query. `sink` gets what comes of it. */
   async query(question: RpcQuestion, sink: (answer: QueryAnswer) => void): Promise<RemoteQuery> {
-    const { timeouts } = this.#connection;
-    const { timeout } = question;
-    const collector = new Collector(sink);
-    const seq = await this.#connection.follow("query", queryBody(question), collector);
-    const patience = timeout === undefined ? timeouts.cluster : timeout + timeouts.answer;
-    collector.limit(patience, () => {
-      this.#connection.end("the agent did not say that the query is over");
+    const connection = this.#connection;
+    let conclude: (failure?: string) => void = () => {};
+    const done = new Promise<void>((resolve, reject) => {
+      conclude = (failure) =>
+        failure === undefined ? resolve() : reject(new OperatorError(failure));
     });
-    const stop = (): Promise<void> => this.#connection.call("stop", { Stop: seq });
-    return { stop, done: collector.done };
+    // A caller that stops a query does not wait for its end.
+    const ended = done.catch(() => {});
+    const take = (value: unknown, seq: number): void => {
+      const record = queryRecord.decode(value);
+      if (record.kind === "done") {
+        connection.forget(seq);
+        conclude();
+      } else if (record.from !== "") {
+        // Serf can send an answer without a sender when an answer and the deadline come together.
+        sink(record);
+      }
+    };
+    const seq = await connection.follow("query", question, { take, end: conclude });
+    const { answer, cluster } = connection.timeouts;
+    const patience = question.timeout === undefined ? cluster : question.timeout + answer;
+    const giveUp = () => connection.end("the agent did not say that the query is over");
+    const timer = setTimeout(giveUp, Math.min(patience, longestTimer));
+    void ended.then(() => clearTimeout(timer));
+    return { stop: () => connection.call("stop", seq), done };
   }
 
   /** Answers a query that came as an event on this connection. */
   async respond(id: number, payload: Bytes): Promise<void> {
-    await this.#connection.call("respond", { ID: id, Payload: payload });
+    await this.#connection.call("respond", { id, payload });
   }
 
   /** Puts a key, in base64, into the keyring of every member. */
@@ -174,7 +166,7 @@ export class RpcClient {
 
   /** Where `node` is in Vivaldi's space; undefined if the agent does not know. */
   async coordinate(node: string): Promise<RpcCoordinate | undefined> {
-    return await this.#connection.call("get-coordinate", { Node: node });
+    return await this.#connection.call("get-coordinate", node);
   }
 
   /**
@@ -188,11 +180,11 @@ export class RpcClient {
   ): Promise<Topics[Name]["answer"]> {
     this.#isSerf ??= isSerf(await this.stats());
     if (this.#isSerf) throw new UnknownTopicError(topic);
-    const body = { Body: JSON.stringify(ask), Topic: topic };
+    const body = { body: JSON.stringify(ask), topic };
     const { body: answer, error } = await this.#connection.exchange("ask", body, patience);
     if (error === rpcErrors.command) throw new UnknownTopicError(topic);
     if (error !== "" || answer === undefined) throw new OperatorError(error);
-    return JSON.parse(answer.Body) as Topics[Name]["answer"];
+    return JSON.parse(answer) as Topics[Name]["answer"];
   }
 
   close(): void {
@@ -205,80 +197,13 @@ export class RpcClient {
     const { error, body } =
       operation === "list"
         ? await this.#connection.exchange("list-keys", undefined, cluster)
-        : await this.#connection.exchange(`${operation}-key`, { Key: key }, cluster);
+        : await this.#connection.exchange(`${operation}-key`, key, cluster);
     if (body === undefined) throw new OperatorError(error);
-    return {
-      messages: body.Messages,
-      keys: body.Keys ?? new Map(),
-      numNodes: body.NumNodes,
-      numResponses: body.NumResp,
-      numErrors: body.NumErr,
-      error: error === "" ? undefined : error,
-    };
+    return { ...body, error: error === "" ? undefined : error };
   }
 }
 
 /** Serf tells what version of Go it was built by, ours that of Node.js. */
 function isSerf(stats: Stats): boolean {
   return /^go\d/.test(stats.get("runtime")?.get("version") ?? "");
-}
-
-function queryBody(question: RpcQuestion): RequestBody<"query"> {
-  return {
-    FilterNodes: question.filterNodes,
-    FilterTags: question.filterTags,
-    Name: question.name,
-    Payload: question.payload,
-    RelayFactor: question.relayFactor,
-    RequestAck: question.requestAck,
-    Timeout: Math.round((question.timeout ?? 0) * nanosPerMilli),
-  };
-}
-
-/** The client's side of one query: what comes of it until it is over. */
-class Collector implements Follower {
-  /** Resolves when nothing more comes; rejects with an OperatorError if the connection is over before. */
-  readonly done: Promise<void>;
-  readonly #sink: (answer: QueryAnswer) => void;
-  #resolve: () => void = () => {};
-  #reject: (error: OperatorError) => void = () => {};
-  #timer: NodeJS.Timeout | undefined;
-  #over = false;
-
-  constructor(sink: (answer: QueryAnswer) => void) {
-    this.#sink = sink;
-    this.done = new Promise((resolve, reject) => {
-      this.#resolve = resolve;
-      this.#reject = reject;
-    });
-    // A caller that stops a query is not told of its end.
-    this.done.catch(() => {});
-  }
-
-  /** Calls `onLate` if the query is not over after `patience`. */
-  limit(patience: Millis, onLate: () => void): void {
-    if (this.#over) return;
-    this.#timer = setTimeout(onLate, Math.min(patience, longestTimer));
-  }
-
-  take(value: unknown): boolean {
-    const record = decodeAnswer(value);
-    if (record?.kind !== "done") {
-      if (record !== undefined) this.#sink(record);
-      return false;
-    }
-    this.#conclude();
-    this.#resolve();
-    return true;
-  }
-
-  end(reason: string): void {
-    this.#conclude();
-    this.#reject(new OperatorError(reason));
-  }
-
-  #conclude(): void {
-    this.#over = true;
-    clearTimeout(this.#timer);
-  }
 }

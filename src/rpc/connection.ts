@@ -1,19 +1,21 @@
-import type { Socket } from "node:net";
+import { once } from "node:events";
+import { connect, type Socket } from "node:net";
+import { formatHostPort } from "../base/address.js";
 import { OperatorError, reasonOf } from "../base/errors.js";
+import { systemFault } from "../base/system-texts.js";
 import type { Millis } from "../base/units.js";
-import { decodeBody, decodeCoordinate, decodeSections, encodeBody } from "./bodies.js";
-import { dial } from "./dial.js";
-import { FramingError, packValues, ValueReader } from "./framing.js";
+import { FramingError, ValueReader } from "./framing.js";
 import {
   type CommandName,
   commands,
+  none,
+  packMessage,
   type RequestBody,
   type ResponseBody,
   requestHeader,
   responseHeader,
-  rpcErrors,
-  rpcVersion,
-} from "./protocol.js";
+} from "./messages.js";
+import { rpcErrors, rpcVersion, socketOptions } from "./protocol.js";
 
 export interface RpcTimeouts {
   readonly connect: Millis;
@@ -42,14 +44,14 @@ export interface RpcTarget {
 const maxAnswerBytes = 64 * 1024 * 1024;
 
 /** What follows a request for longer than its answer. */
-export interface Follower {
-  /** Takes a record; true if it was the last one. Throws FramingError if it is none. */
-  take(record: unknown): boolean;
+interface Follower {
+  /** Takes a record of the request `seq`. Throws FramingError if it is none. */
+  take(record: unknown, seq: number): void;
   /** The connection is over. */
-  end(reason: string): void;
+  end?(reason: string): void;
 }
 
-export interface RpcAnswer<C extends CommandName> {
+interface RpcAnswer<C extends CommandName> {
   /** Empty for success. */
   readonly error: string;
   /** With an error, it is only there for commands that say more in it. */
@@ -58,9 +60,10 @@ export interface RpcAnswer<C extends CommandName> {
 
 /** A request that was sent. There are as many as the caller makes at once. */
 interface Pending {
-  readonly command: CommandName;
+  readonly hasBody: boolean;
   readonly timer: NodeJS.Timeout;
-  readonly resolve: (answer: { error: string; body: unknown }) => void;
+  /** Takes the answer. Throws FramingError if `body` is not that of the command. */
+  readonly settle: (error: string, body?: unknown) => void;
   readonly reject: (error: Error) => void;
 }
 
@@ -86,8 +89,8 @@ export class RpcConnection {
     const socket = await dial(target.host, target.port, timeouts.connect);
     const connection = new RpcConnection(socket, timeouts);
     try {
-      await connection.call("handshake", { Version: rpcVersion });
-      if (target.authKey !== "") await connection.call("auth", { AuthKey: target.authKey });
+      await connection.call("handshake", rpcVersion);
+      if (target.authKey !== "") await connection.call("auth", target.authKey);
     } catch (thrown) {
       connection.end("connection closed");
       throw thrown;
@@ -126,22 +129,19 @@ export class RpcConnection {
     if (this.#reason !== undefined) throw new OperatorError(this.#reason);
     this.#lastSeq += 1;
     const seq = this.#lastSeq;
-    const header = encodeBody(requestHeader, { Command: command, Seq: seq });
-    const shape = commands[command];
-    const values =
-      "request" in shape ? [header, encodeBody(shape.request, body as never)] : [header];
-    this.#socket.write(packValues(...values));
+    const { explains, request, response } = commands[command];
+    this.#socket.write(packMessage(requestHeader.encode({ command, seq }), request.encode(body)));
     return await new Promise((resolve, reject) => {
       const timer = setTimeout(() => {
         this.end(`no answer from the agent within ${patience / 1_000} s`);
       }, patience);
-      // The table pairs the command with the fields that its body is decoded by.
-      this.#pending.set(seq, {
-        command,
-        timer,
-        resolve: (answer) => resolve(answer as RpcAnswer<C>),
-        reject,
-      });
+      const settle = (error: string, value?: unknown): void => {
+        const isRead = value !== undefined && (error === "" || explains);
+        resolve({ error, body: isRead ? response.decode(value) : undefined });
+        clearTimeout(timer);
+        this.#pending.delete(seq);
+      };
+      this.#pending.set(seq, { hasBody: response !== none, timer, settle, reject });
     });
   }
 
@@ -179,7 +179,7 @@ export class RpcConnection {
       reject(new OperatorError(said || this.#reason));
     }
     this.#pending.clear();
-    for (const follower of this.#followers.values()) follower.end(this.#reason);
+    for (const follower of this.#followers.values()) follower.end?.(this.#reason);
     this.#followers.clear();
     return this.#reason;
   }
@@ -205,44 +205,46 @@ export class RpcConnection {
 
   /** Takes a header, the body of an answer, or a record. */
   #take(value: unknown): void {
-    if (this.#header === undefined) {
-      const { Error: error, Seq } = decodeBody(responseHeader, value);
-      const seq = Number(Seq);
+    if (this.#header !== undefined) {
+      const { error, seq } = this.#header;
+      this.#header = undefined;
       const pending = this.#pending.get(seq);
-      if (pending === undefined && !this.#followers.has(seq)) {
-        throw new FramingError(`nothing was asked as ${seq}`);
-      }
-      const shape = pending === undefined ? undefined : commands[pending.command];
-      // An agent that refuses a request so sends no body, and closes the connection.
-      const isRefusal = error === rpcErrors.authRequired || error === rpcErrors.command;
-      const last = shape !== undefined && (!("response" in shape) || isRefusal);
-      if (last) this.#settle(seq, error, undefined);
-      else this.#header = { error, seq };
+      if (pending !== undefined) pending.settle(error, value);
+      else this.#followers.get(seq)?.take(value, seq);
       return;
     }
-    const { error, seq } = this.#header;
-    this.#header = undefined;
-    if (this.#pending.has(seq)) this.#settle(seq, error, value);
-    else if (this.#followers.get(seq)?.take(value) === true) this.#followers.delete(seq);
-  }
-
-  #settle(seq: number, error: string, value: unknown): void {
+    const { error, seq: echoed } = responseHeader.decode(value);
+    const seq = Number(echoed);
     const pending = this.#pending.get(seq);
-    if (pending === undefined) return;
-    const body = decodeAnswer(pending.command, error, value);
-    clearTimeout(pending.timer);
-    this.#pending.delete(seq);
-    pending.resolve({ error, body });
+    if (pending === undefined && !this.#followers.has(seq)) {
+      throw new FramingError(`nothing was asked as ${seq}`);
+    }
+    // An agent that refuses a request so sends no body, and closes the connection.
+    const isRefusal = error === rpcErrors.authRequired || error === rpcErrors.command;
+    if (pending !== undefined && (!pending.hasBody || isRefusal)) pending.settle(error);
+    else this.#header = { error, seq };
   }
 }
 
-/** The body of an answer; after an error only those of commands for keys have something to say. */
-function decodeAnswer(command: CommandName, error: string, value: unknown): unknown {
-  const shape = commands[command];
-  if (!("response" in shape) || value === undefined) return undefined;
-  const { response } = shape;
-  const reports = typeof response === "object" && "Messages" in response;
-  if (error !== "" && !reports) return undefined;
-  if (response === "sections") return decodeSections(value);
-  return response === "coordinate" ? decodeCoordinate(value) : decodeBody(response, value);
+/** Throws OperatorError in the words that Serf's users know. */
+async function dial(host: string, port: number, timeout: Millis): Promise<Socket> {
+  const socket = connect({ host, port, ...socketOptions });
+  const attempt = `dial tcp ${formatHostPort(host, port)}`;
+  const giveUp = () => socket.destroy(new OperatorError(`${attempt}: i/o timeout`));
+  const timer = setTimeout(giveUp, timeout);
+  try {
+    await once(socket, "connect");
+    return socket;
+  } catch (thrown) {
+    if (thrown instanceof OperatorError) throw thrown;
+    // With several addresses of a host, there is one error for each.
+    const first: unknown = thrown instanceof AggregateError ? thrown.errors[0] : thrown;
+    const { code } = first as NodeJS.ErrnoException;
+    if (code === "ENOTFOUND" || code === "EAI_AGAIN") {
+      throw new OperatorError(`dial tcp: lookup ${host}: no such host`);
+    }
+    throw new OperatorError(`${attempt}: connect: ${systemFault(first)}`);
+  } finally {
+    clearTimeout(timer);
+  }
 }

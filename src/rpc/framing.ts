@@ -27,29 +27,40 @@ const codec = new Packr({
 
 /** A value whose bytes are at hand already. */
 export class Packed {
-  readonly bytes: Uint8Array;
+  readonly bytes: Buffer;
 
-  constructor(bytes: Uint8Array) {
+  constructor(bytes: Buffer) {
     this.bytes = bytes;
+  }
+
+  /** `values`, one after the other. */
+  static of(values: readonly unknown[]): Packed {
+    const parts = values.map((one) => (one instanceof Packed ? one.bytes : codec.pack(one)));
+    return new Packed(Buffer.concat(parts));
   }
 }
 
-/** The bytes of `values`, one after the other. */
 export function packValues(...values: readonly unknown[]): Buffer {
-  return Buffer.concat(
-    values.map((value) => (value instanceof Packed ? value.bytes : codec.pack(value))),
-  );
+  return Packed.of(values).bytes;
 }
 
 /** What precedes so many values of an array. */
-export function arrayHead(values: number): Buffer {
-  if (values < 0x10) return Buffer.of(0x90 + values);
-  const isShort = values < 0x1_0000;
-  const head = Buffer.alloc(isShort ? 3 : 5);
-  if (isShort) head.writeUInt16BE(values, 1);
-  else head.writeUInt32BE(values, 1);
-  head[0] = isShort ? 0xdc : 0xdd;
-  return head;
+export function arrayHead(values: number): Packed {
+  if (values < 0x10) return new Packed(Buffer.of(0x90 + values));
+  const head = values < 0x1_0000 ? Buffer.alloc(3, 0xdc) : Buffer.alloc(5, 0xdd);
+  head.writeUIntBE(values, 1, head.length - 1);
+  return new Packed(head);
+}
+
+/** For at most 15 entries. */
+export function mapHead(entries: number): Packed {
+  return new Packed(Buffer.of(0x80 + entries));
+}
+
+export function float64(value: number): Packed {
+  const bytes = Buffer.alloc(9, 0xcb);
+  bytes.writeDoubleBE(value, 1);
+  return new Packed(bytes);
 }
 
 /**
@@ -185,17 +196,11 @@ export class ValueReader {
 
 /** How many bytes after `type` say a length. Throws on what the protocol never has (extensions). */
 function lengthWidth(type: number): number {
-  if (type < 0xc4 || type >= 0xe0) {
-    if (type !== 0xc1) return 0;
-  } else if (type >= 0xca && type <= 0xd3) {
-    return 0;
-  } else if (type === 0xc4 || type === 0xd9) {
-    return 1;
-  } else if (type === 0xc5 || type === 0xda || type === 0xdc || type === 0xde) {
-    return 2;
-  } else if (type === 0xc6 || type === 0xdb || type === 0xdd || type === 0xdf) {
-    return 4;
-  }
+  if (type !== 0xc1 && (type < 0xc4 || type >= 0xe0)) return 0;
+  if (type >= 0xca && type <= 0xd3) return 0;
+  if (type === 0xc4 || type === 0xd9) return 1;
+  if (type === 0xc5 || type === 0xda || type === 0xdc || type === 0xde) return 2;
+  if (type === 0xc6 || type === 0xdb || type === 0xdd || type === 0xdf) return 4;
   throw new FramingError(`a value of type 0x${type.toString(16)} is not allowed`);
 }
 

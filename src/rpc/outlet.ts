@@ -13,10 +13,11 @@ export type Encode = () => Uint8Array;
  */
 export class Outlet {
   readonly #socket: Socket;
-  readonly #feeds = new Set<OutletFeed>();
+  /** The feeds that are open. */
+  readonly feeds = new Set<OutletFeed>();
   /** Records are held back until what is being done now is done. */
   #holds = false;
-  /** Wakes who waits in {@link ready}: the session, which does one thing at a time. */
+  /** Wakes the session from {@link ready}; it does one thing at a time. */
   #wake: () => void = () => {};
 
   constructor(socket: Socket) {
@@ -52,21 +53,13 @@ export class Outlet {
     });
   }
 
-  attach(feed: OutletFeed): void {
-    this.#feeds.add(feed);
-  }
-
-  detach(feed: OutletFeed): void {
-    this.#feeds.delete(feed);
-  }
-
   /** Writes what waits, one record of each feed in turn, until the socket is full. */
   pump(): void {
     this.#hold();
     let wrote = true;
     while (wrote) {
       wrote = false;
-      for (const feed of this.#feeds) {
+      for (const feed of this.feeds) {
         if (this.#socket.writableNeedDrain || !this.#socket.writable) break;
         const encode = feed.take();
         if (encode === undefined) continue;
@@ -120,13 +113,13 @@ export class OutletFeed {
 
   /** Lets the records through, those that waited first. Before, the client has no answer yet. */
   open(): void {
-    this.#outlet.attach(this);
+    this.#outlet.feeds.add(this);
     this.#outlet.pump();
   }
 
   close(): void {
     this.#concluded = true;
-    this.#outlet.detach(this);
+    this.#outlet.feeds.delete(this);
     this.#waiting.length = 0;
     this.#concludeDrops();
   }
@@ -154,7 +147,7 @@ export class OutletFeed {
     const encode = this.#waiting.shift();
     if (this.#waiting.length > 0) return encode;
     if (encode !== undefined) this.#concludeDrops();
-    if (this.#concluded) this.#outlet.detach(this);
+    if (this.#concluded) this.#outlet.feeds.delete(this);
     return encode;
   }
 

@@ -1,19 +1,18 @@
-import { createHash, timingSafeEqual } from "node:crypto";
 import { createServer, type Server, type Socket } from "node:net";
-import { canonicalIp, formatHostPort } from "../base/address.js";
-import { OperatorError, reasonOf } from "../base/errors.js";
+import { formatHostPort } from "../base/address.js";
+import { reasonOf } from "../base/errors.js";
 import type { Log } from "../base/log.js";
 import { Places } from "../base/places.js";
-import { systemFault } from "../base/system-texts.js";
 import type { Millis } from "../base/units.js";
 import type { RpcApi } from "./api.js";
-import { keepAliveDelay } from "./dial.js";
 import { type RpcCounters, type RpcHost, type RpcLimits, rpcLimits } from "./host.js";
+import { bind, clientIp, tokenCheck } from "./listener.js";
+import { socketOptions } from "./protocol.js";
 import { Session } from "./session.js";
 
-/** So many clients in a row are told of in the log at info, then one in this time, the others at debug. */
-const maxTellings = 20;
-const tellInterval: Millis = 60_000;
+/** The server logs so many clients in a row at info, then one per interval; the others at debug. */
+const maxLogCredit = 20;
+const logInterval: Millis = 60_000;
 
 export interface RpcServerOptions {
   /** The token that clients must send; empty: none is needed. */
@@ -36,22 +35,17 @@ export class RpcServer {
   readonly #sessions = new Map<Socket, Session>();
   /** A client that has neither shaken hands nor shown the token makes way for others. */
   readonly #places: Places<Socket>;
-  /** How many clients may still be told of at info, see {@link tellInterval}; at most {@link maxTellings}. */
-  #tellings = maxTellings;
-  #toldAt = 0;
+  /** How many clients may still be logged at info, see {@link logInterval}; at most {@link maxLogCredit}. */
+  #logCredit = maxLogCredit;
+  #loggedAt = 0;
 
   constructor(api: RpcApi, options: RpcServerOptions) {
     const { authKey, log, onLeft } = options;
     const limits = { ...rpcLimits, ...options.limits };
-    const isToken = authKey === "" ? undefined : tokenCheck(authKey);
+    const isToken = tokenCheck(authKey);
     this.#host = { api, log, limits, isToken, onLeft, counters: this.counters };
     // A client may close its half at once, as `leave` of node-serf does, and still wants its answers.
-    this.#server = createServer({
-      allowHalfOpen: true,
-      noDelay: true,
-      keepAlive: true,
-      keepAliveInitialDelay: keepAliveDelay,
-    });
+    this.#server = createServer({ allowHalfOpen: true, ...socketOptions });
     this.#places = new Places({
       limit: limits.connections,
       mayGo: (socket) => this.#sessions.get(socket)?.isAdmitted !== true,
@@ -71,17 +65,11 @@ export class RpcServer {
 
   /** Resolves with the port that is listened on. Throws OperatorError if the address cannot be had. */
   async listen(host: string, port: number): Promise<number> {
-    const server = this.#server;
-    await new Promise<void>((resolve, reject) => {
-      server.once("error", (error) => reject(new OperatorError(bindFailure(host, port, error))));
-      server.listen({ host, port }, resolve);
-    });
-    server.removeAllListeners("error");
-    server.on("error", (error) => {
+    const bound = await bind(this.#server, { host, port });
+    this.#server.on("error", (error) => {
       this.#host.log.error({ reason: reasonOf(error) }, "rpc client could not be accepted");
     });
-    const address = server.address();
-    return typeof address === "object" && address !== null ? address.port : port;
+    return bound;
   }
 
   /** Stops listening and ends all connections, after what was sent to them has left (or did not). */
@@ -98,10 +86,9 @@ export class RpcServer {
       socket.destroy();
       return;
     }
-    const { remoteAddress = "", remotePort = 0 } = socket;
-    const client = formatHostPort(canonicalIp(remoteAddress) ?? remoteAddress, remotePort);
+    const client = formatHostPort(clientIp(socket), socket.remotePort ?? 0);
     this.counters.accepted += 1;
-    this.#tellOf(client);
+    this.#logClient(client);
     const session = new Session(socket, client, this.#host);
     this.#sessions.set(socket, session);
     socket.on("close", () => {
@@ -112,25 +99,13 @@ export class RpcServer {
   }
 
   /** Health checks come every few seconds for as long as the agent lives. */
-  #tellOf(client: string): void {
+  #logClient(client: string): void {
     const now = performance.now();
-    const regained = (now - this.#toldAt) / tellInterval;
-    this.#tellings = Math.min(this.#tellings + regained, maxTellings);
-    this.#toldAt = now;
-    const isTold = this.#tellings >= 1;
-    if (isTold) this.#tellings -= 1;
-    this.#host.log[isTold ? "info" : "debug"]({}, `Accepted client: ${client}`);
+    const regained = (now - this.#loggedAt) / logInterval;
+    this.#logCredit = Math.min(this.#logCredit + regained, maxLogCredit);
+    this.#loggedAt = now;
+    const hasCredit = this.#logCredit >= 1;
+    if (hasCredit) this.#logCredit -= 1;
+    this.#host.log[hasCredit ? "info" : "debug"]({}, `Accepted client: ${client}`);
   }
-}
-
-/** Compares digests, so that the time it takes tells nothing about the token. */
-function tokenCheck(token: string): (text: string) => boolean {
-  const digest = (text: string): Buffer => createHash("sha256").update(text).digest();
-  const right = digest(token);
-  return (text) => timingSafeEqual(digest(text), right);
-}
-
-function bindFailure(host: string, port: number, error: Error): string {
-  const address = formatHostPort(host, port);
-  return `listen tcp ${address}: bind: ${systemFault(error)}`;
 }

@@ -2,39 +2,36 @@ import type { Socket } from "node:net";
 import { InvariantError, OperatorError, reasonOf } from "../base/errors.js";
 import { parseObject } from "../base/json-object.js";
 import type { KeyReport } from "./api.js";
-import {
-  decodeBody,
-  encodeBody,
-  encodeSections,
-  packCoordinate,
-  packMembers,
-  zeroBody,
-} from "./bodies.js";
-import { FramingError, packValues, ValueReader } from "./framing.js";
+import { FramingError, ValueReader } from "./framing.js";
 import type { RpcHost } from "./host.js";
-import { Outlet } from "./outlet.js";
 import {
   type CommandName,
   commands,
   isCommandName,
-  type Request,
+  none,
+  packResponse,
+  type RequestBody,
+  type ResponseBody,
   requestHeader,
-  responseHeader,
-  rpcErrors,
-  rpcVersion,
-} from "./protocol.js";
-import { readQuestion } from "./questions.js";
+} from "./messages.js";
+import { Outlet, type OutletFeed } from "./outlet.js";
+import { rpcErrors, rpcVersion, type Sequence } from "./protocol.js";
 import { Subscriptions } from "./subscriptions.js";
 
-type Sequence = number | bigint;
-
-interface Answer {
-  readonly error?: string;
-  /** The encoded body, for commands that have one. */
-  readonly body?: object;
+interface Answer<Body> {
+  readonly error?: string | undefined;
+  readonly body?: Body;
   /** Runs after the answer was written. */
   readonly after?: () => void;
 }
+
+/** What the agent does for each command. The text of what a row throws is the error of the answer. */
+type Actions = {
+  readonly [C in CommandName]: (
+    body: RequestBody<C>,
+    seq: Sequence,
+  ) => Promise<Answer<ResponseBody<C>>> | Promise<void>;
+};
 
 /** One connection of a client: requests are served one after the other, in the order they came. */
 export class Session {
@@ -44,7 +41,8 @@ export class Session {
   readonly #reader: ValueReader;
   readonly #outlet: Outlet;
   readonly #subscriptions: Subscriptions;
-  #version = 0;
+  readonly #actions: Actions;
+  #shookHands = false;
   #authenticated: boolean;
   /** The header of a request whose body has not come yet. */
   #header: { readonly command: CommandName; readonly seq: Sequence } | undefined;
@@ -59,6 +57,7 @@ export class Session {
     this.#reader = new ValueReader(host.limits.requestBytes);
     this.#outlet = new Outlet(socket);
     this.#subscriptions = new Subscriptions(this.#outlet, client, host);
+    this.#actions = this.#actionsOf(host);
     // An error is always followed by the close, which is what we act on.
     socket.on("error", () => {});
     socket.on("close", () => this.#subscriptions.close());
@@ -94,7 +93,7 @@ export class Session {
     this.#socket.once("close", () => clearTimeout(timer));
   }
 
-  /** While a request is served, nobody asks for the next value, and the socket is not read. */
+  /** While a request is served, the session does not read the socket. */
   async *#values(): AsyncGenerator<unknown> {
     for await (const chunk of this.#socket.iterator({ destroyOnReturn: false })) {
       this.#reader.feed(chunk as Buffer);
@@ -126,17 +125,17 @@ export class Session {
       this.#header = undefined;
       return this.#serve(command, seq, value);
     }
-    const { Command: command, Seq: seq } = decodeBody(requestHeader, value);
-    if (this.#version === 0 && command !== "handshake") {
-      this.#send(seq, rpcErrors.handshakeRequired);
+    const { command, seq } = requestHeader.decode(value);
+    if (!this.#shookHands && command !== "handshake") {
+      this.#outlet.send(packResponse(seq, rpcErrors.handshakeRequired));
       return false;
     }
     if (!isCommandName(command)) {
       if (!this.#authenticated && command !== "") return await this.#turnDown(seq);
-      this.#send(seq, rpcErrors.command);
+      this.#outlet.send(packResponse(seq, rpcErrors.command));
       return false;
     }
-    if (!("request" in commands[command])) return this.#serve(command, seq, undefined);
+    if (commands[command].request === none) return this.#serve(command, seq, undefined);
     this.#header = { command, seq };
     return true;
   }
@@ -148,9 +147,8 @@ export class Session {
       return await this.#turnDown(seq);
     }
     this.#host.counters.requests += 1;
-    const request = decodeRequest(command, value);
-    const { error = "", body, after } = await this.#attempt(seq, request);
-    this.#send(seq, error, body);
+    const { error = "", body, after } = await this.#attempt(command, seq, value);
+    this.#outlet.send(packResponse(seq, error, body));
     after?.();
     if (this.isAdmitted) this.#relent();
     await this.#outlet.ready();
@@ -159,150 +157,82 @@ export class Session {
 
   /** Before, no request gives a client more time: strangers could hold all connections. */
   get isAdmitted(): boolean {
-    return this.#version !== 0 && this.#authenticated;
+    return this.#shookHands && this.#authenticated;
   }
 
   async #turnDown(seq: Sequence): Promise<boolean> {
-    this.#send(seq, rpcErrors.authRequired);
+    this.#outlet.send(packResponse(seq, rpcErrors.authRequired));
     await this.#outlet.ready();
     return true;
   }
 
-  async #attempt(seq: Sequence, request: Request): Promise<Answer> {
+  /** Gives the answer with its body encoded. Throws FramingError if `value` is not the command's body. */
+  async #attempt<C extends CommandName>(
+    command: C,
+    seq: Sequence,
+    value: unknown,
+  ): Promise<Answer<unknown>> {
+    const { request, response } = commands[command];
+    const asked = request.decode(value);
+    // Clients read a body after an error too: it has zero values.
+    const encode = (body = response.decode(undefined)) => response.encode(body);
     try {
-      return await this.#execute(seq, request);
+      const answer = (await this.#actions[command](asked, seq)) ?? {};
+      return { ...answer, body: encode(answer.body) };
     } catch (thrown) {
       if (thrown instanceof InvariantError) throw thrown;
       const reason = reasonOf(thrown);
       if (!(thrown instanceof OperatorError)) {
-        this.#host.log.error({ command: request.command, reason }, "rpc request failed");
+        this.#host.log.error({ command, reason }, "rpc request failed");
       }
-      return failure(request.command, reason);
+      return { error: reason, body: encode() };
     }
   }
 
-  async #execute(seq: Sequence, request: Request): Promise<Answer> {
-    const { api } = this.#host;
-    const { command, body } = request;
-    switch (command) {
-      case "handshake":
-        return this.#shakeHands(body.Version);
-      case "auth":
-        return this.#authenticate(body.AuthKey);
-      case "ask": {
-        const answer = await api.ask(body.Topic, askedOf(body.Body));
-        return { body: encodeBody(commands.ask.response, { Body: JSON.stringify(answer) }) };
-      }
-      case "event":
-        api.userEvent(body.Name, body.Payload, body.Coalesce);
-        return {};
-      case "force-leave":
-        await api.forceLeave(body.Node, body.Prune);
-        return {};
-      case "join": {
-        const { contacted, error } = await api.join(body.Existing, body.Replay);
-        return { error, body: encodeBody(commands.join.response, { Num: contacted }) };
-      }
-      case "leave":
+  #actionsOf({ api, isToken, limits, onLeft }: RpcHost): Actions {
+    const subscriptions = this.#subscriptions;
+    const followedBy = (feed: OutletFeed) => ({ after: () => feed.open() });
+    const reporting = (report: KeyReport) => ({ error: report.error, body: report });
+    return {
+      handshake: async (version) => {
+        if (version !== rpcVersion) throw new OperatorError(rpcErrors.version);
+        if (this.#shookHands) throw new OperatorError(rpcErrors.handshakeRepeated);
+        this.#shookHands = true;
+      },
+      auth: async (token) => {
+        const isRight = isToken?.(token) ?? token === "";
+        if (!isRight) throw new OperatorError(rpcErrors.authInvalid);
+        this.#authenticated = true;
+      },
+      ask: async ({ body, topic }) => {
+        const asked = parseObject(body);
+        if (asked === undefined) return { error: "the body of an ask has to be an object of JSON" };
+        return { body: JSON.stringify(await api.ask(topic, asked)) };
+      },
+      join: async ({ existing, replay }) => {
+        const { contacted, error } = await api.join(existing, replay);
+        return { error, body: contacted };
+      },
+      leave: async () => {
         await api.leave();
-        return { after: () => void this.#afterLeave() };
-      case "members":
-        return { body: packMembers(api.members()) };
-      case "members-filtered": {
-        const filter = { name: body.Name, status: body.Status, tags: body.Tags };
-        return { body: packMembers(api.membersFiltered(filter)) };
-      }
-      case "tags":
-        await api.setTags(body.Tags, body.DeleteTags);
-        return {};
-      case "stats":
-        return { body: encodeSections(api.stats()) };
-      case "stream":
-        return { after: this.#subscriptions.stream(seq, body.Type) };
-      case "monitor":
-        return { after: this.#subscriptions.monitor(seq, body.LogLevel) };
-      case "stop":
-        this.#subscriptions.stop(body.Stop);
-        return {};
-      case "respond":
-        this.#subscriptions.respond(body.ID, body.Payload);
-        return {};
-      case "query":
-        return { after: this.#subscriptions.query(seq, readQuestion(body)) };
-      case "get-coordinate":
-        return { body: packCoordinate(api.coordinate(body.Node)) };
-      case "install-key":
-        return keyAnswer(command, await api.keys("install", body.Key));
-      case "use-key":
-        return keyAnswer(command, await api.keys("use", body.Key));
-      case "remove-key":
-        return keyAnswer(command, await api.keys("remove", body.Key));
-      case "list-keys":
-        return keyAnswer(command, await api.keys("list", ""));
-    }
+        return { after: () => void this.#outlet.flushed(limits.flushTimeout).then(onLeft) };
+      },
+      "force-leave": ({ node, prune }) => api.forceLeave(node, prune),
+      event: async ({ coalesce, name, payload }) => api.userEvent(name, payload, coalesce),
+      tags: ({ deleteTags, tags }) => api.setTags(tags, deleteTags),
+      members: async () => ({ body: api.members() }),
+      "members-filtered": async (filter) => ({ body: api.membersFiltered(filter) }),
+      stats: async () => ({ body: api.stats() }),
+      "get-coordinate": async (node) => ({ body: api.coordinate(node) }),
+      stream: async (filter, seq) => followedBy(subscriptions.stream(seq, filter)),
+      monitor: async (level, seq) => followedBy(subscriptions.monitor(seq, level)),
+      query: async (question, seq) => followedBy(subscriptions.query(seq, question)),
+      stop: async (seq) => subscriptions.stop(seq),
+      respond: async ({ id, payload }) => subscriptions.respond(id, payload),
+      "install-key": async (key) => reporting(await api.keys("install", key)),
+      "use-key": async (key) => reporting(await api.keys("use", key)),
+      "remove-key": async (key) => reporting(await api.keys("remove", key)),
+      "list-keys": async () => reporting(await api.keys("list", "")),
+    };
   }
-
-  #shakeHands(version: number): Answer {
-    if (version !== rpcVersion) return { error: rpcErrors.version };
-    if (this.#version !== 0) return { error: rpcErrors.handshakeRepeated };
-    this.#version = version;
-    return {};
-  }
-
-  #authenticate(token: string): Answer {
-    const right = this.#host.isToken?.(token) ?? token === "";
-    if (!right) return { error: rpcErrors.authInvalid };
-    this.#authenticated = true;
-    return {};
-  }
-
-  async #afterLeave(): Promise<void> {
-    await this.#outlet.flushed(this.#host.limits.flushTimeout);
-    this.#host.onLeft();
-  }
-
-  #send(seq: Sequence, error: string, body?: object): void {
-    const header = encodeBody(responseHeader, { Error: error, Seq: seq });
-    this.#outlet.send(body === undefined ? packValues(header) : packValues(header, body));
-  }
-}
-
-function decodeRequest(command: CommandName, value: unknown): Request {
-  const shape = commands[command];
-  const body = "request" in shape ? decodeBody(shape.request, value) : undefined;
-  // The table pairs every command with the fields of its body.
-  return { command, body } as Request;
-}
-
-/** Throws OperatorError. */
-function askedOf(text: string): object {
-  const asked = parseObject(text);
-  if (asked !== undefined) return asked;
-  throw new OperatorError("the body of an ask has to be an object of JSON");
-}
-
-type KeyCommand = "install-key" | "use-key" | "remove-key" | "list-keys";
-
-/** The body is there also if the operation failed: it says on which members, and why. */
-function keyAnswer(command: KeyCommand, report: KeyReport): Answer {
-  const counts = {
-    Messages: report.messages,
-    NumErr: report.numErrors,
-    NumNodes: report.numNodes,
-    NumResp: report.numResponses,
-  };
-  const body =
-    command === "list-keys"
-      ? encodeBody(commands[command].response, { ...counts, Keys: report.keys })
-      : encodeBody(commands[command].response, { ...counts, Keys: undefined });
-  return { error: report.error ?? "", body };
-}
-
-/** An error in the form in which clients read it: with the body of the command, if it has one. */
-function failure(command: CommandName, error: string): Answer {
-  const shape = commands[command];
-  if (!("response" in shape)) return { error };
-  if (shape.response === "sections") return { error, body: new Map() };
-  if (shape.response === "coordinate") return { error, body: packCoordinate(undefined) };
-  return { error, body: encodeBody(shape.response, zeroBody(shape.response)) };
 }

@@ -1,155 +1,142 @@
 import { OperatorError } from "../base/errors.js";
 import type { Bytes, Instant } from "../base/units.js";
-import type { RpcQuestion, StreamRecord } from "./api.js";
-import { encodeBody } from "./bodies.js";
+import type { RpcEvent, RpcQuestion, StreamRecord, Unsubscribe } from "./api.js";
 import type { RpcHost } from "./host.js";
+import { eventRecord, logRecord, packResponse, queryRecord } from "./messages.js";
 import { type Outlet, OutletFeed } from "./outlet.js";
-import { logRecord, memberRecord, queryRecord, rpcErrors, userRecord } from "./protocol.js";
-import { Questions } from "./questions.js";
-import { packRecord } from "./records.js";
+import { rpcErrors, type Sequence } from "./protocol.js";
 
-type Sequence = number | bigint;
+/** The field has one byte. */
+const maxRelays = 255;
 
-interface Subscription {
-  readonly feed: OutletFeed;
-  readonly unsubscribe: () => void;
-}
+/** Subscriptions of one kind, by their feeds. */
+type Running = Map<OutletFeed, { readonly seq: Sequence; readonly end: Unsubscribe }>;
 
 /**
- * What one client follows: event streams by their Seq, one monitor, the queries it has asked, and
- * those it may answer.
+ * What one client follows: event streams, the log, and the queries it has asked. Each begins with a
+ * feed that the session opens when the client has the answer: the records follow that.
  */
 export class Subscriptions {
   readonly #outlet: Outlet;
   readonly #client: string;
   readonly #host: RpcHost;
   /** At most `limits.streams`. */
-  readonly #streams = new Map<Sequence, Subscription>();
-  #monitor: (Subscription & { readonly seq: Sequence }) | undefined;
-  readonly #questions: Questions;
-  /** Queries by the id that this client knows; at most `limits.pendingQueries`. */
-  readonly #queries = new Map<number, { readonly id: number; readonly until: Instant }>();
-  #lastQuery = 0;
+  readonly #streams: Running = new Map();
+  /** At most one. */
+  readonly #monitors: Running = new Map();
+  /** At most `limits.runningQueries`. */
+  readonly #queries: Running = new Map();
+  /** Queries that the client may answer, by the id that it knows; at most `limits.pendingQueries`. */
+  readonly #answerable = new Map<number, { readonly id: number; readonly until: Instant }>();
+  #lastId = 0;
 
   constructor(outlet: Outlet, client: string, host: RpcHost) {
     this.#outlet = outlet;
     this.#client = client;
     this.#host = host;
-    this.#questions = new Questions(host, (seq) => this.#feed(seq));
   }
 
-  /** Begins a stream. Call the result when the client has the answer: the records follow it. */
-  stream(seq: Sequence, filter: string): () => void {
-    if (this.#streams.has(seq)) throw new OperatorError(rpcErrors.streamExists);
-    const limit = this.#host.limits.streams;
-    if (this.#streams.size >= limit) {
-      throw new OperatorError(`a connection can have ${limit} streams`);
+  stream(seq: Sequence, filter: string): OutletFeed {
+    const { api, limits } = this.#host;
+    for (const stream of this.#streams.values()) {
+      if (stream.seq === seq) throw new OperatorError(rpcErrors.streamExists);
+    }
+    if (this.#streams.size >= limits.streams) {
+      throw new OperatorError(`a connection can have ${limits.streams} streams`);
     }
     const feed = this.#feed(seq);
-    const unsubscribe = this.#host.api.subscribe(filter, (event) => {
+    const end = api.subscribe(filter, (event) => {
       const now = performance.now();
-      feed.push(() => packRecord(seq, this.#encodeEvent(event, now)));
+      feed.push(() => packResponse(seq, "", eventRecord.encode(this.#renumber(event, now))));
     });
-    this.#streams.set(seq, { feed, unsubscribe });
-    return () => feed.open();
+    this.#streams.set(feed, { seq, end });
+    return feed;
   }
 
-  /** Begins the monitor, as {@link stream}. */
-  monitor(seq: Sequence, level: string): () => void {
-    if (this.#monitor !== undefined) throw new OperatorError(rpcErrors.monitorExists);
+  monitor(seq: Sequence, level: string): OutletFeed {
+    if (this.#monitors.size > 0) throw new OperatorError(rpcErrors.monitorExists);
     const feed = this.#feed(seq);
-    const unsubscribe = this.#host.api.monitor(level, (line) => {
-      feed.push(() => packRecord(seq, encodeBody(logRecord, { Log: line })));
+    const end = this.#host.api.monitor(level, (line) => {
+      feed.push(() => packResponse(seq, "", logRecord.encode(line)));
     });
-    this.#monitor = { feed, unsubscribe, seq };
-    return () => feed.open();
+    this.#monitors.set(feed, { seq, end });
+    return feed;
   }
 
-  /** Begins a query, as {@link stream}. */
-  query(seq: Sequence, question: RpcQuestion): () => void {
-    return this.#questions.ask(seq, question);
+  query(seq: Sequence, question: RpcQuestion): OutletFeed {
+    const { api, limits } = this.#host;
+    if (question.relayFactor < 0 || question.relayFactor > maxRelays) {
+      throw new OperatorError(`Relay factor must be between 0 and ${maxRelays}`);
+    }
+    if (this.#queries.size >= limits.runningQueries) {
+      throw new OperatorError(`a connection can have ${limits.runningQueries} queries at a time`);
+    }
+    const feed = this.#feed(seq);
+    let isOver = false;
+    const end = api.query(question, (record) => {
+      const encode = (): Uint8Array => packResponse(seq, "", queryRecord.encode(record));
+      if (record.kind !== "done") return feed.push(encode);
+      isOver = true;
+      this.#queries.delete(feed);
+      feed.conclude(encode);
+    });
+    if (!isOver) this.#queries.set(feed, { seq, end });
+    return feed;
   }
 
-  /** Ends whatever began with `seq`, if anything. For queries that is more than Serf does. */
+  /** Ends what began with `seq`. Unlike Serf we end a query too; the client gets its last record now. */
   stop(seq: Sequence): void {
-    this.#questions.stop(seq);
-    const stream = this.#streams.get(seq);
-    this.#streams.delete(seq);
-    if (stream !== undefined) end(stream);
-    if (this.#monitor?.seq !== seq) return;
-    end(this.#monitor);
-    this.#monitor = undefined;
+    for (const query of this.#queries.values()) if (query.seq === seq) query.end();
+    cutOff(this.#streams, seq);
+    cutOff(this.#monitors, seq);
   }
 
-  /** Answers the query that this client was told as `id`. */
+  /** Answers the query that this client knows as `id`. */
   respond(id: number, payload: Bytes): void {
-    const query = this.#queries.get(id);
+    const query = this.#answerable.get(id);
     if (query === undefined || query.until < performance.now()) {
-      this.#queries.delete(id);
+      this.#answerable.delete(id);
       throw new OperatorError(rpcErrors.query);
     }
     this.#host.api.respond(query.id, payload);
   }
 
+  /** A query gets no last record here: the client must not believe that it has all answers. */
   close(): void {
-    this.#questions.close();
-    for (const stream of this.#streams.values()) end(stream);
-    this.#streams.clear();
-    if (this.#monitor !== undefined) end(this.#monitor);
-    this.#monitor = undefined;
-    this.#queries.clear();
+    for (const running of [this.#queries, this.#streams, this.#monitors]) cutOff(running);
+    this.#answerable.clear();
   }
 
   #feed(seq: Sequence): OutletFeed {
-    return new OutletFeed(this.#outlet, this.#host.limits.queuedRecords, (dropped, over) => {
+    const { counters, limits, log } = this.#host;
+    return new OutletFeed(this.#outlet, limits.queuedRecords, (dropped, over) => {
       const facts = { client: this.#client, seq, dropped };
-      if (over) this.#host.counters.droppedRecords += dropped;
-      this.#host.log.warn(
-        facts,
-        over
-          ? "rpc client was too slow, records dropped"
-          : "rpc client is too slow, dropping records",
-      );
+      if (!over) return log.warn(facts, "rpc client is too slow, dropping records");
+      counters.droppedRecords += dropped;
+      log.warn(facts, "rpc client was too slow, records dropped");
     });
   }
 
-  #encodeEvent(event: StreamRecord, since: Instant): object {
-    switch (event.kind) {
-      case "member":
-        return encodeBody(memberRecord, { Event: event.event, Members: event.members });
-      case "user":
-        return encodeBody(userRecord, {
-          Coalesce: event.coalesce,
-          Event: "user",
-          LTime: event.ltime,
-          Name: event.name,
-          Payload: event.payload,
-        });
-      case "query":
-        return encodeBody(queryRecord, {
-          Event: "query",
-          ID: this.#noteQuery(event.id, since + event.expiresIn),
-          LTime: event.ltime,
-          Name: event.name,
-          Payload: event.payload,
-        });
+  /** Gives a query that came at `since` an id of this connection, counting from 1. */
+  #renumber(event: StreamRecord, since: Instant): RpcEvent {
+    if (event.kind !== "query") return event;
+    for (const [oldest, { until }] of this.#answerable) {
+      const isFull = this.#answerable.size >= this.#host.limits.pendingQueries;
+      if (!isFull && until > performance.now()) break;
+      this.#answerable.delete(oldest);
     }
-  }
-
-  /** Gives the agent's query an id of this connection, counting from 1. */
-  #noteQuery(id: number, until: Instant): number {
-    for (const [oldest, query] of this.#queries) {
-      const full = this.#queries.size >= this.#host.limits.pendingQueries;
-      if (!full && query.until > performance.now()) break;
-      this.#queries.delete(oldest);
-    }
-    this.#lastQuery += 1;
-    this.#queries.set(this.#lastQuery, { id, until });
-    return this.#lastQuery;
+    this.#lastId += 1;
+    this.#answerable.set(this.#lastId, { id: event.id, until: since + event.expiresIn });
+    return { ...event, id: this.#lastId };
   }
 }
 
-function end(subscription: Subscription): void {
-  subscription.unsubscribe();
-  subscription.feed.close();
+/** Ends those that began with `only`, or all, without a further record. */
+function cutOff(running: Running, only?: Sequence): void {
+  for (const [feed, { end, seq }] of running) {
+    if (only !== undefined && seq !== only) continue;
+    running.delete(feed);
+    feed.close();
+    end();
+  }
 }
