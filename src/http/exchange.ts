@@ -44,7 +44,8 @@ export function textual(
 ): Response {
   const { connection, outgoing } = c.env;
   const bytes = Buffer.byteLength(text);
-  if (bytes > smallBytes) {
+  // A connection that is closed already would never settle what it owes.
+  if (bytes > smallBytes && !c.env.incoming.socket.destroyed) {
     connection.owe(bytes);
     outgoing.once("close", () => connection.settle(bytes));
   }

@@ -178,6 +178,20 @@ test("while clients leave answers untaken, only whether the agent is well is ans
   await until("they are forgotten", async () => (await status("/v1/members")) === 200);
 });
 
+test("an answer whose client has gone before it was ready does not count as untaken", async () => {
+  const served = await serve({ unsentBytes: 10_000 });
+  const { api } = served.host;
+  api.answering = () => [{ kind: "response", from: "web1", payload: Buffer.alloc(20_000, "x") }];
+  const client = await RawClient.open(served.address);
+  const body = '{"name":"load"}';
+  const headers = `Host: localhost\r\nAuthorization: Bearer right\r\nContent-Type: application/json\r\nContent-Length: ${body.length}`;
+  client.send(`POST /v1/query HTTP/1.1\r\n${headers}\r\n\r\n${body}`);
+  await until("the query runs", () => api.asked.length === 1, { every: 5 });
+  client.socket.destroy();
+  await until("the query is over", () => api.asked.length === 0, { every: 5 });
+  await isWell(served);
+});
+
 test("of more connections than allowed, idle ones make way, and without any the newest is closed", async () => {
   const served = await serve({ connections: 3 });
   const clients = await Promise.all([1, 2, 3].map(() => RawClient.open(served.address)));
