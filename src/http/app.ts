@@ -1,35 +1,18 @@
-import type { IncomingMessage, ServerResponse } from "node:http";
 import { getRequestListener, RequestError } from "@hono/node-server";
 import { bodyLimit } from "hono/body-limit";
 import { Hono } from "hono/tiny";
 import { InvariantError, OperatorError, reasonOf } from "../base/errors.js";
-import { changingEndpoints } from "./changing.js";
-import type { HttpConnection } from "./connection.js";
-import type { EventLog } from "./event-log.js";
-import type { EventStreams } from "./event-streams.js";
-import { type HttpEndpoint, type HttpEnv, refuseWhileUnsent } from "./exchange.js";
-import { refuseStrangers, requireToken } from "./guard.js";
-import type { HttpHost, HttpLimits } from "./host.js";
-import { bundledPage, pageEndpoint } from "./page.js";
-import { readingEndpoints } from "./reading.js";
+import { lateModule } from "../base/late-module.js";
+import { changingRoutes } from "./changing.js";
+import { type Exchange, type HttpEnv, json, type Site } from "./exchange.js";
+import { refuseStrangers, refuseWhileUnsent, requireToken } from "./guard.js";
+import type { HttpHost } from "./host.js";
+import { readParameters } from "./inputs.js";
+import { pageRoute } from "./page.js";
+import { readingRoutes } from "./reading.js";
 import { Refusal } from "./refusal.js";
-import { eventsEndpoint } from "./streaming.js";
-
-export interface AppParts {
-  readonly host: HttpHost;
-  readonly limits: HttpLimits;
-  readonly log: EventLog;
-  readonly streams: EventStreams;
-  /** Undefined: where the bundle has it. */
-  readonly page: URL | undefined;
-}
-
-/** Answers one request. */
-export type AnswerRequest = (
-  incoming: IncomingMessage,
-  outgoing: ServerResponse,
-  connection: HttpConnection,
-) => void;
+import { alwaysAnswered, get, type Route } from "./route.js";
+import { response } from "./schema.js";
 
 /** On every answer: nothing here is for caches, other pages, or guessing. */
 const commonHeaders: Readonly<Record<string, string>> = {
@@ -39,66 +22,54 @@ const commonHeaders: Readonly<Record<string, string>> = {
   "x-content-type-options": "nosniff",
 };
 
-/** Answers that are given however much clients have not taken: they are small, and watched by machines. */
-const alwaysAnswered = ["/healthz", "/readyz"];
+export const routes: readonly Route[] = [
+  pageRoute,
+  ...readingRoutes,
+  ...changingRoutes,
+  get("/v1/openapi.json", "openapi", {
+    summary: "This document",
+    gives: response("OpenAPI 3.1.", { type: "object" }),
+    async answer(c): Promise<Response> {
+      const { openapiOf } = await lateModule(() => import("./openapi.js"));
+      return json(c, openapiOf(routes));
+    },
+  }),
+];
 
-/** Each thing that can be asked for. */
-export function endpointsOf({
-  host,
-  limits,
-  log,
-  page,
-  streams,
-}: AppParts): readonly HttpEndpoint[] {
-  return [
-    pageEndpoint(page ?? bundledPage),
-    ...readingEndpoints(host),
-    eventsEndpoint(log, streams),
-    ...changingEndpoints(host, limits),
-  ];
-}
-
-/** What answers requests; it is loaded with the first one. */
-export function openApp(parts: AppParts): AnswerRequest {
-  const { host, limits } = parts;
+/** Gives the function that answers requests. The server loads this file with the first one. */
+export function openApp({ host, limits }: Site): (exchange: Exchange) => void {
   const app = new Hono<HttpEnv>();
-  app.use(async (c, next) => {
-    for (const [name, value] of Object.entries(commonHeaders))
-      c.env.outgoing.setHeader(name, value);
+  app.use(async ({ env, req }, next) => {
+    for (const [name, value] of Object.entries(commonHeaders)) env.outgoing.setHeader(name, value);
+    refuseStrangers(env);
+    if (!alwaysAnswered.includes(req.path)) refuseWhileUnsent(env);
     await next();
   });
-  app.use(refuseStrangers(host));
-  app.use(async (c, next) => {
-    if (!alwaysAnswered.includes(c.req.path)) refuseWhileUnsent(c, limits.unsentBytes);
-    await next();
+  const limitBody = bodyLimit({
+    maxSize: limits.bodyBytes,
+    onError: () => {
+      throw new Refusal(413, `the body is larger than ${limits.bodyBytes} bytes`);
+    },
   });
-  const endpoints = endpointsOf(parts);
-  const changes = [
-    requireToken(host),
-    bodyLimit({
-      maxSize: limits.bodyBytes,
-      onError: () => {
-        throw new Refusal(413, `the body is larger than ${limits.bodyBytes} bytes`);
-      },
-    }),
-  ] as const;
-  for (const { answer, method, path } of endpoints) {
-    if (method === "POST") app.post(path, ...changes, answer);
-    else app.get(path, answer);
+  for (const { answer, method, parameters, path } of routes) {
+    if (method === "POST") {
+      app.post(path, (c, next) => {
+        requireToken(c.env, c.req.path);
+        return limitBody(c, next);
+      });
+    }
+    app.on(method, path, (c) => answer(c, parameters ? readParameters(c, parameters) : {}));
   }
-  for (const path of new Set(endpoints.map((endpoint) => endpoint.path))) {
-    const methods = endpoints.filter((one) => one.path === path).map(({ method }) => method);
+  for (const path of new Set(routes.map((route) => route.path))) {
+    const methods = routes.filter((one) => one.path === path).map(({ method }) => method);
     app.all(path, (c) => {
       c.env.outgoing.setHeader("allow", methods.includes("GET") ? ["HEAD", ...methods] : methods);
       throw new Refusal(405, `${path} takes ${methods.join(" and ")} only`);
     });
   }
   app.notFound(() => {
-    throw new Refusal(
-      404,
-      "there is nothing at this path",
-      "See /v1/openapi.json for all there is.",
-    );
+    const hint = "See /v1/openapi.json for all there is.";
+    throw new Refusal(404, "there is nothing at this path", hint);
   });
   app.onError((error, c) => {
     const { body, status } = refusalFor(error, host);
@@ -106,30 +77,24 @@ export function openApp(parts: AppParts): AnswerRequest {
     if (status === 503) c.env.outgoing.setHeader("retry-after", "2");
     return c.json(body, status);
   });
-  return (incoming, outgoing, connection) => {
-    const answer = getRequestListener(
-      (request) => app.fetch(request, { incoming, outgoing, connection }),
-      {
-        overrideGlobalObjects: false,
-        hostname: "localhost",
-        errorHandler: (error) => {
-          const { body, status } = refusalFor(error, host);
-          return Response.json(body, { status, headers: commonHeaders });
-        },
-      },
-    );
-    void answer(incoming, outgoing);
+  const errorHandler = (error: unknown): Response => {
+    const { body, status } = refusalFor(error, host);
+    return Response.json(body, { status, headers: commonHeaders });
+  };
+  const options = { overrideGlobalObjects: false, hostname: "localhost", errorHandler };
+  return (exchange) => {
+    const listener = getRequestListener((request) => app.fetch(request, exchange), options);
+    void listener(exchange.incoming, exchange.outgoing);
   };
 }
 
 function refusalFor(error: unknown, { log }: HttpHost): Refusal {
   if (error instanceof Refusal) return error;
-  // Its Host header or its path is none: there is nothing yet that could be asked.
   if (error instanceof RequestError) {
     return new Refusal(400, "the Host header or the target of the request is none");
   }
   if (error instanceof OperatorError) return new Refusal(400, error.message);
-  // Ours, so the agent stops: not here, where it would be an answer.
+  // The fault is ours, so the agent stops. Thrown here, it would only become an answer.
   if (error instanceof InvariantError) {
     setImmediate(() => {
       throw error;

@@ -1,9 +1,12 @@
-import type { QueryRecord } from "../rpc/api.js";
-import { type HttpContext, type HttpEndpoint, json } from "./exchange.js";
-import type { HttpHost, HttpLimits } from "./host.js";
-import { askOf, refuseWithoutBalancer, withProgram } from "./reading.js";
+import type { RpcQuestion } from "../rpc/api.js";
+import { queryWithin } from "../rpc/ask-members.js";
+import { shownPayload } from "./event-log.js";
+import { type HttpContext, json } from "./exchange.js";
+import { byDefault, field, readBody, readText } from "./inputs.js";
+import { ask, requireBalancer, withProgram } from "./reading.js";
 import { Refusal } from "./refusal.js";
-import { base64, JsonBody, payloadText, readText } from "./request-body.js";
+import { missing, post, type Route } from "./route.js";
+import { flag, record, ref, response, text } from "./schema.js";
 
 /** A longer one is for RPC clients. */
 const longestQuery = 60_000;
@@ -11,111 +14,131 @@ const longestQuery = 60_000;
 /** Answers of a query that are collected; of more the rest is left out. */
 const maxAnswerBytes = 4 * 1_048_576;
 
-interface Answers {
-  readonly acks: string[];
-  readonly responses: {
-    readonly from: string;
-    readonly payload: string | null;
-    readonly payloadBase64: string;
-  }[];
-  /** True if there were more than fit. */
-  readonly truncated: boolean;
-}
+const messageFields = {
+  name: field.name(),
+  payload: field.text("A text; instead of payloadBase64."),
+  payloadBase64: field.text(),
+};
+
+const coalescing =
+  "Of several of this name that come soon after each other, handlers may be told the last only.";
+
+export const eventFields = { ...messageFields, coalesce: byDefault(true, field.flag(coalescing)) };
+
+export const queryFields = {
+  ...messageFields,
+  nodes: field.texts("Only these are asked."),
+  tags: field.pairs("Only members whose tags match these regular expressions."),
+  acks: byDefault(false, field.flag()),
+  relayFactor: byDefault(0, field.count({ minimum: 0, maximum: 255 })),
+  timeoutMillis: field.count(
+    { minimum: 1, maximum: longestQuery },
+    "As long as a cluster of that size needs by default.",
+  ),
+};
+
+const waiting = "How long the answer may wait for the end of the run.";
+
+export const rerunFields = {
+  id: field.count({ minimum: 1 }, "A run on record."),
+  script: field.text("The last run of this one that failed, or its last."),
+  waitMillis: byDefault(0, field.count({ minimum: 0, maximum: longestQuery }, waiting)),
+};
 
 /** What changes something in the cluster or the agent; each needs the token. */
-export function changingEndpoints(host: HttpHost, limits: HttpLimits): readonly HttpEndpoint[] {
-  let queries = 0;
-  const post = (path: string, answer: HttpEndpoint["answer"]): HttpEndpoint => ({
-    method: "POST",
-    path,
-    answer,
-  });
-  return [
-    post("/v1/event", async (c) => {
-      const body = await JsonBody.read(c, ["name", "payload", "payloadBase64", "coalesce"]);
-      host.api.userEvent(body.required("name"), body.payload(), body.flag("coalesce", true));
+export const changingRoutes: readonly Route[] = [
+  post("/v1/event", "sendEvent", {
+    summary: "Sends a user event to all members",
+    takes: ref("UserEventRequest"),
+    gives: response("It is on its way.", record({ sent: { ...flag, const: true } })),
+    async answer(c) {
+      const read = await readBody(c, eventFields);
+      c.env.site.host.api.userEvent(read("name"), payloadOf(read), read("coalesce"));
       return json(c, { sent: true });
-    }),
-    post("/v1/query", async (c) => {
-      if (queries >= limits.queries) throw new Refusal(503, "too many queries are under way");
-      queries += 1;
+    },
+  }),
+  post("/v1/query", "query", {
+    summary: "Asks the cluster, and waits until the time for answers is over",
+    takes: ref("QueryRequest"),
+    gives: response("What was answered.", ref("QueryAnswers")),
+    async answer(c) {
+      const { site } = c.env;
+      const isBusy = site.queries >= site.limits.queries;
+      if (isBusy) throw new Refusal(503, "too many queries are under way");
+      site.queries += 1;
       try {
-        return json(c, await collectAnswers(host, c, await JsonBody.read(c, queryFields)));
+        return json(c, await runQuery(c));
       } finally {
-        queries -= 1;
+        site.queries -= 1;
       }
-    }),
-    post("/v1/lb", async (c) => {
+    },
+  }),
+  post("/v1/lb", "orderLb", {
+    summary: "Gives the load balancers of this agent an order",
+    takes: ref("LbOrder"),
+    gives: response("What was done, in one line.", record({ done: text })),
+    alsoGives: missing,
+    async answer(c) {
       const order = await readText(c);
-      if (host.lbStatus() === undefined) refuseWithoutBalancer();
-      return json(c, { done: host.lbOrder(order) });
-    }),
-    post("/v1/handlers/rerun", async (c) => {
-      const body = await JsonBody.read(c, ["id", "script", "waitMillis"]);
-      const id = body.integer("id", 1, Number.MAX_SAFE_INTEGER);
-      const script = body.text("script");
-      const wait = body.integer("waitMillis", 0, longestQuery) ?? 0;
-      const which = {
-        ...(id === undefined ? {} : { id }),
-        ...(script === undefined ? {} : { script }),
-      };
+      requireBalancer(c);
+      return json(c, { done: c.env.site.host.lbOrder(order) });
+    },
+  }),
+  post("/v1/handlers/rerun", "rerunHandler", {
+    summary:
+      "Runs an event handler again for what it was run for, with the members as they are now",
+    takes: ref("RerunRequest"),
+    gives: response("What it was told.", ref("Rerun")),
+    async answer(c) {
+      const read = await readBody(c, rerunFields);
+      const [id, script, wait] = [read("id"), read("script"), read("waitMillis")];
+      const which = { ...(id !== undefined && { id }), ...(script !== undefined && { script }) };
       stayOpen(c, wait);
-      const { run, ...rerun } = await askOf(host)("handlers-rerun", { ...which, wait });
+      const { run, ...rerun } = await ask(c, "handlers-rerun", { ...which, wait });
       return json(c, { ...withProgram(rerun), run: run && withProgram(run) });
-    }),
-  ];
-}
-
-const queryFields = [
-  "name",
-  "payload",
-  "payloadBase64",
-  "nodes",
-  "tags",
-  "acks",
-  "relayFactor",
-  "timeoutMillis",
+    },
+  }),
 ];
 
-/** Until the query is over, or the client goes away. */
-function collectAnswers(host: HttpHost, c: HttpContext, body: JsonBody): Promise<Answers> {
-  const timeout = body.integer("timeoutMillis", 1, longestQuery);
-  const question = {
-    name: body.required("name"),
-    payload: body.payload(),
-    filterNodes: body.texts("nodes"),
-    filterTags: body.pairs("tags"),
-    requestAck: body.flag("acks", false),
-    relayFactor: body.integer("relayFactor", 0, 255) ?? 0,
-    timeout,
-  };
-  stayOpen(c, timeout ?? longestQuery);
-  const acks: string[] = [];
-  const responses: Answers["responses"] = [];
-  let room = maxAnswerBytes;
-  let truncated = false;
-  return new Promise((resolve) => {
-    const take = (record: QueryRecord): void => {
-      if (record.kind === "done") {
-        resolve({ acks, responses, truncated });
-        return;
-      }
-      room -= record.from.length + (record.kind === "response" ? record.payload.length : 0);
-      if (room < 0) {
-        truncated = true;
-      } else if (record.kind === "ack") {
-        acks.push(record.from);
-      } else {
-        const { from, payload } = record;
-        responses.push({ from, payload: payloadText(payload), payloadBase64: base64(payload) });
-      }
-    };
-    const end = host.api.query(question, take);
-    c.env.outgoing.once("close", end);
-  });
+function payloadOf(read: (key: "payload" | "payloadBase64") => string | undefined): Uint8Array {
+  const [plain, base64] = [read("payload"), read("payloadBase64")];
+  if (base64 === undefined) return Buffer.from(plain ?? "");
+  if (plain !== undefined) {
+    throw new Refusal(400, "only one of payload and payloadBase64 may be given");
+  }
+  const bytes = Buffer.from(base64, "base64");
+  if (bytes.toString("base64") === base64) return bytes;
+  throw new Refusal(400, "payloadBase64 has to be base64 with its padding");
 }
 
-/** A connection on which nothing happens for so long is right while something is waited for. */
+/** Collects answers until the query is over, or the client goes away. */
+async function runQuery(c: HttpContext): Promise<object> {
+  const read = await readBody(c, queryFields);
+  const question: RpcQuestion = {
+    timeout: read("timeoutMillis"),
+    name: read("name"),
+    payload: payloadOf(read),
+    filterNodes: read("nodes") ?? [],
+    filterTags: new Map(Object.entries(read("tags") ?? {})),
+    requestAck: read("acks"),
+    relayFactor: read("relayFactor"),
+  };
+  stayOpen(c, question.timeout ?? longestQuery);
+  const acks: string[] = [];
+  const responses: object[] = [];
+  let room = maxAnswerBytes;
+  const { done, stop } = queryWithin(c.env.site.host.api, question, (answer) => {
+    room -= answer.from.length + (answer.kind === "response" ? answer.payload.length : 0);
+    if (room < 0) return;
+    if (answer.kind === "ack") acks.push(answer.from);
+    else responses.push({ from: answer.from, ...shownPayload(answer.payload) });
+  });
+  c.env.outgoing.once("close", stop);
+  await done;
+  return { acks, responses, truncated: room < 0 };
+}
+
+/** The connection may be idle for longer while its client waits for us. */
 function stayOpen(c: HttpContext, wait: number): void {
   const { socket } = c.env.incoming;
   const { timeout = 0 } = socket;

@@ -1,5 +1,25 @@
+import { isUtf8 } from "node:buffer";
 import { randomBytes } from "node:crypto";
-import type { StreamEvents } from "../observe/stream-events.js";
+import type { Entry } from "../observe/chronicle.js";
+import type { Deed } from "../observe/deed.js";
+import type { StreamEvents, TimedEntry } from "../observe/topics.js";
+import type { StreamRecord } from "../rpc/api.js";
+import type { HttpHost } from "./host.js";
+
+/** Members in one event; of more there are several, so that no event is too long for its readers. */
+const membersPerEvent = 50;
+
+type DeedEvent = "suspicion" | "handler" | "balancer" | "deed";
+
+/** Which event tells of a deed; all others `deed`. */
+const eventOf: { readonly [Kind in Deed["kind"]]?: DeedEvent } = {
+  suspected: "suspicion",
+  confirmed: "suspicion",
+  cleared: "suspicion",
+  accused: "suspicion",
+  handler: "handler",
+  applied: "balancer",
+};
 
 interface Kept {
   readonly text: string;
@@ -23,9 +43,33 @@ export class EventLog {
   #size = 0;
   /** Of the event that comes next; they count from 1. */
   #next = 1;
+  readonly #onEvent: () => void;
 
-  constructor(limit: number) {
+  constructor(limit: number, onEvent = () => {}) {
+    this.#onEvent = onEvent;
     this.#limit = limit;
+  }
+
+  /** Notes an entry of the chronicle. */
+  noteEntry(entry: Entry): void {
+    const data = timed(entry);
+    this.append(eventOf[entry.deed.kind] ?? "deed", data.at, data);
+  }
+
+  /** Notes an event of the cluster. */
+  noteRecord(record: StreamRecord, host: Pick<HttpHost, "describe" | "wallClock">): void {
+    const at = host.wallClock();
+    if (record.kind === "member") {
+      for (let first = 0; first < record.members.length; first += membersPerEvent) {
+        const members = host.describe(record.members.slice(first, first + membersPerEvent));
+        this.append("member", at, { at, event: record.event, members });
+      }
+    } else if (record.kind === "user") {
+      const { coalesce, ltime, name, payload } = record;
+      this.append("user", at, { at, name, ltime, coalesce, ...shownPayload(payload) });
+    } else {
+      this.append("query", at, { at, name: record.name, ltime: record.ltime });
+    }
   }
 
   append<Name extends keyof StreamEvents>(name: Name, at: string, data: StreamEvents[Name]): void {
@@ -37,6 +81,7 @@ export class EventLog {
     while (this.#size > this.#limit && this.#kept.length > 1) {
       this.#size -= this.#kept.shift()?.text.length ?? 0;
     }
+    this.#onEvent();
   }
 
   get next(): number {
@@ -85,4 +130,15 @@ export class EventLog {
   get #first(): number {
     return this.#next - this.#kept.length;
   }
+}
+
+export function timed({ at, deed, seq }: Entry): TimedEntry {
+  return { seq, at: new Date(at).toISOString(), deed };
+}
+
+/** A payload in JSON: as a text, if it is one, and in base64. */
+export function shownPayload(bytes: Uint8Array): { payload: string | null; payloadBase64: string } {
+  const buffer = Buffer.from(bytes);
+  const payload = isUtf8(buffer) ? buffer.toString() : null;
+  return { payload, payloadBase64: buffer.toString("base64") };
 }

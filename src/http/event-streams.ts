@@ -36,9 +36,8 @@ export class EventStreams {
   readonly #limits: HttpLimits;
   /** At most `limits.streams`. */
   readonly #streams = new Set<Stream>();
-  #cut = 0;
-  /** Streams that the pass that is under way has still to write to. */
-  #pass: Stream[] = [];
+  /** Streams that were cut off, since the start. */
+  cut = 0;
   #isPassing = false;
   #heartbeat: NodeJS.Timeout | undefined;
 
@@ -49,11 +48,6 @@ export class EventStreams {
 
   get size(): number {
     return this.#streams.size;
-  }
-
-  /** Streams that were cut off, since the start. */
-  get cut(): number {
-    return this.#cut;
   }
 
   /** Takes the response over. Throws {@link Refusal}. */
@@ -98,16 +92,13 @@ export class EventStreams {
     }
   }
 
-  #step(): void {
-    if (this.#pass.length === 0) this.#pass = [...this.#streams];
-    for (const stream of this.#pass.splice(-streamsPerTurn)) this.#write(stream);
-    if (this.#pass.length === 0) {
-      this.#isPassing = false;
-      // What came while the pass was under way.
-      if (![...this.#streams].some((stream) => this.#isBehind(stream))) return;
-      this.#isPassing = true;
-    }
-    setImmediate(() => this.#step());
+  /** `rest`: the streams that this pass has still to write to. */
+  #step(rest = [...this.#streams]): void {
+    for (const stream of rest.splice(-streamsPerTurn)) this.#write(stream);
+    this.#isPassing = rest.length > 0;
+    if (this.#isPassing) setImmediate(() => this.#step(rest));
+    // Events may have come while the pass was under way.
+    else if ([...this.#streams].some((stream) => this.#isBehind(stream))) this.wake();
   }
 
   #write(stream: Stream): void {
@@ -139,7 +130,7 @@ export class EventStreams {
 
   #cutOff(stream: Stream): void {
     if (stream.response.destroyed) return;
-    this.#cut += 1;
+    this.cut += 1;
     stream.response.destroy();
   }
 

@@ -1,12 +1,9 @@
-import { createHash, timingSafeEqual } from "node:crypto";
 import { readFileSync } from "node:fs";
-import type { IncomingHttpHeaders, IncomingMessage } from "node:http";
+import type { IncomingHttpHeaders } from "node:http";
 import { isIP, type Socket } from "node:net";
 import { hostname } from "node:os";
-import type { MiddlewareHandler } from "hono";
-import { canonicalIp } from "../base/address.js";
-import type { HttpEnv } from "./exchange.js";
-import type { HttpHost } from "./host.js";
+import { clientIp, tokenCheck } from "../rpc/listener.js";
+import type { Exchange } from "./exchange.js";
 import { Refusal } from "./refusal.js";
 
 /** What counts of a request. */
@@ -20,45 +17,36 @@ interface Called {
  * requests of other origins. Nothing allows these to read what they get (no CORS), but an event stream would be
  * held open.
  */
-export function refuseStrangers({ names }: Pick<HttpHost, "names">): MiddlewareHandler<HttpEnv> {
-  return async (c, next) => {
-    const { connection, incoming } = c.env;
-    if (!connection.isTrusted && !isCalledRightly(incoming, names)) {
-      throw new Refusal(
-        403,
-        "the name in the Host header is not one of this machine",
-        "Use localhost or the address itself, or allow the name by http_hosts; a proxy in front has to send such a Host header.",
-      );
-    }
-    const { "sec-fetch-mode": mode, "sec-fetch-site": site } = incoming.headers;
-    if (site === "cross-site" && mode !== "navigate") {
-      throw new Refusal(403, "pages of other sites are told nothing");
-    }
-    await next();
-  };
+export function refuseStrangers({ connection, incoming, site }: Exchange): void {
+  if (!connection.isTrusted && !isCalledRightly(incoming, site.host.names)) {
+    throw new Refusal(
+      403,
+      "the name in the Host header is not one of this machine",
+      "Use localhost or the address itself, or allow the name by http_hosts; a proxy in front has to send such a Host header.",
+    );
+  }
+  const { "sec-fetch-mode": mode, "sec-fetch-site": origin } = incoming.headers;
+  if (origin === "cross-site" && mode !== "navigate") {
+    throw new Refusal(403, "pages of other sites are told nothing");
+  }
 }
 
-/** Lets through who may change something, and writes down that they do. An empty `token` is none. */
-export function requireToken({
-  log,
-  token,
-}: Pick<HttpHost, "log" | "token">): MiddlewareHandler<HttpEnv> {
-  const isToken = token === "" ? undefined : tokenCheck(token);
-  return async (c, next) => {
-    const { connection, incoming } = c.env;
-    if (!connection.isTrusted) checkToken(incoming, isToken);
-    const { remoteAddress = "" } = incoming.socket;
-    const address = canonicalIp(remoteAddress) ?? remoteAddress;
-    const client = connection.isTrusted ? "unix socket" : address;
-    log.info({ client, path: c.req.path }, "http client changes something");
-    await next();
-  };
+export function refuseWhileUnsent({ site }: Exchange): void {
+  let bytes = 0;
+  for (const { unsentBytes } of site.connections.values()) bytes += unsentBytes;
+  if (bytes <= site.limits.unsentBytes) return;
+  throw new Refusal(503, "clients have not taken what was sent to them", "Try again in a while.");
 }
 
-function checkToken(
-  { headers: { authorization = "" } }: IncomingMessage,
-  isToken: ((text: string) => boolean) | undefined,
-): void {
+/** Lets a client through that may change something at `path`, and logs that it does. */
+export function requireToken({ connection, incoming, site }: Exchange, path: string): void {
+  if (!connection.isTrusted) checkToken(incoming.headers, site.host.token);
+  const client = connection.isTrusted ? "unix socket" : clientIp(incoming.socket);
+  site.host.log.info({ client, path }, "http client changes something");
+}
+
+function checkToken({ authorization = "" }: IncomingHttpHeaders, token: string): void {
+  const isToken = tokenCheck(token);
   if (isToken === undefined) {
     throw new Refusal(
       403,
@@ -77,13 +65,6 @@ function checkToken(
   if (!isToken(sent)) {
     throw new Refusal(401, "the token is not that of this agent", "Compare it with http_token.");
   }
-}
-
-/** Compares digests, so that the time it takes tells nothing about the token. */
-function tokenCheck(token: string): (text: string) => boolean {
-  const digest = (text: string): Buffer => createHash("sha256").update(text).digest();
-  const right = digest(token);
-  return (text) => timingSafeEqual(digest(text), right);
 }
 
 /**
@@ -139,9 +120,6 @@ function searchDomains(): readonly string[] {
   } catch {
     return [];
   }
-  const lines = Array.from(
-    text.matchAll(/^(?:search|domain)\s+(.*)$/gm),
-    ([, names = ""]) => names,
-  );
-  return lines.flatMap((names) => names.toLowerCase().match(/[^\s.][^\s]*[^\s.]/g) ?? []);
+  const lines = [...text.matchAll(/^(?:search|domain)\s+(.*)$/gm)];
+  return lines.flatMap(([, names = ""]) => names.toLowerCase().match(/[^\s.][^\s]*[^\s.]/g) ?? []);
 }

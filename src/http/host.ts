@@ -1,62 +1,44 @@
 import type { Log } from "../base/log.js";
-import { type Millis, seconds } from "../base/units.js";
+import { seconds } from "../base/units.js";
 import type { LbStatus } from "../lb/report/status.js";
 import type { Entry } from "../observe/chronicle.js";
 import type { MemberInfo } from "../observe/member-info.js";
 import type { RpcApi, RpcMember, Unsubscribe } from "../rpc/api.js";
 
 /** How much clients may have of the agent. */
-export interface HttpLimits {
+export const httpLimits = (connections: number) => ({
   /** Open at one address at the same time; then idle ones make way, and without any further ones are closed. */
-  readonly connections: number;
-  /** Event streams at the same time, at all addresses. */
-  readonly streams: number;
-  readonly headerBytes: number;
-  readonly bodyBytes: number;
-  /** Until the headers, and then the whole request, are there. */
-  readonly headersTimeout: Millis;
-  readonly requestTimeout: Millis;
-  /** A connection on which nothing happens, or whose client takes nothing. */
-  readonly idleTimeout: Millis;
-  /** Between two requests. */
-  readonly keepAliveTimeout: Millis;
-  /** Requests that a client sends before it has the answer to the first. */
-  readonly pipelined: number;
-  /** Requests that wait for their turn. */
-  readonly waiting: number;
-  /** Answers that clients have not taken yet, all together. */
-  readonly unsentBytes: number;
-  /** Queries that were asked over HTTP and are not over. */
-  readonly queries: number;
-  /** What is kept of the past for event streams that come back. */
-  readonly eventBytes: number;
-  /** Between two comments on an event stream that has nothing to say. */
-  readonly heartbeat: Millis;
-  /** How long the reader of an event stream may take nothing. */
-  readonly stallTimeout: Millis;
-  /** How long requests that are under way are waited for when the server ends. */
-  readonly closeTimeout: Millis;
-}
-
-export const httpLimits = (connections: number): HttpLimits => ({
   connections,
-  // As many more clients can always ask something.
+  /** Event streams at the same time, at all addresses; they leave a sixth of the places to other requests. */
   streams: Math.ceil((connections * 5) / 6),
   headerBytes: 16_384,
   bodyBytes: 65_536,
+  /** Until the headers, and then the whole request, are there. */
   headersTimeout: seconds(10),
   requestTimeout: seconds(20),
+  /** A connection on which nothing happens, or whose client takes nothing. */
   idleTimeout: seconds(60),
+  /** Between two requests. */
   keepAliveTimeout: seconds(15),
+  /** Requests that a client sends before it has the answer to the first. */
   pipelined: 16,
+  /** Requests that wait for their turn. */
   waiting: 1_024,
+  /** Answers that clients have not taken yet, all together. */
   unsentBytes: 32 * 1_048_576,
+  /** Queries that were asked over HTTP and are not over. */
   queries: 64,
+  /** What is kept of the past for event streams that come back. */
   eventBytes: 1_048_576,
+  /** Between two comments on an event stream that has nothing to say. */
   heartbeat: seconds(15),
+  /** How long the reader of an event stream may take nothing. */
   stallTimeout: seconds(30),
+  /** How long requests that are under way are waited for when the server ends. */
   closeTimeout: seconds(1),
 });
+
+export type HttpLimits = Readonly<ReturnType<typeof httpLimits>>;
 
 /** All that the HTTP server asks of the agent. */
 export interface HttpHost {
@@ -77,16 +59,11 @@ export interface HttpHost {
   lbStatus(): LbStatus | undefined;
   /** Carries an order out, which is a text of JSON; says in one line what was done. Throws OperatorError. */
   lbOrder(order: string): string;
-  metrics(): Promise<MetricsText>;
+  metrics(): Promise<{ readonly contentType: string; readonly text: string }>;
 }
 
 export interface AgentReadiness {
   readonly joined: boolean;
   readonly settled: boolean;
   readonly leaving: boolean;
-}
-
-interface MetricsText {
-  readonly contentType: string;
-  readonly text: string;
 }

@@ -1,28 +1,25 @@
 import { createHash } from "node:crypto";
 import { readFileSync } from "node:fs";
-import type { HttpEndpoint } from "./exchange.js";
 import { Refusal } from "./refusal.js";
+import { get, missing } from "./route.js";
+import { response, text } from "./schema.js";
 
 /** In the bundle; beside the files of all commands. */
-export const bundledPage = new URL("../page/page.html", import.meta.url);
+const bundledPage = new URL("../page/page.html", import.meta.url);
 
-/**
- * The page, one file without anything to fetch. It is read anew for each visitor, who comes seldom, and
- * so it is in nobody's memory.
- */
-export function pageEndpoint(file: URL): HttpEndpoint {
-  return {
-    method: "GET",
-    path: "/",
-    answer: (c) => {
-      const html = read(file);
-      return c.body(html, 200, {
-        "content-type": "text/html; charset=utf-8",
-        "content-security-policy": policyOf(html),
-      });
-    },
-  };
-}
+/** The agent reads the file for each visitor: visitors come seldom, and so the page takes no memory. */
+export const pageRoute = get("/", "page", {
+  summary: "A page that shows all this, live",
+  gives: response("One file; nothing else is fetched but /v1.", text, "text/html"),
+  alsoGives: missing,
+  answer(c) {
+    const html = read(c.env.site.page ?? bundledPage);
+    return c.body(html, 200, {
+      "content-type": "text/html; charset=utf-8",
+      "content-security-policy": policyOf(html),
+    });
+  },
+});
 
 function read(file: URL): string {
   try {
@@ -39,7 +36,7 @@ function read(file: URL): string {
 function policyOf(html: string): string {
   const hashes = (tag: string): string =>
     [...html.matchAll(new RegExp(`<${tag}(?:\\s[^>]*)?>([\\s\\S]*?)</${tag}>`, "g"))]
-      .map(([, text = ""]) => `'sha256-${createHash("sha256").update(text).digest("base64")}'`)
+      .map(([, source = ""]) => `'sha256-${createHash("sha256").update(source).digest("base64")}'`)
       .join(" ") || "'none'";
   return [
     "default-src 'none'",

@@ -1,81 +1,164 @@
-import { lateModule } from "../base/late-module.js";
+import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
 import { programOf } from "../base/shell-words.js";
+import type { LbStatus } from "../lb/report/status.js";
 import type { HandlerState } from "../observe/handler-run.js";
 import type { TopicName, Topics } from "../observe/topics.js";
-import { timed } from "./event-feed.js";
-import { type HttpContext, type HttpEndpoint, json, Parameters, textual } from "./exchange.js";
-import type { HttpHost } from "./host.js";
+import { type Resumption, timed } from "./event-log.js";
+import { streamHeaders } from "./event-streams.js";
+import { type HttpContext, json, textual } from "./exchange.js";
+import { parameter, readParameters } from "./inputs.js";
 import { Refusal } from "./refusal.js";
+import { get, missing, type Route } from "./route.js";
+import { flag, list, record, ref, response, text } from "./schema.js";
 
-/** What clients can read: nothing of it changes anything. */
-export function readingEndpoints(host: HttpHost): readonly HttpEndpoint[] {
-  const ask = askOf(host);
-  const get = (path: string, answer: HttpEndpoint["answer"]): HttpEndpoint => ({
-    method: "GET",
-    path,
-    answer,
-  });
-  return [
-    get("/v1/members", async (c) => {
-      const given = new Parameters(c, ["name", "status", "tag"], "tag");
-      const filter = known({ name: given.text("name"), status: given.text("status") });
-      const { members } = await ask("members", { ...filter, tags: given.pairs("tag") });
+const within = parameter.count("Milliseconds before now.");
+
+/** What clients can read without a token. */
+export const readingRoutes: readonly Route[] = [
+  get("/v1/members", "members", {
+    summary: "The members, sorted by name",
+    parameters: {
+      name: parameter.text("Regular expression that the whole name has to match."),
+      status: parameter.text("Regular expression for the status."),
+      tag: parameter.pairs("KEY=EXPRESSION; may be given more than once."),
+    },
+    gives: response("All that pass the filters.", list(ref("MemberInfo"))),
+    async answer(c, { tag: tags = {}, ...filter }) {
+      const { members } = await ask(c, "members", { ...filter, tags });
       return json(c, members);
-    }),
-    get("/v1/self", async (c) => {
-      none(c);
-      return json(c, await ask("self", {}));
-    }),
-    get("/v1/resolve", async (c) => {
-      const given = new Parameters(c, ["name"]);
-      return json(c, await ask("resolve", { name: given.text("name") ?? "" }));
-    }),
-    get("/v1/chronicle", async (c) => {
-      const given = new Parameters(c, ["node", "within", "after"]);
-      const filter = known({ node: given.text("node"), within: given.integer("within") });
-      const after = given.integer("after") ?? 0;
-      const { entries } = await ask("chronicle", filter);
+    },
+  }),
+  get("/v1/self", "self", {
+    summary: "This agent",
+    parameters: {},
+    gives: response("How it does.", ref("SelfInfo")),
+    answer: async (c) => json(c, await ask(c, "self", {})),
+  }),
+  get("/v1/resolve", "resolve", {
+    summary: "What DNS answers of a name, and why",
+    parameters: {
+      name: parameter.text("Such as web, _web._tcp or db1.node; the domain may be missing."),
+    },
+    gives: response("Whether or not the agent answers DNS.", ref("Resolution")),
+    answer: async (c, { name = "" }) => json(c, await ask(c, "resolve", { name })),
+  }),
+  get("/v1/events", "events", {
+    summary: "What happens, as it happens (server-sent events)",
+    parameters: {
+      since: parameter.text(
+        "Begin after the event with this id, or with what happened at this time (ISO 8601) or later; a `reset` comes first if not all of that is kept.",
+      ),
+    },
+    headers: {
+      "Last-Event-ID": "The id of the last event that was got; browsers send it by themselves.",
+    },
+    gives: response(
+      "Events `member`, `user`, `query`, `suspicion`, `handler`, `balancer`, `deed` (all other entries of the chronicle) and `reset`, with an object of JSON as data; comments while nothing happens. A reader that comes back with Last-Event-ID gets what it missed, as far as that is kept.",
+      ref("Event"),
+      "text/event-stream",
+    ),
+    answer(c, { since }) {
+      const begin = resumptionOf(c, since);
+      if (c.req.method === "HEAD") return c.body(null, 200, streamHeaders);
+      c.env.site.streams.open(c.env.outgoing, begin);
+      return RESPONSE_ALREADY_SENT;
+    },
+  }),
+  get("/v1/chronicle", "chronicle", {
+    summary: "What this agent saw and did, oldest first",
+    parameters: {
+      node: parameter.text("Only what is about this member, or may be."),
+      within,
+      after: parameter.count("Only entries after this one, by `seq`."),
+    },
+    gives: response("As far as it is kept.", record({ entries: list(ref("Entry")) })),
+    async answer(c, { after = 0, ...filter }) {
+      const { entries } = await ask(c, "chronicle", filter);
       return json(c, { entries: entries.filter(({ seq }) => seq > after).map(timed) });
-    }),
-    get("/v1/handlers", async (c) => {
-      none(c);
-      const { handlers, journal } = await ask("handlers", {});
-      return json(c, { handlers: handlers.map(toldHandler), journal });
-    }),
-    get("/v1/handlers/log", async (c) => {
-      const given = new Parameters(c, ["script", "node", "within", "limit"]);
-      const texts = { script: given.text("script"), node: given.text("node") };
-      const numbers = { within: given.integer("within"), limit: given.integer("limit") };
-      const { runs } = await ask("handlers-log", known({ ...texts, ...numbers }));
+    },
+  }),
+  get("/v1/lb", "lb", {
+    summary: "What the load balancers should serve, and what they serve",
+    gives: response("As in `status.json`.", ref("LbStatus")),
+    alsoGives: missing,
+    answer(c) {
+      // It refuses parameters, though the published document lists no 400 for it.
+      readParameters(c, {});
+      return json(c, requireBalancer(c));
+    },
+  }),
+  get("/v1/handlers", "handlers", {
+    summary: "How the event handlers fare",
+    parameters: {},
+    gives: response("In the order of the configuration.", ref("Handlers")),
+    async answer(c) {
+      const { handlers, journal } = await ask(c, "handlers", {});
+      return json(c, { handlers: handlers.map(withPrograms), journal });
+    },
+  }),
+  get("/v1/handlers/log", "handlersLog", {
+    summary: "Runs of event handlers on record, oldest first",
+    parameters: {
+      script: parameter.text("Only of this one."),
+      node: parameter.text("Only those that were told of this member, or may have been."),
+      within,
+      limit: parameter.count("The last so many of those."),
+    },
+    gives: response("Those that are meant.", record({ runs: list(ref("HandlerRun")) })),
+    async answer(c, filter) {
+      const { runs } = await ask(c, "handlers-log", filter);
       return json(c, { runs: runs.map(withProgram) });
-    }),
-    get("/v1/lb", (c) => {
-      none(c);
-      return json(c, host.lbStatus() ?? refuseWithoutBalancer());
-    }),
-    get("/healthz", (c) => json(c, { ok: true })),
-    get("/readyz", (c) => {
-      const { joined, leaving, settled } = host.readiness();
+    },
+  }),
+  get("/healthz", "healthz", {
+    summary: "Whether the agent runs",
+    gives: response("It does.", record({ ok: { ...flag, const: true } })),
+    answer: (c) => json(c, { ok: true }),
+  }),
+  get("/readyz", "readyz", {
+    summary:
+      "Whether the agent is a member that has joined, sees a settled cluster, and is not leaving",
+    gives: response("It is.", ref("Readiness")),
+    alsoGives: { 503: response("It is not, or not yet.", ref("Readiness")) },
+    answer(c) {
+      const { joined, leaving, settled } = c.env.site.host.readiness();
       const ready = joined && settled && !leaving;
       return json(c, { ready, joined, settled, leaving }, ready ? 200 : 503);
-    }),
-    get("/metrics", async (c) => {
-      const { contentType, text } = await host.metrics();
-      return textual(c, text, contentType);
-    }),
-    get("/v1/openapi.json", async (c) => {
-      const { openapi } = await lateModule(() => import("./openapi.js"));
-      return json(c, openapi);
-    }),
-  ];
+    },
+  }),
+  get("/metrics", "metrics", {
+    summary: "Numbers for Prometheus",
+    gives: response("Its text format.", text, "text/plain"),
+    async answer(c) {
+      const metrics = await c.env.site.host.metrics();
+      return textual(c, metrics.text, metrics.contentType, 200);
+    },
+  }),
+];
+
+/** The agent takes topics by name, without their types. */
+export function ask<Name extends TopicName>(
+  c: HttpContext,
+  topic: Name,
+  what: Topics[Name]["ask"],
+) {
+  return c.env.site.host.api.ask(topic, what) as Promise<Topics[Name]["answer"]>;
+}
+
+/** Throws {@link Refusal} if the agent keeps no balancer. */
+export function requireBalancer(c: HttpContext): LbStatus {
+  const status = c.env.site.host.lbStatus();
+  if (status !== undefined) return status;
+  const hint = "Configure one with -lb or load_balancer.";
+  throw new Refusal(404, "this agent keeps no load balancer", hint);
 }
 
 /** Readers need no token, and the rest of a command line may hold secrets. */
-export function withProgram<Told extends { readonly script: string }>(told: Told): Told {
-  return { ...told, script: programOf(told.script) };
+export function withProgram<Run extends { readonly script: string }>(run: Run): Run {
+  return { ...run, script: programOf(run.script) };
 }
 
-function toldHandler(handler: HandlerState): HandlerState {
+function withPrograms(handler: HandlerState): HandlerState {
   const { lastRun, running } = handler;
   return {
     ...withProgram(handler),
@@ -84,34 +167,21 @@ function toldHandler(handler: HandlerState): HandlerState {
   };
 }
 
-/** Throws {@link Refusal}. */
-export function refuseWithoutBalancer(): never {
-  throw new Refusal(
-    404,
-    "this agent keeps no load balancer",
-    "Configure one with -lb or load_balancer.",
-  );
+/** A browser that comes back says where it was; other clients may say that, or a time, in `since`. */
+function resumptionOf(c: HttpContext, since: string | undefined): Resumption {
+  const { events } = c.env.site;
+  const last = c.env.incoming.headers["last-event-id"];
+  if (typeof last === "string" && last !== "") {
+    // An id that we cannot read comes from another server.
+    return events.after(last) ?? { seq: events.next, reset: { why: "restarted" } };
+  }
+  if (since === undefined) return { seq: events.next, reset: undefined };
+  return events.after(since) ?? events.since(timeOf(since));
 }
 
-type Ask = <Name extends TopicName>(
-  topic: Name,
-  ask: Topics[Name]["ask"],
-) => Promise<Topics[Name]["answer"]>;
-
-/** Each topic's answer has its own type; what comes by name has none. */
-export function askOf({ api }: Pick<HttpHost, "api">): Ask {
-  return (topic, ask) => api.ask(topic, ask) as Promise<Topics[typeof topic]["answer"]>;
-}
-
-/** For what takes no parameters. */
-function none(c: HttpContext): void {
-  new Parameters(c, []);
-}
-
-type Known<T> = { readonly [Key in keyof T]?: Exclude<T[Key], undefined> };
-
-/** Without what is not given. */
-function known<T extends object>(values: T): Known<T> {
-  const entries = Object.entries(values).filter(([, value]) => value !== undefined);
-  return Object.fromEntries(entries) as Known<T>;
+function timeOf(text: string): string {
+  const time = /^\d{4}-\d\d-\d\d/.test(text) ? Date.parse(text) : Number.NaN;
+  if (!Number.isNaN(time)) return new Date(time).toISOString();
+  const hint = "As in since=2026-01-31T12:00:00Z.";
+  throw new Refusal(400, "since has to be the id of an event, or a time", hint);
 }

@@ -1,16 +1,4 @@
-/** Every answer that is not what was asked for. */
-export interface ErrorBody {
-  readonly error: {
-    /** For programs: one of {@link codes}. */
-    readonly code: string;
-    /** What is wrong, one sentence for people. */
-    readonly message: string;
-    /** What to do about it. */
-    readonly hint?: string;
-  };
-}
-
-const codes = {
+export const refusalCodes = {
   400: "bad_request",
   401: "unauthorized",
   403: "forbidden",
@@ -24,23 +12,19 @@ const codes = {
   503: "unavailable",
 } as const;
 
-export type RefusalStatus = keyof typeof codes;
+type RefusalStatus = keyof typeof refusalCodes;
 
-/** The client's to mend, mostly: an answer instead of what was asked for. */
+/** An answer instead of what the client asked for; mostly the client has to act. */
 export class Refusal extends Error {
   override readonly name = "Refusal";
   readonly status: RefusalStatus;
-  readonly hint: string | undefined;
+  /** To be sent as JSON. */
+  readonly body: object;
 
+  /** `message` says what is wrong, `hint` what to do about it. */
   constructor(status: RefusalStatus, message: string, hint?: string) {
     super(message);
     this.status = status;
-    this.hint = hint;
-  }
-
-  get body(): ErrorBody {
-    const { hint, message, status } = this;
-    const error = { code: codes[status], message };
-    return { error: hint === undefined ? error : { ...error, hint } };
+    this.body = { error: { code: refusalCodes[status], message, hint } };
   }
 }

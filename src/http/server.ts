@@ -6,22 +6,19 @@ import {
   type ServerResponse,
   STATUS_CODES,
 } from "node:http";
-import type { Socket } from "node:net";
-import { connect } from "node:net";
+import { connect, type Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import { isMainThread } from "node:worker_threads";
 import { formatHostPort } from "../base/address.js";
 import { OperatorError, reasonOf } from "../base/errors.js";
 import { lateModule } from "../base/late-module.js";
 import { Places } from "../base/places.js";
-import { systemFault } from "../base/system-texts.js";
-import type { AnswerRequest, AppParts } from "./app.js";
-import { HttpConnection, type Unsent } from "./connection.js";
-import { feedEvents } from "./event-feed.js";
+import { bind } from "../rpc/listener.js";
+import type { openApp } from "./app.js";
 import { EventLog } from "./event-log.js";
 import { EventStreams } from "./event-streams.js";
-import type { HttpHost } from "./host.js";
-import { type HttpLimits, httpLimits } from "./host.js";
+import type { Exchange, Site } from "./exchange.js";
+import { type HttpHost, type HttpLimits, httpLimits } from "./host.js";
 import { Refusal } from "./refusal.js";
 
 export type HttpAddress =
@@ -33,7 +30,7 @@ export interface HttpServerOptions {
   /** The file of the page, instead of that of the bundle. */
   readonly page?: URL;
   /** For tests: loads what answers requests. */
-  readonly load?: () => Promise<{ readonly openApp: (parts: AppParts) => AnswerRequest }>;
+  readonly load?: () => Promise<{ readonly openApp: typeof openApp }>;
 }
 
 /** For metrics. */
@@ -52,41 +49,38 @@ export interface HttpFigures {
  * machines none ever comes, and Hono with its adapter takes 4 MB.
  */
 export class HttpServer {
-  readonly #host: HttpHost;
-  readonly #limits: HttpLimits;
-  readonly #page: URL | undefined;
-  readonly #log: EventLog;
-  readonly #streams: EventStreams;
-  readonly #turns: Turns;
-  readonly #unsent: Unsent = { bytes: 0 };
+  readonly #site: Site;
+  /** Requests that wait for their turn; at most `limits.waiting`. */
+  readonly #waiting: Exchange[] = [];
   readonly #answers: Record<string, number> = {};
-  readonly #connections = new Map<Socket, HttpConnection>();
   readonly #servers: Server[] = [];
-  readonly #endFeed: () => void;
+  readonly #subscriptions: readonly (() => void)[];
   readonly #load: NonNullable<HttpServerOptions["load"]>;
-  #app: Promise<AnswerRequest> | undefined;
+  #app: Promise<ReturnType<typeof openApp>> | undefined;
 
   /** `connections`: as many may be open at each address. */
   constructor(host: HttpHost, connections: number, options: HttpServerOptions = {}) {
-    this.#host = host;
-    this.#limits = { ...httpLimits(connections), ...options.limits };
-    this.#page = options.page;
-    this.#load = options.load ?? (() => lateModule(() => import("./app.js")));
-    this.#log = new EventLog(this.#limits.eventBytes);
-    this.#streams = new EventStreams(this.#log, this.#limits);
-    this.#turns = new Turns(this.#limits.waiting);
-    this.#endFeed = feedEvents(host, this.#log, () => this.#streams.wake());
+    const { load = () => lateModule(() => import("./app.js")), page } = options;
+    const limits = { ...httpLimits(connections), ...options.limits };
+    const events: EventLog = new EventLog(limits.eventBytes, () => streams.wake());
+    const streams = new EventStreams(events, limits);
+    this.#site = { host, limits, events, streams, connections: new Map(), page, queries: 0 };
+    this.#load = load;
+    this.#subscriptions = [
+      host.api.subscribe("*", (record) => events.noteRecord(record, host)),
+      host.follow((entry) => events.noteEntry(entry)),
+    ];
   }
 
   get figures(): HttpFigures {
-    const { cut, size } = this.#streams;
-    const connections = this.#connections.size;
+    const { cut, size } = this.#site.streams;
+    const connections = this.#site.connections.size;
     return { connections, streams: size, streamsCut: cut, answers: { ...this.#answers } };
   }
 
   /** Resolves with the address as it is: the port may have been left open. Throws {@link OperatorError}. */
   async listen(address: HttpAddress): Promise<string> {
-    const limits = this.#limits;
+    const { host, limits } = this.#site;
     const server = createServer({
       maxHeaderSize: limits.headerBytes,
       headersTimeout: limits.headersTimeout,
@@ -102,10 +96,10 @@ export class HttpServer {
       places.hear(incoming.socket);
       this.#take(incoming, outgoing);
     });
-    server.on("clientError", (error, socket) => answerClientError(error, socket));
+    server.on("clientError", answerClientError);
     const where = await open(server, address);
     server.on("error", (error) => {
-      this.#host.log.error({ reason: reasonOf(error) }, "http client could not be accepted");
+      host.log.error({ reason: reasonOf(error) }, "http client could not be accepted");
     });
     this.#servers.push(server);
     return where;
@@ -113,29 +107,32 @@ export class HttpServer {
 
   /** Ends all event streams, and all else once it is answered or after a while. */
   async close(): Promise<void> {
-    this.#endFeed();
+    for (const end of this.#subscriptions) end();
     const closed = this.#servers.map(
       (server) => new Promise<void>((resolve) => server.close(() => resolve())),
     );
-    this.#streams.close();
+    this.#site.streams.close();
     for (const server of this.#servers) server.closeIdleConnections();
     const limit = setTimeout(() => {
       for (const server of this.#servers) server.closeAllConnections();
-    }, this.#limits.closeTimeout);
+    }, this.#site.limits.closeTimeout);
     await Promise.all(closed);
     clearTimeout(limit);
   }
 
   #placesFor(address: HttpAddress): Places<Socket> {
-    const { connections } = this.#limits;
+    const { connections } = this.#site.limits;
     return new Places({
       limit: connections,
-      mayGo: (socket) => this.#connections.get(socket)?.open === 0,
+      mayGo: (socket) => this.#site.connections.get(socket)?.open === 0,
       end: (socket) => socket.destroy(),
       full: () => {
         const at =
           address.kind === "unix" ? address.path : formatHostPort(address.host, address.port);
-        this.#host.log.warn({ at, connections }, "too many http clients, idle ones are closed");
+        this.#site.host.log.warn(
+          { at, connections },
+          "too many http clients, idle ones are closed",
+        );
       },
     });
   }
@@ -145,19 +142,19 @@ export class HttpServer {
       socket.destroy();
       return;
     }
-    this.#connections.set(socket, new HttpConnection(socket, isTrusted, this.#unsent));
+    this.#site.connections.set(socket, { isTrusted, open: 0, unsentBytes: 0 });
     socket.once("close", () => {
-      this.#connections.delete(socket);
+      this.#site.connections.delete(socket);
       places.leave(socket);
     });
   }
 
   #take(incoming: IncomingMessage, outgoing: ServerResponse): void {
     const { socket } = incoming;
-    const connection = this.#connections.get(socket);
+    const connection = this.#site.connections.get(socket);
     if (connection === undefined || socket.destroyed) return;
     connection.open += 1;
-    if (connection.open > this.#limits.pipelined) {
+    if (connection.open > this.#site.limits.pipelined) {
       socket.destroy();
       return;
     }
@@ -166,37 +163,31 @@ export class HttpServer {
       const first = `${String(outgoing.statusCode)[0]}xx`;
       this.#answers[first] = (this.#answers[first] ?? 0) + 1;
     });
-    const isTaken = this.#turns.take(() => void this.#answer(incoming, outgoing, connection));
-    if (!isTaken) socket.destroy();
+    if (this.#waiting.length >= this.#site.limits.waiting) {
+      socket.destroy();
+      return;
+    }
+    this.#waiting.push({ incoming, outgoing, connection, site: this.#site });
+    if (this.#waiting.length === 1) setImmediate(() => void this.#answerNext());
   }
 
-  async #answer(
-    incoming: IncomingMessage,
-    outgoing: ServerResponse,
-    connection: HttpConnection,
-  ): Promise<void> {
+  /** One in each turn of the event loop: however many requests come at once, the agent hears gossip between any two. */
+  async #answerNext(): Promise<void> {
+    const exchange = this.#waiting.shift();
+    if (exchange === undefined) return;
+    if (this.#waiting.length > 0) setImmediate(() => void this.#answerNext());
+    const { incoming, outgoing, site } = exchange;
     try {
-      this.#app ??= this.#loadApp();
+      this.#app ??= this.#load().then((loaded) => loaded.openApp(site));
       const answer = await this.#app;
-      if (!incoming.socket.destroyed) answer(incoming, outgoing, connection);
+      if (!incoming.socket.destroyed) answer(exchange);
     } catch (thrown) {
       this.#app = undefined;
       // The files were replaced, as by an upgrade, while the agent ran: its members need not suffer.
-      this.#host.log.error({ reason: reasonOf(thrown) }, "http request failed");
+      site.host.log.error({ reason: reasonOf(thrown) }, "http request failed");
       const { body, status } = new Refusal(500, "the agent failed to answer", "Restart it.");
       outgoing.writeHead(status, { "content-type": "application/json" }).end(JSON.stringify(body));
     }
-  }
-
-  async #loadApp(): Promise<AnswerRequest> {
-    const { openApp } = await this.#load();
-    return openApp({
-      host: this.#host,
-      limits: this.#limits,
-      log: this.#log,
-      streams: this.#streams,
-      page: this.#page,
-    });
   }
 }
 
@@ -205,28 +196,12 @@ async function open(server: Server, address: HttpAddress): Promise<string> {
   if (address.kind === "unix") {
     const { path } = address;
     await yieldStaleSocket(path);
-    await withPrivateUmask(() => listening(server, { path }, `unix ${path}`));
+    await withPrivateUmask(() => bind(server, { path }));
     chmodSync(path, 0o600);
     return `unix:${path}`;
   }
   const { host, port } = address;
-  await listening(server, { host, port }, `tcp ${formatHostPort(host, port)}`);
-  const bound = server.address();
-  const actual = typeof bound === "object" && bound !== null ? bound.port : port;
-  return formatHostPort(host, actual);
-}
-
-function listening(server: Server, where: object, name: string): Promise<void> {
-  return new Promise<void>((resolve, reject) => {
-    const refuse = (error: Error): void => {
-      reject(new OperatorError(`listen ${name}: bind: ${systemFault(error)}`, { cause: error }));
-    };
-    server.once("error", refuse);
-    server.listen(where, () => {
-      server.off("error", refuse);
-      resolve();
-    });
-  });
+  return formatHostPort(host, await bind(server, { host, port }));
 }
 
 /** What is no HTTP, too large, or too slow: answered in the form of all other refusals, if possible. */
@@ -257,39 +232,6 @@ function refusalOf(code: string | undefined): Refusal {
   }
 }
 
-/**
- * Starts one piece of work in each turn of the event loop: however many requests come in one packet,
- * gossip is heard between any two.
- */
-class Turns {
-  /** At most `limit`. */
-  readonly #waiting: (() => void)[] = [];
-  readonly #limit: number;
-
-  constructor(limit: number) {
-    this.#limit = limit;
-  }
-
-  /** False if too much waits already. */
-  take(work: () => void): boolean {
-    if (this.#waiting.length >= this.#limit) return false;
-    this.#waiting.push(work);
-    if (this.#waiting.length === 1) setImmediate(() => this.#next());
-    return true;
-  }
-
-  #next(): void {
-    const [work] = this.#waiting;
-    try {
-      work?.();
-    } finally {
-      this.#waiting.shift();
-      // What is set here runs in the next turn, after sockets were read.
-      if (this.#waiting.length > 0) setImmediate(() => this.#next());
-    }
-  }
-}
-
 /** Removes the socket of a process that ended without doing so. Throws {@link OperatorError} if it is in use. */
 async function yieldStaleSocket(path: string): Promise<void> {
   const found = lstatSync(path, { throwIfNoEntry: false });
@@ -304,8 +246,8 @@ async function yieldStaleSocket(path: string): Promise<void> {
 }
 
 /**
- * Runs what begins at once to listen, so that nobody else may connect even before rights could be set.
- * Other threads than the first cannot have that.
+ * `begin` has to listen at once. Then no other user can connect before the socket has its rights.
+ * Only the main thread can set the umask.
  */
 function withPrivateUmask<T>(begin: () => T): T {
   if (!isMainThread) return begin();

@@ -14,15 +14,18 @@ export type Deed =
   | Started
   | Leaving;
 
+export const memberEvents = [
+  "member-join",
+  "member-leave",
+  "member-failed",
+  "member-update",
+  "member-reap",
+] as const;
+
 /** The handlers and event streams were told of members. Of more than {@link maxNamed} only the count is kept. */
 export interface EventTold {
   readonly kind: "told";
-  readonly event:
-    | "member-join"
-    | "member-leave"
-    | "member-failed"
-    | "member-update"
-    | "member-reap";
+  readonly event: (typeof memberEvents)[number];
   readonly nodes: readonly string[];
   readonly count: number;
 }

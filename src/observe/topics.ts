@@ -77,10 +77,7 @@ export interface Topics {
   };
   /** What DNS says of a name; one outside of the members' domain is taken to be in it. */
   readonly resolve: { readonly ask: { readonly name: string }; readonly answer: Resolution };
-  readonly self: {
-    readonly ask: Record<never, never>;
-    readonly answer: SelfInfo;
-  };
+  readonly self: { readonly ask: Record<never, never>; readonly answer: SelfInfo };
   /** How the agent was set up. */
   readonly setup: { readonly ask: Record<never, never>; readonly answer: Setup };
   /** How the agent itself reaches a member just now. */
@@ -89,8 +86,47 @@ export interface Topics {
     /** null: it knows no such member. */
     readonly answer: { readonly reach: Reach | null };
   };
-  /** What the agent sees, in short: equal to that of all who see the same. */
+  /** What the agent sees, in short: equal on all agents that see the same. */
   readonly view: { readonly ask: object; readonly answer: DigestAnswer };
 }
 
 export type TopicName = keyof Topics;
+
+/** What `GET /v1/events` sends: the data of each event, by the event's name. Times are ISO 8601 in UTC. */
+export interface StreamEvents {
+  /** Members joined, left, failed, changed, or were forgotten; of more than fifty in several events. */
+  readonly member: {
+    readonly at: string;
+    /** `member-join`, `member-leave`, `member-failed`, `member-update`, `member-reap`. */
+    readonly event: string;
+    /** As they are now; those that are forgotten as they were, with nothing that was measured. */
+    readonly members: readonly MemberInfo[];
+  };
+  readonly user: {
+    readonly at: string;
+    readonly name: string;
+    readonly ltime: number;
+    readonly coalesce: boolean;
+    /** Null if it is no UTF-8. */
+    readonly payload: string | null;
+    readonly payloadBase64: string;
+  };
+  /** A member asked the cluster; the payload is only for the members that answer. */
+  readonly query: { readonly at: string; readonly name: string; readonly ltime: number };
+  /** A suspicion began, was confirmed, ended well, or was of ourselves. */
+  readonly suspicion: TimedEntry;
+  /** A run of a handler ended. */
+  readonly handler: TimedEntry;
+  /** A round of a load balancer ended. */
+  readonly balancer: TimedEntry;
+  /** Any other entry of the chronicle. */
+  readonly deed: TimedEntry;
+  /**
+   * The stream does not go on where it was told to: what was missed is to be asked for. `restarted`: by
+   * another run of the agent. `forgotten`: that is too long ago.
+   */
+  readonly reset: { readonly why: "restarted" | "forgotten" };
+}
+
+/** An entry of the chronicle as HTTP tells it, with its time in ISO 8601. */
+export type TimedEntry = Omit<Entry, "at"> & { readonly at: string };

@@ -1,6 +1,6 @@
 import type { LbStatus } from "../lb/report/status.js";
 import type { MemberInfo, SelfInfo } from "../observe/member-info.js";
-import type { StreamEvents, TimedEntry } from "../observe/stream-events.js";
+import type { StreamEvents, TimedEntry } from "../observe/topics.js";
 import type { Happening, Input } from "./state.js";
 
 type Tell = (input: Input) => void;

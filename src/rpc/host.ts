@@ -1,5 +1,5 @@
 import type { Log } from "../base/log.js";
-import { type Millis, seconds } from "../base/units.js";
+import { seconds } from "../base/units.js";
 import type { RpcApi } from "./api.js";
 
 /** What the sessions of a server have in common. */
@@ -23,35 +23,26 @@ export interface RpcCounters {
 }
 
 /** What one client, and all of them together, may take from an agent. */
-export interface RpcLimits {
+export const rpcLimits = {
   /** Then strangers make way, and without any further clients are turned away. Each holds at most about twice `requestBytes` of requests. */
-  readonly connections: number;
+  connections: 256,
   /** Longest header or body of a request. */
-  readonly requestBytes: number;
+  requestBytes: 256 * 1024,
   /**
    * How long a connection may take to shake hands and to authenticate, and a request that has begun to
    * be complete.
    */
-  readonly requestTimeout: Millis;
-  /** How long the last bytes to a client may take when a connection ends. */
-  readonly flushTimeout: Millis;
-  /** Records that wait for a slow client in each of its subscriptions; further ones are dropped. */
-  readonly queuedRecords: number;
-  /** Streams of one connection. */
-  readonly streams: number;
-  /** Queries of one connection that may still be answered; the oldest is forgotten first. */
-  readonly pendingQueries: number;
-  /** Queries that one connection has asked and that are not over. */
-  readonly runningQueries: number;
-}
-
-export const rpcLimits: RpcLimits = {
-  connections: 256,
-  requestBytes: 256 * 1024,
   requestTimeout: seconds(10),
+  /** How long the last bytes to a client may take when a connection ends. */
   flushTimeout: seconds(1),
+  /** Records that wait for a slow client in each of its subscriptions; further ones are dropped. */
   queuedRecords: 512,
+  /** Streams of one connection. */
   streams: 64,
+  /** Queries of one connection that may still be answered; the oldest is forgotten first. */
   pendingQueries: 1024,
+  /** Queries that one connection has asked and that are not over. */
   runningQueries: 256,
 };
+
+export type RpcLimits = Readonly<typeof rpcLimits>;

@@ -1,7 +1,8 @@
-import { openapi } from "../../src/http/openapi.js";
+import { routes } from "../../src/http/app.js";
+import { openapiOf } from "../../src/http/openapi.js";
 import { type Schema, schemaFaults } from "../support/json-schema.js";
 
-export { openapi };
+export const openapi = openapiOf(routes);
 
 interface Operation {
   readonly responses: Readonly<

@@ -1,8 +1,5 @@
 import { expect, test } from "vitest";
-import { endpointsOf } from "../../src/http/app.js";
-import { EventLog } from "../../src/http/event-log.js";
-import { EventStreams } from "../../src/http/event-streams.js";
-import { httpLimits } from "../../src/http/host.js";
+import { routes } from "../../src/http/app.js";
 import type { Deed } from "../../src/observe/deed.js";
 import { member } from "../rpc/scripted-api.js";
 import type { Schema } from "../support/json-schema.js";
@@ -103,11 +100,7 @@ test("every documented answer is asked for above", () => {
 });
 
 test("what is documented is what is served", () => {
-  const log = new EventLog(1_000);
-  const limits = httpLimits(12);
-  const parts = { host: new ScriptedHost(), limits, log, page: undefined };
-  const streams = new EventStreams(log, limits);
-  const served = endpointsOf({ ...parts, streams }).map(({ method, path }) => `${method} ${path}`);
+  const served = routes.map(({ method, path }) => `${method} ${path}`);
   const documented = Object.entries(paths).flatMap(([path, operations]) =>
     Object.keys(operations).map((method) => `${method.toUpperCase()} ${path}`),
   );

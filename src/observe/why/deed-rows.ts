@@ -1,5 +1,5 @@
 import { counted } from "../../base/phrases.js";
-import type { Deed, DeedOf } from "../deed.js";
+import { type Deed, type DeedOf, memberEvents } from "../deed.js";
 import { longestAge } from "./account.js";
 import type { Row } from "./timeline.js";
 import type { Words } from "./verdict.js";
@@ -146,11 +146,7 @@ const rows: { readonly [K in Deed["kind"]]: Telling<DeedOf<K>> } = {
     },
   },
   told: {
-    fields: {
-      event: oneOf("member-join", "member-leave", "member-failed", "member-update", "member-reap"),
-      nodes: names,
-      count,
-    },
+    fields: { event: oneOf(...memberEvents), nodes: names, count },
     say: (deed) => `tells handlers and streams: ${deed.event}${sayCount(deed.count)}`,
   },
   handler: {
@@ -194,6 +190,8 @@ const rows: { readonly [K in Deed["kind"]]: Telling<DeedOf<K>> } = {
     say: ({ node }, words) => `${words.name(node)} begins to leave`,
   },
 };
+
+export const deedKinds = Object.keys(rows);
 
 /** Undefined if it is no deed, or one of a later version that we do not know. */
 export function readDeed(value: Readonly<Record<string, unknown>>): Deed | undefined {

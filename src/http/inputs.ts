@@ -1,0 +1,147 @@
+import { isUtf8 } from "node:buffer";
+import { isCount, isObject, parseJson, present } from "../base/json-object.js";
+import type { HttpContext } from "./exchange.js";
+import { Refusal } from "./refusal.js";
+import { flag, integer, list, pairs, type Schema, said, text } from "./schema.js";
+
+/** A parameter or a field of a body: what the document says of it, and how the server reads it. */
+export interface Input<Sent, Value> {
+  readonly schema: Schema;
+  readonly isRequired?: boolean;
+  /** Throws {@link Refusal}. */
+  read(sent: Sent, key: string): Value;
+}
+
+/** It reads all values that stand behind the question mark with its key. */
+type Parameter<Value> = Input<readonly string[], Value>;
+export type ParameterTable<Values> = { readonly [Key in keyof Values]: Parameter<Values[Key]> };
+
+/** It reads undefined for null as well. */
+type Field<Value> = Input<unknown, Value>;
+export type FieldTable<Values> = { readonly [Key in keyof Values]: Field<Values[Key]> };
+
+export const parameter = {
+  text: (about: string): Parameter<string> => ({
+    schema: said(about, text),
+    read: ([sent = ""]) => sent,
+  }),
+  count: (about: string): Parameter<number> => ({
+    schema: said(about, { ...integer, minimum: 0 }),
+    read([sent = ""], key) {
+      if (/^\d{1,16}$/.test(sent) && isCount(Number(sent))) return Number(sent);
+      throw wrong(key, `a whole number from 0 to ${Number.MAX_SAFE_INTEGER}`);
+    },
+  }),
+  pairs: (about: string): Parameter<Readonly<Record<string, string>>> => ({
+    schema: said(about, list(text)),
+    read: (sent, key) => Object.fromEntries(sent.map((pair) => splitPair(pair, key))),
+  }),
+};
+
+export const field = {
+  name: (): Field<string> => ({
+    schema: text,
+    isRequired: true,
+    read(sent = "", key) {
+      if (isText(sent) && sent !== "") return sent;
+      throw wrong(key, sent === "" ? "a text that is not empty" : "a text");
+    },
+  }),
+  text: (about?: string) => optional(said(about, text), "a text", isText),
+  flag: (about?: string) => optional(said(about, flag), "true or false", isFlag),
+  texts: (about: string) => optional(said(about, list(text)), "a list of texts", isTexts),
+  pairs: (about: string) => optional(said(about, pairs), "an object of texts", isPairs),
+  count(bounds: { readonly minimum: number; readonly maximum?: number }, about?: string) {
+    const { minimum, maximum = Number.MAX_SAFE_INTEGER } = bounds;
+    return optional(
+      said(about, { ...integer, ...bounds }),
+      `a whole number from ${minimum} to ${maximum}`,
+      (sent): sent is number => isCount(sent) && sent >= minimum && sent <= maximum,
+    );
+  },
+};
+
+export function byDefault<Value>(
+  value: Value,
+  { read, schema }: Field<Value | undefined>,
+): Field<Value> {
+  return { schema: { ...schema, default: value }, read: (sent, key) => read(sent, key) ?? value };
+}
+
+/** The parameters that are given. Refuses unknown ones, and takes only lists more than once. */
+export function readParameters<Values>(
+  c: HttpContext,
+  table: ParameterTable<Values>,
+): Partial<Values> {
+  const given = new Map(Object.entries(c.req.queries()));
+  const known = Object.keys(table) as (keyof Values & string)[];
+  for (const [name, sent] of given) {
+    const key = known.find((one) => one === name);
+    if (key === undefined) throw new Refusal(400, "a parameter is not known", hintAt(known));
+    if (sent.length > 1 && table[key].schema.type !== "array") {
+      throw new Refusal(400, `${key} is given more than once`);
+    }
+  }
+  const values: Partial<Values> = {};
+  for (const key of known) {
+    const sent = given.get(key);
+    if (sent !== undefined) values[key] = table[key].read(sent, key);
+  }
+  return values;
+}
+
+/** Refuses a body with unknown fields; the function that it gives reads one field. */
+export async function readBody<Values>(
+  c: HttpContext,
+  table: FieldTable<Values>,
+): Promise<<Key extends keyof Values & string>(key: Key) => Values[Key]> {
+  const body = parseJson(await readText(c));
+  if (body === undefined) throw new Refusal(400, "the body is no JSON");
+  if (!isObject(body)) throw wrong("the body", "an object of JSON");
+  if (Object.keys(body).some((key) => !Object.hasOwn(table, key))) {
+    throw new Refusal(400, "the body has a field that is not known", hintAt(Object.keys(table)));
+  }
+  return (key) => table[key].read(present(body, key), key);
+}
+
+export async function readText(c: HttpContext): Promise<string> {
+  const type = c.env.incoming.headers["content-type"] ?? "";
+  if (!/^application\/json *(?:;|$)/i.test(type)) {
+    throw new Refusal(415, "the body has to be JSON", "Send Content-Type: application/json.");
+  }
+  const bytes = Buffer.from(await c.req.arrayBuffer());
+  if (!isUtf8(bytes)) throw new Refusal(400, "the body is no UTF-8");
+  return bytes.toString();
+}
+
+function optional<Value>(
+  schema: Schema,
+  what: string,
+  fits: (sent: unknown) => sent is Value,
+): Field<Value | undefined> {
+  const read = (sent: unknown, key: string): Value | undefined => {
+    if (sent === undefined || fits(sent)) return sent;
+    throw wrong(key, what);
+  };
+  return { schema, read };
+}
+
+const isText = (sent: unknown) => typeof sent === "string";
+const isFlag = (sent: unknown) => typeof sent === "boolean";
+const isTexts = (sent: unknown): sent is string[] => Array.isArray(sent) && sent.every(isText);
+const isPairs = (sent: unknown): sent is Record<string, string> =>
+  isObject(sent) && isTexts(Object.values(sent));
+
+function splitPair(pair: string, key: string): [string, string] {
+  const split = pair.indexOf("=");
+  if (split < 1) throw wrong(key, "KEY=VALUE");
+  return [pair.slice(0, split), pair.slice(split + 1)];
+}
+
+function hintAt(known: readonly string[]): string {
+  return known.length === 0 ? "There are none here." : `Known: ${known.join(", ")}.`;
+}
+
+function wrong(key: string, what: string): Refusal {
+  return new Refusal(400, `${key} has to be ${what}`);
+}
