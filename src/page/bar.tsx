@@ -18,7 +18,6 @@ interface BarProps {
 
 /** Whose page it is, and whether it is live. */
 export function Bar({ name, connection, onRetry, onLegend }: BarProps): JSX.Element {
-  const [theme, changeTheme] = useTheme();
   return (
     <div class="bar">
       <h1>
@@ -26,8 +25,8 @@ export function Bar({ name, connection, onRetry, onLegend }: BarProps): JSX.Elem
         gossipd
         {name !== undefined && <span class="of clip">{shown(name)}</span>}
       </h1>
-      <ConnectionState connection={connection} onRetry={onRetry} />
-      <ThemeButton theme={theme} onChange={changeTheme} />
+      <Liveness connection={connection} onRetry={onRetry} />
+      <ThemeButton />
       <button
         type="button"
         class="round"
@@ -47,15 +46,8 @@ function Mark(): JSX.Element {
       <circle r="8" />
       {[0, 1, 2, 3, 4].map((index) => {
         const angle = (index * 2 * Math.PI) / 5;
-        return (
-          <circle
-            key={index}
-            class="bead"
-            r="3"
-            cx={Math.sin(angle) * 8}
-            cy={-Math.cos(angle) * 8}
-          />
-        );
+        const [x, y] = [Math.sin(angle) * 8, -Math.cos(angle) * 8];
+        return <circle key={index} class="bead" r="3" cx={x} cy={y} />;
       })}
     </svg>
   );
@@ -63,15 +55,22 @@ function Mark(): JSX.Element {
 
 const themeTitles = { system: "as the system", light: "light", dark: "dark" } as const;
 
-function ThemeButton({ theme, onChange }: { theme: Theme; onChange: () => void }): JSX.Element {
+/** The browser keeps the reader's choice, if it keeps anything. */
+function ThemeButton(): JSX.Element {
+  const [theme, setTheme] = useState<Theme>(readTheme);
+  useEffect(() => {
+    if (theme === "system") delete document.documentElement.dataset.theme;
+    else document.documentElement.dataset.theme = theme;
+    try {
+      localStorage.setItem(key, theme);
+    } catch {
+      // It is a choice for this visit then.
+    }
+  }, [theme]);
+  const title = `Light or dark: ${themeTitles[theme]}`;
+  const change = () => setTheme(after(theme));
   return (
-    <button
-      type="button"
-      class="round"
-      aria-label={`Light or dark: ${themeTitles[theme]}`}
-      title={`Light or dark: ${themeTitles[theme]}`}
-      onClick={onChange}
-    >
+    <button type="button" class="round" aria-label={title} title={title} onClick={change}>
       <svg class="icon" viewBox="-10 -10 20 20" aria-hidden="true">
         <circle class="moon" r="7" />
         <path class="moon-half" d="M0,-7A7,7 0 0 1 0,7Z" />
@@ -81,10 +80,7 @@ function ThemeButton({ theme, onChange }: { theme: Theme; onChange: () => void }
 }
 
 /** Whether what is shown is so now, or how old it is. */
-function ConnectionState({
-  connection,
-  onRetry,
-}: Pick<BarProps, "connection" | "onRetry">): JSX.Element {
+function Liveness({ connection, onRetry }: Pick<BarProps, "connection" | "onRetry">): JSX.Element {
   const now = useNow();
   if (connection.kind !== "lost") {
     return (
@@ -107,26 +103,11 @@ function ConnectionState({
   );
 }
 
-/** The reader's choice, kept by the browser if it keeps anything. */
-function useTheme(): [Theme, () => void] {
-  const [theme, setTheme] = useState<Theme>(readTheme);
-  useEffect(() => {
-    if (theme === "system") delete document.documentElement.dataset.theme;
-    else document.documentElement.dataset.theme = theme;
-    try {
-      localStorage.setItem(key, theme);
-    } catch {
-      // It is a choice for this visit then.
-    }
-  }, [theme]);
-  return [theme, () => setTheme(after(theme))];
-}
-
 /** First the one that is not shown now, so that every press changes something. */
 function after(theme: Theme): Theme {
   const dark = matchMedia("(prefers-color-scheme: dark)").matches;
-  if (theme === "system") return dark ? "light" : "dark";
-  return (theme === "dark") === dark ? "system" : dark ? "dark" : "light";
+  const order: Theme[] = dark ? ["system", "light", "dark"] : ["system", "dark", "light"];
+  return order[order.indexOf(theme) + 1] ?? "system";
 }
 
 function readTheme(): Theme {

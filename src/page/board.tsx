@@ -1,16 +1,15 @@
 // biome-ignore-all lint/a11y/useFocusableInteractive: the board has the focus and the keys
 // biome-ignore-all lint/a11y/useKeyWithClickEvents: the board has the focus and the keys
 // biome-ignore-all lint/a11y/useSemanticElements: its parts are options and groups of options, which no element is
+
 import type { JSX } from "preact";
 import { useMemo } from "preact/hooks";
 import type { MemberInfo } from "../observe/member-info.js";
 import { duration, shortened, shown } from "./format.js";
-import { StandingIcon } from "./glyph.js";
-import { useSize } from "./hooks.js";
+import { memo, useActions, useSize } from "./hooks.js";
+import { StandingIcon } from "./inline.js";
 import { cellsFor, type Detail, lanesOf, mostLetters } from "./lanes.js";
-import { memo } from "./memo.js";
-import { rttOf } from "./order.js";
-import { countStandings, type ShownStatus, standingOf } from "./standing.js";
+import { countStandings, rttOf, type ShownStatus, standingOf } from "./members.js";
 
 interface BoardProps {
   readonly members: readonly MemberInfo[];
@@ -18,14 +17,14 @@ interface BoardProps {
   readonly chosen: string | undefined;
   /** A tag by whose values the members are arranged. */
   readonly tag: string | undefined;
-  readonly onChoose: (name: string) => void;
 }
 
 const laneTitle = 124;
 
 /** All members at once, in a lane for each value of a tag. */
 export const Board = memo(function Board(props: BoardProps): JSX.Element {
-  const { members, self, chosen, tag, onChoose } = props;
+  const { members, self, chosen, tag } = props;
+  const { choose } = useActions();
   const [place, { width }] = useSize<HTMLDivElement>();
   const lanes = useMemo(() => lanesOf(members, tag), [members, tag]);
   const beside = tag === undefined || width < 560 ? 0 : laneTitle;
@@ -40,7 +39,7 @@ export const Board = memo(function Board(props: BoardProps): JSX.Element {
     if (next === undefined) return;
     event.preventDefault();
     next.scrollIntoView({ block: "nearest" });
-    onChoose(next.dataset.member ?? "");
+    choose(next.dataset.member ?? "");
   };
 
   return (
@@ -75,7 +74,6 @@ export const Board = memo(function Board(props: BoardProps): JSX.Element {
                   own={member.name === self}
                   chosen={member.name === chosen}
                   note={noteOf(member, member.name === self)}
-                  onChoose={onChoose}
                 />
               ))}
             </div>
@@ -86,14 +84,14 @@ export const Board = memo(function Board(props: BoardProps): JSX.Element {
 });
 
 function titleOf(tag: string | undefined, value: string): string {
-  return value === "" ? (tag === undefined ? "All" : `no ${shown(tag)}`) : shown(value);
+  if (value !== "") return shown(value);
+  return tag === undefined ? "All" : `no ${shown(tag)}`;
 }
 
 function summaryOf(members: readonly MemberInfo[]): string {
   const { failed, suspected } = countStandings(members);
-  const trouble =
-    failed > 0 ? `${failed} failed of ` : suspected > 0 ? `${suspected} suspected of ` : "";
-  return `${trouble}${members.length}`;
+  if (failed > 0) return `${failed} failed of ${members.length}`;
+  return suspected > 0 ? `${suspected} suspected of ${members.length}` : String(members.length);
 }
 
 function noteOf(member: MemberInfo, own: boolean): string {
@@ -136,11 +134,11 @@ interface CellProps {
   readonly own: boolean;
   readonly chosen: boolean;
   readonly note: string;
-  readonly onChoose: (name: string) => void;
 }
 
 const Cell = memo(function Cell(props: CellProps): JSX.Element {
-  const { name, standing, detail, own, chosen, note, onChoose } = props;
+  const { name, standing, detail, own, chosen, note } = props;
+  const { choose } = useActions();
   // Among dots, those have a name that the operator must look at.
   const isDot = detail === "dot" && standing !== "failed" && standing !== "suspected";
   return (
@@ -153,7 +151,7 @@ const Cell = memo(function Cell(props: CellProps): JSX.Element {
       class={`cell ${standing}${isDot ? " dot" : ""}${own ? " own" : ""}`}
       data-member={name}
       data-standing={standing}
-      onClick={() => onChoose(name)}
+      onClick={() => choose(name)}
     >
       {!isDot && detail !== "small" && <StandingIcon standing={standing} />}
       {!isDot && <span class="clip">{shortened(shown(name), mostLetters)}</span>}

@@ -1,9 +1,8 @@
 import type { LbStatus } from "../lb/report/status.js";
+import type { Entry } from "../observe/chronicle.js";
 import type { MemberInfo, SelfInfo } from "../observe/member-info.js";
 import type { StreamEvents, TimedEntry } from "../observe/topics.js";
-import type { Happening, Input } from "./state.js";
-
-type Tell = (input: Input) => void;
+import { nothingKnown, type PageState, withEntry, withMembers, withPast } from "./state.js";
 
 const firstWait = 500;
 const longestWait = 5_000;
@@ -12,16 +11,16 @@ const longestWait = 5_000;
 const longestSilence = 45_000;
 const longestAnswer = 10_000;
 
-/** Round-trip times and what a proxy serves are told by nobody: they are asked for. */
+/** No event tells round-trip times, or what a proxy serves: the page asks for them. */
 const askEvery = 5_000;
 /** ... of more members than that, less often. */
 const many = 200;
 const askEveryOfMany = 15_000;
 
-/** What is told by events is asked for as well, soon after: events and answers can overtake each other. */
+/** Soon after an event the page asks as well: events and answers can overtake each other. */
 const confirmAfter = 1_000;
 
-/** A browser has few connections to one agent for all its tabs, so a tab that nobody sees gives its own back. */
+/** A browser has few connections to one agent for all its tabs, so a hidden tab gives its own back. */
 const hiddenFor = 60_000;
 
 /** One server-sent event. */
@@ -38,37 +37,26 @@ interface StreamEvent {
  * ended, until the page is closed.
  */
 export class Feed {
-  readonly #tell: Tell;
+  readonly #draw: (state: PageState) => void;
+  #state = nothingKnown;
+  #willDraw = false;
   #wait = firstWait;
-  #lostSince: number | undefined;
-  #members = 0;
-  #version: string | undefined;
-  /** When the agent began whose record we have, and how far. */
+  /** When the agent began whose chronicle we have. */
   #recordOf: string | undefined;
-  #recorded = 0;
   #soon: number | undefined;
   #hidden: number | undefined;
   #stream: AbortController | undefined;
+  #endPause = (): void => {};
 
-  constructor(tell: Tell) {
-    this.#tell = tell;
+  constructor(draw: (state: PageState) => void) {
+    this.#draw = draw;
   }
 
-  start(): void {
+  async run(): Promise<never> {
+    this.#draw(this.#state);
     document.addEventListener("visibilitychange", () => this.#watch());
-    addEventListener("online", () => this.#retryNow?.());
+    addEventListener("online", this.retry);
     this.#watch();
-    void this.#follow();
-  }
-
-  /** Tries again at once, if the agent is lost. */
-  retry(): void {
-    this.#retryNow?.();
-  }
-
-  #retryNow: (() => void) | undefined;
-
-  async #follow(): Promise<never> {
     for (;;) {
       const reason = await this.#once().catch(reasonOf);
       clearTimeout(this.#soon);
@@ -77,21 +65,34 @@ export class Feed {
     }
   }
 
+  /** Tries again at once, if the agent is lost. */
+  readonly retry = (): void => this.#endPause();
+
+  /** Draws once per frame, however much comes in: a thousand members that join at once are drawn once. */
+  #update(news: Partial<PageState>): void {
+    this.#state = { ...this.#state, ...news };
+    if (this.#willDraw) return;
+    this.#willDraw = true;
+    const draw = () => {
+      this.#willDraw = false;
+      this.#draw(this.#state);
+    };
+    // A hidden tab gets no frames.
+    if (document.hidden) setTimeout(draw, 1_000);
+    else requestAnimationFrame(draw);
+  }
+
   async #pause(reason: string): Promise<void> {
-    const now = Date.now();
-    this.#lostSince ??= now;
+    const { connection } = this.#state;
+    const since = connection.kind === "lost" ? connection.since : Date.now();
     const wait = this.#wait;
-    this.#wait = Math.min(longestWait, this.#wait * 1.6);
-    this.#tell({
-      kind: "connection",
-      connection: { kind: "lost", since: this.#lostSince, retryAt: now + wait, reason },
-    });
+    this.#wait = Math.min(longestWait, wait * 1.6);
+    this.#update({ connection: { kind: "lost", since, retryAt: Date.now() + wait, reason } });
     await new Promise<void>((resolve) => {
-      this.#retryNow = resolve;
-      // A tab that nobody sees waits until it is looked at.
+      this.#endPause = resolve;
+      // A hidden tab waits until the reader returns.
       if (!document.hidden) setTimeout(resolve, wait);
     });
-    this.#retryNow = undefined;
   }
 
   /** One stream from its begin to its end; gives the reason of the end. */
@@ -99,25 +100,20 @@ export class Feed {
     const stream = new AbortController();
     this.#stream = stream;
     let silence = setTimeout(() => stream.abort(new Error("it does not answer")), longestAnswer);
-    const heard = () => {
-      clearTimeout(silence);
-      silence = setTimeout(() => stream.abort(new Error("it fell silent")), longestSilence);
-    };
     try {
       const answer = await fetch("v1/events", { signal: stream.signal, cache: "no-store" });
-      if (!answer.ok || answer.body === null) throw new Error(await refusalOf(answer));
-      const asked = this.#askAll(stream);
+      if (!answer.ok || answer.body === null) throw await refusalOf(answer);
       const reader = new EventStreamReader();
       const decoder = new TextDecoder();
       const pieces = answer.body.getReader();
       // Events wait in the connection until all is known that was before them.
-      await asked;
-      this.#lostSince = undefined;
+      await this.#askAll(stream);
       this.#wait = firstWait;
-      this.#tell({ kind: "connection", connection: { kind: "live" } });
+      this.#update({ connection: { kind: "live" } });
       this.#keepAsking(stream);
       for (;;) {
-        heard();
+        clearTimeout(silence);
+        silence = setTimeout(() => stream.abort(new Error("it fell silent")), longestSilence);
         const { done, value } = await pieces.read();
         if (done) return "it ended the connection";
         for (const event of reader.read(decoder.decode(value, { stream: true }))) {
@@ -135,20 +131,14 @@ export class Feed {
       stream.abort(new Error("it has forgotten what happened meanwhile"));
       return;
     }
-    const told: unknown = JSON.parse(data);
-    if (name === "member") this.#takeMembers(told as StreamEvents["member"]);
-    const happening = happeningOf(told);
-    if (happening !== undefined) {
-      this.#recorded = Math.max(this.#recorded, happening.seq);
-      this.#tell({ kind: "happened", happening });
+    const event: StreamEvents[keyof StreamEvents] = JSON.parse(data);
+    if ("deed" in event) {
+      this.#update(withEntry(this.#state, entryOf(event)));
+    } else if ("members" in event) {
+      const scope = event.event === "member-reap" ? "forgotten" : "some";
+      this.#update(withMembers(this.#state, scope, event.members));
     }
     this.#confirmSoon(stream);
-  }
-
-  #takeMembers({ event, members }: StreamEvents["member"]): void {
-    if (event === "member-reap") {
-      this.#tell({ kind: "reaped", names: members.map(({ name }) => name) });
-    } else this.#tell({ kind: "some", members, at: Date.now() });
   }
 
   #confirmSoon(stream: AbortController): void {
@@ -159,7 +149,7 @@ export class Feed {
   }
 
   #keepAsking(stream: AbortController): void {
-    const every = this.#members > many ? askEveryOfMany : askEvery;
+    const every = this.#state.members.size > many ? askEveryOfMany : askEvery;
     setTimeout(() => {
       if (stream.signal.aborted) return;
       const asked = document.hidden ? Promise.resolve() : this.#ask(stream);
@@ -173,51 +163,37 @@ export class Feed {
   /** All that the agent knows, and what it has on record that we do not have. */
   async #askAll(stream: AbortController): Promise<void> {
     const self = await this.#get<SelfInfo>("v1/self", stream);
-    const after = this.#recordOf === self.startedAt ? this.#recorded : 0;
+    const known = this.#recordOf === self.startedAt ? this.#state.happenings : [];
+    const after = known.at(-1)?.seq ?? 0;
     const [past] = await Promise.all([
       this.#get<{ readonly entries: readonly TimedEntry[] }>(`v1/chronicle?after=${after}`, stream),
-      this.#askAbout(self, stream),
+      this.#ask(stream, self),
     ]);
-    const happenings = past.entries.map(happeningOf).filter((one) => one !== undefined);
     this.#recordOf = self.startedAt;
-    this.#recorded = happenings.at(-1)?.seq ?? after;
-    this.#tell({ kind: "past", after, happenings });
+    this.#update(withPast(this.#state, after, past.entries.map(entryOf)));
   }
 
-  /** What is so now. */
-  async #ask(stream: AbortController): Promise<void> {
-    await this.#askAbout(await this.#get<SelfInfo>("v1/self", stream), stream);
-  }
-
-  async #askAbout(self: SelfInfo, stream: AbortController): Promise<void> {
+  /** What is so now; `fresh` is what the agent has just said of itself. */
+  async #ask(stream: AbortController, fresh?: SelfInfo): Promise<void> {
+    const self = fresh ?? (await this.#get<SelfInfo>("v1/self", stream));
     // The agent was replaced by one of another version, which has a page of its own.
-    if (this.#version !== undefined && this.#version !== self.version) location.reload();
-    this.#version = self.version;
+    if ((this.#state.self ?? self).version !== self.version) location.reload();
     const [members, lb] = await Promise.all([
       this.#get<readonly MemberInfo[]>("v1/members", stream),
       self.balancers.length > 0 ? this.#get<LbStatus>("v1/lb", stream).catch(orNone) : undefined,
     ]);
-    const at = Date.now();
-    this.#members = members.length;
-    this.#tell({ kind: "self", self });
-    this.#tell({ kind: "everybody", members, at });
-    this.#tell({ kind: "balancers", lb: lb?.balancers.length === 0 ? undefined : lb });
+    this.#update({ self, lb: lb?.balancers.length === 0 ? undefined : lb });
+    this.#update(withMembers(this.#state, "all", members));
   }
 
   async #get<Body>(path: string, { signal }: AbortController): Promise<Body> {
     const within = AbortSignal.any([signal, AbortSignal.timeout(longestAnswer)]);
     const answer = await fetch(path, { signal: within, cache: "no-store" });
-    if (!answer.ok) throw new Refused(answer.status, await refusalOf(answer));
-    this.#setClock(answer);
+    if (!answer.ok) throw await refusalOf(answer);
+    // The header has whole seconds.
+    const ahead = Date.parse(answer.headers.get("date") ?? "") + 500 - Date.now();
+    if (!Number.isNaN(ahead)) this.#update({ clockAhead: Math.abs(ahead) < 3_000 ? 0 : ahead });
     return (await answer.json()) as Body;
-  }
-
-  #setClock(answer: Response): void {
-    const told = Date.parse(answer.headers.get("date") ?? "");
-    if (Number.isNaN(told)) return;
-    // The header is of whole seconds.
-    const ahead = told + 500 - Date.now();
-    this.#tell({ kind: "clock", ahead: Math.abs(ahead) < 3_000 ? 0 : ahead });
   }
 
   #watch(): void {
@@ -226,40 +202,27 @@ export class Feed {
       this.#hidden = setTimeout(() => this.#stream?.abort(new Error("nobody looks")), hiddenFor);
     } else {
       this.#wait = firstWait;
-      this.#retryNow?.();
-      if (this.#stream !== undefined && !this.#stream.signal.aborted)
-        this.#confirmSoon(this.#stream);
+      this.retry();
+      if (this.#stream?.signal.aborted === false) this.#confirmSoon(this.#stream);
     }
   }
 }
 
-/** undefined: an event that is of no entry of the chronicle. */
-function happeningOf(told: unknown): Happening | undefined {
-  const { seq, at, deed } = told as Partial<TimedEntry>;
-  if (seq === undefined || at === undefined || deed === undefined) return undefined;
-  return { seq, at: Date.parse(at), deed };
+function entryOf(entry: TimedEntry): Entry {
+  return { ...entry, at: Date.parse(entry.at) };
 }
 
-class Refused extends Error {
-  readonly status: number;
-
-  constructor(status: number, message: string) {
-    super(message);
-    this.status = status;
-  }
-}
+class NotFound extends Error {}
 
 /** An agent that keeps no balancer has nothing there. */
 function orNone(error: unknown): undefined {
-  if (error instanceof Refused && error.status === 404) return undefined;
-  throw error;
+  if (!(error instanceof NotFound)) throw error;
 }
 
-async function refusalOf(answer: Response): Promise<string> {
-  const body = (await answer.json().catch(() => undefined)) as
-    | { readonly error?: { readonly message?: string } }
-    | undefined;
-  return body?.error?.message ?? `it answered ${answer.status}`;
+async function refusalOf(answer: Response): Promise<Error> {
+  const body: { error?: { message?: string } } | null = await answer.json().catch(() => null);
+  const message = body?.error?.message ?? `it answered ${answer.status}`;
+  return answer.status === 404 ? new NotFound(message) : new Error(message);
 }
 
 function reasonOf(error: unknown): string {

@@ -1,5 +1,20 @@
-import type { RefObject } from "preact";
-import { useEffect, useMemo, useRef, useState } from "preact/hooks";
+import { Component, type ComponentChild, createContext, type FunctionComponent } from "preact";
+import { useContext, useEffect, useMemo, useRef, useState } from "preact/hooks";
+
+/** What the reader can do wherever the page shows a member or a tag. */
+export const Actions = createContext({
+  /** Shows the details of a member, or of none. */
+  choose: (_name: string | undefined) => {},
+  searchFor: (_text: string) => {},
+});
+
+export const useActions = () => useContext(Actions);
+
+/** How far the agent's clock is ahead of the browser's, in milliseconds. */
+export const ClockAhead = createContext(0);
+
+/** As {@link useNow}, by the agent's clock. */
+export const useAgentNow = (every?: number) => useNow(every) + useContext(ClockAhead);
 
 /** The browser's time, anew every `every` milliseconds: for what says how long ago something was. */
 export function useNow(every = 1_000): number {
@@ -23,15 +38,10 @@ export function useNarrow(): boolean {
   return narrow;
 }
 
-export interface Size {
-  readonly width: number;
-  readonly height: number;
-}
-
 /** The room that an element has; zero until it was measured. */
-export function useSize<Kind extends HTMLElement>(): [RefObject<Kind | null>, Size] {
+export function useSize<Kind extends HTMLElement>() {
   const place = useRef<Kind | null>(null);
-  const [size, setSize] = useState<Size>({ width: 0, height: 0 });
+  const [size, setSize] = useState({ width: 0, height: 0 });
   useEffect(() => {
     const element = place.current;
     if (element === null) return;
@@ -41,5 +51,26 @@ export function useSize<Kind extends HTMLElement>(): [RefObject<Kind | null>, Si
     measure();
     return () => observer.disconnect();
   }, []);
-  return [place, size];
+  return [place, size] as const;
+}
+
+/** A component that is drawn anew only if one of its properties is another one than before. */
+export function memo<Props extends object>(
+  draw: (props: Props) => ComponentChild,
+): FunctionComponent<Props> {
+  class Remembered extends Component<Props> {
+    override shouldComponentUpdate(next: Readonly<Props>): boolean {
+      return differs(this.props, next);
+    }
+
+    render(props: Props): ComponentChild {
+      return draw(props);
+    }
+  }
+  return Remembered as unknown as FunctionComponent<Props>;
+}
+
+function differs<Props extends object>(one: Props, other: Props): boolean {
+  const keys = Object.keys(other) as (keyof Props)[];
+  return keys.length !== Object.keys(one).length || keys.some((key) => one[key] !== other[key]);
 }

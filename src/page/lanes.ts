@@ -1,5 +1,5 @@
 import type { MemberInfo } from "../observe/member-info.js";
-import { compareNames, compareTexts } from "./order.js";
+import { compareNames, compareTexts } from "./members.js";
 
 /** Members with one value of the tag by which they are arranged. */
 interface Lane {

@@ -1,7 +1,7 @@
 import type { JSX } from "preact";
 import { useEffect, useRef } from "preact/hooks";
-import { StandingIcon } from "./glyph.js";
-import { type ShownStatus, standings } from "./standing.js";
+import { StandingIcon } from "./inline.js";
+import { type ShownStatus, standings } from "./members.js";
 
 const meanings: Readonly<Record<ShownStatus, string>> = {
   alive: "answers this agent, or others say that it answers them",
@@ -24,6 +24,7 @@ const keys: readonly (readonly [string, string])[] = [
 export function Legend({ onClose }: { onClose: () => void }): JSX.Element {
   const dialog = useRef<HTMLDialogElement>(null);
   useEffect(() => dialog.current?.showModal(), []);
+  const close = () => dialog.current?.close();
   return (
     // biome-ignore lint/a11y/useKeyWithClickEvents: Esc closes a dialog
     <dialog
@@ -31,17 +32,12 @@ export function Legend({ onClose }: { onClose: () => void }): JSX.Element {
       aria-labelledby="legend"
       onClose={onClose}
       onClick={(event) => {
-        if (event.target === dialog.current) dialog.current?.close();
+        if (event.target === dialog.current) close();
       }}
     >
       <header>
         <h2 id="legend">Legend</h2>
-        <button
-          type="button"
-          class="quiet"
-          aria-label="Close"
-          onClick={() => dialog.current?.close()}
-        >
+        <button type="button" class="quiet" aria-label="Close" onClick={close}>
           ✕
         </button>
       </header>

@@ -1,13 +1,120 @@
-import { render } from "preact";
-import { App } from "./app.js";
+import { type JSX, render } from "preact";
+import { useEffect, useMemo, useRef, useState } from "preact/hooks";
+import { Balancer } from "./balancer.js";
+import { Bar } from "./bar.js";
 import { Feed } from "./feed.js";
-import { Store } from "./state.js";
+import { shown } from "./format.js";
+import { Actions, ClockAhead, useNarrow } from "./hooks.js";
+import { Legend } from "./legend.js";
+import { MemberDetails } from "./member-details.js";
+import { everyone, type Search, standingOf } from "./members.js";
+import { MembersCard } from "./members-card.js";
+import { findingsOf, Overview } from "./overview.js";
+import type { PageState } from "./state.js";
+import { Timeline } from "./timeline.js";
+import { plain } from "./words.js";
 
-const store = new Store();
-const feed = new Feed(store.tell);
+function App({ state, onRetry }: { state: PageState; onRetry: () => void }): JSX.Element {
+  const [chosen, choose] = useState<string>();
+  const [search, setSearch] = useState<Search>(everyone);
+  const [legend, setLegend] = useState(false);
+  const box = useRef<HTMLInputElement>(null);
+  const isPhone = useNarrow();
+
+  const { self, lb, connection, happenings, members: watched } = state;
+  const members = useMemo(() => Array.from(watched.values(), ({ info }) => info), [watched]);
+  const [first] = findingsOf(state, members);
+  const headline = shown(plain(first?.parts ?? []));
+  const member = chosen === undefined ? undefined : watched.get(chosen);
+  const searchFor = (text: string) => setSearch({ text, standings: [] });
+  const actions = useMemo(() => ({ choose, searchFor }), []);
+
+  const onKeyDown = (event: KeyboardEvent) => {
+    if (event.ctrlKey || event.metaKey || event.altKey || legend) return;
+    const typing = event.target instanceof HTMLInputElement && event.target.type !== "checkbox";
+    if (event.key === "Escape") {
+      if (typing) box.current?.blur();
+      if (chosen !== undefined && !typing) choose(undefined);
+      else setSearch(everyone);
+    } else if (!typing && event.key === "/") {
+      event.preventDefault();
+      box.current?.focus();
+      box.current?.select();
+    } else if (!typing && event.key === "?") {
+      setLegend(true);
+    }
+  };
+  const keys = useRef(onKeyDown);
+  keys.current = onKeyDown;
+  useEffect(() => {
+    const listener = (event: KeyboardEvent) => keys.current(event);
+    addEventListener("keydown", listener);
+    return () => removeEventListener("keydown", listener);
+  }, []);
+
+  const name = shown(self?.name ?? "");
+  const isWell = first?.tone === "good";
+  useEffect(() => {
+    if (name !== "") document.title = `${isWell ? "" : `${headline} · `}${name} · gossipd`;
+  }, [name, isWell, headline]);
+
+  const balancers = lb?.balancers.map((balancer) => (
+    <Balancer key={balancer.name} balancer={balancer} chosen={chosen} />
+  ));
+  return (
+    <Actions value={actions}>
+      <Bar
+        name={self?.name}
+        connection={connection}
+        onRetry={onRetry}
+        onLegend={() => setLegend(true)}
+      />
+      {self === undefined ? (
+        <main class="waiting">
+          <p>
+            {connection.kind === "lost"
+              ? `The agent does not answer: ${connection.reason}.`
+              : "Asking the agent…"}
+          </p>
+        </main>
+      ) : (
+        <main class={connection.kind === "lost" ? "stale" : ""}>
+          <Overview state={state} self={self} members={members} />
+          <div class="now">
+            {!isPhone && balancers}
+            <MembersCard
+              members={members}
+              self={self}
+              chosen={chosen}
+              search={search}
+              box={box}
+              onSearch={setSearch}
+            />
+            {isPhone && balancers}
+          </div>
+          <div class="past">
+            {member !== undefined && <MemberDetails member={member} self={self} />}
+            <Timeline happenings={happenings} members={watched} self={self.name} about={chosen} />
+          </div>
+        </main>
+      )}
+      <p class="hidden" role="status">
+        {headline}
+      </p>
+      <p class="hidden" role="status">
+        {member !== undefined && `${shown(member.info.name)}, ${standingOf(member.info)}`}
+      </p>
+      {legend && <Legend onClose={() => setLegend(false)} />}
+    </Actions>
+  );
+}
+
 const place = document.getElementById("page");
 if (place !== null) {
   place.replaceChildren();
-  render(<App store={store} onRetry={() => feed.retry()} />, place);
-  feed.start();
+  const feed = new Feed((state) => {
+    const app = <App state={state} onRetry={feed.retry} />;
+    render(<ClockAhead value={state.clockAhead}>{app}</ClockAhead>, place);
+  });
+  void feed.run();
 }

@@ -1,32 +1,23 @@
 import type { ComponentChildren, JSX } from "preact";
-import type { MemberInfo, SelfInfo } from "../observe/member-info.js";
-import { Command } from "./command.js";
-import { whyAdvice } from "./commands.js";
+import { useContext } from "preact/hooks";
+import type { SelfInfo } from "../observe/member-info.js";
+import { Command, whyAdvice } from "./commands.js";
 import { ago, counted, duration, shown, span } from "./format.js";
-import { StandingIcon } from "./glyph.js";
-import { useNow } from "./hooks.js";
-import { Sentence } from "./sentence.js";
-import { standingOf } from "./standing.js";
-import type { LastChange } from "./state.js";
-import { Tags } from "./tags.js";
+import { ClockAhead, useActions, useNow } from "./hooks.js";
+import { Sentence, StandingIcon, Tags } from "./inline.js";
+import { standingOf } from "./members.js";
+import type { WatchedMember } from "./state.js";
 import type { Part } from "./words.js";
-
-interface DetailsProps {
-  readonly member: MemberInfo;
-  readonly self: SelfInfo;
-  readonly times: readonly number[];
-  readonly change: LastChange | undefined;
-  readonly clockAhead: number;
-  readonly onChoose: (name: string | undefined) => void;
-  readonly onTag: (tag: string) => void;
-}
 
 const [width, height] = [120, 28];
 
 /** All that this agent knows of one member. */
-export function MemberDetails(props: DetailsProps): JSX.Element {
-  const { member, self, times, change, clockAhead, onChoose, onTag } = props;
+export function MemberDetails(props: { member: WatchedMember; self: SelfInfo }): JSX.Element {
+  const { self } = props;
+  const { change, info: member, times } = props.member;
+  const { choose } = useActions();
   const now = useNow();
+  const agentNow = now + useContext(ClockAhead);
   const { name, address, tags, rttMillis, lastRttMillis, lastAckedAt, lostProbes } = member;
   const { suspectedBy, suspectedSince } = member;
   const standing = standingOf(member);
@@ -46,7 +37,7 @@ export function MemberDetails(props: DetailsProps): JSX.Element {
           class="quiet"
           aria-label="Close"
           title="Close (Esc)"
-          onClick={() => onChoose(undefined)}
+          onClick={() => choose(undefined)}
         >
           ✕
         </button>
@@ -57,9 +48,8 @@ export function MemberDetails(props: DetailsProps): JSX.Element {
           {suspectedBy.length > 0 && (
             <>
               {" by "}
-              <Sentence parts={namesOf(suspectedBy)} onChoose={onChoose} />
-              {suspectedSince !== null &&
-                ` for ${span(now + clockAhead - Date.parse(suspectedSince))}`}
+              <Sentence parts={namesOf(suspectedBy)} />
+              {suspectedSince !== null && ` for ${span(agentNow - Date.parse(suspectedSince))}`}
             </>
           )}
         </Fact>
@@ -78,16 +68,14 @@ export function MemberDetails(props: DetailsProps): JSX.Element {
             <Fact title="Last answer">
               {lastAckedAt === null
                 ? "no ping of this agent lately"
-                : ago(now + clockAhead - Date.parse(lastAckedAt))}
+                : ago(agentNow - Date.parse(lastAckedAt))}
               {lostProbes > 0 && (
                 <span class="warn"> {counted(lostProbes, "ping")} without an answer</span>
               )}
             </Fact>
           </>
         )}
-        <Fact title="Tags">
-          {Object.keys(tags).length === 0 ? "none" : <Tags tags={tags} onTag={onTag} />}
-        </Fact>
+        <Fact title="Tags">{Object.keys(tags).length === 0 ? "none" : <Tags tags={tags} />}</Fact>
         {change !== undefined && (
           <Fact title="Changed">
             {shown(change.words)} <small>{ago(now - change.at)}</small>

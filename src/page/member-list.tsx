@@ -2,26 +2,21 @@
 // biome-ignore-all lint/a11y/useFocusableInteractive: the group of rows has the focus and the keys
 // biome-ignore-all lint/a11y/noNoninteractiveTabindex: the group of rows has the focus and the keys
 // biome-ignore-all lint/a11y/useKeyWithClickEvents: the group of rows has the focus and the keys
-import type { JSX } from "preact";
+
+import type { ComponentChildren, JSX } from "preact";
 import { useEffect, useMemo, useState } from "preact/hooks";
 import type { MemberInfo } from "../observe/member-info.js";
 import { ago, duration, shown } from "./format.js";
-import { StandingIcon } from "./glyph.js";
-import { useNow, useSize } from "./hooks.js";
-import { memo } from "./memo.js";
-import { rttOf, type SortColumn, type Sorting, sorted } from "./order.js";
-import { standingOf } from "./standing.js";
-import { Tags } from "./tags.js";
+import { memo, useActions, useAgentNow, useSize } from "./hooks.js";
+import { StandingIcon, Tags } from "./inline.js";
+import { rttOf, type SortColumn, type Sorting, sorted, standingOf } from "./members.js";
 
 interface ListProps {
   readonly members: readonly MemberInfo[];
   readonly self: string;
   readonly chosen: string | undefined;
-  readonly clockAhead: number;
   /** Each member has two lines then. */
   readonly isPhone: boolean;
-  readonly onChoose: (name: string | undefined) => void;
-  readonly onTag: (tag: string) => void;
 }
 
 const rowHeights = { wide: 36, phone: 56 } as const;
@@ -38,15 +33,19 @@ const columns: readonly { readonly column: SortColumn; readonly title: string }[
   { column: "heard", title: "Last answer" },
 ];
 
+const arrows = { ascending: " ↑", descending: " ↓", none: "" };
+
 /** All members, of which only those that are seen are drawn. */
 export const MemberList = memo(function MemberList(props: ListProps): JSX.Element {
-  const { members, self, chosen, clockAhead, isPhone, onChoose, onTag } = props;
+  const { members, self, chosen, isPhone } = props;
+  const { choose } = useActions();
   const rowHeight = isPhone ? rowHeights.phone : rowHeights.wide;
   const [place, { height }] = useSize<HTMLDivElement>();
   const [top, setTop] = useState(0);
   const [sorting, setSorting] = useState<Sorting>({ column: "standing", descending: false });
+  const sortedAs = sorting.descending ? "descending" : "ascending";
   const rows = useMemo(() => sorted(members, sorting), [members, sorting]);
-  const now = useNow() + clockAhead;
+  const now = useAgentNow();
   const index = rows.findIndex(({ name }) => name === chosen);
 
   useEffect(() => {
@@ -67,30 +66,34 @@ export const MemberList = memo(function MemberList(props: ListProps): JSX.Elemen
 
   const onKeyDown = (event: KeyboardEvent) => {
     const page = Math.max(1, Math.floor(height / rowHeight) - 1);
-    const step = { ArrowDown: 1, ArrowUp: -1, PageDown: page, PageUp: -page }[event.key];
-    const wanted =
-      event.key === "Home" ? 0 : event.key === "End" ? rows.length - 1 : step && index + step;
+    const wanted = {
+      ArrowDown: index + 1,
+      ArrowUp: index - 1,
+      PageDown: index + page,
+      PageUp: index - page,
+      Home: 0,
+      End: rows.length - 1,
+    }[event.key];
     if (wanted === undefined || rows.length === 0) return;
     event.preventDefault();
-    onChoose(rows[Math.max(0, Math.min(rows.length - 1, wanted))]?.name);
+    choose(rows[Math.max(0, Math.min(rows.length - 1, wanted))]?.name);
   };
 
   return (
     <div class="list" role="grid" aria-label="Members" aria-rowcount={rows.length + 1}>
       <div class="row head" role="row" aria-rowindex={1}>
-        {columns.map(({ column, title }) => (
-          <div
-            key={column}
-            role="columnheader"
-            aria-sort={directionOf(column, sorting)}
-            class={column}
-          >
-            <button type="button" onClick={() => setSorting(sortingBy(column, sorting))}>
-              {title}
-              <span aria-hidden="true">{arrowOf(column, sorting)}</span>
-            </button>
-          </div>
-        ))}
+        {columns.map(({ column, title }) => {
+          const direction = column === sorting.column ? sortedAs : "none";
+          const sort = () => setSorting({ column, descending: direction === "ascending" });
+          return (
+            <div key={column} role="columnheader" aria-sort={direction} class={column}>
+              <button type="button" onClick={sort}>
+                {title}
+                <span aria-hidden="true">{arrows[direction]}</span>
+              </button>
+            </div>
+          );
+        })}
         <div role="columnheader" class="tags">
           Tags
         </div>
@@ -114,8 +117,6 @@ export const MemberList = memo(function MemberList(props: ListProps): JSX.Elemen
               own={member.name === self}
               chosen={member.name === chosen}
               answered={answeredOf(member, now)}
-              onChoose={onChoose}
-              onTag={onTag}
             />
           ))}
         </div>
@@ -123,19 +124,6 @@ export const MemberList = memo(function MemberList(props: ListProps): JSX.Elemen
     </div>
   );
 });
-
-function sortingBy(column: SortColumn, { column: before, descending }: Sorting): Sorting {
-  return { column, descending: column === before && !descending };
-}
-
-function directionOf(column: SortColumn, sorting: Sorting): "ascending" | "descending" | "none" {
-  if (column !== sorting.column) return "none";
-  return sorting.descending ? "descending" : "ascending";
-}
-
-function arrowOf(column: SortColumn, sorting: Sorting): string {
-  return { ascending: " ↑", descending: " ↓", none: "" }[directionOf(column, sorting)];
-}
 
 function answeredOf({ lastAckedAt }: MemberInfo, now: number): string {
   return lastAckedAt === null ? "" : ago(now - Date.parse(lastAckedAt));
@@ -149,16 +137,15 @@ interface RowProps {
   readonly own: boolean;
   readonly chosen: boolean;
   readonly answered: string;
-  readonly onChoose: (name: string) => void;
-  readonly onTag: (tag: string) => void;
 }
 
 const Row = memo(function Row(props: RowProps): JSX.Element {
-  const { member, index, own, chosen, top, answered, onChoose, onTag } = props;
+  const { member, index, own, chosen, top, answered } = props;
+  const { choose } = useActions();
   const { name, address, tags } = member;
-  const { role: _role, ...others } = tags;
+  const { role = "", ...others } = tags;
   const standing = standingOf(member);
-  const rtt = rttOf(member);
+  const rtt = standing === "failed" || standing === "left" ? undefined : rttOf(member);
   return (
     <div
       class={`row${chosen ? " chosen" : ""}`}
@@ -168,33 +155,29 @@ const Row = memo(function Row(props: RowProps): JSX.Element {
       data-member={name}
       data-standing={standing}
       style={{ transform: `translateY(${top}px)` }}
-      onClick={() => onChoose(name)}
+      onClick={() => choose(name)}
     >
       <div role="gridcell" class="name" title={shown(name)}>
         <StandingIcon standing={standing} />
         <span class="clip">{shown(name)}</span>
         {own && <span class="badge">this agent</span>}
       </div>
-      <div role="gridcell" class={`standing ${standing}`}>
-        {standing}
-      </div>
-      <div role="gridcell" class="role">
-        {shown(tags.role ?? "")}
-      </div>
-      <div role="gridcell" class="address">
-        {address}
-      </div>
-      <div role="gridcell" class="rtt">
-        {rtt !== undefined && standing !== "failed" && standing !== "left" && (
-          <span>{duration(rtt)}</span>
-        )}
-      </div>
-      <div role="gridcell" class="heard">
-        {answered}
-      </div>
-      <div role="gridcell" class="tags">
-        <Tags tags={others} onTag={onTag} />
-      </div>
+      <Cell kind={`standing ${standing}`}>{standing}</Cell>
+      <Cell kind="role">{shown(role)}</Cell>
+      <Cell kind="address">{address}</Cell>
+      <Cell kind="rtt">{rtt !== undefined && <span>{duration(rtt)}</span>}</Cell>
+      <Cell kind="heard">{answered}</Cell>
+      <Cell kind="tags">
+        <Tags tags={others} />
+      </Cell>
     </div>
   );
 });
+
+function Cell({ kind, children }: { kind: string; children: ComponentChildren }): JSX.Element {
+  return (
+    <div role="gridcell" class={kind}>
+      {children}
+    </div>
+  );
+}

@@ -2,34 +2,37 @@ import type { JSX, RefObject } from "preact";
 import { useMemo, useState } from "preact/hooks";
 import type { MemberInfo, SelfInfo } from "../observe/member-info.js";
 import { Board } from "./board.js";
-import { Command } from "./command.js";
-import { joinAdvice } from "./commands.js";
+import { Command, joinAdvice } from "./commands.js";
 import { counted, shown, thousands } from "./format.js";
-import { StandingIcon } from "./glyph.js";
 import { useNarrow } from "./hooks.js";
+import { StandingIcon } from "./inline.js";
 import { arrangingTags } from "./lanes.js";
 import { MemberList } from "./member-list.js";
-import { everyone, fits, isNarrow, type Search } from "./search.js";
-import { countStandings, type ShownStatus, standings } from "./standing.js";
+import {
+  countStandings,
+  everyone,
+  fits,
+  isNarrow,
+  type Search,
+  type ShownStatus,
+  standings,
+} from "./members.js";
 
 interface MembersProps {
   readonly members: readonly MemberInfo[];
   readonly self: SelfInfo;
   readonly chosen: string | undefined;
-  readonly clockAhead: number;
   readonly search: Search;
   /** Where a search is written. */
   readonly box: RefObject<HTMLInputElement | null>;
   readonly onSearch: (search: Search) => void;
-  readonly onTag: (tag: string) => void;
-  readonly onChoose: (name: string | undefined) => void;
 }
 
 const views = { board: "Groups", list: "List" } as const;
 
 /** The members, in groups or in a list. */
 export function MembersCard(props: MembersProps): JSX.Element {
-  const { members, self, chosen, clockAhead, search, box, onSearch, onTag, onChoose } = props;
+  const { members, self, chosen, search, box, onSearch } = props;
   const isPhone = useNarrow();
   const [wanted, setView] = useState<keyof typeof views>();
   const view = wanted ?? (isPhone ? "list" : "board");
@@ -114,17 +117,9 @@ export function MembersCard(props: MembersProps): JSX.Element {
         </p>
       )}
       {view === "board" ? (
-        <Board members={found} self={self.name} chosen={chosen} tag={tag} onChoose={onChoose} />
+        <Board members={found} self={self.name} chosen={chosen} tag={tag} />
       ) : (
-        <MemberList
-          members={found}
-          self={self.name}
-          chosen={chosen}
-          clockAhead={clockAhead}
-          isPhone={isPhone}
-          onChoose={onChoose}
-          onTag={onTag}
-        />
+        <MemberList members={found} self={self.name} chosen={chosen} isPhone={isPhone} />
       )}
       {found.length === 0 && <p class="nothing">No member fits.</p>}
       {members.length - counts.left === 1 && (

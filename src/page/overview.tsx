@@ -1,23 +1,26 @@
 import type { JSX } from "preact";
+import type { ServerStatus } from "../lb/report/status.js";
+import type { Entry } from "../observe/chronicle.js";
 import type { MemberInfo, SelfInfo } from "../observe/member-info.js";
-import { shown, span } from "./format.js";
-import { useNow } from "./hooks.js";
-import { Sentence } from "./sentence.js";
+import { ago, counted, listed, shortened, shown, span, thousands } from "./format.js";
+import { useAgentNow } from "./hooks.js";
+import { Sentence } from "./inline.js";
+import { standingOf } from "./members.js";
+import { differingOf } from "./pool.js";
 import type { PageState } from "./state.js";
-import { findingsOf } from "./troubles.js";
+import { members as named, type Part } from "./words.js";
 
 interface OverviewProps {
   readonly state: PageState;
   readonly self: SelfInfo;
   readonly members: readonly MemberInfo[];
-  readonly onChoose: (name: string) => void;
 }
 
 const mostFindings = 4;
 
 /** What is wrong, by name, or that nothing is; and whose view this is. */
-export function Overview({ state, self, members, onChoose }: OverviewProps): JSX.Element {
-  const now = useNow() + state.clockAhead;
+export function Overview({ state, self, members }: OverviewProps): JSX.Element {
+  const now = useAgentNow();
   const findings = findingsOf(state, members, now);
   const { address, dns = [], encrypted, health, name, startedAt, version } = self;
   const facts = [
@@ -34,7 +37,7 @@ export function Overview({ state, self, members, onChoose }: OverviewProps): JSX
         const Line = index === 0 ? "h2" : "p";
         return (
           <Line class={`finding ${tone}`}>
-            <Sentence parts={parts} onChoose={onChoose} />
+            <Sentence parts={parts} />
           </Line>
         );
       })}
@@ -48,4 +51,133 @@ export function Overview({ state, self, members, onChoose }: OverviewProps): JSX
       </p>
     </section>
   );
+}
+
+/** One line on how the cluster does. */
+export interface HeadlineItem {
+  readonly tone: "good" | "warn" | "bad";
+  readonly parts: readonly Part[];
+}
+
+/** A handler that failed longer ago is left to the time line. */
+const recent = 3_600_000;
+
+type Known = Pick<PageState, "happenings" | "lb" | "self">;
+
+/**
+ * What an operator must know before all else, the worst first and by name; a line that all is well if there is
+ * nothing. `now` is by the agent's clock; without it no line says how long ago, so that it stays the same.
+ */
+export function findingsOf(
+  { happenings, lb, self }: Known,
+  members: readonly MemberInfo[],
+  now?: number,
+): readonly HeadlineItem[] {
+  const when = (at: number | undefined) =>
+    now === undefined || at === undefined ? "" : ` ${ago(now - at)}`;
+  const those = (standing: string) => members.filter((one) => standingOf(one) === standing);
+  const findings: HeadlineItem[] = [];
+  const add = (tone: HeadlineItem["tone"], ...parts: readonly Part[]) =>
+    findings.push({ tone, parts });
+
+  if (self?.isolated === true) add("bad", "This agent hears no other member: it may be cut off");
+  else if (self?.joined === false) add("warn", "This agent has not found the others yet");
+  const failures = failuresOf(those("failed"), happenings);
+  const [last] = failures;
+  if (last !== undefined) {
+    const names = failures.map(({ name }) => name);
+    const alone = failures.length === 1;
+    const cause = alone && last.cause !== "" ? `: ${last.cause}` : "";
+    const begin = alone || when(last.at) === "" ? " failed" : " failed, the last one";
+    add("bad", ...named(names), `${begin}${when(last.at)}${cause}`);
+  }
+  const { address, trouble } = lb?.virtualIp ?? {};
+  if (trouble) add("bad", `Shared address ${address}: ${shortened(trouble, 160)}`);
+  for (const { name, ok, pools, process, reason } of lb?.balancers ?? []) {
+    const differing = differingOf(pools, process !== null);
+    const [one] = differing;
+    if (!ok) add("bad", `Balancer ${name}: ${shortened(reason ?? "it failed", 160)}`);
+    else if (differing.length === 1 && one) add("warn", `Balancer ${name} `, ...mismatch(one));
+    else if (one) {
+      const nodes = [...new Set(differing.map(({ node }) => node))].filter(Boolean);
+      const servers = counted(differing.length, "server");
+      add("warn", `Balancer ${name} has ${servers} not as wanted: `, ...named(nodes));
+    }
+  }
+  const suspects = those("suspected");
+  const [suspect] = suspects;
+  if (suspect !== undefined) {
+    const by = suspects.length === 1 ? `, say ${listed(suspect.suspectedBy)}` : "";
+    const verb = suspects.length === 1 ? " does not answer" : " do not answer";
+    add("warn", ...named(suspects.map(({ name }) => name)), `${verb}${by}`);
+  }
+  for (const { at, failure, script } of failedHandlers(happenings, now)) {
+    add("warn", `Handler ${script} failed${when(at)}: ${shortened(failure, 160)}`);
+  }
+  const leaving = those("leaving").map(({ name }) => name);
+  if (leaving.length > 0) {
+    add("good", ...named(leaving), leaving.length === 1 ? " is leaving" : " are leaving");
+  }
+  if (findings.length > 0) return findings;
+  const alive = those("alive").length;
+  add("good", alive <= 1 ? "This agent is alone" : `All ${thousands(alive)} members are alive`);
+  return findings;
+}
+
+interface Failure {
+  readonly name: string;
+  at?: number;
+  cause: string;
+}
+
+/** The last one first. */
+function failuresOf(failed: readonly MemberInfo[], happenings: readonly Entry[]): Failure[] {
+  const failures = new Map<string, Failure>(failed.map(({ name }) => [name, { name, cause: "" }]));
+  for (const { at, deed } of happenings) {
+    const failure = "node" in deed ? failures.get(deed.node) : undefined;
+    if (failure === undefined) continue;
+    if (deed.kind === "probe") failure.cause = silences[deed.tcp];
+    if (deed.kind !== "gone") continue;
+    failure.at = at;
+    if (deed.why === "refused") failure.cause = silences.refused;
+  }
+  return [...failures.values()].sort((one, other) => (other.at ?? 0) - (one.at ?? 0));
+}
+
+/** What the last attempt to connect to a silent member came to. */
+const silences = {
+  refused: "its host refuses connections",
+  unreachable: "its host cannot be reached",
+  silent: "its process takes connections and does not answer",
+  closed: "something else answers at its address",
+  acked: "it answers over TCP, and UDP is blocked or lost",
+  untried: "it stopped answering",
+} as const;
+
+function mismatch({ desired, node, served }: ServerStatus): readonly Part[] {
+  const who: Part = node === "" ? "a server of no member" : { member: node };
+  if (served === null || (desired?.admission === "ready" && served.state !== "ready")) {
+    return ["sends no requests to ", who, " yet"];
+  }
+  if (desired?.admission === "ready") return ["gives ", who, " another share than wanted"];
+  const verb = served.state === "ready" ? "still sends requests to " : "still has ";
+  return [verb, who, ` (${desired?.cause ?? "gone"})`];
+}
+
+interface FailedHandler {
+  readonly at: number;
+  readonly script: string;
+  readonly failure: string;
+}
+
+/** Those whose last run failed, lately. */
+function failedHandlers(happenings: readonly Entry[], now: number | undefined): FailedHandler[] {
+  const since = (now ?? happenings.at(-1)?.at ?? 0) - recent;
+  const last = new Map<string, FailedHandler>();
+  for (const { at, deed } of happenings) {
+    if (deed.kind !== "handler" || at < since) continue;
+    if (deed.failure === undefined) last.delete(deed.script);
+    else last.set(deed.script, { at, script: deed.script, failure: deed.failure });
+  }
+  return [...last.values()];
 }

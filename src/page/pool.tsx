@@ -1,22 +1,47 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
+import { formatHostPort } from "../base/address.js";
 import type { PoolStatus, ServerStatus } from "../lb/report/status.js";
-import { matchOf } from "./balance.js";
-import { counted, shortened, shown, span } from "./format.js";
-import { memo } from "./memo.js";
+import { counted, shown, span } from "./format.js";
+import { memo } from "./hooks.js";
+import { MemberName } from "./inline.js";
+
+/** How a server stands between what is wanted and what is served. */
+export type Match = "same" | "differs" | "unknown";
+
+/** What a proxy's state has to be for what is wanted of a server. */
+const stateFor = { ready: "ready", drain: "drain", out: "maint" } as const;
+
+/** `unknown` while the proxy cannot be asked: what it serves is then whatever it served before. */
+export function matchOf({ desired, served, weight }: ServerStatus, answers: boolean): Match {
+  if (!answers) return "unknown";
+  if (desired === null) return served === null || served.state === "maint" ? "same" : "differs";
+  if (served === null) return desired.admission === "out" ? "same" : "differs";
+  if (served.state !== stateFor[desired.admission]) return "differs";
+  return desired.admission === "ready" && served.weight !== weight ? "differs" : "same";
+}
+
+/** Servers that the proxy does not serve as wanted; `answers`: whether it can be asked. */
+export function differingOf(
+  pools: readonly PoolStatus[],
+  answers: boolean,
+): readonly ServerStatus[] {
+  return pools
+    .flatMap(({ servers }) => servers)
+    .filter((server) => matchOf(server, answers) === "differs");
+}
 
 interface PoolProps {
   readonly pool: PoolStatus;
   readonly known: boolean;
   readonly chosen: string | undefined;
   readonly now: number;
-  readonly onChoose: (name: string | undefined) => void;
 }
 
 const atOnce = 6;
 
 /** Each server of a pool as it is wanted, beside what the proxy has of it; what differs comes first. */
-export function Pool({ pool, known, chosen, now, onChoose }: PoolProps): JSX.Element {
+export function Pool({ pool, known, chosen, now }: PoolProps): JSX.Element {
   const [most, setMost] = useState(atOnce);
   const { name, servers, free } = pool;
   const differs = (server: ServerStatus) => Number(matchOf(server, known) === "differs");
@@ -60,7 +85,6 @@ export function Pool({ pool, known, chosen, now, onChoose }: PoolProps): JSX.Ele
               known={known}
               chosen={server.node === chosen}
               since={span(now - Date.parse(server.since))}
-              onChoose={onChoose}
             />
           ))}
         </tbody>
@@ -85,11 +109,10 @@ interface ServerProps {
   readonly known: boolean;
   readonly chosen: boolean;
   readonly since: string;
-  readonly onChoose: (name: string | undefined) => void;
 }
 
 const Server = memo(function Server(props: ServerProps): JSX.Element {
-  const { server, known, chosen, since, onChoose } = props;
+  const { server, known, chosen, since } = props;
   const { node, ip, port, weight, desired, served } = server;
   const match = matchOf(server, known);
   const { sign, title } = matchSigns[match];
@@ -98,16 +121,10 @@ const Server = memo(function Server(props: ServerProps): JSX.Element {
   return (
     <tr class={`${match}${chosen ? " chosen" : ""}`} data-server={node} data-match={match}>
       <th scope="row">
-        {node === "" ? (
-          <em>no member's</em>
-        ) : (
-          <button type="button" class="name" onClick={() => onChoose(node)}>
-            {shortened(shown(node), 40)}
-          </button>
-        )}
+        {node === "" ? <em>no member's</em> : <MemberName name={node} atMost={40} />}
       </th>
       <td class="where">
-        <code>{ip.includes(":") ? `[${ip}]:${port}` : `${ip}:${port}`}</code>
+        <code>{formatHostPort(ip, port)}</code>
       </td>
       <td>
         <State
@@ -124,7 +141,7 @@ const Server = memo(function Server(props: ServerProps): JSX.Element {
       </td>
       <td>
         <State
-          state={served === null ? "absent" : served.state === "maint" ? "out" : served.state}
+          state={served?.state === "maint" ? "out" : (served?.state ?? "absent")}
           notes={[
             served?.name ?? "",
             isWeighed && served?.state === "ready" ? `weight ${served.weight}` : "",

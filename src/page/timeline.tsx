@@ -1,38 +1,28 @@
 import type { JSX } from "preact";
-import { useMemo, useState } from "preact/hooks";
+import { useContext, useMemo, useState } from "preact/hooks";
 import { type Entry, entriesAbout } from "../observe/chronicle.js";
-import { ActivityStrip } from "./activity-strip.js";
+import { ActivityStrip } from "./activity.js";
 import { ago, clockTime, dayOf, shortened, shown } from "./format.js";
-import { useNow } from "./hooks.js";
-import { memo } from "./memo.js";
-import { Sentence } from "./sentence.js";
-import type { Happening, LastChange } from "./state.js";
-import { type DeedWords, describeDeed, type Part, type Topic } from "./words.js";
+import { ClockAhead, memo, useActions, useNow } from "./hooks.js";
+import { Sentence } from "./inline.js";
+import type { PageState } from "./state.js";
+import { type DeedWords, describeDeed, type Part, type Topic, topics } from "./words.js";
 
 interface TimelineProps {
-  readonly happenings: readonly Happening[];
-  readonly changes: ReadonlyMap<string, LastChange>;
+  readonly happenings: readonly Entry[];
+  readonly members: PageState["members"];
   readonly self: string;
   /** Only what is about this member; undefined: all. */
   readonly about: string | undefined;
-  readonly clockAhead: number;
-  readonly onChoose: (name: string | undefined) => void;
 }
 
 const atOnce = 80;
 
-const topics: readonly { readonly topic: Topic; readonly title: string }[] = [
-  { topic: "members", title: "Members" },
-  { topic: "suspicions", title: "Suspicions" },
-  { topic: "probes", title: "Pings" },
-  { topic: "handlers", title: "Handlers" },
-  { topic: "balancer", title: "Balancer" },
-  { topic: "agent", title: "Agent" },
-];
-
 /** What happened and why, the newest first. */
 export const Timeline = memo(function Timeline(props: TimelineProps): JSX.Element {
-  const { happenings, changes, self, about, clockAhead, onChoose } = props;
+  const { happenings, members, self, about } = props;
+  const { choose } = useActions();
+  const clockAhead = useContext(ClockAhead);
   const [topic, setTopic] = useState<Topic>();
   const [everyStep, setEveryStep] = useState(false);
   const [most, setMost] = useState(atOnce);
@@ -42,11 +32,8 @@ export const Timeline = memo(function Timeline(props: TimelineProps): JSX.Elemen
     [happenings, about],
   );
   const rows = useMemo(() => {
-    const told = related.map((happening) => ({
-      happening,
-      words: describeDeed(happening.deed, self),
-    }));
-    return told
+    return related
+      .map((happening) => ({ happening, words: describeDeed(happening.deed, self) }))
       .filter(({ words }) => topic === undefined || words.topic === topic)
       .filter(({ words }) => everyStep || topic !== undefined || words.tone !== "quiet")
       .reverse();
@@ -56,7 +43,7 @@ export const Timeline = memo(function Timeline(props: TimelineProps): JSX.Elemen
       <header>
         <h2>What happened</h2>
         {about !== undefined && (
-          <button type="button" class="about" title="Show all" onClick={() => onChoose(undefined)}>
+          <button type="button" class="about" title="Show all" onClick={() => choose(undefined)}>
             {shortened(shown(about), 24)} <span aria-hidden="true">✕</span>
           </button>
         )}
@@ -72,14 +59,14 @@ export const Timeline = memo(function Timeline(props: TimelineProps): JSX.Elemen
       {related.length > 0 && <ActivityStrip happenings={related} now={now} />}
       <fieldset class="topics">
         <legend class="hidden">What is shown</legend>
-        {topics.map(({ topic: one, title }) => (
+        {topics.map((one) => (
           <button
             key={one}
             type="button"
             aria-pressed={topic === one}
             onClick={() => setTopic(topic === one ? undefined : one)}
           >
-            {title}
+            {one}
           </button>
         ))}
       </fieldset>
@@ -90,10 +77,8 @@ export const Timeline = memo(function Timeline(props: TimelineProps): JSX.Elemen
             key={happening.seq}
             happening={happening}
             words={words}
-            note={noteOf(happening, changes, clockAhead)}
+            note={noteOf(happening, members, clockAhead)}
             day={dayBefore(rows[index - 1]?.happening, happening)}
-            clockAhead={clockAhead}
-            onChoose={onChoose}
           />
         ))}
         {rows.length === 0 && <li class="nothing">Nothing on record.</li>}
@@ -109,41 +94,36 @@ export const Timeline = memo(function Timeline(props: TimelineProps): JSX.Elemen
   );
 });
 
-function aboutMember(happenings: readonly Happening[], about: string): readonly Happening[] {
-  // An agent newer than this page can tell of what names nobody that we would know.
+function aboutMember(happenings: readonly Entry[], about: string): readonly Entry[] {
+  // An agent newer than this page may have deeds that name no member.
   const known = happenings.filter(({ deed }) => "node" in deed || "nodes" in deed);
-  return entriesAbout(known satisfies readonly Entry[], about);
+  return entriesAbout(known, about);
 }
 
 /** What was seen to change, where the record says only that something did. */
-function noteOf(
-  { at, deed }: Happening,
-  changes: ReadonlyMap<string, LastChange>,
-  clockAhead: number,
-): string {
+function noteOf({ at, deed }: Entry, members: PageState["members"], clockAhead: number): string {
   if (deed.kind !== "told" || deed.event !== "member-update" || deed.nodes.length !== 1) return "";
-  const change = changes.get(deed.nodes[0] ?? "");
+  const change = members.get(deed.nodes[0] ?? "")?.change;
   if (change === undefined || Math.abs(change.at + clockAhead - at) > 15_000) return "";
   return change.words;
 }
 
 /** The day, where one ends. */
-function dayBefore(newer: Happening | undefined, { at }: Happening): string {
+function dayBefore(newer: Entry | undefined, { at }: Entry): string {
   const day = dayOf(at);
   return newer !== undefined && dayOf(newer.at) !== day ? day : "";
 }
 
 interface ItemProps {
-  readonly happening: Happening;
+  readonly happening: Entry;
   readonly words: DeedWords;
   readonly note: string;
   readonly day: string;
-  readonly clockAhead: number;
-  readonly onChoose: (name: string | undefined) => void;
 }
 
 const Item = memo(function Item(props: ItemProps): JSX.Element {
-  const { happening, words, note, day, clockAhead, onChoose } = props;
+  const { happening, words, note, day } = props;
+  const clockAhead = useContext(ClockAhead);
   const { what, cause, tone } = words;
   const because: readonly Part[] = note === "" ? cause : [note];
   return (
@@ -157,10 +137,10 @@ const Item = memo(function Item(props: ItemProps): JSX.Element {
           {clockTime(happening.at)}
         </time>
         <p>
-          <Sentence parts={what} onChoose={onChoose} />
+          <Sentence parts={what} />
           {because.length > 0 && (
             <small>
-              <Sentence parts={because} onChoose={onChoose} />
+              <Sentence parts={because} />
             </small>
           )}
         </p>

@@ -1,8 +1,10 @@
-import type { Deed } from "../observe/deed.js";
+import type { Deed, DeedOf } from "../observe/deed.js";
 import { counted, duration } from "./format.js";
 
 /** What a reader looks for in the time line. */
-export type Topic = "members" | "suspicions" | "probes" | "handlers" | "balancer" | "agent";
+export const topics = ["Members", "Suspicions", "Pings", "Handlers", "Balancer", "Agent"] as const;
+
+export type Topic = (typeof topics)[number];
 
 /** How it is meant: `bad` and `good` change who is there, `warn` may come to that, `quiet` is a step on the way. */
 export type Tone = "bad" | "warn" | "good" | "info" | "quiet";
@@ -18,76 +20,116 @@ export interface DeedWords {
   readonly cause: readonly Part[];
 }
 
+/** `self` is the agent whose page this is. */
+type Rows = { readonly [Kind in Deed["kind"]]: (deed: DeedOf<Kind>, self: string) => DeedWords };
+
+const rows: Rows = {
+  probe,
+  suspected({ by, node, unheard }, self) {
+    let cause = "told by gossip";
+    if (by === self) cause = "our own verdict: it must refute in time, or it counts as failed";
+    if (unheard) cause = "kept to ourselves, because we hear nobody";
+    return say("Suspicions", "warn", [at(by), " suspects ", at(node)], cause);
+  },
+  confirmed({ by, confirmations, node }) {
+    const cause = counted(confirmations, "confirmation");
+    return say("Suspicions", "warn", [at(by), " suspects ", at(node), " too"], cause);
+  },
+  cleared({ after, node, why }) {
+    const how = why === "refuted" ? "it refuted" : "we were cut off and hear again";
+    const cause = `${how} after ${duration(after)}`;
+    return say("Suspicions", "good", [at(node), " is no longer suspected"], cause);
+  },
+  accused: ({ by, of }) =>
+    say("Suspicions", "warn", [at(by), ` called us ${of}`], "we are here, and refuted that"),
+  gone({ by, confirmations, node, state, why }, self) {
+    if (state === "left") return say("Members", "info", [at(node), " left"], "on purpose");
+    const failed = (...cause: Part[]) => say("Members", "bad", [at(node), " failed"], ...cause);
+    if (why === "refused") return failed("its host refuses connections: the process is gone");
+    if (why === "told") return failed("told by ", by === self ? "ourselves" : at(by));
+    const agreed = confirmations > 0 ? `, with ${counted(confirmations, "confirmation")}` : "";
+    return failed(`nobody refuted the suspicion in time${agreed}`);
+  },
+  appeared({ address, before, from, node }) {
+    const where = from === undefined ? address : `${address}, before at ${from}`;
+    if (before === undefined) return say("Members", "good", [at(node), " joined"], where);
+    return say("Members", "good", [at(node), " is back"], `had ${before}; at ${where}`);
+  },
+  moved({ from, node, to }) {
+    const cause = `from ${from} to ${to}: its host has another address, or it was restarted elsewhere`;
+    return say("Members", "info", [at(node), " moved"], cause);
+  },
+  strayed({ held, node, seen }) {
+    const cause = `it is at ${seen}, and the others look for it at ${held}`;
+    return say("Members", "bad", [at(node), " is not where it says"], cause);
+  },
+  contested({ claimed, held, node }) {
+    const cause = `${held} and ${claimed} both answer by it; each needs a name of its own`;
+    return say("Members", "bad", ["Two agents have the name ", at(node)], cause);
+  },
+  told({ count, event, nodes }) {
+    const what = [...members(nodes, count), ` ${toldWords[event]}`];
+    if (event === "member-update") return say("Members", "info", what, "its tags");
+    if (event === "member-reap") {
+      return say("Members", "info", what, "gone for so long that it is not awaited");
+    }
+    return say("Handlers", "quiet", ["Told handlers: ", ...what], event);
+  },
+  handler({ count, event, failure, nodes, script, took }) {
+    const whom = count > 0 ? [" of ", ...members(nodes, count)] : [];
+    const cause = [`for ${event}`, ...whom, `, took ${duration(took)}`];
+    if (failure === undefined) return say("Handlers", "info", [`Handler ${script} ran`], ...cause);
+    return say("Handlers", "bad", [`Handler ${script} failed`], `${failure}; `, ...cause);
+  },
+  applied({ balancer, cause, count, failure, nodes, took, way }) {
+    const why = count > 0 ? [cause, " (", ...members(nodes, count), ")"] : [cause];
+    if (failure !== undefined) {
+      return say("Balancer", "bad", [`Balancer ${balancer}: not applied`], `${failure}; `, ...why);
+    }
+    const what = [`Balancer ${balancer} ${wayWords[way]}`];
+    const tone = way === "none" ? "quiet" : "info";
+    return say("Balancer", tone, what, ...why, `, took ${duration(took)}`);
+  },
+  health({ score }) {
+    if (score === 0) return say("Agent", "good", ["This agent is in good health again"]);
+    const cause = "it is late itself, and so gives others more time";
+    return say("Agent", "warn", [`This agent's health score is ${score}`], cause);
+  },
+  stalled: ({ how, took }) =>
+    say("Agent", "warn", [`This agent stood still for ${duration(took)}`], stallWords[how]),
+  started: ({ address }) => say("Agent", "info", ["This agent started"], `as ${address}`),
+  leaving: () => say("Agent", "info", ["This agent began to leave"], "on purpose"),
+};
+
 /** What a deed says to people, seen by the agent `self`. */
-export function describeDeed(deed: Deed, self: string): DeedWords {
-  const { kind } = deed;
-  switch (kind) {
-    case "probe":
-      return probe(deed);
-    case "suspected":
-    case "confirmed":
-    case "cleared":
-    case "accused":
-      return suspicion(deed, self);
-    case "gone":
-    case "appeared":
-    case "moved":
-    case "strayed":
-    case "contested":
-      return membership(deed, self);
-    case "told":
-      return told(deed);
-    case "handler":
-      return handler(deed);
-    case "applied":
-      return applied(deed);
-    case "health":
-    case "stalled":
-    case "started":
-    case "leaving":
-      return agent(deed);
-    default:
-      return say("agent", "quiet", [stranger(deed)]);
-  }
+export function describeDeed<Kind extends Deed["kind"]>(
+  deed: DeedOf<Kind> & { readonly kind: Kind },
+  self: string,
+): DeedWords {
+  const kind: Kind = deed.kind;
+  if (Object.hasOwn(rows, kind)) return rows[kind](deed, self);
+  // An agent newer than this page may have deeds that the page has no words for.
+  return say("Agent", "quiet", [String(kind ?? "something")]);
 }
 
-/** An agent newer than this page can tell of what the page has no words for. */
-function stranger(deed: never): string {
-  return String((deed as { kind?: unknown }).kind ?? "something");
-}
-
-type OfKind<Kind extends Deed["kind"]> = Extract<Deed, { readonly kind: Kind }>;
-
-function probe(deed: OfKind<"probe">): DeedWords {
+function probe(deed: DeedOf<"probe">): DeedWords {
   const { delay, helpers, nacks, node, outcome, took, tcp, unheard } = deed;
   const asked = members(helpers);
-  switch (outcome) {
-    case "late":
-      return say("probes", "quiet", ["Late answer from ", at(node)], [`after ${duration(took)}`]);
-    case "helped":
-      return say(
-        "probes",
-        "warn",
-        [at(node), " answered only through others"],
-        ["the direct ping was lost; asked ", ...asked],
-      );
-    case "tcp":
-      return say(
-        "probes",
-        "warn",
-        [at(node), " answered only over TCP"],
-        ["UDP is blocked or lost on the way to it"],
-      );
-    case "lost": {
-      const cause: Part[] = unheard ? ["we heard nobody at all meanwhile"] : ["direct ping lost"];
-      if (helpers.length > 0) cause.push("; asked ", ...asked);
-      if (nacks > 0) cause.push(`, ${nacks === 1 ? "one" : nacks} got no answer either`);
-      const over = tcpWords[tcp];
-      if (over !== "") cause.push(`; ${over}`);
-      if (delay !== undefined) cause.push(`; our own timers came ${duration(delay)} late`);
-      return say("probes", "warn", ["No answer from ", at(node)], cause);
-    }
+  const only = (how: string, ...cause: Part[]) =>
+    say("Pings", "warn", [at(node), ` answered only ${how}`], ...cause);
+  if (outcome === "late") {
+    return say("Pings", "quiet", ["Late answer from ", at(node)], `after ${duration(took)}`);
   }
+  if (outcome === "helped") {
+    return only("through others", "the direct ping was lost; asked ", ...asked);
+  }
+  if (outcome === "tcp") return only("over TCP", "UDP is blocked or lost on the way to it");
+  const cause: Part[] = [unheard ? "we heard nobody at all meanwhile" : "direct ping lost"];
+  if (helpers.length > 0) cause.push("; asked ", ...asked);
+  if (nacks > 0) cause.push(`, ${nacks === 1 ? "one" : nacks} got no answer either`);
+  if (tcp !== "untried") cause.push(`; ${tcpWords[tcp]}`);
+  if (delay !== undefined) cause.push(`; our own timers came ${duration(delay)} late`);
+  return say("Pings", "warn", ["No answer from ", at(node)], ...cause);
 }
 
 const tcpWords = {
@@ -96,108 +138,7 @@ const tcpWords = {
   closed: "TCP connects and is ended without an answer, as by another program that listens there",
   refused: "TCP is refused: nobody listens there",
   unreachable: "TCP cannot reach it",
-  untried: "",
 } as const;
-
-function suspicion(
-  deed: OfKind<"suspected"> | OfKind<"confirmed"> | OfKind<"cleared"> | OfKind<"accused">,
-  self: string,
-): DeedWords {
-  switch (deed.kind) {
-    case "suspected":
-      return say(
-        "suspicions",
-        "warn",
-        [at(deed.by), " suspects ", at(deed.node)],
-        deed.unheard
-          ? ["kept to ourselves, because we hear nobody"]
-          : deed.by === self
-            ? ["our own verdict: it must refute in time, or it counts as failed"]
-            : ["told by gossip"],
-      );
-    case "confirmed":
-      return say(
-        "suspicions",
-        "warn",
-        [at(deed.by), " suspects ", at(deed.node), " too"],
-        [counted(deed.confirmations, "confirmation")],
-      );
-    case "cleared":
-      return say(
-        "suspicions",
-        "good",
-        [at(deed.node), " is no longer suspected"],
-        [
-          deed.why === "refuted" ? "it refuted " : "we were cut off and hear again ",
-          `after ${duration(deed.after)}`,
-        ],
-      );
-    case "accused":
-      return say(
-        "suspicions",
-        "warn",
-        [at(deed.by), ` called us ${deed.of}`],
-        ["we are here, and refuted that"],
-      );
-  }
-}
-
-function membership(
-  deed: OfKind<"gone" | "appeared" | "moved" | "strayed" | "contested">,
-  self: string,
-): DeedWords {
-  switch (deed.kind) {
-    case "gone": {
-      if (deed.state === "left") {
-        return say("members", "info", [at(deed.node), " left"], ["on purpose"]);
-      }
-      const agreed =
-        deed.confirmations > 0 ? `, with ${counted(deed.confirmations, "confirmation")}` : "";
-      const cause: Part[] =
-        deed.why === "refused"
-          ? ["its host refuses connections: the process is gone"]
-          : deed.why === "timeout"
-            ? [`nobody refuted the suspicion in time${agreed}`]
-            : ["told by ", deed.by === self ? "ourselves" : at(deed.by)];
-      return say("members", "bad", [at(deed.node), " failed"], cause);
-    }
-    case "appeared": {
-      const where =
-        deed.from === undefined ? deed.address : `${deed.address}, before at ${deed.from}`;
-      return deed.before === undefined
-        ? say("members", "good", [at(deed.node), " joined"], [where])
-        : say(
-            "members",
-            "good",
-            [at(deed.node), " is back"],
-            [`had ${deed.before === "failed" ? "failed" : "left"}; at ${where}`],
-          );
-    }
-    case "moved":
-      return say(
-        "members",
-        "info",
-        [at(deed.node), " moved"],
-        [
-          `from ${deed.from} to ${deed.to}: its host has another address, or it was restarted elsewhere`,
-        ],
-      );
-    case "strayed":
-      return say(
-        "members",
-        "bad",
-        [at(deed.node), " is not where it says"],
-        [`it is at ${deed.seen}, and the others look for it at ${deed.held}`],
-      );
-    case "contested":
-      return say(
-        "members",
-        "bad",
-        ["Two agents have the name ", at(deed.node)],
-        [`${deed.held} and ${deed.claimed} both answer by it; each needs a name of its own`],
-      );
-  }
-}
 
 const toldWords = {
   "member-join": "joined",
@@ -207,88 +148,15 @@ const toldWords = {
   "member-reap": "forgotten",
 } as const;
 
-function told({ event, nodes, count }: OfKind<"told">): DeedWords {
-  const who = members(nodes, count);
-  const what = toldWords[event];
-  if (event === "member-update") {
-    return say("members", "info", [...who, ` ${what}`], ["its tags"]);
-  }
-  if (event === "member-reap") {
-    return say(
-      "members",
-      "info",
-      [...who, ` ${what}`],
-      ["gone for so long that it is not awaited"],
-    );
-  }
-  return say("handlers", "quiet", ["Told handlers: ", ...who, ` ${what}`], [event]);
-}
-
-function handler({ script, event, nodes, count, took, failure }: OfKind<"handler">): DeedWords {
-  const cause: Part[] = [`for ${event}`];
-  if (count > 0) cause.push(" of ", ...members(nodes, count));
-  cause.push(`, took ${duration(took)}`);
-  return failure === undefined
-    ? say("handlers", "info", [`Handler ${script} ran`], cause)
-    : say("handlers", "bad", [`Handler ${script} failed`], [`${failure}; `, ...cause]);
-}
-
-function applied(deed: OfKind<"applied">): DeedWords {
-  const { balancer, way, took, cause, nodes, count, failure } = deed;
-  const why: Part[] = [cause];
-  if (count > 0) why.push(" (", ...members(nodes, count), ")");
-  if (failure !== undefined) {
-    return say("balancer", "bad", [`Balancer ${balancer}: not applied`], [`${failure}; `, ...why]);
-  }
-  const how =
-    way === "reload" ? "reloaded" : way === "runtime" ? "changed at run time" : "left alone";
-  return say(
-    "balancer",
-    way === "none" ? "quiet" : "info",
-    [`Balancer ${balancer} ${how}`],
-    [...why, `, took ${duration(took)}`],
-  );
-}
-
-function agent(
-  deed: OfKind<"health"> | OfKind<"stalled"> | OfKind<"started"> | OfKind<"leaving">,
-): DeedWords {
-  switch (deed.kind) {
-    case "health":
-      return deed.score === 0
-        ? say("agent", "good", ["This agent is in good health again"])
-        : say(
-            "agent",
-            "warn",
-            [`This agent's health score is ${deed.score}`],
-            ["it is late itself, and so gives others more time"],
-          );
-    case "stalled":
-      return say(
-        "agent",
-        "warn",
-        [`This agent stood still for ${duration(deed.took)}`],
-        [stallWords[deed.how]],
-      );
-    case "started":
-      return say("agent", "info", ["This agent started"], [`as ${deed.address}`]);
-    case "leaving":
-      return say("agent", "info", ["This agent began to leave"], ["on purpose"]);
-  }
-}
-
 const stallWords = {
   paused: "it got no processor: the process or its machine was stopped",
   busy: "it was at work on something else",
   clock: "the wall clock jumped, as after a suspend",
 } as const;
 
-function say(
-  topic: Topic,
-  tone: Tone,
-  what: readonly Part[],
-  cause: readonly Part[] = [],
-): DeedWords {
+const wayWords = { none: "left alone", runtime: "changed at run time", reload: "reloaded" };
+
+function say(topic: Topic, tone: Tone, what: readonly Part[], ...cause: Part[]): DeedWords {
   return { topic, tone, what, cause };
 }
 

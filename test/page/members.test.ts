@@ -1,8 +1,13 @@
 import { describe, expect, test } from "vitest";
 import type { MemberInfo } from "../../src/observe/member-info.js";
-import { type SortColumn, sorted } from "../../src/page/order.js";
-import { fits, isNarrow } from "../../src/page/search.js";
-import { type ShownStatus, standingOf } from "../../src/page/standing.js";
+import {
+  fits,
+  isNarrow,
+  type ShownStatus,
+  type SortColumn,
+  sorted,
+  standingOf,
+} from "../../src/page/members.js";
 import { memberInfo } from "../support/scripted-agent.js";
 
 const members: readonly MemberInfo[] = [

@@ -1,11 +1,11 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import type { ServerStatus } from "../../src/lb/report/status.js";
+import type { Entry } from "../../src/observe/chronicle.js";
 import { slotsOf, spanOf } from "../../src/page/activity.js";
-import { differingOf, type Match, matchOf } from "../../src/page/balance.js";
 import { EventStreamReader } from "../../src/page/feed.js";
 import { ago, duration, listed, shortened, shown } from "../../src/page/format.js";
-import type { Happening } from "../../src/page/state.js";
+import { differingOf, type Match, matchOf } from "../../src/page/pool.js";
 
 const ready = { name: "s01", state: "ready", weight: 10, up: true, inUse: 0 } as const;
 
@@ -94,7 +94,7 @@ test("texts are short and show no character that is none", () => {
 });
 
 test("the strip holds what lies in its span, and grows with what is on record", () => {
-  const at = (age: number, seq: number): Happening => ({
+  const at = (age: number, seq: number): Entry => ({
     seq,
     at: 10_000_000 - age,
     deed: { kind: "leaving", node: "n" },

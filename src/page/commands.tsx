@@ -1,3 +1,5 @@
+import type { JSX } from "preact";
+import { useRef, useState } from "preact/hooks";
 import { shellWord } from "../base/shell-words.js";
 import type { SelfInfo } from "../observe/member-info.js";
 
@@ -53,4 +55,31 @@ function isLoopback(address: string): boolean {
 /** The same host with the port after. */
 function next(address: string): string {
   return address.replace(/\d+$/, (port) => String(Number(port) + 1));
+}
+
+/** A command that can be copied. */
+export function Command({ advice }: { advice: Advice }): JSX.Element {
+  const text = useRef<HTMLElement>(null);
+  const [copied, setCopied] = useState("");
+  const { where, command, hints } = advice;
+  const copy = () => {
+    if (text.current === null) return;
+    // The clipboard of newer browsers is closed to pages that came over plain HTTP.
+    getSelection()?.selectAllChildren(text.current);
+    if (document.execCommand("copy")) setCopied(command);
+  };
+  return (
+    <div class="command">
+      <p>{where}</p>
+      <div>
+        <code ref={text}>{command}</code>
+        <button type="button" class="quiet" onClick={copy}>
+          {copied === command ? "Copied" : "Copy"}
+        </button>
+      </div>
+      {hints.map((hint) => (
+        <p key={hint}>{hint}</p>
+      ))}
+    </div>
+  );
 }

@@ -1,0 +1,61 @@
+import type { JSX } from "preact";
+import { sortedByKey } from "../base/compare-texts.js";
+import { shortened, shown } from "./format.js";
+import { useActions } from "./hooks.js";
+import type { ShownStatus } from "./members.js";
+import type { Part } from "./words.js";
+
+/** A sentence in which the reader can choose members. */
+export function Sentence({ parts }: { parts: readonly Part[] }): (JSX.Element | string)[] {
+  return parts.map((part) =>
+    typeof part === "string" ? shown(part) : <MemberName name={part.member} />,
+  );
+}
+
+export function MemberName({ name, atMost }: { name: string; atMost?: number }): JSX.Element {
+  const { choose } = useActions();
+  return (
+    <button type="button" class="name" onClick={() => choose(name)}>
+      {shortened(shown(name), atMost ?? name.length)}
+    </button>
+  );
+}
+
+/** Tags as small buttons that search for members with the same. */
+export function Tags({ tags }: { tags: Readonly<Record<string, string>> }): JSX.Element[] {
+  const { searchFor } = useActions();
+  return sortedByKey(Object.entries(tags)).map(([key, value]) => {
+    const search = (event: MouseEvent) => {
+      event.stopPropagation();
+      searchFor(`${key}=${value}`);
+    };
+    return (
+      <button key={key} type="button" class="tag" tabIndex={-1} onClick={search}>
+        <span>{shown(key)}</span>
+        {shown(value)}
+      </button>
+    );
+  });
+}
+
+const radius = 6.5;
+const inner = radius * 0.42;
+
+/** A cross, an exclamation mark, a half: for readers who cannot tell the colours apart. */
+const marks: Partial<Record<ShownStatus, string>> = {
+  failed: `M${-inner},${-inner}L${inner},${inner}M${inner},${-inner}L${-inner},${inner}`,
+  suspected: `M0,${-inner * 1.1}V${inner * 0.25}M0,${inner * 1.05}V${inner * 1.06}`,
+  leaving: `M0,${-radius}A${radius},${radius} 0 0 1 0,${radius}Z`,
+};
+
+export function StandingIcon({ standing }: { standing: ShownStatus }): JSX.Element {
+  return (
+    <svg class="icon" viewBox="-10 -10 20 20" aria-hidden="true">
+      <g class={`glyph ${standing}`}>
+        {standing === "suspected" && <circle class="halo" r={radius * 1.45} />}
+        <circle r={standing === "left" ? radius - 0.75 : radius} />
+        {standing in marks && <path d={marks[standing]} />}
+      </g>
+    </svg>
+  );
+}
