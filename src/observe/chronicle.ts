@@ -24,7 +24,7 @@ const maxEntries = 4_096;
 /** Round-trip times that are kept of each member: at a probe every second in a group of five, some minutes. */
 const maxRoundTrips = 64;
 
-/** Members of which round-trip times are kept; who has not been probed for the longest time goes first. */
+/** Members of which round-trip times are kept; the one probed longest ago goes first. */
 const maxTimed = 2_048;
 
 type Sink = (entry: Entry) => void;
@@ -69,7 +69,7 @@ export class Chronicle {
 
   /** Oldest first. */
   roundTrips(node: string): readonly RoundTrip[] {
-    return (this.#roundTrips.get(node) ?? []).slice(-maxRoundTrips);
+    return [...(this.#roundTrips.get(node) ?? [])];
   }
 
   lastRoundTrip(node: string): RoundTrip | undefined {
@@ -90,10 +90,10 @@ export class Chronicle {
 
   #time({ node, rtt }: Acked): void {
     for (const sink of this.#rttSinks) sink(rtt);
-    let kept = this.#roundTrips.get(node) ?? [];
+    const kept = this.#roundTrips.get(node) ?? [];
     this.#roundTrips.delete(node);
     kept.push({ at: this.#wallClock(), rtt });
-    if (kept.length >= 2 * maxRoundTrips) kept = kept.slice(-maxRoundTrips);
+    if (kept.length > maxRoundTrips) kept.shift();
     this.#roundTrips.set(node, kept);
     if (this.#roundTrips.size <= maxTimed) return;
     const [oldest] = this.#roundTrips.keys();
@@ -111,10 +111,7 @@ function isFleeting(deed: Deed): boolean {
 
 /** Those that tell of `node`, or may: of many members at once not all names are kept. */
 export function entriesAbout(entries: readonly Entry[], node: string): readonly Entry[] {
-  return entries.filter(({ deed }) => mayTellOf(deed, node));
-}
-
-function mayTellOf(deed: Deed, node: string): boolean {
-  if ("node" in deed) return deed.node === node;
-  return deed.count > maxNamed || deed.nodes.includes(node);
+  return entries.filter(({ deed }) =>
+    "node" in deed ? deed.node === node : deed.count > maxNamed || deed.nodes.includes(node),
+  );
 }

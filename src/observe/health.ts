@@ -23,17 +23,13 @@ export interface HealthVerdict {
 export function verdictOn(standing: HealthFacts, mustBeReady: boolean): HealthVerdict {
   const fault = faultOf(standing, mustBeReady);
   const words = fault === undefined ? `healthy: ${describeHealth(standing)}` : `not ${fault}`;
-  return {
-    code: fault === undefined ? 0 : 1,
-    text: `${escapeControls(standing.name)} is ${escapeControls(words)}`,
-  };
+  const text = `${escapeControls(standing.name)} is ${escapeControls(words)}`;
+  return { code: fault === undefined ? 0 : 1, text };
 }
 
 /** What stands after "NAME is not"; undefined if all is well. */
 function faultOf({ self, state }: HealthFacts, mustBeReady: boolean): string | undefined {
-  if (self?.joined === false) {
-    return "healthy: nobody whom it is to join has answered yet";
-  }
+  if (self?.joined === false) return "healthy: nobody whom it is to join has answered yet";
   if (state === "starting") {
     return "healthy: its state is starting, the application has not passed its checks";
   }

@@ -1,4 +1,4 @@
-import { compareTexts } from "../../base/compare-texts.js";
+import { compareTexts, sortedByKey } from "../../base/compare-texts.js";
 import { isPresent, tagsDigest, type ViewEntry } from "./view-digest.js";
 import type { ListedEntry } from "./view-exchange.js";
 
@@ -10,8 +10,8 @@ export interface ViewDifference {
   readonly here: string | null;
   readonly there: string | null;
   /**
-   * True if one of the two still remembers a member that is gone, and the other does not: who came after
-   * that never heard of it, and each forgets at its own time.
+   * True if one of the two still remembers a member that is gone, and the other does not: an agent that joined
+   * later never heard of it, and each forgets at its own time.
    */
   readonly remembered: boolean;
 }
@@ -33,17 +33,9 @@ function differencesOf(
   there: ListedEntry | undefined,
 ): ViewDifference[] {
   if (here === undefined || there === undefined) {
-    const { status } = here ?? there ?? { status: "" };
-    const remembered = !isPresent(status);
-    return [
-      {
-        member,
-        what: "status",
-        here: here?.status ?? null,
-        there: there?.status ?? null,
-        remembered,
-      },
-    ];
+    const seen = { here: here?.status ?? null, there: there?.status ?? null };
+    const remembered = !isPresent(seen.here ?? seen.there ?? "");
+    return [{ member, what: "status", ...seen, remembered }];
   }
   const differences: ViewDifference[] = [];
   const add = (what: ViewDifference["what"], own: string | null, their: string | null): void => {
@@ -51,23 +43,14 @@ function differencesOf(
   };
   if (here.status !== there.status) add("status", here.status, there.status);
   if (here.address !== there.address) add("address", here.address, there.address);
-  if (tagsDigest(here.tags) !== there.tagsDigest) addTags(here.tags, there.tags, add);
+  if (tagsDigest(here.tags) === there.tagsDigest) return differences;
+  if (there.tags === undefined) add("tags", null, null);
+  else add("tags", tagsUnlike(here.tags, there.tags), tagsUnlike(there.tags, here.tags));
   return differences;
 }
 
-/** Only the tags that differ. */
-function addTags(
-  here: ReadonlyMap<string, string>,
-  there: ReadonlyMap<string, string> | undefined,
-  add: (what: "tags", here: string | null, there: string | null) => void,
-): void {
-  if (there === undefined) {
-    add("tags", null, null);
-    return;
-  }
-  const keys = [...new Set([...here.keys(), ...there.keys()])].sort(compareTexts);
-  const differing = keys.filter((key) => here.get(key) !== there.get(key));
-  const shown = (tags: ReadonlyMap<string, string>): string =>
-    differing.flatMap((key) => (tags.has(key) ? [`${key}=${tags.get(key)}`] : [])).join(",");
-  add("tags", shown(here), shown(there));
+/** The tags that `others` lacks, or has with another value. */
+function tagsUnlike(tags: ViewEntry["tags"], others: ViewEntry["tags"]): string {
+  const differing = sortedByKey(tags).filter(([key, value]) => others.get(key) !== value);
+  return differing.map(([key, value]) => `${key}=${value}`).join(",");
 }

@@ -1,4 +1,19 @@
-import { byName, compareTexts, sortedByKey } from "../../base/compare-texts.js";
+import { byName, sortedByKey } from "../../base/compare-texts.js";
+
+/** One member as an agent sees it, in what all agents have to see alike. */
+export interface ViewEntry {
+  readonly name: string;
+  /** `ip:port`. */
+  readonly address: string;
+  /** alive, leaving, left or failed. */
+  readonly status: string;
+  readonly tags: ReadonlyMap<string, string>;
+}
+
+/** Whether it counts as a member that is here, not as one that is remembered for a while. */
+export function isPresent(status: string): boolean {
+  return status === "alive" || status === "leaving";
+}
 
 /** Groups of members that are compared one by one only if their digests differ. */
 export const bucketCount = 64;
@@ -13,7 +28,7 @@ const bucketDigestLength = 8;
 export class ViewDigest {
   /** 16 hex digits. */
   readonly digest: string;
-  /** The same, but of those alone that are here: those that are gone each forgets at its own time. */
+  /** The same of the present members alone: each agent forgets the others at its own time. */
   readonly present: string;
   /** By bucket, 8 hex digits each. */
   readonly buckets: readonly string[];
@@ -28,9 +43,7 @@ export class ViewDigest {
       const fingerprint = fingerprintOf(entry);
       sorted[fingerprint.bucket]?.push(fingerprint);
     }
-    for (const bucket of sorted) {
-      bucket.sort((one, other) => compareTexts(one.entry.name, other.entry.name));
-    }
+    for (const bucket of sorted) bucket.sort((one, other) => byName(one.entry, other.entry));
     const digests = sorted.map((bucket) => textDigest(bucket.map(({ digest }) => digest)));
     const present = sorted.flat().filter(({ entry }) => isPresent(entry.status));
     this.#entries = sorted.map((bucket) => bucket.map(({ entry }) => entry));
@@ -48,8 +61,7 @@ export class ViewDigest {
 
 /** Of the tags alone, for where they have no room. */
 export function tagsDigest(tags: ReadonlyMap<string, string>): string {
-  const pairs = sortedByKey(tags);
-  return textDigest(pairs.flat());
+  return textDigest(sortedByKey(tags).flat());
 }
 
 /** What is computed once of an entry, however often it is looked at. */
@@ -66,7 +78,9 @@ function fingerprintOf(given: ViewEntry): Fingerprint {
   const found = known.get(given);
   if (found !== undefined) return found;
   const entry = comparable(given);
-  const made = { entry, bucket: bucketOf(entry.name), digest: entryDigest(entry) };
+  const { name, address, status, tags } = entry;
+  const bucket = Number.parseInt(textDigest([name]).slice(0, 8), 16) % bucketCount;
+  const made = { entry, bucket, digest: textDigest([name, address, status, tagsDigest(tags)]) };
   known.set(given, made);
   return made;
 }
@@ -86,21 +100,8 @@ function comparable(entry: ViewEntry): ViewEntry {
 
 const unreadable = /[\p{Cs}\ufffd]+/gu;
 
-/** Cheap, and true for what only looks like it. */
-function mayBeUnreadable(text: string): boolean {
-  for (let index = 0; index < text.length; index += 1) {
-    if (text.charCodeAt(index) >= 0xd800) return true;
-  }
-  return false;
-}
-
-function entryDigest({ name, address, status, tags }: ViewEntry): string {
-  return textDigest([name, address, status, tagsDigest(tags)]);
-}
-
-function bucketOf(name: string): number {
-  return Number.parseInt(textDigest([name]).slice(0, 8), 16) % bucketCount;
-}
+/** Cheap, and true as well for what only looks like it. */
+const mayBeUnreadable = (text: string): boolean => /[\ud800-\uffff]/.test(text);
 
 /**
  * 64 bits of `texts` in hex, the same on every machine. It tells texts apart that differ by chance, not
@@ -123,31 +124,11 @@ function textDigest(texts: readonly string[]): string {
       value = text.charCodeAt(index);
     }
   }
-  return hex(finish(low ^ high)) + hex(finish(high + Math.imul(low, 5)));
+  return finish(low ^ high) + finish(high + Math.imul(low, 5));
 }
 
-function finish(lane: number): number {
-  let value = lane;
-  value = Math.imul(value ^ (value >>> 16), 0x85ebca6b);
+function finish(lane: number): string {
+  let value = Math.imul(lane ^ (lane >>> 16), 0x85ebca6b);
   value = Math.imul(value ^ (value >>> 13), 0xc2b2ae35);
-  return (value ^ (value >>> 16)) >>> 0;
-}
-
-function hex(lane: number): string {
-  return lane.toString(16).padStart(8, "0");
-}
-
-/** One member as an agent sees it, in what all agents have to see alike. */
-export interface ViewEntry {
-  readonly name: string;
-  /** `ip:port`. */
-  readonly address: string;
-  /** alive, leaving, left or failed. */
-  readonly status: string;
-  readonly tags: ReadonlyMap<string, string>;
-}
-
-/** Whether it counts as a member that is here, not as one that is remembered for a while. */
-export function isPresent(status: string): boolean {
-  return status === "alive" || status === "leaving";
+  return ((value ^ (value >>> 16)) >>> 0).toString(16).padStart(8, "0");
 }

@@ -3,7 +3,7 @@ import { bucketCount, tagsDigest, type ViewDigest, type ViewEntry } from "./view
 
 /**
  * The query in which agents of ours ask each other what they see; Serf's do not answer it. Answers without a
- * `v` are of its first form; the digests of another one are no others to compare with (docs/formats.md).
+ * `v` are of its first form; digests of another form cannot be compared with ours (docs/formats.md).
  */
 export const viewQuery = "gossipd-view";
 
@@ -21,11 +21,7 @@ export type ViewQuestion =
       readonly after?: string | undefined;
     };
 
-export interface DigestAnswer {
-  readonly digest: string;
-  readonly present: string;
-  readonly members: number;
-}
+export type DigestAnswer = Pick<ViewDigest, "digest" | "present" | "members">;
 
 /** A member in a page: its tags are left out if they have no room beside it. */
 export interface ListedEntry extends Omit<ViewEntry, "tags"> {
@@ -45,17 +41,13 @@ export function encodeQuestion(question: ViewQuestion): string {
 
 /** The answer to `text`, at most `room` bytes of UTF-8; undefined if it asks nothing that we know. */
 export function answerView(text: string, view: ViewDigest, room: number): string | undefined {
-  const question = parseQuestion(text);
-  switch (question?.ask) {
-    case "digest":
-      return JSON.stringify(shortAnswer(view));
-    case "buckets":
-      return JSON.stringify({ buckets: view.buckets.join("") });
-    case "list":
-      return listPage(view.entriesIn(question.buckets), question.after, room);
-    default:
-      return undefined;
-  }
+  const { after, ask, buckets } = parseObject(text) ?? {};
+  if (ask === "digest") return JSON.stringify(shortAnswer(view));
+  if (ask === "buckets") return JSON.stringify({ buckets: view.buckets.join("") });
+  if (ask !== "list" || !Array.isArray(buckets)) return undefined;
+  const entries = view.entriesIn(buckets.filter(Number.isSafeInteger));
+  const rest = entries.filter(({ name }) => typeof after !== "string" || name > after);
+  return listPage(rest, room);
 }
 
 export function shortAnswer({ digest, members, present }: ViewDigest): DigestAnswer {
@@ -97,24 +89,11 @@ function parseEntry(entry: unknown): ListedEntry[] {
 
 function parseTags(tags: unknown): ReadonlyMap<string, string> | undefined {
   if (typeof tags !== "object" || tags === null) return undefined;
-  return new Map(
-    Object.entries(tags).flatMap(([key, value]) =>
-      typeof value === "string" ? [[key, value] as const] : [],
-    ),
-  );
+  return new Map(Object.entries(tags).filter(([, value]) => typeof value === "string"));
 }
 
-function parseQuestion(text: string): ViewQuestion | undefined {
-  const { ask, buckets, after } = parseObject(text) ?? {};
-  if (ask === "digest" || ask === "buckets") return { ask };
-  if (ask !== "list" || !Array.isArray(buckets)) return undefined;
-  const known = buckets.filter((bucket): bucket is number => Number.isSafeInteger(bucket));
-  return { ask, buckets: known, after: typeof after === "string" ? after : undefined };
-}
-
-/** The members after `after` that fit, at least one. */
-function listPage(entries: readonly ViewEntry[], after: string | undefined, room: number): string {
-  const rest = entries.filter(({ name }) => after === undefined || name > after);
+/** The first members that fit, at least one. */
+function listPage(rest: readonly ViewEntry[], room: number): string {
   const page: string[] = [];
   let left = room - bytesOf('{"entries":[],"more":false}');
   for (const entry of rest) {

@@ -1,11 +1,16 @@
 import type { Millis } from "../../base/units.js";
 import type { Entry, RoundTrip, WallTime } from "../chronicle.js";
+import type { Deed, DeedOf } from "../deed.js";
 
 /** The query by which all members are asked what they saw of one; Serf's leave it to their handlers. */
 export const whyQuery = "gossipd-why";
 
 /** More than any agent remembers; a date can be told of whatever is so long ago. */
-export const longestAge: Millis = 10 * 366 * 24 * 3_600_000;
+const longestAge: Millis = 10 * 366 * 24 * 3_600_000;
+
+export function isAge(value: unknown): value is Millis {
+  return typeof value === "number" && value >= 0 && value <= longestAge;
+}
 
 /** What is asked. The same for all members, whatever they answered before. */
 export interface WhyQuestion {
@@ -40,9 +45,9 @@ export interface Loss {
   readonly unheard: boolean;
 }
 
-/** What one member tells of another. All times are of one clock: of the one that asked. */
+/** What one member tells of another. All times are of one clock: that of the agent that asked. */
 export interface Account {
-  /** Who tells. */
+  /** The member that tells. */
   readonly from: string;
   /** What it knows begins here. */
   readonly reach: WallTime;
@@ -53,4 +58,24 @@ export interface Account {
   readonly losses: readonly Loss[];
   /** False if it had more to tell than was asked for. */
   readonly whole: boolean;
+}
+
+/** A fact with the member that tells it. */
+export interface Testimony<Kind extends Deed["kind"] = Deed["kind"]> extends Fact {
+  readonly from: string;
+  readonly deed: DeedOf<Kind>;
+}
+
+export function testimoniesOf({ facts, from }: Account): Testimony[] {
+  return facts.map((fact) => ({ ...fact, from }));
+}
+
+/** The members that tell these, each once. */
+export function tellers(told: readonly { readonly from: string }[]): string[] {
+  return [...new Set(told.map(({ from }) => from))];
+}
+
+/** How often these happened in all. */
+export function sum(facts: readonly Fact[]): number {
+  return facts.reduce((count, { times }) => count + times, 0);
 }

@@ -1,13 +1,13 @@
 import { isCount, isObject } from "../../base/json-object.js";
 import type { Millis } from "../../base/units.js";
-import type { WallTime } from "../chronicle.js";
-import { type Account, type Fact, type Loss, longestAge, type WhyQuestion } from "./account.js";
+import type { RoundTrip, WallTime } from "../chronicle.js";
+import { type Account, type Fact, isAge, type Loss, type WhyQuestion } from "./account.js";
 import { readDeed } from "./deed-rows.js";
 import type { Item } from "./telling.js";
 
 /**
  * One page of what a member has to tell, as JSON carries it. Times are ages, so that clocks need not
- * agree: who asked takes them from when the answer came.
+ * agree: the agent that asked counts them from when the answer came.
  */
 export interface WhyAnswer {
   /** Of the oldest record that is kept. */
@@ -27,11 +27,8 @@ const longestWithin: Millis = 366 * 24 * 3_600_000;
 const maxName = 128;
 
 /** `now` is that of the clock by which the items are. */
-export function writeAnswer(
-  { items, more, reach }: WhyAnswer,
-  node: string,
-  now: WallTime,
-): string {
+export function writeAnswer(answer: WhyAnswer, node: string, now: WallTime): string {
+  const { items, more, reach } = answer;
   return JSON.stringify({
     v: 1,
     ...(more ? { more } : {}),
@@ -68,11 +65,8 @@ export function readAnswer(value: unknown, node: string, now: WallTime): WhyAnsw
   if (!isObject(value) || value.v !== 1 || !isAge(value.reach) || !Array.isArray(value.items)) {
     return undefined;
   }
-  const items: Item[] = [];
-  for (const one of value.items.slice(0, maxItems)) {
-    const item = Array.isArray(one) ? readItem(one, node, now) : undefined;
-    if (item !== undefined) items.push(item);
-  }
+  const lists = value.items.slice(0, maxItems).filter(Array.isArray);
+  const items = lists.flatMap((list) => readItem(list, node, now) ?? []);
   return { reach: value.reach, more: value.more === true, items };
 }
 
@@ -91,15 +85,9 @@ function readItem(item: readonly unknown[], node: string, now: WallTime): Item |
   const deed = readDeed({ node, ...third, kind });
   if (deed === undefined) return undefined;
   const at = now - second;
-  const repeated = isCount(fourth) && fourth > 1 && isAge(fifth);
-  const fact: Fact = {
-    seq: first,
-    at,
-    deed,
-    times: repeated ? fourth : 1,
-    until: repeated ? Math.max(at, now - fifth) : at,
-  };
-  return { kind: "fact", fact };
+  const isRepeated = isCount(fourth) && fourth > 1 && isAge(fifth);
+  const [times, until] = isRepeated ? [fourth, Math.max(at, now - fifth)] : [1, at];
+  return { kind: "fact", fact: { seq: first, at, deed, times, until } };
 }
 
 /** Undefined if it is no question of ours. */
@@ -120,7 +108,7 @@ export function accountOf(
 ): Account {
   const facts = new Map<number, Fact>();
   const losses = new Map<string, Loss>();
-  const roundTrips = new Map<number, { readonly at: WallTime; readonly rtt: Millis }>();
+  const roundTrips = new Map<number, RoundTrip>();
   for (const item of items) {
     if (item.kind === "fact") facts.set(item.fact.seq, item.fact);
     else if (item.kind === "loss") losses.set(item.loss.node, item.loss);
@@ -134,10 +122,6 @@ export function accountOf(
     losses: [...losses.values()],
     whole,
   };
-}
-
-function isAge(value: unknown): value is Millis {
-  return typeof value === "number" && value >= 0 && value <= longestAge;
 }
 
 function isName(value: unknown): value is string {

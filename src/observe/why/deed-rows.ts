@@ -1,6 +1,7 @@
+import { isCount as count } from "../../base/json-object.js";
 import { counted } from "../../base/phrases.js";
-import { type Deed, type DeedOf, memberEvents } from "../deed.js";
-import { longestAge } from "./account.js";
+import { type Deed, type DeedOf, maxNamed, memberEvents } from "../deed.js";
+import { isAge as time } from "./account.js";
 import type { Row } from "./timeline.js";
 import type { Words } from "./verdict.js";
 
@@ -10,9 +11,6 @@ import type { Words } from "./verdict.js";
 
 /** Characters of a name, an address or another text; what is longer is no record of ours. */
 const maxText = 256;
-
-/** Names in a list. */
-const maxNames = 16;
 
 /** Whether a value that came from elsewhere is one of `T`. */
 type Check<T> = (value: unknown) => value is T;
@@ -24,21 +22,15 @@ interface Telling<D> {
   say(deed: D, words: Words): string;
 }
 
-const text: Check<string> = (value): value is string =>
+const text = (value: unknown): value is string =>
   typeof value === "string" && value.length <= maxText;
 
-const count: Check<number> = (value): value is number =>
-  Number.isSafeInteger(value) && (value as number) >= 0;
+const flag = (value: unknown): value is boolean => typeof value === "boolean";
 
-const time: Check<number> = (value): value is number =>
-  typeof value === "number" && value >= 0 && value <= longestAge;
+const yes = (value: unknown): value is true => value === true;
 
-const flag: Check<boolean> = (value): value is boolean => typeof value === "boolean";
-
-const yes: Check<true> = (value): value is true => value === true;
-
-const names: Check<readonly string[]> = (value): value is readonly string[] =>
-  Array.isArray(value) && value.length <= maxNames && value.every(text);
+const names = (value: unknown): value is readonly string[] =>
+  Array.isArray(value) && value.length <= maxNamed && value.every(text);
 
 function oneOf<const T extends string>(...words: readonly T[]): Check<T> {
   return (value): value is T => words.some((word) => word === value);
@@ -268,14 +260,9 @@ function sayGone({ by, confirmations, node, state, why }: DeedOf<"gone">, words:
   const name = words.name(node);
   if (state === "left") return `${name} left${by === node ? " on purpose" : ""}`;
   const agreed = confirmations === 0 ? "" : ` (${counted(confirmations, "other")} agreed)`;
-  switch (why) {
-    case "refused":
-      return `${name} failed: its host refuses connections${agreed}`;
-    case "timeout":
-      return `${name} failed: it did not refute in time${agreed}`;
-    case "told":
-      return `${name} failed, says ${words.name(by)}`;
-  }
+  if (why === "told") return `${name} failed, says ${words.name(by)}`;
+  const reason = why === "refused" ? "its host refuses connections" : "it did not refute in time";
+  return `${name} failed: ${reason}${agreed}`;
 }
 
 function sayCount(count: number): string {

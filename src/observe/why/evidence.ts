@@ -1,17 +1,9 @@
 import type { Millis } from "../../base/units.js";
 import type { TroubledProbe } from "../../swim/observation.js";
 import type { WallTime } from "../chronicle.js";
-import type { Deed, DeedOf } from "../deed.js";
-import type { Account, Loss } from "./account.js";
-import { beginOf, type Episode, type Seen } from "./episode.js";
-
-/** A fact of one kind with who tells it. */
-export interface Testimony<K extends Deed["kind"]> {
-  readonly from: string;
-  readonly at: WallTime;
-  readonly times: number;
-  readonly deed: DeedOf<K>;
-}
+import type { Deed } from "../deed.js";
+import { type Account, type Loss, type Testimony, tellers, testimoniesOf } from "./account.js";
+import { beginOf, type Episode } from "./episode.js";
 
 /** What else happened so near to an episode may have to do with it. */
 const nearBy: Millis = 15_000;
@@ -22,7 +14,7 @@ const refutedWithin: Millis = 3_000;
 /** By so much times that two members tell may be out of order. */
 const aMoment: Millis = 500;
 
-/** All that is known of one episode, as the rules of causes.ts ask for it. */
+/** All that is known of one episode, as the rules of causes/ ask for it. */
 export class Evidence {
   readonly node: string;
   readonly episode: Episode;
@@ -40,7 +32,7 @@ export class Evidence {
 
   /** Facts of one kind, oldest first. */
   all<const K extends Deed["kind"]>(kind: K): Testimony<K>[] {
-    return this.episode.seen.flatMap((seen) => toldOf(seen, kind));
+    return ofKind(kind, this.episode.seen);
   }
 
   /** What others found by probes of their own with this outcome. */
@@ -53,7 +45,7 @@ export class Evidence {
     return this.probes("lost").filter(({ deed }) => tcp.includes(deed.tcp));
   }
 
-  /** Who takes the member for suspect or gone on their own word, whether they answered or not. */
+  /** The members that treat it as suspect or gone on their own word, whether they answered or not. */
   get accusers(): readonly string[] {
     const names = new Set<string>();
     for (const { deed } of this.all("suspected")) if (deed.exchanged !== true) names.add(deed.by);
@@ -63,39 +55,34 @@ export class Evidence {
     return [...names];
   }
 
-  /** Those of the others who answered that found it lost themselves, or waited in vain for its refutation. */
+  /** The accounts of members that found it lost themselves, or waited in vain for its refutation. */
   get losers(): readonly Account[] {
-    const names = new Set(this.probes("lost").map(({ from }) => from));
+    const names = new Set(tellers(this.probes("lost")));
     for (const { deed, from } of this.all("gone")) {
       if (deed.by === from && deed.state === "failed") names.add(from);
     }
     return this.others.filter(({ from }) => names.has(from));
   }
 
-  /** Of those who answered. */
+  /** Undefined if that member did not answer. */
   account(name: string): Account | undefined {
     return this.others.find(({ from }) => from === name);
   }
 
   /** What `account` lost besides, near to this episode. */
-  lossesOf(account: Account): readonly Loss[] {
+  lossesOf(account: Account | undefined): readonly Loss[] {
     const { begin, end } = this.episode;
-    return account.losses.filter(
+    return (account?.losses ?? []).filter(
       ({ at, node }) => node !== this.node && at >= begin - nearBy && at <= end + nearBy,
     );
   }
 
-  /** The last ping that was answered in time before `moment`, of any member. */
-  lastAnswer(
-    moment: WallTime,
-  ): { readonly from: string; readonly at: WallTime; readonly rtt: Millis } | undefined {
-    const before = this.others.flatMap(({ from, roundTrips }) =>
-      roundTrips.filter(({ at }) => at <= moment).map(({ at, rtt }) => ({ from, at, rtt })),
-    );
-    return before.sort((one, other) => other.at - one.at)[0];
+  /** The members with which `account` had this trouble as well. */
+  alsoMissed(account: Account | undefined, how: Loss["how"]): string[] {
+    return this.lossesOf(account).flatMap((loss) => (loss.how === how ? loss.node : []));
   }
 
-  /** Who had pings answered in time between two moments. */
+  /** The members whose pings it answered in time between two moments. */
   answered(from: WallTime, until: WallTime): readonly string[] {
     return this.others
       .filter(({ roundTrips }) => roundTrips.some(({ at }) => at >= from && at <= until))
@@ -105,10 +92,10 @@ export class Evidence {
   /** When `account` itself stood still during the episode, or just before. */
   stallsOf(account: Account): Testimony<"stalled">[] {
     const { begin, end } = this.episode;
-    return account.facts
-      .filter((fact) => fact.at >= begin - 2_000 && beginOf(fact) <= end)
-      .flatMap((fact) => toldOf({ from: account.from, fact }, "stalled"))
-      .filter(({ deed }) => deed.node === account.from);
+    return ofKind("stalled", testimoniesOf(account)).filter(
+      (stall) =>
+        stall.deed.node === account.from && stall.at >= begin - 2_000 && beginOf(stall) <= end,
+    );
   }
 
   /** From the ping that was the first to be missed until a member found it well again; undefined: none was. */
@@ -123,28 +110,22 @@ export class Evidence {
     return { from: at, until: this.wellAfter(at) ?? this.episode.end };
   }
 
-  /** What the member itself lost near to the episode. */
-  get ownLosses(): readonly Loss[] {
-    return this.own === undefined ? [] : this.lossesOf(this.own);
-  }
-
   /**
-   * Who heard it accuse others while they missed it: then packets of it got through. As soon as a cut is
-   * mended they hear that as well, but then it loses nobody any more.
+   * The members that heard it accuse others while they missed it: then packets of it got through. As soon as a cut is
+   * mended they hear that as well, but then it loses no member any more.
    */
   get heardAccusing(): readonly string[] {
     const { episode, own, silence } = this;
     if (silence === undefined) return [];
-    const lastLoss = Math.max(...this.ownLosses.map(({ at }) => at), Number.NEGATIVE_INFINITY);
+    const lastLoss = Math.max(...this.lossesOf(own).map(({ at }) => at), Number.NEGATIVE_INFINITY);
     const until =
       own === undefined && !episode.over ? Number.POSITIVE_INFINITY : lastLoss - aMoment;
-    return this.others
-      .flatMap(({ facts, from }) => facts.flatMap((fact) => toldOf({ from, fact }, "accused")))
+    return ofKind("accused", this.others.flatMap(testimoniesOf))
       .filter(({ at, deed }) => deed.by === this.node && at >= silence.from && at <= until)
       .map(({ from }) => from);
   }
 
-  /** The first time that it heard it was accused, if nobody heard its answer. */
+  /** The first time that it heard it was accused, if no member heard its answer. */
   get answerInVain(): Testimony<"accused"> | undefined {
     const { goneAt } = this;
     if (goneAt === undefined) return undefined;
@@ -155,7 +136,7 @@ export class Evidence {
     });
   }
 
-  /** When the others first took it for gone. */
+  /** When the others first treated it as gone. */
   get goneAt(): WallTime | undefined {
     return this.all("gone")[0]?.at;
   }
@@ -169,11 +150,6 @@ export class Evidence {
   }
 }
 
-function toldOf<const K extends Deed["kind"]>({ fact, from }: Seen, kind: K): Testimony<K>[] {
-  const { at, deed, times } = fact;
-  return isOf(deed, kind) ? [{ from, at, times, deed }] : [];
-}
-
-function isOf<const K extends Deed["kind"]>(deed: Deed, kind: K): deed is DeedOf<K> {
-  return deed.kind === kind;
+function ofKind<K extends Deed["kind"]>(kind: K, told: readonly Testimony[]): Testimony<K>[] {
+  return told.filter((one): one is Testimony & Testimony<K> => one.deed.kind === kind);
 }

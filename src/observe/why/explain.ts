@@ -1,15 +1,14 @@
 import type { Account } from "./account.js";
-import { accuserAtFault, refuted } from "./causes/accuser.js";
 import {
   contested,
   joined,
   left,
-  movedOr,
+  moved,
   readdressed,
-  restartedOr,
+  restarted,
 } from "./causes/coming-and-going.js";
 import { cutOff, heardHere, hostGone, partition, unheardThere } from "./causes/network.js";
-import { lossyPaths, pairPath, udpBlocked } from "./causes/paths.js";
+import { accuserAtFault, lossyPaths, pairPath, refuted, udpBlocked } from "./causes/paths.js";
 import { processGone, slow, stoodStill, stranger } from "./causes/process.js";
 import { type Episode, episodesOf } from "./episode.js";
 import { Evidence } from "./evidence.js";
@@ -17,7 +16,7 @@ import { type Row, timelineOf } from "./timeline.js";
 import type { Rule, Verdict, Words } from "./verdict.js";
 
 /** What can have made a member go: the first that fits. What a member knows comes before what only fits. */
-const departures: readonly Rule[] = [
+const departure = firstOf([
   left,
   processGone,
   stoodStill,
@@ -33,7 +32,16 @@ const departures: readonly Rule[] = [
   refuted,
   hostGone,
   slow,
-];
+]);
+
+const anyCause = firstOf([
+  contested,
+  readdressed,
+  moved(departure),
+  restarted(departure),
+  joined,
+  departure,
+]);
 
 /** What happened to a member in one go, and why. */
 export interface Explained {
@@ -51,7 +59,7 @@ export interface Explanation {
 /** What `accounts` say together of `node`. */
 export function explain(node: string, accounts: readonly Account[], words: Words): Explanation {
   const episodes = episodesOf(node, accounts)
-    .map((episode) => ({ episode, verdict: causeOf(node, episode, accounts, words) }))
+    .map((episode) => ({ episode, verdict: causeOf(new Evidence(node, episode, accounts), words) }))
     .reverse();
   return { episodes, rows: timelineOf(accounts).filter((row) => concerns(row, node, episodes)) };
 }
@@ -67,40 +75,21 @@ function concerns({ at, deed, until }: Row, node: string, episodes: readonly Exp
 
 const around = 5_000;
 
-/** The likely cause of `episode`, as far as `accounts` tell. */
-function causeOf(
-  node: string,
-  episode: Episode,
-  accounts: readonly Account[],
-  words: Words,
-): Verdict {
-  const evidence = new Evidence(node, episode, accounts);
-  const departure = (): Verdict | undefined => firstOf(departures, evidence, words);
-  const rules = [
-    contested,
-    readdressed,
-    movedOr(departure),
-    restartedOr(departure),
-    joined,
-    ...departures,
-  ];
-  return firstOf(rules, evidence, words) ?? unexplained(node, words);
+function causeOf(evidence: Evidence, words: Words): Verdict {
+  const name = words.name(evidence.node);
+  const ruling = anyCause(evidence, words, name);
+  if (ruling !== undefined)
+    return { ...ruling, because: ruling.because.filter((one) => one !== false) };
+  const summary = `What was seen of ${name} fits no cause that is known here.`;
+  return { cause: "unknown", confidence: "possible", members: [], summary, because: [] };
 }
 
-function firstOf(rules: readonly Rule[], evidence: Evidence, words: Words): Verdict | undefined {
-  for (const rule of rules) {
-    const verdict = rule(evidence, words);
-    if (verdict !== undefined) return verdict;
-  }
-  return undefined;
-}
-
-function unexplained(node: string, words: Words): Verdict {
-  return {
-    cause: "unknown",
-    confidence: "possible",
-    members: [],
-    summary: `What was seen of ${words.name(node)} fits no cause that is known here.`,
-    because: [],
+function firstOf(rules: readonly Rule[]): Rule {
+  return (...given) => {
+    for (const rule of rules) {
+      const ruling = rule(...given);
+      if (ruling !== undefined) return ruling;
+    }
+    return undefined;
   };
 }

@@ -40,31 +40,20 @@ export function itemsAbout(node: string, { entries, roundTrips, self }: Knowledg
   const ranked = facts.toSorted(
     (one, other) => weightOf(one.deed) - weightOf(other.deed) || other.seq - one.seq,
   );
-  const items: Item[] = ranked.map((fact) => ({ kind: "fact", fact }));
-  const first = ranked.findIndex(({ deed }) => weightOf(deed) > 0);
-  const losses = lossesOf(entries, node, self, self === node ? undefined : moments);
-  const kept = roundTripsAround(roundTrips, moments);
-  items.splice(
-    first < 0 ? items.length : first,
-    0,
-    ...kept.map((roundTrip): Item => ({ kind: "rtt", roundTrip })),
+  const items = ranked.map((fact): Item => ({ kind: "fact", fact }));
+  const losses = lossesOf(entries, node, self, self === node ? () => true : nearTo(moments));
+  return [
+    ...items.slice(0, moments.length),
+    ...roundTripsAround(roundTrips, moments).map((roundTrip): Item => ({ kind: "rtt", roundTrip })),
     ...losses.map((loss): Item => ({ kind: "loss", loss })),
-  );
-  return items;
+    ...items.slice(moments.length),
+  ];
 }
 
-/** What the teller says of itself, which may be at fault. */
+/** What the teller says of itself, as it may be the one at fault. */
 function isOwn(deed: Deed, self: string): boolean {
-  switch (deed.kind) {
-    case "stalled":
-    case "health":
-    case "accused":
-    case "started":
-    case "leaving":
-      return deed.node === self;
-    default:
-      return false;
-  }
+  const kinds: readonly Deed["kind"][] = ["stalled", "health", "accused", "started", "leaving"];
+  return "node" in deed && deed.node === self && kinds.includes(deed.kind);
 }
 
 /** 0: what a cause is found by. 1: what followed. 2: what only completes the picture. */
@@ -85,24 +74,14 @@ function weightOf(deed: Deed): 0 | 1 | 2 {
   }
 }
 
-/** Without what is too long for an answer, or is nobody else's business. */
+/** Without what is too long for an answer, or does not concern other members. */
 function trimmed(deed: Deed, node: string): Deed {
   if (!("nodes" in deed)) return deed;
   const nodes = deed.nodes.includes(node) ? [node] : [];
-  switch (deed.kind) {
-    case "handler":
-      return { ...deed, nodes, script: programOf(deed.script), ...shortFailure(deed) };
-    case "applied":
-      return { ...deed, nodes, cause: deed.cause.slice(0, maxText), ...shortFailure(deed) };
-    case "told":
-      return { ...deed, nodes };
-  }
-}
-
-function shortFailure({ failure }: { readonly failure?: string | undefined }): {
-  readonly failure?: string;
-} {
-  return failure === undefined ? {} : { failure: failure.slice(0, maxText) };
+  if (deed.kind === "told") return { ...deed, nodes };
+  const failure = deed.failure?.slice(0, maxText);
+  if (deed.kind === "handler") return { ...deed, nodes, script: programOf(deed.script), failure };
+  return { ...deed, nodes, cause: deed.cause.slice(0, maxText), failure };
 }
 
 /** What a shell takes as variables of one command: `NAME=value`, with quotes or without, before the program. */
@@ -114,19 +93,17 @@ function programOf(script: string): string {
   return word.slice(word.lastIndexOf("/") + 1).slice(0, maxText);
 }
 
-/** The newest of each, newest first; only near to `moments`, if these are given. */
+/** The newest of each, newest first. */
 function lossesOf(
   entries: readonly Entry[],
   node: string,
   self: string,
-  moments: readonly WallTime[] | undefined,
+  isNear: (at: WallTime) => boolean,
 ): Loss[] {
   const losses = new Map<string, Loss>();
-  const isNear = moments === undefined ? () => true : nearTo(moments);
   for (const { at, deed } of entries) {
     const loss = lossIn(deed, at, self);
-    if (loss === undefined || loss.node === node) continue;
-    if (!isNear(at)) continue;
+    if (loss === undefined || loss.node === node || !isNear(at)) continue;
     const before = losses.get(loss.node);
     // That nothing came through at all says more than what came later.
     const how = before?.how === "lost" && at - before.at <= nearBy ? "lost" : loss.how;
@@ -189,31 +166,27 @@ function roundTripsAround(
 /** Records in a row that say the same of the same member become one; oldest first, as they came. */
 function condense(entries: readonly Entry[]): Fact[] {
   const facts: Fact[] = [];
-  /** Where the last of each kind of repetition stands; a fact of another kind ends them all. */
-  let open = new Map<string, number>();
+  /** The last fact of each kind of repetition; a fact of another kind ends them all. */
+  const open = new Map<string | undefined, { times: number; until: WallTime }>();
   for (const entry of entries) {
     const key = repetitionOf(entry.deed);
-    const index = key === undefined ? undefined : open.get(key);
-    const before = index === undefined ? undefined : facts[index];
-    if (index !== undefined && before !== undefined) {
-      facts[index] = { ...before, times: before.times + 1, until: entry.at };
+    const before = open.get(key);
+    if (before !== undefined) {
+      before.times += 1;
+      before.until = entry.at;
       continue;
     }
-    if (key === undefined) open = new Map();
-    else open.set(key, facts.length);
-    facts.push({ ...entry, times: 1, until: entry.at });
+    const fact = { ...entry, times: 1, until: entry.at };
+    facts.push(fact);
+    if (key === undefined) open.clear();
+    else open.set(key, fact);
   }
   return facts;
 }
 
 /** Undefined: it is told each time. */
 function repetitionOf(deed: Deed): string | undefined {
-  switch (deed.kind) {
-    case "probe":
-      return `probe ${deed.outcome} ${deed.tcp} ${deed.unheard} ${deed.heard} ${deed.node}`;
-    case "health":
-      return `health ${deed.score} ${deed.node}`;
-    default:
-      return undefined;
-  }
+  if (deed.kind === "health") return `health ${deed.score} ${deed.node}`;
+  if (deed.kind !== "probe") return undefined;
+  return `probe ${deed.outcome} ${deed.tcp} ${deed.unheard} ${deed.heard} ${deed.node}`;
 }

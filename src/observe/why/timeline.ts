@@ -1,7 +1,7 @@
 import { compareTexts } from "../../base/compare-texts.js";
 import type { WallTime } from "../chronicle.js";
 import type { Deed } from "../deed.js";
-import type { Account, Fact } from "./account.js";
+import { type Account, testimoniesOf } from "./account.js";
 
 /** One thing that happened, told by one member or by several. */
 export interface Row {
@@ -9,9 +9,9 @@ export interface Row {
   readonly at: WallTime;
   /** When the last of them did, or when it was for the last time. */
   readonly until: WallTime;
-  /** Who tell it, the first to see it first. */
+  /** The members that tell it, in the order in which they saw it. */
   readonly who: readonly string[];
-  /** As who found it out saw it, or else the first. */
+  /** As the member that found it out saw it, or else the first. */
   readonly deed: Deed;
   /** How often it was, if one member tells it. */
   readonly times: number;
@@ -22,36 +22,31 @@ const sameWithin = 40_000;
 
 /** What all members tell, in one order; what several saw of one thing is one row. */
 export function timelineOf(accounts: readonly Account[]): Row[] {
-  const told = accounts.flatMap(({ facts, from }) => facts.map((fact) => ({ from, fact })));
+  const told = accounts.flatMap(testimoniesOf);
   told.sort(
-    (one, other) =>
-      one.fact.at - other.fact.at ||
-      compareTexts(one.from, other.from) ||
-      one.fact.seq - other.fact.seq,
+    (one, other) => one.at - other.at || compareTexts(one.from, other.from) || one.seq - other.seq,
   );
-  const rows: { row: Row; key: string | undefined }[] = [];
-  const latest = new Map<string, number>();
-  for (const { fact, from } of told) {
-    const key = sharedKey(fact);
-    const index = key === undefined ? undefined : latest.get(key);
-    const before = index === undefined ? undefined : rows[index];
-    if (before !== undefined && fact.at - before.row.at <= sameWithin && index !== undefined) {
-      const { row } = before;
-      const who = row.who.includes(from) ? row.who : [...row.who, from];
-      // Who found it out knows more than who was told.
-      const deed = "by" in fact.deed && fact.deed.by === from ? fact.deed : row.deed;
-      rows[index] = { key, row: { ...row, who, deed, until: Math.max(row.until, fact.until) } };
+  const rows: Row[] = [];
+  const latest = new Map<string | undefined, { -readonly [Key in keyof Row]: Row[Key] }>();
+  for (const { at, deed, from, times, until } of told) {
+    const key = sharedKey(deed);
+    const row = latest.get(key);
+    if (row === undefined || at - row.at > sameWithin) {
+      const begun = { at, until, who: [from], deed, times };
+      rows.push(begun);
+      if (key !== undefined) latest.set(key, begun);
       continue;
     }
-    if (key !== undefined) latest.set(key, rows.length);
-    const { at, deed, times, until } = fact;
-    rows.push({ key, row: { at, until, who: [from], deed, times } });
+    row.until = Math.max(row.until, until);
+    if (!row.who.includes(from)) row.who = [...row.who, from];
+    // The member that found it out knows more than one that was told.
+    if ("by" in deed && deed.by === from) row.deed = deed;
   }
-  return rows.map(({ row }) => row);
+  return rows;
 }
 
 /** The same for all that saw the same thing; undefined: only its teller did. */
-function sharedKey({ deed }: Fact): string | undefined {
+function sharedKey(deed: Deed): string | undefined {
   switch (deed.kind) {
     case "suspected":
       // A member that keeps its suspicion to itself tells no other.

@@ -2,36 +2,25 @@ import type { Millis } from "../../base/units.js";
 import type { WallTime } from "../chronicle.js";
 import type { Evidence } from "./evidence.js";
 
-/**
- * What was the matter with a member.
- *
- * `left`: it left on purpose. `restarted`: its agent was started again at the same address. `moved`: it was
- * started again elsewhere. `contested`: two agents have its name. `process-gone`: its process is not there
- * and its host answers. `stranger`: something else listens there. `paused`: its process stood still.
- * `overloaded`: it was too busy, or slow. `host-gone`: nothing of its host was heard. `cut-off`: it heard
- * nobody itself. `one-way`: packets passed in one direction only. `partition`: it was with others on one
- * side of a cut. `udp-blocked`: TCP passes and UDP does not. `path`: it is the way between it and one
- * other, or some. `accuser`: who accused it was at fault. `joined`: it came, nothing was the matter.
- * `unknown`: what was seen fits none of these.
- */
+/** What was the matter with a member. */
 type CauseName =
-  | "left"
-  | "restarted"
-  | "moved"
-  | "contested"
-  | "process-gone"
-  | "stranger"
-  | "paused"
-  | "overloaded"
-  | "host-gone"
-  | "cut-off"
-  | "one-way"
-  | "partition"
-  | "udp-blocked"
-  | "path"
-  | "accuser"
-  | "joined"
-  | "unknown";
+  | "left" // it left on purpose
+  | "restarted" // its agent was started again at the same address
+  | "moved" // it was started again elsewhere
+  | "contested" // two agents have its name
+  | "process-gone" // its process is not there and its host answers
+  | "stranger" // something else listens there
+  | "paused" // its process stood still
+  | "overloaded" // it was too busy, or slow
+  | "host-gone" // nothing of its host was heard
+  | "cut-off" // it heard no member itself
+  | "one-way" // packets passed in one direction only
+  | "partition" // it was with others on one side of a cut
+  | "udp-blocked" // TCP passes and UDP does not
+  | "path" // it is the way between it and one other, or some
+  | "accuser" // the member that accused it was at fault
+  | "joined" // it came, nothing was the matter
+  | "unknown"; // what was seen fits none of these
 
 /** How much speaks for it: a member knows it, all that was seen fits, or other causes would fit as well. */
 type Confidence = "certain" | "likely" | "possible";
@@ -55,26 +44,23 @@ export interface WordStyle {
   clock(at: WallTime): string;
 }
 
-/** Finds one cause, or does not. */
-export type Rule = (evidence: Evidence, words: Words) => Verdict | undefined;
+/** A verdict as a rule gives it: `false` stands for a reason that does not apply. */
+export type Ruling = Omit<Verdict, "because"> & { readonly because: readonly (string | false)[] };
+
+/** Finds one cause, or does not. `name` is the member's, as `words` writes it. */
+export type Rule = (evidence: Evidence, words: Words, name: string) => Ruling | undefined;
 
 /** Names in a sentence; beyond, they are counted. */
 const maxNames = 5;
 
 /** Parts of sentences. */
 export class Words {
-  readonly #style: WordStyle;
+  readonly name: WordStyle["name"];
+  readonly clock: WordStyle["clock"];
 
   constructor(style: WordStyle) {
-    this.#style = style;
-  }
-
-  name(name: string): string {
-    return this.#style.name(name);
-  }
-
-  clock(at: WallTime): string {
-    return this.#style.clock(at);
+    this.name = (name) => style.name(name);
+    this.clock = (at) => style.clock(at);
   }
 
   /** `a, b and c`; each once. */

@@ -1,6 +1,8 @@
 import type { WallTime } from "../../chronicle.js";
-import type { Evidence, Testimony } from "../evidence.js";
-import type { Rule, Verdict, Words } from "../verdict.js";
+import { type Testimony, tellers } from "../account.js";
+import { isArrival } from "../episode.js";
+import type { Evidence } from "../evidence.js";
+import type { Rule, Ruling } from "../verdict.js";
 
 /** By so much times that two members tell may be out of order. */
 const clockFault = 300;
@@ -9,16 +11,18 @@ const clockFault = 300;
 const arrival = 5_000;
 
 /** Two processes that have one name: both answer by it, or it moves to and fro. */
-export const contested: Rule = (evidence, words) => {
+export const contested: Rule = (evidence, words, name) => {
+  const ruling = (one: string, other: string) => ({
+    cause: "contested" as const,
+    members: [],
+    summary: `Two agents have the name ${name}: at ${one} and at ${other}.`,
+    advice: "Give each agent a name of its own (-node).",
+  });
   const found = evidence.all("contested");
-  const [first] = found;
-  if (first !== undefined) {
-    const { claimed, held } = first.deed;
-    const who = [...new Set(found.map(({ from }) => from))];
-    return ofTwo(evidence, words, held, claimed, {
-      confidence: "certain",
-      because: [`${words.names(who)} asked at both addresses by that name, and both answered`],
-    });
+  if (found[0] !== undefined) {
+    const { claimed, held } = found[0].deed;
+    const reason = `${words.names(tellers(found))} asked at both addresses by that name, and both answered`;
+    return { ...ruling(held, claimed), confidence: "certain", because: [reason] };
   }
   const moves = evidence.all("moved");
   const back = moves.find(({ at, deed }) =>
@@ -26,41 +30,18 @@ export const contested: Rule = (evidence, words) => {
   );
   if (back === undefined) return undefined;
   const { from, to } = back.deed;
-  return ofTwo(evidence, words, from, to, {
-    confidence: "likely",
-    because: [
-      `it was seen to move to and fro between ${from} and ${to}, ${words.times(moves.length)}`,
-    ],
-  });
+  const reason = `it was seen to move to and fro between ${from} and ${to}, ${words.times(moves.length)}`;
+  return { ...ruling(from, to), confidence: "likely", because: [reason] };
 };
 
-function ofTwo(
-  { node }: Evidence,
-  words: Words,
-  one: string,
-  other: string,
-  found: Pick<Verdict, "because" | "confidence">,
-): Verdict {
-  return {
-    cause: "contested",
-    members: [],
-    summary: `Two agents have the name ${words.name(node)}: at ${one} and at ${other}.`,
-    advice: "Give each agent a name of its own (-node).",
-    ...found,
-  };
-}
-
 /** Its host has got another address, which explains whatever was found meanwhile. */
-export const readdressed: Rule = (evidence, words) => {
+export const readdressed: Rule = (evidence, words, name) => {
   const { node } = evidence;
-  const name = words.name(node);
   const told = evidence.all("moved").findLast(({ from }) => from === node);
   if (told !== undefined) {
     const { from, to } = told.deed;
-    const others = [
-      ...evidence.all("moved").filter(({ deed }) => deed.to === to),
-      ...evidence.all("appeared").filter(({ deed }) => deed.address === to),
-    ].flatMap((one) => (one.from === node ? [] : [one.from]));
+    const moves = [...evidence.all("moved"), ...evidence.all("appeared")];
+    const others = tellers(moves.filter((one) => one.from !== node && destinationOf(one) === to));
     return {
       cause: "moved",
       confidence: "certain",
@@ -68,7 +49,7 @@ export const readdressed: Rule = (evidence, words) => {
       summary: `${name} got another address while it ran: ${to} instead of ${from}.`,
       because: [
         `it says so itself since ${words.clock(told.at)}`,
-        ...(others.length === 0 ? [] : [`${words.names(others)} saw it there`]),
+        others.length > 0 && `${words.names(others)} saw it there`,
       ],
     };
   }
@@ -76,7 +57,7 @@ export const readdressed: Rule = (evidence, words) => {
   const last = strayed.at(-1);
   if (last === undefined || evidence.all("moved").length > 0) return undefined;
   const { held, seen } = last.deed;
-  const who = strayed.map(({ from }) => from);
+  const who = tellers(strayed);
   const isSure = who.includes(node);
   return {
     cause: "moved",
@@ -93,84 +74,70 @@ export const readdressed: Rule = (evidence, words) => {
   };
 };
 
-/** `before` finds what had made it go. */
-export function movedOr(before: (evidence: Evidence) => Verdict | undefined): Rule {
-  return (evidence, words) => {
-    const move = moveOf(evidence);
-    if (move === undefined) return undefined;
-    const { from, how, to, who } = move;
-    const cause = before(evidence);
+/** It was started again elsewhere; `departure` finds what had made it go. */
+export function moved(departure: Rule): Rule {
+  return (evidence, words, name) => {
+    const came = evidence.all("appeared").filter(({ deed }) => deed.from !== undefined);
+    const moves = [...evidence.all("moved"), ...came];
+    const last = moves.toSorted((one, other) => one.at - other.at).at(-1);
+    if (last === undefined) return undefined;
+    const to = destinationOf(last);
+    const who = tellers(moves.filter((move) => destinationOf(move) === to));
+    const how = came.length > 0 ? "after it was gone" : "before it was missed";
+    const before = departure(evidence, words, name);
     return {
       cause: "moved",
       confidence: "certain",
       members: [],
-      summary: `${words.name(evidence.node)} was started again elsewhere: at ${to} instead of ${from}.`,
+      summary: `${name} was started again elsewhere: at ${to} instead of ${last.deed.from}.`,
       because: [
         `${words.names(who)} saw it at ${to} ${how}`,
-        ...(cause === undefined ? [] : [`before: ${lowered(cause.summary)}`, ...cause.because]),
+        before !== undefined && `before: ${before.summary.replace(/\.$/, "")}`,
+        ...(before?.because ?? []),
       ],
     };
   };
 }
 
-/** `before` finds what had made it go. */
-export function restartedOr(before: (evidence: Evidence) => Verdict | undefined): Rule {
-  return (evidence, words) => {
-    const { node } = evidence;
+/** It was started again where it was; `departure` finds what had made it go. */
+export function restarted(departure: Rule): Rule {
+  return (evidence, words, name) => {
+    const before = departure(evidence, words, name);
+    const went = before?.cause === "left" ? "left on purpose" : "was stopped or killed";
+    const ruling = (confidence: Ruling["confidence"], reason: string): Ruling => ({
+      cause: "restarted",
+      confidence,
+      members: [],
+      summary: `${name} ${went} and was started again, at the same address.`,
+      because: [reason, ...(before?.because ?? [])],
+    });
     const start = evidence.all("started").at(-1);
     if (start !== undefined && wasThereBefore(evidence, start)) {
-      const cause = before(evidence);
-      const left = departures(evidence).length > 0;
-      return {
-        cause: "restarted",
-        confidence: "certain",
-        members: [],
-        summary: `${words.name(node)} ${left ? "left on purpose and" : "was stopped or killed and"} was started again, at the same address.`,
-        because: [
-          `its agent is new since ${words.clock(start.at)}`,
-          ...(cause === undefined ? [] : cause.because),
-        ],
-      };
+      return ruling("certain", `its agent is new since ${words.clock(start.at)}`);
     }
-    return returned(evidence, words, before);
+    // A member of Serf's does not tell that it was started.
+    const back = evidence.all("appeared").filter(({ deed }) => deed.before !== undefined);
+    if (evidence.own !== undefined || back[0] === undefined) return undefined;
+    if (before?.cause !== "left" && before?.cause !== "process-gone") return undefined;
+    const who = words.names(tellers(back));
+    return ruling("likely", `it is back since ${words.clock(back[0].at)}, as ${who} saw`);
   };
 }
 
-/** It does not tell itself that it was started, as Serf's members do not. */
-function returned(
-  evidence: Evidence,
-  words: Words,
-  before: (evidence: Evidence) => Verdict | undefined,
-): Verdict | undefined {
-  const back = evidence.all("appeared").filter(({ deed }) => deed.before !== undefined);
-  const [first] = back;
-  if (evidence.own !== undefined || first === undefined) return undefined;
-  const cause = before(evidence);
-  if (cause?.cause !== "left" && cause?.cause !== "process-gone") return undefined;
-  const went = cause.cause === "left" ? "left on purpose" : "was stopped or killed";
-  return {
-    cause: "restarted",
-    confidence: "likely",
-    members: [],
-    summary: `${words.name(evidence.node)} ${went} and was started again, at the same address.`,
-    because: [
-      `it is back since ${words.clock(first.at)}, as ${words.names(back.map(({ from }) => from))} saw`,
-      ...cause.because,
-    ],
-  };
-}
-
-export const left: Rule = (evidence, words) => {
+export const left: Rule = (evidence, words, name) => {
   const { node } = evidence;
-  const told = departures(evidence);
+  const heard = evidence
+    .all("gone")
+    .filter(({ deed }) => deed.state === "left" && deed.by === node);
+  const told = [...evidence.all("leaving"), ...heard];
   const [first] = told;
   if (first === undefined) return undefined;
-  const hearers = new Set(told.map(({ from }) => from).filter((from) => from !== node));
+  const hearers = new Set(tellers(told).filter((from) => from !== node));
   return {
     cause: "left",
     confidence: "certain",
     members: [],
-    summary: `${words.name(node)} left on purpose.`,
+    summary: `${name} left on purpose.`,
     because: [
       hearers.size === 0
         ? `it began to leave at ${words.clock(first.at)}`
@@ -180,19 +147,16 @@ export const left: Rule = (evidence, words) => {
 };
 
 /** New, and nothing was the matter. */
-export const joined: Rule = (evidence, words) => {
-  const { episode, node } = evidence;
-  const harmless = episode.seen.every(
-    ({ fact }) => fact.deed.kind === "started" || fact.deed.kind === "appeared",
-  );
-  if (!harmless) return undefined;
-  const who = evidence.all("appeared").map(({ from }) => from);
+export const joined: Rule = (evidence, words, name) => {
+  const { episode } = evidence;
+  if (!episode.seen.every(isArrival)) return undefined;
+  const who = tellers(evidence.all("appeared"));
   const again = evidence.all("appeared").some(({ deed }) => deed.before !== undefined);
   return {
     cause: "joined",
     confidence: "certain",
     members: [],
-    summary: `${words.name(node)} ${again ? "came back" : "joined"}.`,
+    summary: `${name} ${again ? "came back" : "joined"}.`,
     because:
       who.length === 0
         ? [`its agent was started at ${words.clock(episode.begin)}`]
@@ -200,42 +164,14 @@ export const joined: Rule = (evidence, words) => {
   };
 };
 
-function departures(evidence: Evidence): (Testimony<"leaving"> | Testimony<"gone">)[] {
-  const own = evidence.all("leaving");
-  const heard = evidence
-    .all("gone")
-    .filter(({ deed }) => deed.state === "left" && deed.by === evidence.node);
-  return [...own, ...heard];
-}
-
-interface Move {
-  readonly from: string;
-  readonly to: string;
-  readonly who: readonly string[];
-  readonly how: string;
-}
-
-function moveOf(evidence: Evidence): Move | undefined {
-  const replaced = evidence.all("moved");
-  const came = evidence.all("appeared").filter(({ deed }) => deed.from !== undefined);
-  const last = [...replaced, ...came].sort((one, other) => one.at - other.at).at(-1);
-  if (last === undefined) return undefined;
-  const { deed } = last;
-  const to = deed.kind === "moved" ? deed.to : deed.address;
-  const who = [
-    ...replaced.filter((one) => one.deed.to === to),
-    ...came.filter((one) => one.deed.address === to),
-  ].map(({ from }) => from);
-  const how = came.length > 0 ? "after it was gone" : "before it was missed";
-  return { from: deed.from ?? "elsewhere", to, who, how };
+function destinationOf({ deed }: Testimony<"moved"> | Testimony<"appeared">): string {
+  return deed.kind === "moved" ? deed.to : deed.address;
 }
 
 /** Others knew it before this start. */
 function wasThereBefore(evidence: Evidence, { at: start }: Testimony<"started">): boolean {
   const { episode, node, others } = evidence;
-  const signs = episode.seen.some(
-    ({ fact, from }) => from !== node && fact.at < start - clockFault,
-  );
+  const signs = episode.seen.some(({ at, from }) => from !== node && at < start - clockFault);
   const answered = others.some(({ roundTrips }) =>
     roundTrips.some(({ at }) => at < start - clockFault),
   );
@@ -249,8 +185,4 @@ function wasThereBefore(evidence: Evidence, { at: start }: Testimony<"started">)
   if (arrivals.length > 0) return arrivals.some(({ from }) => !newTo.has(from));
   // Its numbers begin anew, and the others answer that they know higher ones.
   return evidence.all("accused").some(({ at }) => soon(at));
-}
-
-function lowered(summary: string): string {
-  return summary.replace(/\.$/, "");
 }

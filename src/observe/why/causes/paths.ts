@@ -1,41 +1,104 @@
-import type { Loss } from "../account.js";
-import type { Evidence, Testimony } from "../evidence.js";
-import type { Rule, Verdict, Words } from "../verdict.js";
+import { sum, type Testimony, tellers } from "../account.js";
+import type { Evidence } from "../evidence.js";
+import type { Rule, Ruling, Words } from "../verdict.js";
 
-/** One member alone did not get through, and others did meanwhile: it is the way between these two. */
-export const pairPath: Rule = (evidence, words) => {
-  const { goneAt, node } = evidence;
-  const troubled = [...evidence.probes("lost"), ...evidence.probes("helped")];
-  const [first] = troubled.toSorted((one, other) => one.at - other.at);
-  const who = [...new Set(troubled.map(({ from }) => from))];
-  const [only] = who;
-  if (goneAt !== undefined || first === undefined || only === undefined || who.length > 1) {
-    return undefined;
+/** Its only accuser was at fault: it stood still, or was cut off itself. */
+export const accuserAtFault: Rule = (evidence, words, name) => {
+  const accusers = evidence.accusers;
+  const [only] = accusers;
+  if (only === undefined || accusers.length > 1) return undefined;
+  const account = evidence.account(only);
+  if (account === undefined) return undefined;
+  const accuser = words.name(only);
+  const [stall] = evidence.stallsOf(account);
+  const fault = { cause: "accuser", members: [only] } as const;
+  if (stall !== undefined) {
+    return {
+      ...fault,
+      confidence: "certain",
+      summary: `${accuser} accused ${name} because ${accuser} itself stood still.`,
+      because: [
+        `${accuser} says that it ${stall.deed.how === "busy" ? "was busy" : "got no processor time"} for ${words.span(stall.deed.took)}, until ${words.clock(stall.at)}`,
+        "nobody else lost it",
+      ],
+      advice: `Look at the host of ${accuser}.`,
+    };
   }
-  const fine = evidence
-    .answered(first.at - first.deed.took, evidence.episode.end)
-    .filter((name) => name !== only);
-  if (fine.length === 0) return undefined;
-  const verdict = ofOne(evidence, words, only, troubled);
-  if (verdict.cause === "accuser") return verdict;
+  const late = evidence.probes("lost").find(({ deed }) => (deed.delay ?? 0) * 2 >= deed.took);
+  if (late?.deed.delay !== undefined) {
+    return {
+      ...fault,
+      confidence: "likely",
+      summary: `${accuser} accused ${name} because ${accuser} itself was late.`,
+      because: [
+        `its own timers came ${words.span(late.deed.delay)} late then, so an answer may have waited there`,
+        "nobody else lost it",
+      ],
+      advice: `Look at the processor load of ${accuser}.`,
+    };
+  }
+  const losses = evidence.lossesOf(account).filter(({ how }) => how === "lost");
+  const deaf =
+    losses.some(({ unheard }) => unheard) ||
+    evidence.probes("lost").some(({ deed }) => deed.unheard);
+  const others = evidence.others.filter(({ from }) => from !== only);
+  if (!deaf && losses.length < 2) return undefined;
+  // A member that is left alone cannot tell its own fault from that of all others.
+  if (others.length === 0 && evidence.own === undefined && !evidence.episode.over) return undefined;
   return {
-    ...verdict,
+    ...fault,
+    confidence: deaf ? "certain" : "likely",
+    summary: `${accuser} was cut off itself, and could not reach ${name} for that.`,
     because: [
-      ...verdict.because,
-      `${words.names(fine)} had answers of ${words.name(node)} meanwhile`,
+      deaf
+        ? `${accuser} heard nobody at all then`
+        : `${accuser} lost ${words.names(losses.map((loss) => loss.node))} as well`,
+      "nobody else lost it",
     ],
+    advice: `Look at the link of ${accuser}.`,
   };
 };
 
+/** It was accused and refuted that; nothing says more. */
+export const refuted: Rule = (evidence, words, name) => {
+  const { accusers, episode } = evidence;
+  if (accusers.length === 0 || !episode.over || evidence.goneAt !== undefined) return undefined;
+  return {
+    cause: accusers.length === 1 ? "path" : "unknown",
+    confidence: "possible",
+    members: accusers,
+    summary:
+      accusers.length === 1
+        ? `Packets between ${words.names(accusers)} and ${name} got lost for a moment.`
+        : `${name} did not answer for a moment.`,
+    because: [`${words.names(accusers)} accused it, and it refuted that`],
+  };
+};
+
+/** One member alone did not get through, and others did meanwhile: it is the way between these two. */
+export const pairPath: Rule = (evidence, words, name) => {
+  const { goneAt } = evidence;
+  const troubled = [...evidence.probes("lost"), ...evidence.probes("helped")];
+  const [first] = troubled.toSorted((one, other) => one.at - other.at);
+  if (goneAt !== undefined || first === undefined || tellers(troubled).length > 1) return undefined;
+  const only = first.from;
+  const fine = evidence
+    .answered(first.at - first.deed.took, evidence.episode.end)
+    .filter((one) => one !== only);
+  if (fine.length === 0) return undefined;
+  const verdict = ofOne(evidence, words, only, troubled);
+  if (verdict.cause === "accuser") return verdict;
+  const meanwhile = `${words.names(fine)} had answers of ${name} meanwhile`;
+  return { ...verdict, because: [...verdict.because, meanwhile] };
+};
+
 /** Helpers reach it where several others do not. */
-export const lossyPaths: Rule = (evidence, words) => {
-  const { node } = evidence;
+export const lossyPaths: Rule = (evidence, words, name) => {
   const helped = evidence.probes("helped");
   if (helped.length === 0 || sum(helped) < sum(evidence.lost("unreachable", "refused"))) {
     return undefined;
   }
-  const name = words.name(node);
-  const who = [...new Set(helped.map(({ from }) => from))];
+  const who = tellers(helped);
   const [only] = who;
   if (who.length === 1 && only !== undefined) return ofOne(evidence, words, only, helped);
   const wide = who.length > 2 && who.length * 2 > evidence.others.length;
@@ -54,20 +117,19 @@ export const lossyPaths: Rule = (evidence, words) => {
 };
 
 /** Only the ping over TCP came through. */
-export const udpBlocked: Rule = (evidence, words) => {
-  const { node } = evidence;
+export const udpBlocked: Rule = (evidence, words, name) => {
   const found = evidence.probes("tcp");
   const count = sum(found);
   if (count === 0 || count < sum(evidence.probes("lost"))) return undefined;
-  const who = [...new Set(found.map(({ from }) => from))];
-  const name = words.name(node);
-  const fine = fineBesides(evidence, who);
+  const who = tellers(found);
+  const { begin, end } = evidence.episode;
+  const fine = evidence.answered(begin, end + 60_000).filter((one) => !who.includes(one));
   const because = [
     `pings of ${words.names(who)} over UDP got lost, ${words.times(count)}, and over TCP they were answered`,
-    ...(fine.length > 0 ? [`${words.names(fine)} reached it over UDP as well`] : []),
+    fine.length > 0 && `${words.names(fine)} reached it over UDP as well`,
   ];
   const [only] = who;
-  const elsewhere = only === undefined ? [] : troubledBesides(evidence, only, "tcp");
+  const elsewhere = only === undefined ? [] : evidence.alsoMissed(evidence.account(only), "tcp");
   if (who.length === 1 && only !== undefined && elsewhere.length > 1) {
     return {
       cause: "accuser",
@@ -96,12 +158,12 @@ function ofOne(
   words: Words,
   only: string,
   troubled: readonly Testimony<"probe">[],
-): Verdict {
+): Ruling {
   const [name, other] = [words.name(evidence.node), words.name(only)];
   const because = reasons(troubled, words);
   const elsewhere = [
-    ...troubledBesides(evidence, only, "helped"),
-    ...troubledBesides(evidence, only, "lost"),
+    ...evidence.alsoMissed(evidence.account(only), "helped"),
+    ...evidence.alsoMissed(evidence.account(only), "lost"),
   ];
   if (elsewhere.length > 1) {
     return {
@@ -123,41 +185,16 @@ function ofOne(
   };
 }
 
-function reasons(troubled: readonly Testimony<"probe">[], words: Words): string[] {
-  const who = words.names(troubled.map(({ from }) => from));
+function reasons(troubled: readonly Testimony<"probe">[], words: Words): Ruling["because"] {
+  const who = words.names(tellers(troubled));
   const helped = troubled.filter(({ deed }) => deed.outcome === "helped");
   const helpers = helped.flatMap(({ deed }) => deed.helpers);
   const heard = troubled.filter(({ deed }) => deed.heard === true);
   return [
     `pings of ${who} got lost, ${words.times(sum(troubled))}`,
-    ...(helpers.length > 0
-      ? [`helpers (${words.names(helpers)}) had an answer, ${words.times(sum(helped))}`]
-      : []),
-    ...(troubled.some(({ deed }) => deed.tcp === "acked")
-      ? ["TCP passed, so it is UDP that gets lost"]
-      : []),
-    ...(heard.length > 0
-      ? [`packets of it came to ${words.names(heard.map(({ from }) => from))} meanwhile`]
-      : []),
+    helpers.length > 0 &&
+      `helpers (${words.names(helpers)}) had an answer, ${words.times(sum(helped))}`,
+    troubled.some(({ deed }) => deed.tcp === "acked") && "TCP passed, so it is UDP that gets lost",
+    heard.length > 0 && `packets of it came to ${words.names(tellers(heard))} meanwhile`,
   ];
-}
-
-function sum(told: readonly Testimony<"probe">[]): number {
-  return told.reduce((count, { times }) => count + times, 0);
-}
-
-/** Others that had answers of it over UDP during the episode, and nothing to complain of. */
-function fineBesides(evidence: Evidence, troubled: readonly string[]): readonly string[] {
-  const { begin, end } = evidence.episode;
-  return evidence.answered(begin, end + 60_000).filter((name) => !troubled.includes(name));
-}
-
-/** Whom else `name` had the same trouble with. */
-function troubledBesides(evidence: Evidence, name: string, how: Loss["how"]): string[] {
-  const account = evidence.account(name);
-  if (account === undefined) return [];
-  return evidence
-    .lossesOf(account)
-    .filter((loss) => loss.how === how)
-    .map(({ node }) => node);
 }

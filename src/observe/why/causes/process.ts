@@ -1,23 +1,22 @@
-import type { Evidence, Testimony } from "../evidence.js";
+import { sum, type Testimony, tellers } from "../account.js";
+import type { Evidence } from "../evidence.js";
 import type { Rule, Words } from "../verdict.js";
 
-/** Its host says that nobody listens there. */
-export const processGone: Rule = (evidence, words) => {
-  const { node } = evidence;
+/** Its host says that no process listens there. */
+export const processGone: Rule = (evidence, words, name) => {
   const refusals = evidence.all("probe").filter(({ deed }) => deed.tcp === "refused");
   const verdicts = evidence.all("gone").filter(({ deed }) => deed.why === "refused");
-  const who = [...refusals, ...verdicts].map(({ from }) => from);
+  const who = tellers([...refusals, ...verdicts]);
   if (who.length === 0) return undefined;
-  const name = words.name(node);
   const because = [
     `its host refused the connections of ${words.names(who)}`,
-    ...answersBefore(evidence, words),
+    answersBefore(evidence, words),
   ];
   if (ranThroughout(evidence)) {
     return {
       cause: "path",
       confidence: "likely",
-      members: [...new Set(who)],
+      members: who,
       summary: `Something refuses TCP connections to ${name}, though its agent ran all the time.`,
       because: [...because, `its agent ran on, as it says itself`],
       advice: `Look for a firewall that rejects TCP to the gossip port of ${name}.`,
@@ -35,35 +34,33 @@ export const processGone: Rule = (evidence, words) => {
   };
 };
 
-/** Its host takes connections where it was, and who takes them does not speak to us. */
-export const stranger: Rule = (evidence, words) => {
+/** Its host takes connections where it was, and the program that takes them does not speak to us. */
+export const stranger: Rule = (evidence, words, name) => {
   const closed = evidence.lost("closed");
   if (closed.length === 0 || closed.length * 2 < evidence.probes("lost").length) return undefined;
-  const name = words.name(evidence.node);
   return {
     cause: "stranger",
     confidence: "likely",
     members: [],
     summary: `Something else listens where ${name} was, or it has another key.`,
     because: [
-      `connections of ${words.names(closed.map(({ from }) => from))} were taken and closed without an answer`,
-      ...answersBefore(evidence, words),
+      `connections of ${words.names(tellers(closed))} were taken and closed without an answer`,
+      answersBefore(evidence, words),
     ],
     advice: `See on the host of ${name} what listens on its gossip port, and compare keys and labels.`,
   };
 };
 
 /** It says itself that it stood still, or its kernel took connections and it said nothing. */
-export const stoodStill: Rule = (evidence, words) => {
-  const { node, own } = evidence;
-  const name = words.name(node);
+export const stoodStill: Rule = (evidence, words, name) => {
+  const { own } = evidence;
   const stalls = own === undefined ? [] : evidence.stallsOf(own);
   const longest = stalls.toSorted((one, other) => other.deed.took - one.deed.took)[0];
   if (longest !== undefined && explainsSilence(stalls, evidence)) {
     const { how, took } = longest.deed;
     const because = [
       `it says so itself: ${stallWords[how]} for ${words.span(took)}, until ${words.clock(longest.at)}`,
-      ...silenceOf(evidence, words),
+      silenceOf(evidence, words),
     ];
     return how === "busy"
       ? {
@@ -92,23 +89,23 @@ export const stoodStill: Rule = (evidence, words) => {
     summary: evidence.episode.over
       ? `The process of ${name} stood still.`
       : `The process of ${name} is there and does nothing: stopped, frozen, or hanging.`,
-    because: [...silenceOf(evidence, words), ...answersBefore(evidence, words)],
+    because: [silenceOf(evidence, words), answersBefore(evidence, words)],
     advice: `On the host of ${name}: look for SIGSTOP (state T), a frozen container, a debugger, a disk that hangs.`,
   };
 };
 
 /** Late acks, and nothing worse. */
-export const slow: Rule = (evidence, words) => {
+export const slow: Rule = (evidence, words, name) => {
   const late = evidence.probes("late");
   if (late.length === 0) return undefined;
-  const count = late.reduce((sum, { times }) => sum + times, 0);
-  const who = new Set(late.map(({ from }) => from));
+  const count = sum(late);
+  const who = tellers(late);
   const worst = Math.max(...late.map(({ deed }) => deed.took));
   return {
     cause: "overloaded",
-    confidence: who.size > 1 ? "likely" : "possible",
+    confidence: who.length > 1 ? "likely" : "possible",
     members: [],
-    summary: `${words.name(evidence.node)} answered late: overloaded, or a slow network.`,
+    summary: `${name} answered late: overloaded, or a slow network.`,
     because: [
       `acks came late to ${words.names(who)}, ${words.times(count)}, after up to ${words.span(worst)}`,
     ],
@@ -123,12 +120,12 @@ export const slow: Rule = (evidence, words) => {
 function explainsSilence(stalls: readonly Testimony<"stalled">[], evidence: Evidence): boolean {
   const { silence } = evidence;
   if (silence === undefined) {
-    // Nobody missed it. If acks were lost on one path only, that is no stall either.
+    // No member missed it. If acks were lost on one path only, that is no stall either.
     return evidence.all("probe").every(({ deed }) => deed.outcome === "late");
   }
-  const covered = stalls.reduce((sum, { at, deed }) => {
+  const covered = stalls.reduce((total, { at, deed }) => {
     const begin = Math.max(silence.from, at - deed.took);
-    return sum + Math.max(0, Math.min(silence.until, at) - begin);
+    return total + Math.max(0, Math.min(silence.until, at) - begin);
   }, 0);
   return covered * 2 >= silence.until - silence.from;
 }
@@ -148,24 +145,19 @@ function ranThroughout({ episode, own }: Evidence): boolean {
   return !started && own.reach < episode.begin;
 }
 
-function silenceOf(evidence: Evidence, words: Words): string[] {
-  const silent = evidence.lost("silent");
-  if (silent.length === 0) return [];
-  const who = words.names(silent.map(({ from }) => from));
-  return [`its kernel took the connections of ${who}, and nothing answered on them`];
+function silenceOf(evidence: Evidence, words: Words): string | false {
+  const who = tellers(evidence.lost("silent"));
+  if (who.length === 0) return false;
+  return `its kernel took the connections of ${words.names(who)}, and nothing answered on them`;
 }
 
-/** When it answered for the last time, and how fast. */
-export function answersBefore(evidence: Evidence, words: Words): string[] {
-  const first = firstLost(evidence);
-  const last = evidence.lastAnswer(first?.at ?? evidence.episode.begin);
-  if (last === undefined) return [];
-  const { at, from, rtt } = last;
-  return [
-    `its last answer to a ping was at ${words.clock(at)}, to ${words.name(from)} in ${words.span(rtt)}`,
-  ];
-}
-
-function firstLost(evidence: Evidence): Testimony<"probe"> | undefined {
-  return evidence.probes("lost")[0];
+/** When it answered a ping for the last time before it was missed, and how fast. */
+export function answersBefore(evidence: Evidence, words: Words): string | false {
+  const missedAt = evidence.probes("lost")[0]?.at ?? evidence.episode.begin;
+  const [last] = evidence.others
+    .flatMap(({ from, roundTrips }) => roundTrips.map((trip) => ({ ...trip, from })))
+    .filter(({ at }) => at <= missedAt)
+    .sort((one, other) => other.at - one.at);
+  if (last === undefined) return false;
+  return `its last answer to a ping was at ${words.clock(last.at)}, to ${words.name(last.from)} in ${words.span(last.rtt)}`;
 }
