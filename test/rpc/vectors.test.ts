@@ -40,6 +40,8 @@ async function replay(vector: Vector): Promise<{ port: number; heard: () => stri
         heard += chunk.toString("hex");
       }
     }
+    // What our CLI asks beyond the recording would wait for an answer until its time is over.
+    socket.once("data", () => socket.end());
   };
   const server = createServer((socket) => void play(socket));
   server.listen(0, "127.0.0.1");
