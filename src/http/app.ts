@@ -4,14 +4,21 @@ import { Hono } from "hono/tiny";
 import { InvariantError, OperatorError, reasonOf } from "../base/errors.js";
 import { lateModule } from "../base/late-module.js";
 import { changingRoutes } from "./changing.js";
-import { type Exchange, type HttpEnv, json, type Site } from "./exchange.js";
 import { refuseStrangers, refuseWhileUnsent, requireToken } from "./guard.js";
 import type { HttpHost } from "./host.js";
 import { readParameters } from "./inputs.js";
 import { pageRoute } from "./page.js";
 import { readingRoutes } from "./reading.js";
 import { Refusal } from "./refusal.js";
-import { alwaysAnswered, get, type Route } from "./route.js";
+import {
+  alwaysAnswered,
+  type Exchange,
+  get,
+  type HttpEnv,
+  json,
+  type Route,
+  type Site,
+} from "./route.js";
 import { response } from "./schema.js";
 
 /** On every answer: nothing here is for caches, other pages, or guessing. */

@@ -1,11 +1,10 @@
 import type { RpcQuestion } from "../rpc/api.js";
 import { queryWithin } from "../rpc/ask-members.js";
 import { shownPayload } from "./event-log.js";
-import { type HttpContext, json } from "./exchange.js";
 import { byDefault, field, readBody, readText } from "./inputs.js";
 import { ask, requireBalancer, withProgram } from "./reading.js";
 import { Refusal } from "./refusal.js";
-import { missing, post, type Route } from "./route.js";
+import { type HttpContext, json, missing, post, type Route } from "./route.js";
 import { flag, record, ref, response, text } from "./schema.js";
 
 /** A longer one is for RPC clients. */

@@ -3,8 +3,8 @@ import type { IncomingHttpHeaders } from "node:http";
 import { isIP, type Socket } from "node:net";
 import { hostname } from "node:os";
 import { clientIp, tokenCheck } from "../rpc/listener.js";
-import type { Exchange } from "./exchange.js";
 import { Refusal } from "./refusal.js";
+import type { Exchange } from "./route.js";
 
 /** What counts of a request. */
 interface Called {

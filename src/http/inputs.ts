@@ -1,24 +1,22 @@
 import { isUtf8 } from "node:buffer";
 import { isCount, isObject, parseJson, present } from "../base/json-object.js";
-import type { HttpContext } from "./exchange.js";
 import { Refusal } from "./refusal.js";
-import { flag, integer, list, pairs, type Schema, said, text } from "./schema.js";
+import type { HttpContext } from "./route.js";
+import {
+  type FieldTable,
+  flag,
+  type Input,
+  integer,
+  list,
+  type ParameterTable,
+  pairs,
+  type Schema,
+  said,
+  text,
+} from "./schema.js";
 
-/** A parameter or a field of a body: what the document says of it, and how the server reads it. */
-export interface Input<Sent, Value> {
-  readonly schema: Schema;
-  readonly isRequired?: boolean;
-  /** Throws {@link Refusal}. */
-  read(sent: Sent, key: string): Value;
-}
-
-/** It reads all values that stand behind the question mark with its key. */
 type Parameter<Value> = Input<readonly string[], Value>;
-export type ParameterTable<Values> = { readonly [Key in keyof Values]: Parameter<Values[Key]> };
-
-/** It reads undefined for null as well. */
 type Field<Value> = Input<unknown, Value>;
-export type FieldTable<Values> = { readonly [Key in keyof Values]: Field<Values[Key]> };
 
 export const parameter = {
   text: (about: string): Parameter<string> => ({

@@ -1,10 +1,10 @@
 import { memberEvents } from "../observe/deed.js";
 import { deedKinds } from "../observe/why/deed-rows.js";
 import { eventFields, queryFields, rerunFields } from "./changing.js";
-import type { FieldTable } from "./inputs.js";
 import { refusalCodes } from "./refusal.js";
 import { alwaysAnswered, type Route } from "./route.js";
 import {
+  type FieldTable,
   flag,
   integer,
   list,

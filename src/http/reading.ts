@@ -5,10 +5,9 @@ import type { HandlerState } from "../observe/handler-run.js";
 import type { TopicName, Topics } from "../observe/topics.js";
 import { type Resumption, timed } from "./event-log.js";
 import { streamHeaders } from "./event-streams.js";
-import { type HttpContext, json, textual } from "./exchange.js";
 import { parameter, readParameters } from "./inputs.js";
 import { Refusal } from "./refusal.js";
-import { get, missing, type Route } from "./route.js";
+import { get, type HttpContext, json, missing, type Route, textual } from "./route.js";
 import { flag, list, record, ref, response, text } from "./schema.js";
 
 const within = parameter.count("Milliseconds before now.");

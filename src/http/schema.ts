@@ -1,6 +1,22 @@
 /** A JSON Schema, or another piece of the OpenAPI document. */
 export type Schema = Readonly<Record<string, unknown>>;
 
+/** A parameter or a field of a body: what the document says of it, and how the server reads it. */
+export interface Input<Sent, Value> {
+  readonly schema: Schema;
+  readonly isRequired?: boolean;
+  /** Throws Refusal. */
+  read(sent: Sent, key: string): Value;
+}
+
+/** Each reads all values that stand behind the question mark with its key. */
+export type ParameterTable<Values> = {
+  readonly [Key in keyof Values]: Input<readonly string[], Values[Key]>;
+};
+
+/** Each reads undefined for null as well. */
+export type FieldTable<Values> = { readonly [Key in keyof Values]: Input<unknown, Values[Key]> };
+
 export const text: Schema = { type: "string" };
 export const time: Schema = { type: "string", format: "date-time" };
 export const integer: Schema = { type: "integer" };

@@ -17,9 +17,9 @@ import { bind } from "../rpc/listener.js";
 import type { openApp } from "./app.js";
 import { EventLog } from "./event-log.js";
 import { EventStreams } from "./event-streams.js";
-import type { Exchange, Site } from "./exchange.js";
 import { type HttpHost, type HttpLimits, httpLimits } from "./host.js";
 import { Refusal } from "./refusal.js";
+import type { Exchange, Site } from "./route.js";
 
 export type HttpAddress =
   | { readonly kind: "tcp"; readonly host: string; readonly port: number }
