@@ -6,7 +6,7 @@ export const keptOutputBytes = 2_048;
 /**
  * How a run ended: `ok` with exit status 0; `failed` otherwise; `timed out` because it took longer than
  * `handler_timeout`; `stopped` with the agent; `interrupted` because the agent ended without a word while
- * it ran, as a later one reads in the journal: nobody knows how far it came.
+ * it ran, as a later one reads in the journal: how far it came is not known.
  */
 export type RunResult = "running" | "ok" | "failed" | "timed out" | "stopped" | "interrupted";
 

@@ -24,9 +24,9 @@ export interface MemberInfo {
   /** Of our last ping that was acked in time, and when that was (ISO 8601); null: none lately. */
   readonly lastRttMillis: Millis | null;
   readonly lastAckedAt: string | null;
-  /** Probes of ours that nobody answered, as far as the chronicle reaches back. */
+  /** Probes of ours that got no answer, as far as the chronicle reaches back. */
   readonly lostProbes: number;
-  /** Names of those who suspect it, the first one first, at most 16; empty: nobody does. */
+  /** The members that suspect it, the first one first; at most 16. */
   readonly suspectedBy: readonly string[];
   /** ISO 8601. */
   readonly suspectedSince: string | null;
@@ -49,12 +49,12 @@ export interface SelfInfo {
   readonly startedAt: string;
   /** False while there are members to join, and none has told us of the others yet. */
   readonly joined: boolean;
-  /** Joined, nobody is suspected, and for two seconds nothing has changed of what is known of the members. */
+  /** Joined, no member is suspected, and for two seconds nothing has changed of what is known of the members. */
   readonly settled: boolean;
   readonly encrypted: boolean;
   /** Lifeguard's score: 0 is healthy. */
   readonly health: number;
-  /** There should be others, and we hear nobody at all. */
+  /** There should be others, and the agent hears none. */
   readonly isolated: boolean;
   readonly loopDelayMillis: LoopDelays;
   readonly rssBytes: number;

@@ -2,8 +2,8 @@ import type { ApplicationReport } from "./application.js";
 
 /**
  * What came of a ping of the failure detector. `answers`: it was confirmed. `refused`: the host says that
- * nobody listens. `unreachable`: there is no way to it. `silent`: nothing came back in time. `mute`: a
- * connection stands, but who holds its other end does not answer: its keys are others than ours, or it
+ * no process listens. `unreachable`: there is no way to it. `silent`: nothing came back in time. `mute`: a
+ * connection stands, but the other end does not answer: its keys differ from ours, or it
  * is no agent.
  */
 export type Reached = "answers" | "refused" | "unreachable" | "silent" | "mute";
@@ -42,7 +42,7 @@ export interface ReachQuestion {
 export interface ReachAnswer {
   /** Its wall clock: milliseconds since 1970. */
   readonly now: number;
-  /** Members that it takes for alive, itself included. */
+  /** Members that it treats as alive, itself included. */
   readonly alive: number;
   /** null: it was not asked for one, or knows no such member. */
   readonly reach: Reach | null;

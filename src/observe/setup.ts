@@ -15,7 +15,7 @@ export interface Setup {
   /** Each `-event-handler` as it was written. */
   readonly handlers: readonly string[];
   readonly handlerTimeoutMillis: number;
-  /** Whom it joins, as it was written. */
+  /** The seeds that it joins, as the operator wrote them. */
   readonly seeds: readonly string[];
   /** The file that has the load balancer's configuration, absolute; null: none, or not in a file. */
   readonly lbFile: string | null;

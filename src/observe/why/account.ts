@@ -41,7 +41,7 @@ export interface Loss {
    * that was on the word of others.
    */
   readonly how: "lost" | "tcp" | "helped" | "told";
-  /** True if the teller heard nobody at all then. */
+  /** True if the teller heard no member at all then. */
   readonly unheard: boolean;
 }
 

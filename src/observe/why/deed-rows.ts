@@ -204,7 +204,7 @@ function isKind(kind: string): kind is Deed["kind"] {
   return Object.hasOwn(rows, kind);
 }
 
-/** What happened, without who tells it and when. */
+/** What happened, without its tellers and its time. */
 export function sayRow({ deed, times, until }: Row, words: Words): string {
   const row: Pick<Telling<never>, "say"> = rows[deed.kind];
   const said = row.say(deed as never, words);

@@ -28,7 +28,7 @@ type Confidence = "certain" | "likely" | "possible";
 export interface Verdict {
   readonly cause: CauseName;
   readonly confidence: Confidence;
-  /** Whom it is about besides the member: the other end of a path, the others on its side, who was at fault. */
+  /** The other members that it is about: the other end of a path, the others on its side, the one at fault. */
   readonly members: readonly string[];
   /** A sentence that says it. */
   readonly summary: string;

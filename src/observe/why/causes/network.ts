@@ -4,7 +4,7 @@ import type { Evidence } from "../evidence.js";
 import type { Rule } from "../verdict.js";
 import { answersBefore } from "./process.js";
 
-/** Packets pass to it, and not from it: it heard that it was accused, and nobody heard its answer. */
+/** Packets pass to it, and not from it: it heard that it was accused, and no member heard its answer. */
 export const unheardThere: Rule = (evidence, words, name) => {
   const unanswered = evidence.answerInVain;
   if (unanswered === undefined) return undefined;
@@ -75,8 +75,10 @@ export const partition: Rule = (evidence, words) => {
   const { losers, node } = evidence;
   const mates = matesOf(evidence, losers);
   if (mates.length === 0) return undefined;
-  const witnesses = [evidence.own ?? [], ...mates.map((mate) => evidence.account(mate) ?? [])];
-  const lostUs = witnesses.flat().filter((account) => {
+  const witnesses = [evidence.own, ...mates.map((mate) => evidence.account(mate))].filter(
+    (account) => account !== undefined,
+  );
+  const lostUs = witnesses.filter((account) => {
     const lost = account.losses.filter(({ how }) => how === "lost").map((loss) => loss.node);
     return losers.some(({ from }) => lost.includes(from)) && !lost.includes(node);
   });
@@ -121,7 +123,7 @@ export const hostGone: Rule = (evidence, words, name) => {
   };
 };
 
-/** The members that most of its losers lost as well, at about the same time. */
+/** The members that at least half of `losers` lost as well, at about the same time. */
 function matesOf(evidence: Evidence, losers: readonly Account[]): string[] {
   const counts = new Map<string, number>();
   for (const account of losers) {
