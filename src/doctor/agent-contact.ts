@@ -3,132 +3,52 @@ import type { ApplicationState } from "../observe/application.js";
 import type { HandlerState } from "../observe/handler-run.js";
 import type { Setup } from "../observe/setup.js";
 import type { TopicName, Topics } from "../observe/topics.js";
-import type { RpcMember, Stats } from "../rpc/api.js";
+import type { Stats } from "../rpc/api.js";
 import { RpcClient, UnknownTopicError } from "../rpc/client.js";
+import type { ClusterQuestion } from "./cluster.js";
 import type { Examination, PlannedAgent } from "./examination.js";
 import { Findings, type Found } from "./finding.js";
 import { Peers } from "./peers.js";
 
-/** What the agent says, and what follows from it. */
-export interface Known {
-  readonly agent: RpcClient | undefined;
-  /** Where it takes commands: `HOST:PORT`. */
-  readonly where: string;
-  /** What can be asked of others by it; undefined without it. */
-  readonly peers: Peers | undefined;
-  readonly self: string;
-  readonly members: readonly RpcMember[];
+/** What a running agent says, and the connection to it. */
+export interface Contact extends ClusterQuestion {
   readonly stats: Stats;
-  /** undefined: there is no agent, or it is one of Serf's. */
+  /** undefined: the agent is one of Serf's. */
   readonly setup: Setup | undefined;
   readonly runs: readonly HandlerState[] | undefined;
-  /** What the agent runs. */
   readonly application: ApplicationState | undefined;
-}
-
-const nothingKnown: Known = {
-  agent: undefined,
-  where: "",
-  peers: undefined,
-  self: "",
-  members: [],
-  stats: new Map(),
-  setup: undefined,
-  runs: undefined,
-  application: undefined,
-};
-
-export interface Reaching {
-  readonly known: Known;
-  readonly findings: Found;
 }
 
 export const defaultRpc = { host: "127.0.0.1", port: 7_373 };
 
 export function agentTarget({ env, plan }: Examination): { host: string; port: number } {
-  return plan.rpc ?? targetOf(env.SERF_RPC_ADDR) ?? defaultRpc;
+  const [, v6, host, port] = /^(?:\[([^\]]+)\]|([^:]*)):(\d+)$/.exec(env.SERF_RPC_ADDR ?? "") ?? [];
+  if (port === undefined) return plan.rpc ?? defaultRpc;
+  return plan.rpc ?? { host: v6 ?? (host || "127.0.0.1"), port: Number(port) };
 }
 
-export async function reachAgent(examination: Examination): Promise<Reaching> {
-  const { env, plan, proxyConfigs, services } = examination;
-  const target = agentTarget(examination);
-  // An operator who asks for services alone may well have no agent.
-  const isOptional = plan.isGiven || (services.length > 0 && proxyConfigs.length === 0);
-  const where = `${target.host}:${target.port}`;
-  const findings = new Findings("agent", `agent at ${where}`);
+/** Throws OperatorError if no agent answers. */
+export async function reachAgent(examination: Examination): Promise<Contact> {
+  const { env, plan } = examination;
   const authKey = plan.rpcAuth ?? env.SERF_RPC_AUTH ?? "";
-  const connect = (): Promise<RpcClient> => RpcClient.connect({ ...target, authKey });
-  let agent: RpcClient;
-  try {
-    agent = await connect();
-  } catch (thrown) {
-    if (!(thrown instanceof OperatorError)) throw thrown;
-    explainUnreached(thrown.message, isOptional ? plan : undefined, findings);
-    return { known: nothingKnown, findings: findings.all };
-  }
-  try {
-    const [members, stats] = await Promise.all([agent.members(), agent.stats()]);
-    const setup = await setupOf(connect);
-    // An agent of Serf's takes what follows a command that it does not know for another one.
-    const runs =
-      setup === undefined ? undefined : (await askIfKnown(agent, "handlers", {}))?.handlers;
-    const own = setup === undefined ? undefined : await askIfKnown(agent, "application", {});
-    const self = stats.get("agent")?.get("name") ?? "";
-    findings.ok(
-      `it runs, as member ${self}${setup === undefined ? " (one of Serf's, or an older gossipd)" : ""}`,
-    );
-    const application = own?.application ?? undefined;
-    const peers = new Peers(agent, self, setup === undefined ? undefined : connect);
-    const known = { agent, where, peers, self, members, stats, setup, runs, application };
-    return {
-      known,
-      findings: [
-        ...findings.all,
-        ...openFindings(plan, setup),
-        ...healthFindings(known),
-        ...addressFindings(setup),
-        ...changedFindings(plan, setup),
-      ],
-    };
-  } catch (thrown) {
-    agent.close();
-    if (!(thrown instanceof OperatorError)) throw thrown;
-    explainUnreached(thrown.message, isOptional ? plan : undefined, findings);
-    return { known: nothingKnown, findings: findings.all };
-  }
-}
-
-/** `plan` is that of an agent that need not run yet. */
-function explainUnreached(
-  message: string,
-  plan: PlannedAgent | undefined,
-  findings: Findings,
-): void {
-  if (/auth/i.test(message)) {
-    findings.fail(`it refuses us: ${message}`, {
-      cause: "it was started with rpc_auth",
-      remedy: "give its token: -rpc-auth TOKEN, or SERF_RPC_AUTH",
-    });
-  } else if (plan !== undefined) {
-    findings.warn(`it is not running: ${message}`, {
-      remedy: `start it: ${plan.withFlags("gossipd agent")}`,
-    });
-  } else {
-    findings.fail(`it is not running: ${message}`, {
-      cause: "without an agent nobody hears of joins and failures, and no handler is run",
-      remedy:
-        "gossipd agent -config-file FILE, or say where it takes commands: -rpc-addr HOST:PORT",
-    });
-  }
-}
-
-/** Asked on a connection of its own, since one with an agent of Serf's is of no use afterwards. */
-async function setupOf(connect: () => Promise<RpcClient>): Promise<Setup | undefined> {
+  const connect = () => RpcClient.connect({ ...agentTarget(examination), authKey });
   const agent = await connect();
   try {
-    return await askIfKnown(agent, "setup", {});
-  } finally {
+    const [members, stats] = await Promise.all([agent.members(), agent.stats()]);
+    // An agent of Serf's misreads what follows an unknown command: that connection is of no use afterwards.
+    const spare = await connect();
+    const setup = await askIfKnown(spare, "setup", {}).finally(() => spare.close());
+    const runs = setup && (await askIfKnown(agent, "handlers", {}))?.handlers;
+    const own = setup && (await askIfKnown(agent, "application", {}));
+    const application = own?.application ?? undefined;
+    const self = stats.get("agent")?.get("name") ?? "";
+    const peers = new Peers(agent, self, setup && connect);
+    const encrypted = stats.get("serf")?.get("encrypted") === "true";
+    const seeds = setup?.seeds ?? plan.seeds;
+    return { agent, peers, self, members, encrypted, seeds, stats, setup, runs, application };
+  } catch (thrown) {
     agent.close();
+    throw thrown;
   }
 }
 
@@ -147,63 +67,74 @@ export async function askIfKnown<Name extends TopicName>(
   }
 }
 
-function targetOf(address: string | undefined): { host: string; port: number } | undefined {
-  const [, v6, host, port] = /^(?:\[([^\]]+)\]|([^:]*)):(\d+)$/.exec(address ?? "") ?? [];
-  return port === undefined ? undefined : { host: v6 ?? (host || "127.0.0.1"), port: Number(port) };
-}
-
-/** A configuration that is given says so itself. */
-function openFindings({ isGiven }: PlannedAgent, setup: Setup | undefined): Found {
-  const findings = new Findings("agent", "commands to the agent");
-  if (!isGiven && setup?.isRpcOpen === true) {
-    findings.warn("other machines command it without a token", {
+/** Whether the agent runs and is well. `reached` is what came of {@link reachAgent}. */
+export function examineAgent(examination: Examination, reached: Contact | OperatorError): Found {
+  const { host, port } = agentTarget(examination);
+  const findings = new Findings("agent", `agent at ${host}:${port}`);
+  if (reached instanceof OperatorError) return explainUnreached(reached, examination, findings);
+  const { self, setup, stats } = reached;
+  const other = setup === undefined ? " (one of Serf's, or an older gossipd)" : "";
+  findings.ok(`it runs, as member ${self}${other}`);
+  // A configuration that is given warns of this itself.
+  if (!examination.plan.isGiven && setup?.isRpcOpen === true) {
+    findings.about("commands to the agent").warn("other machines command it without a token", {
       cause: "rpc_addr is not on loopback, and there is no rpc_auth",
       remedy: "set rpc_auth, or -rpc-addr=127.0.0.1:7373, and start the agent again",
     });
   }
-  return findings.all;
-}
-
-function healthFindings({ stats }: Known): Found {
-  const findings = new Findings("agent", "health of the agent");
+  const health = findings.about("health of the agent");
   const score = Number(stats.get("serf")?.get("health_score") ?? 0);
-  if (score === 0) findings.ok("it hears from the others in time");
+  if (score === 0) health.ok("it hears from the others in time");
   else {
-    findings.warn(`it trusts itself less (score ${score} of 8): answers to its pings come late`, {
+    health.warn(`it trusts itself less (score ${score} of 8): answers to its pings come late`, {
       cause: "the machine or its network is overloaded, or the process was paused",
       remedy: "gossipd info, and: top",
     });
   }
+  if (setup !== undefined) examineChanges(examination.plan, setup, findings);
   return findings.all;
 }
 
-/** The operator who gave the agent an address has to give it the next one. */
-function addressFindings(setup: Setup | undefined): Found {
-  if (setup?.successor === undefined) return [];
-  const { advertised, successor } = setup;
-  const findings = new Findings("agent", "address of the agent");
-  const found = `others look for it at ${advertised}, which its host does not have any more`;
+function explainUnreached({ message }: Error, examination: Examination, findings: Findings): Found {
+  const { plan, proxyConfigs, services } = examination;
+  if (/auth/i.test(message)) {
+    return findings.fail(`it refuses us: ${message}`, {
+      cause: "it was started with rpc_auth",
+      remedy: "give its token: -rpc-auth TOKEN, or SERF_RPC_AUTH",
+    });
+  }
+  const found = `it is not running: ${message}`;
+  // An operator who asks for services alone may well have no agent.
+  if (plan.isGiven || (services.length > 0 && proxyConfigs.length === 0)) {
+    return findings.warn(found, { remedy: `start it: ${plan.withFlags("gossipd agent")}` });
+  }
   return findings.fail(found, {
-    cause: `the host has another address, ${successor}, and the agent was started with the old one`,
-    remedy: [
-      `start it again with ${successor} in -bind or -advertise`,
-      "or without an address: then it follows that of the host",
-    ],
+    cause: "without an agent nobody hears of joins and failures, and no handler is run",
+    remedy: "gossipd agent -config-file FILE, or say where it takes commands: -rpc-addr HOST:PORT",
   });
 }
 
-/** The files may say something else by now than what the agent was started with. */
-function changedFindings(plan: PlannedAgent, setup: Setup | undefined): Found {
-  if (!plan.isGiven || setup === undefined || plan.handlerTexts.length === 0) return [];
-  const findings = new Findings("restart", "handlers of the running agent");
-  const running = new Set(setup.handlers);
-  const missing = plan.handlerTexts.filter((text) => !running.has(text));
-  if (missing.length === 0) findings.ok("are those of the configuration");
+/** The host's address and the files may have changed since the agent was started. */
+function examineChanges(plan: PlannedAgent, setup: Setup, findings: Findings): void {
+  const { advertised, successor } = setup;
+  if (successor !== undefined) {
+    const found = `others look for it at ${advertised}, which its host does not have any more`;
+    findings.about("address of the agent").fail(found, {
+      cause: `the host has another address, ${successor}, and the agent was started with the old one`,
+      remedy: [
+        `start it again with ${successor} in -bind or -advertise`,
+        "or without an address: then it follows that of the host",
+      ],
+    });
+  }
+  if (!plan.isGiven || plan.handlerTexts.length === 0) return;
+  const handlers = findings.about("handlers of the running agent", "restart");
+  const missing = plan.handlerTexts.filter((text) => !setup.handlers.includes(text));
+  if (missing.length === 0) handlers.ok("are those of the configuration");
   else {
-    findings.fail(`it runs without: ${missing.join("; ")}`, {
+    handlers.fail(`it runs without: ${missing.join("; ")}`, {
       cause: "the configuration was changed after its start",
       remedy: `kill -HUP ${setup.pid}`,
     });
   }
-  return findings.all;
 }

@@ -1,9 +1,9 @@
 import { basename } from "node:path";
 import { firstCommand } from "../base/shell-words.js";
 import type { ApplicationCheck, ApplicationState } from "../observe/application.js";
-import { listenersOf } from "../system/listeners.js";
-import { type Finding, Findings, type Found, pathWord } from "./finding.js";
-import { beginningOf } from "./programs.js";
+import { listenersOf, portStateOf } from "../system/listeners.js";
+import { asWarning, type Details, Findings, type Found, pathWord } from "./finding.js";
+import { firstTextOf } from "./programs.js";
 import { configsOf, examineCommand } from "./service.js";
 
 export interface ApplicationQuestion {
@@ -14,6 +14,8 @@ export interface ApplicationQuestion {
   readonly portTag: number | undefined;
 }
 
+const seeItsLog = "what it said itself is in the log of its container: docker logs, kubectl logs";
+
 /**
  * Why an application that an agent runs gets no requests: what it lacks to start, how it ended, and where
  * it listens other than its checks and balancers believe.
@@ -21,20 +23,15 @@ export interface ApplicationQuestion {
 export async function examineApplication(question: ApplicationQuestion): Promise<Found> {
   const { path, state } = question;
   const words = commandWords(state.command);
-  const lacks = new Findings("service", `application ${programOf(words)}`);
+  const about = `application ${basename(words[0] ?? "?")}`;
+  const lacks = new Findings("service", about);
   await examineCommand(words, { path, folder: state.folder }, lacks);
-  const own = new Findings("application", `application ${programOf(words)}`);
-  if (state.phase === "running") {
-    await examinePorts(question, words, own);
-    examineChecks(state, own);
-    // What it does without is nothing that keeps requests from it.
-    if (!own.hasFaults) {
-      if (own.all.length === 0)
-        own.ok(state.checks.length === 0 ? "runs" : "runs, and its checks pass");
-      return [...lacks.all.map(asWarning), ...own.all];
-    }
-  } else tellEnd(state, lacks.hasFaults, own);
-  return [...lacks.all, ...own.all];
+  const own = new Findings("application", about);
+  if (state.phase !== "running") return [...lacks.all, ...tellEnd(state, lacks.hasFaults, own)];
+  await examinePorts(question, own);
+  if (!own.hasFaults) examineChecks(state, own);
+  // What it does without is nothing that keeps requests from it.
+  return [...(own.hasFaults ? lacks.all : lacks.all.map(asWarning)), ...own.all];
 }
 
 /** The port that a member's tag `port` names; undefined if that is none. */
@@ -50,33 +47,15 @@ function commandWords(command: readonly string[]): readonly string[] {
   return isShell && script !== undefined ? firstCommand(script).words : command;
 }
 
-function programOf([program = "?"]: readonly string[]): string {
-  return basename(program);
-}
-
-function asWarning(finding: Finding): Finding {
-  return finding.result === "fail" ? { ...finding, result: "warn" } : finding;
-}
-
-function tellEnd(state: ApplicationState, isExplained: boolean, findings: Findings): void {
+function tellEnd(state: ApplicationState, isExplained: boolean, findings: Findings): Found {
   const { lastEnd, nextStart, phase, restarts } = state;
   const ended = lastEnd === null ? "does not run" : `does not run: ${lastEnd}`;
   const often = restarts === 0 ? "" : `, started again ${restarts} times so far`;
-  const next =
-    phase === "ended"
-      ? "; it is not started again"
-      : nextStart === null
-        ? "; it is started again"
-        : `; it is started again in ${Math.ceil(nextStart / 1_000)} s`;
-  const found = `${ended}${often}${next}`;
-  if (isExplained) {
-    findings.warn(found, { cause: "what it lacks is said above" });
-    return;
-  }
-  findings.fail(found, {
-    cause: causeOfEnd(lastEnd ?? ""),
-    remedy: "what it said itself is in the log of its container: docker logs, kubectl logs",
-  });
+  const when = nextStart === null ? "" : ` in ${Math.ceil(nextStart / 1_000)} s`;
+  const next = phase === "ended" ? "it is not started again" : `it is started again${when}`;
+  const found = `${ended}${often}; ${next}`;
+  if (isExplained) return findings.warn(found, { cause: "what it lacks is said above" });
+  return findings.fail(found, { cause: causeOfEnd(lastEnd ?? ""), remedy: seeItsLog });
 }
 
 function causeOfEnd(lastEnd: string): string | undefined {
@@ -86,11 +65,8 @@ function causeOfEnd(lastEnd: string): string | undefined {
   return /SIGSEGV|SIGABRT|SIGBUS|status 13[49]/.test(lastEnd) ? "it crashed" : undefined;
 }
 
-async function examinePorts(
-  { portTag, state }: ApplicationQuestion,
-  words: readonly string[],
-  findings: Findings,
-): Promise<void> {
+async function examinePorts(question: ApplicationQuestion, findings: Findings): Promise<void> {
+  const { portTag, state } = question;
   const open = state.pid === null ? undefined : await listenersOf(state.pid);
   if (open === undefined) return;
   const wanted = new Map<number, string[]>();
@@ -102,13 +78,18 @@ async function examinePorts(
     if (port !== undefined && !state.isReady) want(port, `its check ${written(check)}`);
   }
   if (portTag !== undefined) want(portTag, `the tag port=${portTag} of its member`);
+  const others = [...new Set(open.map(({ port }) => port))].sort((one, other) => one - other);
+  const [other] = others;
   for (const [port, by] of wanted) {
-    const own = open.filter((one) => one.port === port);
+    const { listens } = portStateOf(open, port);
     const asks = `${by.join(" and ")} ${by.length === 1 ? "wants" : "want"} ${port}`;
-    if (own.length === 0) {
-      const others = [...new Set(open.map((one) => one.port))].sort((one, other) => one - other);
-      explainPort({ port, asks, others, state, words }, findings);
-    } else if (own.every(({ ip }) => ip === "127.0.0.1" || ip === "::1")) {
+    if (other === undefined) {
+      const cause = "it is still starting, hangs, or failed to take its port and went on";
+      findings.fail(`runs, but listens on no port; ${asks}`, { cause, remedy: seeItsLog });
+    } else if (listens === "no") {
+      const found = `listens on port ${others.join(", ")}, but ${asks}`;
+      findings.fail(found, explainPort(other, port, state));
+    } else if (listens === "loopback") {
       findings.fail(`listens on port ${port} of 127.0.0.1 alone: no balancer reaches it`, {
         remedy: "have it listen on 0.0.0.0, or on the address that its member has",
       });
@@ -116,86 +97,40 @@ async function examinePorts(
   }
 }
 
-interface PortQuestion {
-  readonly port: number;
-  /** Who believes that it listens there. */
-  readonly asks: string;
-  /** Where it does listen. */
-  readonly others: readonly number[];
-  readonly state: ApplicationState;
-  readonly words: readonly string[];
-}
-
-/** It runs, but not where it is looked for. */
-function explainPort(question: PortQuestion, findings: Findings): void {
-  const { asks, others, port, state, words } = question;
-  const [other] = others;
-  if (other === undefined) {
-    findings.fail(`runs, but listens on no port; ${asks}`, {
-      cause: "it is still starting, hangs, or failed to take its port and went on",
-      remedy: "what it said itself is in the log of its container: docker logs, kubectl logs",
-    });
-    return;
-  }
-  const places = placesOf(other, port, words, state.folder);
-  const again =
-    state.restart === "always" && state.pid !== null
-      ? `kill ${state.pid}   # it is started again at once`
-      : "then start its container again";
-  findings.fail(`listens on port ${others.join(", ")}, but ${asks}`, {
-    cause: places.map(({ says }) => says).join("; ") || undefined,
-    remedy: [
-      ...places.flatMap(({ change }) => change),
-      again,
-      `or, if ${other} is right: gossipd tags -set port=${other}, and a check of that port`,
-    ],
-  });
-}
-
-interface Place {
-  readonly says: string;
-  readonly change: readonly string[];
-}
-
-/** Where a port number comes from: the command line, or a line of a configuration that it names. */
-function placesOf(
-  wrong: number,
-  right: number,
-  words: readonly string[],
-  folder: string,
-): readonly Place[] {
+/** Where a wrong port comes from: the command line, or a line of a configuration that it names. */
+function explainPort(wrong: number, right: number, state: ApplicationState): Details {
+  const words = commandWords(state.command);
   const number = new RegExp(`(?<![\\d.])${wrong}(?![\\d.])`);
-  const places: Place[] = [];
+  const causes: string[] = [];
+  const remedy: string[] = [];
   const word = words.findIndex((one, index) => index > 0 && number.test(one));
   if (word > 0) {
-    places.push({
-      says: `its command line says ${words.slice(word - 1, word + 1).join(" ")}`,
-      change: [`write ${right} there, in place of ${wrong}`],
-    });
+    causes.push(`its command line says ${words.slice(word - 1, word + 1).join(" ")}`);
+    remedy.push(`write ${right} there, in place of ${wrong}`);
   }
-  for (const config of configsOf(words.slice(1), folder)) {
-    const lines = beginningOf(config, 64 * 1024)
-      .toString("utf8")
-      .split("\n");
+  for (const config of configsOf(words.slice(1), state.folder)) {
+    const lines = firstTextOf(config).split("\n");
     const at = lines.findIndex((line) => /port|listen|bind|addr/i.test(line) && number.test(line));
     if (at < 0) continue;
-    places.push({
-      says: `line ${at + 1} of ${config} says ${(lines[at] ?? "").trim().slice(0, 60)}`,
-      change: [`sed -i '${at + 1}s/${wrong}/${right}/' ${pathWord(config)}`],
-    });
+    causes.push(`line ${at + 1} of ${config} says ${(lines[at] ?? "").trim().slice(0, 60)}`);
+    remedy.push(`sed -i '${at + 1}s/${wrong}/${right}/' ${pathWord(config)}`);
   }
-  return places;
+  remedy.push(
+    state.restart === "always"
+      ? `kill ${state.pid}   # it is started again at once`
+      : "then start its container again",
+    `or, if ${wrong} is right: gossipd tags -set port=${wrong}, and a check of that port`,
+  );
+  return { cause: causes.join("; ") || undefined, remedy };
 }
 
 /** What no port explains. */
-function examineChecks({ checks, complaint, isReady }: ApplicationState, findings: Findings): void {
-  if (findings.hasFaults || isReady) return;
+function examineChecks(state: ApplicationState, findings: Findings): Found {
+  const { checks, complaint, isReady } = state;
+  if (isReady) return findings.ok(checks.length === 0 ? "runs" : "runs, and its checks pass");
   const asked = checks.map(written).join(", ");
-  if (complaint === null) {
-    findings.skip(`runs, and ${asked || "it"} has not been tried yet`);
-    return;
-  }
-  findings.fail(`runs, but is not ready: ${complaint}`, {
+  if (complaint === null) return findings.skip(`runs, and ${asked || "it"} has not been tried yet`);
+  return findings.fail(`runs, but is not ready: ${complaint}`, {
     cause: `it gets no requests before its checks pass: ${asked}`,
     remedy: "see why in the application, or correct the check",
   });

@@ -1,8 +1,8 @@
 import { dirname } from "node:path";
 import { formatDuration } from "../base/duration.js";
 import { shellWord } from "../base/shell-words.js";
-import type { BalancerConfig, CommandConfig, LbConfig, PoolConfig } from "../lb/config/config.js";
-import type { LbMember, View } from "../lb/model.js";
+import type { BalancerConfig, LbConfig, PoolConfig } from "../lb/config/config.js";
+import type { View } from "../lb/model.js";
 import { type Candidate, Candidates, rosterOf } from "../lb/policy/backends.js";
 import type { StatusAnswer } from "../lb/questions.js";
 import { processRuns, staleness } from "../lb/report/read-status.js";
@@ -13,16 +13,16 @@ import { kindOfPath } from "../system/paths.js";
 import {
   type CheckName,
   type Details,
-  type Finding,
   Findings,
   type Found,
+  namesOf,
   operand,
   pathWord,
 } from "./finding.js";
 import { examineProxy } from "./proxy.js";
 import { examineFolder, findProxyProgram, isReadableFile } from "./proxy-place.js";
 import type { ServerDeps } from "./servers.js";
-import { examineVirtualIp } from "./virtual-ip.js";
+import { examineVirtualIp } from "./shared-address.js";
 
 export interface BalancersQuestion {
   readonly config: LbConfig;
@@ -55,13 +55,12 @@ const ofProxy: ReadonlySet<CheckName> = new Set([
   "reload",
 ]);
 
+const startAgain = "start them again: docker start, docker-compose up -d, systemctl start";
+
 /** What keeps gossipd's own load balancing from being right. */
 export async function examineBalancers(question: BalancersQuestion): Promise<Found> {
   const { config, keeper, now, path, status, view } = question;
-  const findings: Finding[] = [
-    ...examineKeeper(question),
-    ...examineVirtualIp(config, path, view, status),
-  ];
+  const findings = [...examineKeeper(question), ...examineVirtualIp(config, path, view, status)];
   for (const balancer of config.balancers) {
     const told = keeper.told.find((one) => one.balancer === balancer.name);
     const isServed = told?.ok === true && told.version !== null && told.version === told.applied;
@@ -73,11 +72,8 @@ export async function examineBalancers(question: BalancersQuestion): Promise<Fou
     for (const one of seen) {
       findings.push(isBelieved && ofProxy.has(one.check) ? { ...one, result: "skipped" } : one);
     }
-    if (view !== undefined) {
-      for (const pool of balancer.pools) {
-        findings.push(...(await examineMembers(balancer, pool, view, question.deps)));
-      }
-    }
+    for (const pool of balancer.pools)
+      findings.push(...(await examinePool(balancer, pool, question)));
     const own = status?.balancers.find(({ name }) => name === balancer.name);
     if (own !== undefined) findings.push(...examineStatus(own, now));
     else if (told !== undefined) findings.push(...examineTold(told));
@@ -89,33 +85,22 @@ export async function examineBalancers(question: BalancersQuestion): Promise<Fou
 function examineKeeper({ config, keeper, now, status }: BalancersQuestion): Found {
   const findings = new Findings("balancer", "who keeps the load balancers");
   const file = keeper.file ? pathWord(keeper.file) : "FILE";
-  const remedy = [
-    `gossipd agent -lb ${file}, or gossipd lb watch -lb ${file} beside another agent`,
-  ];
-  if (keeper.told.length > 0) findings.ok("the agent does");
-  else if (status === undefined) {
-    findings.warn(`nobody has written a status into ${config.stateDir}`, {
-      cause: "no agent and no lb watch keeps these balancers, or another user does",
-      remedy,
-    });
-  } else {
-    const stale = staleness(status, now, processRuns);
-    if (stale === undefined)
-      findings.ok(
-        status.keeper === null ? "a single pass did" : `process ${status.keeper.pid} does`,
-      );
-    else findings.fail(`nobody does: ${stale}`, { remedy });
+  const remedy = `gossipd agent -lb ${file}, or gossipd lb watch -lb ${file} beside another agent`;
+  if (keeper.told.length > 0) return findings.ok("the agent does");
+  if (status === undefined) {
+    const cause = "no agent and no lb watch keeps these balancers, or another user does";
+    return findings.warn(`nobody has written a status into ${config.stateDir}`, { cause, remedy });
   }
-  return findings.all;
+  const stale = staleness(status, now, processRuns);
+  if (stale !== undefined) return findings.fail(`nobody does: ${stale}`, { remedy });
+  return findings.ok(
+    status.keeper === null ? "a single pass did" : `process ${status.keeper.pid} does`,
+  );
 }
 
 function examineFiles({ file, name, template }: BalancerConfig, stateDir: string): Found {
   const findings = new Findings("proxy-files", `files of balancer ${name}`);
-  if (template !== undefined) {
-    const own = new Findings("proxy-files", `template ${template}`);
-    isReadableFile(template, own);
-    findings.all.push(...own.all);
-  }
+  if (template !== undefined) isReadableFile(template, findings.about(`template ${template}`));
   if (kindOfPath(dirname(file)) !== "missing" || template !== undefined) {
     examineFolder(dirname(file), `where ${file} is to be written`, findings);
   }
@@ -125,79 +110,53 @@ function examineFiles({ file, name, template }: BalancerConfig, stateDir: string
 }
 
 async function examineItsProxy(
-  { checkTimeout, file, name, pools, proxy, template }: BalancerConfig,
+  balancer: BalancerConfig,
   isServed: boolean,
   { deps, path }: BalancersQuestion,
 ): Promise<Found> {
-  if (proxy.kind === "command") return examineCommands(name, file, proxy, path);
-  const question = {
-    ...{ file, proxy, path, checkTimeout, isServed },
-    pools: template === undefined ? pools.map((pool) => pool.name) : [],
-    reload: "gossipd lb status says what is tried, and when",
-    emptyCause:
-      "gossipd has written none into it: see what is said of its pools and of the members",
-  };
-  return await examineProxy(question, deps);
-}
-
-function examineCommands(
-  name: string,
-  file: string,
-  { check, confirm, reload }: CommandConfig,
-  path: string,
-): Found {
+  const { file, name, proxy, template } = balancer;
+  if (proxy.kind !== "command") {
+    const pools = template === undefined ? balancer.pools.map((pool) => pool.name) : [];
+    const reload = "gossipd lb status says what is tried, and when";
+    const emptyCause =
+      "gossipd has written none into it: see what is said of its pools and of the members";
+    return examineProxy({ ...balancer, proxy, path, isServed, pools, reload, emptyCause }, deps);
+  }
   const findings = new Findings("proxy-program", `commands of balancer ${name}`);
-  for (const [program] of [check ?? [], reload, confirm ?? []]) {
+  for (const [program] of [proxy.check ?? [], proxy.reload, proxy.confirm ?? []]) {
     if (program !== undefined) findProxyProgram(program, path, findings);
   }
-  if (!findings.hasFaults) findings.ok("are there");
-  const config = new Findings("proxy-config", file);
+  findings.orOk("are there");
+  const config = findings.about(file, "proxy-config");
   if (isReadableFile(file, config)) config.ok("is there");
-  return [...findings.all, ...config.all];
+  return findings.all;
 }
 
 /** Whether any member becomes a server of a pool, and why others do not. */
-async function examineMembers(
+async function examinePool(
   balancer: BalancerConfig,
   pool: PoolConfig,
-  view: View,
-  { applications }: ServerDeps,
+  { deps, view }: BalancersQuestion,
 ): Promise<Found> {
+  if (view === undefined) return [];
   const findings = new Findings("pool-members", `pool ${pool.name} of balancer ${balancer.name}`);
   const candidates = Candidates.of(pool, rosterOf(view));
   const found = [...candidates.byKey.values()];
   const ready = found.filter(({ wish }) => wish === "ready");
   for (const { node, reason } of candidates.refused.slice(0, 10)) {
-    const isPort = /\bport\b/.test(reason);
-    findings.fail(`member ${node} becomes no server: ${reason}`, {
-      remedy: isPort
-        ? [`on ${node}: gossipd tags -set ${pool.portTag}=PORT, or give the pool "port": PORT`]
-        : [`on ${node}: correct its name, address or tags (gossipd members shows them)`],
-    });
+    const remedy = /\bport\b/.test(reason)
+      ? `on ${node}: gossipd tags -set ${pool.portTag}=PORT, or give the pool "port": PORT`
+      : `on ${node}: correct its name, address or tags (gossipd members shows them)`;
+    findings.fail(`member ${node} becomes no server: ${reason}`, { remedy });
   }
+  if (found.length === 0) return explainNoMembers(pool, view, findings);
   const starting = found.filter(({ wish }) => wish === "starting");
-  const told = await Promise.all(starting.map(({ node }) => applications.tell(node)));
-  if (found.length === 0) {
-    const gone = leftMembers(view.members, pool);
-    if (gone.length > 0) {
-      findings.fail(`all members of it have left: ${gone.join(", ")}`, {
-        cause: "they were stopped on purpose: who is stopped leaves",
-        remedy: "start them again: docker start, docker-compose up -d, systemctl start",
-      });
-    } else {
-      findings.fail(`no member matches "members": ${JSON.stringify(pool.select.text)}`, {
-        cause: tagsOf(view.members, view.self, pool),
-        remedy: [
-          `on each web server: gossipd tags -set ${wantedTag(pool)}`,
-          `or change "members" of the pool, and see: gossipd members`,
-        ],
-      });
-    }
-  } else if (ready.length === 0) {
+  const told = await Promise.all(starting.map(({ node }) => deps.applications.tell(node)));
+  if (ready.length === 0) {
     const states = found.map(({ node, wish }) => `${node} is ${wish}`).join(", ");
     findings.fail(`no member of it is ready: ${states}`, notReady(found, told));
-  } else if (!findings.hasFaults) findings.ok(`${ready.length} members are ready`);
-  return [...told.flat(), ...findings.all];
+  }
+  return [...told.flat(), ...findings.orOk(`${ready.length} members are ready`)];
 }
 
 /** What is to be done about members of which none is ready; `told` of the applications of those that start. */
@@ -216,32 +175,32 @@ function notReady(found: readonly Candidate[], told: readonly Found[]): Details 
   }
   return {
     cause: "they do not answer any more: their agents were killed, or their machines are gone",
-    remedy: [
-      "start them again: docker start, docker-compose up -d, systemctl start",
-      ...found.slice(0, 3).map(({ node }) => `gossipd why ${operand(node)}`),
-    ],
+    remedy: [startAgain, ...found.slice(0, 3).map(({ node }) => `gossipd why ${operand(node)}`)],
   };
 }
 
-/** Those that would be servers if they had not left. */
-function leftMembers(members: readonly LbMember[], { select }: PoolConfig): readonly string[] {
-  return members
-    .filter(({ status, tags }) => status === "left" && selects(select, tags))
-    .map(({ name }) => name)
-    .slice(0, 8);
-}
-
-function wantedTag({ select }: PoolConfig): string {
+function explainNoMembers(pool: PoolConfig, view: View, findings: Findings): Found {
+  const { select } = pool;
+  const gone = view.members.filter((one) => one.status === "left" && selects(select, one.tags));
+  if (gone.length > 0) {
+    return findings.fail(`all members of it have left: ${namesOf(gone, 8)}`, {
+      cause: "they were stopped on purpose: who is stopped leaves",
+      remedy: startAgain,
+    });
+  }
   const term = select.terms.find(({ negated }) => !negated);
   const [value = "VALUE"] = term?.values ?? [];
-  return term === undefined ? "role=web" : shellWord(`${term.tag}=${value}`);
+  const tag = term === undefined ? "role=web" : shellWord(`${term.tag}=${value}`);
+  return findings.fail(`no member matches "members": ${JSON.stringify(select.text)}`, {
+    cause: tagsOf(view, pool),
+    remedy: [
+      `on each web server: gossipd tags -set ${tag}`,
+      `or change "members" of the pool, and see: gossipd members`,
+    ],
+  });
 }
 
-function tagsOf(
-  members: readonly LbMember[],
-  self: string,
-  { includeSelf, select }: PoolConfig,
-): string {
+function tagsOf({ members, self }: View, { includeSelf, select }: PoolConfig): string {
   const own = members.filter(({ name }) => name === self);
   const others = members.filter(({ name, status }) => name !== self && status === "alive");
   if (others.length === 0)
@@ -257,13 +216,9 @@ function tagsOf(
 /** What the agent says of a balancer whose whole status is not to be read here. */
 export function examineTold({ balancer, ok, reason }: StatusAnswer): Found {
   const findings = new Findings("balancer", `balancer ${balancer}`);
-  if (ok) findings.ok("the agent says that it is well");
-  else {
-    findings.fail(reason ?? "the agent says that it is not well", {
-      remedy: "on the machine of the agent, as its user: gossipd lb status",
-    });
-  }
-  return findings.all;
+  if (ok) return findings.ok("the agent says that it is well");
+  const remedy = "on the machine of the agent, as its user: gossipd lb status";
+  return findings.fail(reason ?? "the agent says that it is not well", { remedy });
 }
 
 /** What the balancer says of itself. */
@@ -305,18 +260,14 @@ function examineStatus(status: BalancerStatus, now: Date): Found {
   if (condition === "warming up") {
     const age = Math.round((now.getTime() - Date.parse(status.since)) / 1_000);
     const found = `waits for a view of the cluster to stand still, since ${age} s`;
+    const remedy = "gossipd join ADDRESS OF ANOTHER MEMBER";
     if (age < 30) findings.skip(found);
-    else
-      findings.fail(found, {
-        cause: "its agent has joined nobody",
-        remedy: "gossipd join ADDRESS OF ANOTHER MEMBER",
-      });
+    else findings.fail(found, { cause: "its agent has joined nobody", remedy });
   }
   if (dryRun) findings.warn("only says what it would do", { remedy: 'remove "dry_run": true' });
   if (status.version !== null && status.applied !== status.version && condition === "in step") {
     findings.fail("has not been confirmed by the proxy", { remedy: "gossipd lb status" });
   }
-  if (!findings.hasFaults && findings.all.length === 0)
-    findings.ok(`${condition}, version ${status.applied ?? "none"} is served`);
-  return findings.all;
+  if (findings.all.length > 0) return findings.all;
+  return findings.ok(`${condition}, version ${status.applied ?? "none"} is served`);
 }

@@ -1,9 +1,10 @@
-import { OperatorError } from "../base/errors.js";
+import { formatAddress } from "../base/address.js";
 import type { Reach } from "../observe/reach.js";
 import type { RpcMember } from "../rpc/api.js";
 import type { RpcClient } from "../rpc/client.js";
-import { Findings, type Found, operand } from "./finding.js";
-import { addressOfMember, type Peers, type TimedAnswer } from "./peers.js";
+import { asFault } from "../system/faults.js";
+import { type CheckName, Findings, type Found, namesOf, operand } from "./finding.js";
+import type { Peers, ReachAnswers } from "./peers.js";
 
 export interface ClusterQuestion {
   readonly agent: RpcClient;
@@ -27,14 +28,8 @@ const clockTolerance = 1_000;
 
 /** Whether the members find and reach each other. */
 export async function examineCluster(question: ClusterQuestion): Promise<Found> {
-  const all = await Promise.all([
-    examineMembers(question),
-    examineLost(question),
-    examineAcks(question),
-    examinePeers(question),
-    examineKeys(question),
-  ]);
-  return all.flat();
+  const checks = [examineMembers, examineFailed, examineAcks, examinePeers, examineKeys];
+  return (await Promise.all(checks.map((check) => check(question)))).flat();
 }
 
 function liveOthers({ members, self }: ClusterQuestion): readonly RpcMember[] {
@@ -45,80 +40,75 @@ async function examineMembers(question: ClusterQuestion): Promise<Found> {
   const { members, seeds, self } = question;
   const findings = new Findings("members", "members");
   const others = liveOthers(question).length;
-  if (others > 0) findings.ok(`${members.length} members, ${others + 1} of them alive`);
-  else if (seeds.length > 0) {
-    findings.fail(`the agent is alone, though it is to join ${seeds.slice(0, 5).join(", ")}`, {
-      remedy: `gossipd join ${operand(seeds[0] ?? "")} says why`,
-    });
-  } else {
-    const own = members.find(({ name }) => name === self);
-    const address = own === undefined ? "ADDRESS" : addressOfMember(own);
-    findings.warn("the agent is alone", {
-      cause: "nobody has told it whom to join",
-      remedy: [
-        `on another member: gossipd join ${address}`,
-        `for good, a flag of the agents there: -retry-join ${address}`,
-      ],
-    });
+  if (others > 0) return findings.ok(`${members.length} members, ${others + 1} of them alive`);
+  if (seeds.length > 0) {
+    const found = `the agent is alone, though it is to join ${seeds.slice(0, 5).join(", ")}`;
+    return findings.fail(found, { remedy: `gossipd join ${operand(seeds[0] ?? "")} says why` });
   }
-  return findings.all;
+  const own = members.find(({ name }) => name === self);
+  const address = own === undefined ? "ADDRESS" : formatAddress({ ip: own.addr, port: own.port });
+  return findings.warn("the agent is alone", {
+    cause: "nobody has told it whom to join",
+    remedy: [
+      `on another member: gossipd join ${address}`,
+      `for good, a flag of the agents there: -retry-join ${address}`,
+    ],
+  });
 }
 
 /** Members that are taken for failed: whether they are. */
-async function examineLost(question: ClusterQuestion): Promise<Found> {
-  const failed = question.members.filter(({ status }) => status === "failed");
+async function examineFailed({ members, peers }: ClusterQuestion): Promise<Found> {
+  const failed = members.filter(({ status }) => status === "failed");
+  const findings = new Findings("members", "other members");
+  const looks = failed.slice(0, mostLost).map((member) => examineLost(member, peers));
+  findings.include((await Promise.all(looks)).flat());
   const more = failed.slice(mostLost);
-  const others = new Findings("members", "other members");
-  if (more.length > 0) {
-    const names = more.map(({ name }) => name).join(", ");
-    others.warn(`${more.length} more are taken for failed: ${names}`, {
-      remedy: `gossipd why ${operand(more[0]?.name ?? "")}`,
-    });
-  }
-  const all = failed.slice(0, mostLost).map(async (member) => {
-    const { name } = member;
-    const address = addressOfMember(member);
-    const reach = await question.peers.reach(name);
-    const findings = new Findings("members", `member ${name} at ${address}`);
-    if (reach === undefined) {
-      return findings.warn("is taken for failed", { remedy: `gossipd why ${operand(name)}` });
-    }
-    if (reach.tcp === "answers") return lostButThere(name, address, reach);
-    const seenAt = await question.peers.seenAt(name);
-    if (seenAt !== undefined) {
-      return findings.warn(`is taken for failed, since it is at ${seenAt}`, {
-        cause: "its host has got another address, or there is address translation on the way",
-        remedy: `on ${name}: start the agent with ${seenAt} in -bind or -advertise`,
-      });
-    }
-    const gone = reach.tcp === "refused";
-    const found = `is taken for failed, and ${gone ? "no agent listens there" : `does not answer (${reach.tcp})`}`;
-    return findings.warn(found, {
-      cause: gone
-        ? "its agent has ended without leaving"
-        : "its machine is gone, or a firewall or the network is in between",
-      remedy: `start its agent again, or if it is gone for good: gossipd force-leave ${operand(name)}`,
-    });
-  });
-  return [...(await Promise.all(all)).flat(), ...others.all];
+  if (more[0] === undefined) return findings.all;
+  const remedy = `gossipd why ${operand(more[0].name)}`;
+  return findings.warn(`${more.length} more are taken for failed: ${namesOf(more)}`, { remedy });
 }
 
-function lostButThere(name: string, address: string, { udp }: Reach): Found {
-  if (udp !== "answers") {
-    const findings = new Findings("reach", `member ${name} at ${address}`);
-    return findings.fail("answers over TCP, but not over UDP, and is taken for failed", {
-      cause: "a firewall lets only TCP through; gossip and pings are UDP",
-      remedy: `let UDP through in both directions on ${name}: iptables -I INPUT -p udp --dport ${portOf(address)} -j ACCEPT`,
+async function examineLost({ addr, name, port }: RpcMember, peers: Peers): Promise<Found> {
+  const address = formatAddress({ ip: addr, port });
+  const findingsOf = (check: CheckName) => new Findings(check, `member ${name} at ${address}`);
+  const findings = findingsOf("members");
+  const reach = await peers.reach(name);
+  if (reach === undefined) {
+    return findings.warn("is taken for failed", { remedy: `gossipd why ${operand(name)}` });
+  }
+  if (answersBothWays(reach)) {
+    return findingsOf("split").fail("is taken for failed, but an agent answers there", {
+      cause: "the cluster is in two parts that do not know each other, or it has just come back",
+      remedy: [
+        `gossipd join ${operand(address)}`,
+        `for good, a flag of every agent: -retry-join ${address}`,
+      ],
     });
   }
-  const findings = new Findings("split", `member ${name} at ${address}`);
-  return findings.fail("is taken for failed, but an agent answers there", {
-    cause: "the cluster is in two parts that do not know each other, or it has just come back",
-    remedy: [
-      `gossipd join ${operand(address)}`,
-      `for good, a flag of every agent: -retry-join ${address}`,
-    ],
-  });
+  if (reach.tcp === "answers") {
+    return findingsOf("reach").fail("answers over TCP, but not over UDP, and is taken for failed", {
+      cause: "a firewall lets only TCP through; gossip and pings are UDP",
+      remedy: `let UDP through in both directions on ${name}: iptables -I INPUT -p udp --dport ${port} -j ACCEPT`,
+    });
+  }
+  const seenAt = await peers.seenAt(name);
+  if (seenAt !== undefined) {
+    return findings.warn(`is taken for failed, since it is at ${seenAt}`, {
+      cause: "its host has got another address, or there is address translation on the way",
+      remedy: `on ${name}: start the agent with ${seenAt} in -bind or -advertise`,
+    });
+  }
+  const remedy = `start its agent again, or if it is gone for good: gossipd force-leave ${operand(name)}`;
+  const gone = reach.tcp === "refused";
+  const found = `is taken for failed, and ${gone ? "no agent listens there" : `does not answer (${reach.tcp})`}`;
+  const cause = gone
+    ? "its agent has ended without leaving"
+    : "its machine is gone, or a firewall or the network is in between";
+  return findings.warn(found, { cause, remedy });
+}
+
+function answersBothWays(reach: Reach | undefined): boolean {
+  return reach?.tcp === "answers" && reach.udp === "answers";
 }
 
 /** By Serf's own ping, which all members confirm. */
@@ -129,11 +119,8 @@ async function examineAcks(question: ClusterQuestion): Promise<Found> {
   const silent = await question.peers.silent(others.map(({ name }) => name));
   if (silent.length === 0) return findings.ok(`all others confirm it (${others.length})`);
   const listed = silent.slice(0, 8).join(", ");
-  const reached = await Promise.all(
-    silent.slice(0, 4).map(async (name) => await question.peers.reach(name)),
-  );
-  const isThere = reached.some((one) => one?.tcp === "answers" && one.udp === "answers");
-  if (isThere && silent.length === others.length) {
+  const reached = await Promise.all(silent.slice(0, 4).map((name) => question.peers.reach(name)));
+  if (reached.some(answersBothWays) && silent.length === others.length) {
     // They answer pings from another port of ours, so only the way to our own port is left.
     const port = question.members.find(({ name }) => name === question.self)?.port;
     findings.fail(`none of ${listed} is heard, though they answer when they are asked directly`, {
@@ -164,20 +151,12 @@ async function examinePeers(question: ClusterQuestion): Promise<Found> {
     return inward.skip("nobody of them can be asked: Serf's agents do not answer");
   }
   examineInward(self, answers, inward);
-  const outward = await examineOutward(question, names);
-  return [
-    ...inward.all,
-    ...outward,
-    ...examineClocks(answers),
-    ...examineViews(members.filter(({ status }) => status === "alive").length, answers),
-  ];
+  const outward = await examineOutward(peers, names);
+  const alive = members.filter(({ status }) => status === "alive").length;
+  return [...inward.all, ...outward, ...examineClocks(answers), ...examineViews(alive, answers)];
 }
 
-function examineInward(
-  self: string,
-  answers: ReadonlyMap<string, TimedAnswer>,
-  findings: Findings,
-): void {
+function examineInward(self: string, answers: ReachAnswers, findings: Findings): void {
   const seen = [...answers].flatMap(([name, { answer }]) =>
     answer.reach === null ? [] : [{ name, reach: answer.reach }],
   );
@@ -185,11 +164,6 @@ function examineInward(
   const [noTcp, noUdp] = [lost("tcp"), lost("udp")];
   const address = seen[0]?.reach.address ?? "";
   const port = portOf(address);
-  const listed = (some: readonly { name: string }[]): string =>
-    some
-      .slice(0, 5)
-      .map(({ name }) => name)
-      .join(", ");
   if (seen.length > 0 && noTcp.length === seen.length && noUdp.length === seen.length) {
     findings.fail(`nobody reaches ${self} at ${address}, the address that it advertises`, {
       cause: "the address leads to another machine, or a firewall drops all",
@@ -201,7 +175,7 @@ function examineInward(
     return;
   }
   if (noUdp.length > 0) {
-    findings.fail(`UDP to ${address} does not get through from ${listed(noUdp)}`, {
+    findings.fail(`UDP to ${address} does not get through from ${namesOf(noUdp, 5)}`, {
       cause: noUdp.every(({ reach }) => reach.tcp === "answers")
         ? "TCP does, so a firewall lets only that through; gossip and pings are UDP"
         : undefined,
@@ -210,29 +184,25 @@ function examineInward(
   }
   if (noTcp.length > 0) {
     const refused = noTcp.every(({ reach }) => reach.tcp === "refused");
-    findings.fail(`TCP to ${address} does not get through from ${listed(noTcp)}`, {
+    findings.fail(`TCP to ${address} does not get through from ${namesOf(noTcp, 5)}`, {
       cause: refused ? "connections are refused: the address may be another machine's" : undefined,
       remedy: `on this machine: iptables -I INPUT -p tcp --dport ${port} -j ACCEPT`,
     });
   }
-  if (!findings.hasFaults)
-    findings.ok(`${address} is reached over TCP and UDP (asked of ${seen.length})`);
+  findings.orOk(`${address} is reached over TCP and UDP (asked of ${seen.length})`);
 }
 
-async function examineOutward(
-  { peers }: ClusterQuestion,
-  names: readonly string[],
-): Promise<Found> {
+async function examineOutward(peers: Peers, names: readonly string[]): Promise<Found> {
   const findings = new Findings("reach", "others, as this agent reaches them");
   const reached = await Promise.all(
     names.slice(0, 4).map(async (name) => ({ name, reach: await peers.reach(name) })),
   );
   for (const { name, reach } of reached) {
-    if (reach === undefined || (reach.tcp === "answers" && reach.udp === "answers")) continue;
-    const way =
-      reach.tcp === "answers" ? "UDP" : reach.udp === "answers" ? "TCP" : "neither TCP nor UDP";
-    const found = `${name} at ${reach.address}: ${way === "UDP" || way === "TCP" ? `${way} does not get through` : `${way} get through`}`;
-    findings.fail(found, {
+    if (reach === undefined || answersBothWays(reach)) continue;
+    let lost = "neither TCP nor UDP get through";
+    if (reach.tcp === "answers") lost = "UDP does not get through";
+    if (reach.udp === "answers") lost = "TCP does not get through";
+    findings.fail(`${name} at ${reach.address}: ${lost}`, {
       cause: "its answers, or the pings to it, are dropped on the way",
       remedy: `on ${name}: let TCP and UDP port ${portOf(reach.address)} through, and here the answers`,
     });
@@ -240,13 +210,12 @@ async function examineOutward(
   return findings.orOk("TCP and UDP get through");
 }
 
-function examineClocks(answers: ReadonlyMap<string, TimedAnswer>): Found {
+function examineClocks(answers: ReachAnswers): Found {
   const findings = new Findings("clock", "clocks");
   for (const [name, { answer, askedAt, heardAt }] of answers) {
     // It read its clock at some time in between.
-    const ahead = answer.now > heardAt ? answer.now - heardAt : 0;
-    const behind = answer.now < askedAt ? askedAt - answer.now : 0;
-    const difference = Math.max(ahead, behind);
+    const ahead = answer.now - heardAt;
+    const difference = Math.max(ahead, askedAt - answer.now);
     if (difference <= clockTolerance) continue;
     const found = `that of ${name} is ${(difference / 1_000).toFixed(1)} s ${ahead > 0 ? "ahead of" : "behind"} ours`;
     findings.warn(found, {
@@ -255,52 +224,43 @@ function examineClocks(answers: ReadonlyMap<string, TimedAnswer>): Found {
       remedy: "timedatectl set-ntp true, on the one that is wrong",
     });
   }
-  if (!findings.hasFaults)
-    findings.ok(`those of others agree with ours (asked of ${answers.size})`);
-  return findings.all;
+  return findings.orOk(`those of others agree with ours (asked of ${answers.size})`);
 }
 
-function examineViews(alive: number, answers: ReadonlyMap<string, TimedAnswer>): Found {
+function examineViews(alive: number, answers: ReachAnswers): Found {
   const findings = new Findings("split", "what others see");
   const odd = [...answers].filter(([, { answer }]) => answer.alive !== alive);
-  if (odd.length === 0) findings.ok("as many members that are alive");
-  else {
-    const seen = odd.slice(0, 5).map(([name, { answer }]) => `${name} sees ${answer.alive}`);
-    findings.warn(`this agent sees ${alive} members that are alive, ${seen.join(", ")}`, {
-      cause: "news is still spreading, or some members do not reach each other",
-      remedy: "gossipd members --agree, or run this again in a moment",
-    });
-  }
-  return findings.all;
+  if (odd.length === 0) return findings.ok("as many members that are alive");
+  const seen = odd.slice(0, 5).map(([name, { answer }]) => `${name} sees ${answer.alive}`);
+  return findings.warn(`this agent sees ${alive} members that are alive, ${seen.join(", ")}`, {
+    cause: "news is still spreading, or some members do not reach each other",
+    remedy: "gossipd members --agree, or run this again in a moment",
+  });
 }
 
 /** Which keys are not everywhere; the keys themselves are never shown. */
 async function examineKeys({ agent, encrypted }: ClusterQuestion): Promise<Found> {
   const findings = new Findings("keys", "keys of the members");
   if (!encrypted) return findings.skip("gossip is not encrypted");
-  try {
-    const { error, keys, messages, numNodes } = await agent.listKeys();
-    const partial = [...keys.values()].filter((count) => count < numNodes);
-    if (partial.length > 0) {
-      const found = `of ${keys.size} keys ${partial.length} ${partial.length === 1 ? "is" : "are"} not on all ${numNodes} members`;
-      findings.fail(found, {
-        cause: "a change of keys was not finished, or a member was away",
-        remedy: [
-          "gossipd keys -list shows on how many each is",
-          "gossipd keys -install KEY, for the one that is to stay; -remove KEY for the other",
-        ],
-      });
-    } else if (error !== undefined) {
-      const said = [...messages].slice(0, 3).map(([name, text]) => `${name}: ${text}`);
-      findings.warn(`not all members told their keys: ${error}`, {
-        cause: said.length === 0 ? undefined : said.join("; "),
-      });
-    } else findings.ok(`all ${numNodes} members have the same`);
-  } catch (thrown) {
-    if (!(thrown instanceof OperatorError)) throw thrown;
-    findings.skip(`they could not be asked for: ${thrown.message}`);
+  const answer = await agent.listKeys().catch(asFault);
+  if (answer instanceof Error)
+    return findings.skip(`they could not be asked for: ${answer.message}`);
+  const { error, keys, messages, numNodes } = answer;
+  const partial = [...keys.values()].filter((count) => count < numNodes);
+  if (partial.length > 0) {
+    const found = `of ${keys.size} keys ${partial.length} ${partial.length === 1 ? "is" : "are"} not on all ${numNodes} members`;
+    return findings.fail(found, {
+      cause: "a change of keys was not finished, or a member was away",
+      remedy: [
+        "gossipd keys -list shows on how many each is",
+        "gossipd keys -install KEY, for the one that is to stay; -remove KEY for the other",
+      ],
+    });
   }
-  return findings.all;
+  if (error === undefined) return findings.ok(`all ${numNodes} members have the same`);
+  const said = [...messages].slice(0, 3).map(([name, text]) => `${name}: ${text}`);
+  const cause = said.join("; ") || undefined;
+  return findings.warn(`not all members told their keys: ${error}`, { cause });
 }
 
 function portOf(address: string): string {

@@ -1,12 +1,13 @@
 import type { LbConfig } from "../lb/config/config.js";
-import type { Reach } from "../observe/reach.js";
+import type { Environment } from "../system/process-group.js";
 import type { Found } from "./finding.js";
 import type { HandlerSetup } from "./handlers.js";
+import type { SeedDeps } from "./seeds.js";
 
 /** What is to be looked at, and as whom. */
 export interface Examination {
   readonly plan: PlannedAgent;
-  readonly env: Readonly<Record<string, string | undefined>>;
+  readonly env: Environment;
   readonly folder: string;
   readonly proxyConfigs: readonly string[];
   readonly keepalived: string | undefined;
@@ -22,10 +23,10 @@ export interface Diagnosis {
 }
 
 /** Something that is looked at beside others, and what it is called if it is not finished in time. */
-export type ExaminedPart = readonly [title: string, findings: Promise<Found>];
+export type ExaminedPart = readonly [title: string, findings: Found | Promise<Found>];
 
 /** What an agent would be started with, and what only the agent's own code can make of it. */
-export interface PlannedAgent {
+export interface PlannedAgent extends SeedDeps {
   /** Whether flags, files or variables say anything of the agent but where it takes commands. */
   readonly isGiven: boolean;
   /** A command with the flags that were given, to be typed again; those of a secret are not repeated. */
@@ -42,10 +43,7 @@ export interface PlannedAgent {
   /** As they are written. */
   readonly handlerTexts: readonly string[];
   readonly seeds: readonly string[];
-  readonly encrypted: boolean;
   readonly lb: LbConfig | undefined;
   /** Each handler of an `-event-handler`; those that cannot be read are left out. */
   parseHandlers(texts: readonly string[]): readonly HandlerSetup[];
-  resolveSeed(seed: string): Promise<readonly string[] | string>;
-  probe(address: string, plain: boolean): Promise<Reach>;
 }

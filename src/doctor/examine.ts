@@ -1,36 +1,41 @@
 import { formatHostPort } from "../base/address.js";
 import { OperatorError } from "../base/errors.js";
+import { asFault } from "../system/faults.js";
 import {
   agentTarget,
   askIfKnown,
+  type Contact,
   defaultRpc,
-  type Known,
-  type Reaching,
+  examineAgent,
   reachAgent,
 } from "./agent-contact.js";
-import { examineOwn } from "./applications.js";
+import { examineApplication, readPortTag } from "./application.js";
 import { examineCluster } from "./cluster.js";
 import type { Diagnosis, Examination, ExaminedPart, PlannedAgent } from "./examination.js";
 import { type Finding, Findings, type Found, pathWord } from "./finding.js";
-import { examineRuns } from "./handler-runs.js";
-import { examineHandler, type HandlerSetup } from "./handlers.js";
-import { examineKeepalived } from "./keepalived.js";
-import { examineNames, systemLookUp } from "./names.js";
+import { examineHandler, examineRuns, type HandlerSetup } from "./handlers.js";
+import { examineNames } from "./names.js";
 import { examinePorts } from "./ports.js";
 import { systemFolders } from "./programs.js";
 import { proxyParts } from "./proxies.js";
 import { examineSeeds } from "./seeds.js";
 import { examineService } from "./service.js";
+import { examineKeepalived } from "./shared-address.js";
 
 /** Looks at everything that there is to be looked at. */
 export async function examine(examination: Examination): Promise<Diagnosis> {
-  const reaching = await reachAgent(examination);
-  const { known } = reaching;
+  const reached = await reachAgent(examination).catch(asFault);
+  const contact = reached instanceof OperatorError ? undefined : reached;
   try {
-    const diagnosis = await gather(partsOf(examination, reaching), examination.timeout);
-    return { ...diagnosis, findings: diagnosis.findings.map((one) => addressed(one, examination)) };
+    const parts: ExaminedPart[] = [
+      ["the configuration", examineConfig(examination.plan)],
+      ["the agent", examineAgent(examination, reached)],
+      ...partsOf(examination, contact),
+    ];
+    const { cutOff, findings } = await gather(parts, examination.timeout);
+    return { findings: findings.map((one) => addressed(one, examination)), cutOff };
   } finally {
-    known.agent?.close();
+    contact?.agent.close();
   }
 }
 
@@ -51,151 +56,87 @@ function addressed(finding: Finding, examination: Examination): Finding {
 /** What comes of the parts until the time is over. */
 async function gather(parts: readonly ExaminedPart[], timeout: number): Promise<Diagnosis> {
   const findings: Finding[] = [];
-  const open = new Map(parts.map(([title], index) => [index, title]));
+  const open = new Set(parts);
   let timer: NodeJS.Timeout | undefined;
   const end = new Promise<void>((resolve) => {
     timer = setTimeout(resolve, timeout);
   });
-  const all = parts.map(async ([title, part], index) => {
-    const found = await orCutOff(title, part);
-    if (!open.delete(index)) return;
-    findings.push(...found);
+  const all = parts.map(async (part) => {
+    const [title, found] = part;
+    // An agent that goes away meanwhile ends one part, not all.
+    const failed = (thrown: unknown) =>
+      new Findings("agent", title).fail(`could not be looked at: ${asFault(thrown).message}`);
+    findings.push(...(await Promise.resolve(found).catch(failed)));
+    open.delete(part);
   });
   await Promise.race([Promise.all(all), end]);
   clearTimeout(timer);
-  const cutOff = [...open.values()];
-  open.clear();
-  return { findings: [...findings], cutOff };
+  return { findings: [...findings], cutOff: [...open].map(([title]) => title) };
 }
 
-/** That the agent goes away meanwhile ends one part, not all. */
-async function orCutOff(title: string, part: Promise<Found>): Promise<Found> {
-  try {
-    return await part;
-  } catch (thrown) {
-    if (!(thrown instanceof OperatorError)) throw thrown;
-    const findings = new Findings("agent", title);
-    return findings.fail(`could not be looked at: ${thrown.message}`);
+function* partsOf(examination: Examination, contact: Contact | undefined): Generator<ExaminedPart> {
+  const { env, folder, keepalived, plan, services, tries } = examination;
+  const { runs, setup } = contact ?? {};
+  const ownPath = env.PATH ?? systemFolders;
+  // The agent, if there is one, runs handlers and checkers.
+  const place = { path: setup?.environment.PATH ?? ownPath, folder: setup?.folder ?? folder };
+  const handlers = handlersOf(plan, contact);
+  if (contact !== undefined) yield ["the application", examineOwnApplication(contact)];
+  for (const command of services) {
+    yield [`service ${command}`, examineService({ command, path: ownPath, folder, tries })];
   }
-}
-
-function partsOf(examination: Examination, reaching: Reaching): readonly ExaminedPart[] {
-  const { keepalived, plan, services, tries } = examination;
-  const { findings, known } = reaching;
-  const path = pathOf(examination, known);
-  const folder = known.setup?.folder ?? examination.folder;
-  const handlers = handlersOf(plan, known);
-  const parts: ExaminedPart[] = [
-    ["the configuration", Promise.resolve(configFindings(plan))],
-    ["the agent", Promise.resolve(findings)],
-    ["the application", examineOwn(known)],
-    ...services.map(
-      (command): ExaminedPart => [
-        `service ${command}`,
-        examineService({
-          command,
-          path: examination.env.PATH ?? systemFolders,
-          folder: examination.folder,
-          tries,
-        }),
-      ],
-    ),
-    ...handlers.map(
-      (handler): ExaminedPart => [
-        `handler ${handler.script}`,
-        examineHandler(handler, { folder, path }),
-      ],
-    ),
-  ];
-  if (known.runs !== undefined) {
-    const now = Date.now();
-    parts.push([
-      "runs of handlers",
-      Promise.resolve(known.runs.flatMap((one) => examineRuns(one, now))),
-    ]);
-  }
-  if (known.agent === undefined && plan.isGiven) parts.push(...portParts(plan));
-  if (plan.seeds.length > 0) {
-    parts.push([
-      "members to join",
-      examineSeeds(plan.seeds, {
-        resolve: (seed) => plan.resolveSeed(seed),
-        probe: (address, plain) => plan.probe(address, plain),
-        encrypted: plan.encrypted,
-      }),
-    ]);
-  }
-  const { agent, members, peers, self } = known;
-  if (agent !== undefined && peers !== undefined) {
-    const encrypted = known.stats.get("serf")?.get("encrypted") === "true";
-    const told = known.setup?.seeds ?? plan.seeds;
-    const cluster = examineCluster({
-      agent,
-      self,
-      members,
-      peers,
-      encrypted,
-      seeds: told,
-    });
-    // Without its address nobody reaches it: that packets get lost is no matter of the network then.
-    const isAstray = known.setup?.successor !== undefined;
-    parts.push([
-      "the cluster",
-      isAstray ? cluster.then((found) => found.filter(({ check }) => check !== "reach")) : cluster,
-    ]);
-  }
-  if (agent !== undefined && known.setup !== undefined) {
-    const asked = askIfKnown(agent, "resolve", { name: `${self}.node` });
-    const found = asked.then((resolution) => examineNames({ resolution, lookUp: systemLookUp }));
-    parts.push(["names in DNS", found]);
-  }
-  parts.push(...proxyParts(examination, known, handlers, path));
-  if (keepalived !== undefined) parts.push(["keepalived", examineKeepalived(keepalived, path)]);
-  return parts;
-}
-
-/** Of those who run handlers and checkers: the agent, if there is one. */
-function pathOf({ env }: Examination, { setup }: Known): string {
-  return setup?.environment.PATH ?? env.PATH ?? systemFolders;
+  for (const one of handlers) yield [`handler ${one.script}`, examineHandler(one, place)];
+  yield ["runs of handlers", runs?.flatMap((one) => examineRuns(one, Date.now())) ?? []];
+  if (contact === undefined && plan.isGiven) yield* portParts(plan);
+  if (plan.seeds.length > 0) yield ["members to join", examineSeeds(plan.seeds, plan)];
+  if (contact !== undefined) yield* clusterParts(contact);
+  const variables = { ...env, ...setup?.environment };
+  yield* proxyParts({ ...examination, ...place, contact, handlers, variables });
+  if (keepalived !== undefined) yield ["keepalived", examineKeepalived(keepalived, place.path)];
 }
 
 /** Those of the running agent, or else those that it would have. */
-function handlersOf(plan: PlannedAgent, { runs, setup, stats }: Known): readonly HandlerSetup[] {
-  if (runs !== undefined) return runs;
-  if (setup !== undefined) return plan.parseHandlers(setup.handlers);
+function handlersOf(plan: PlannedAgent, contact: Contact | undefined): readonly HandlerSetup[] {
+  if (contact?.setup) return contact.runs ?? plan.parseHandlers(contact.setup.handlers);
   if (plan.handlers.length > 0) return plan.handlers;
-  const listed = stats.get("event_handlers") ?? new Map<string, string>();
+  const listed = contact?.stats.get("event_handlers") ?? [];
   return [...listed].map(([filter, script]) => ({ filters: [filter.replace(/:$/, "")], script }));
 }
 
-function configFindings({ faults, isGiven, warnings, withFlags }: PlannedAgent): Found {
-  const findings = new Findings("config", "configuration of the agent");
-  for (const line of faults)
-    findings.fail(line, { remedy: remedyOfConfig(line, withFlags("gossipd config show")) });
-  for (const line of warnings) findings.warn(line.replace(/^Warning: /, ""));
-  if (!findings.hasFaults) {
-    if (isGiven) findings.ok("is valid");
-    else findings.skip("none was given: -config-file or flags of the agent");
-  }
-  return findings.all;
+async function examineOwnApplication(contact: Contact): Promise<Found> {
+  const { application: state, members, self, setup } = contact;
+  if (state === undefined) return [];
+  const portTag = readPortTag(members.find(({ name }) => name === self)?.tags.get("port"));
+  return examineApplication({ state, path: setup?.environment.PATH ?? systemFolders, portTag });
 }
 
-function portParts({ gossip, rpc }: PlannedAgent): readonly ExaminedPart[] {
-  const parts: ExaminedPart[] = [];
+function* portParts({ gossip, rpc = defaultRpc }: PlannedAgent): Generator<ExaminedPart> {
   if (gossip !== undefined && gossip.port !== 0) {
-    parts.push([
-      "ports of gossip",
-      examinePorts({ ...gossip, what: "gossip", flag: "-bind", udp: true }),
-    ]);
+    const question = { ...gossip, what: "gossip", flag: "-bind", udp: true };
+    yield ["ports of gossip", examinePorts(question)];
   }
-  const { host, port } = rpc ?? defaultRpc;
-  if (port !== 0) {
-    parts.push([
-      "port of the RPC",
-      examinePorts({ host, port, what: "RPC", flag: "-rpc-addr", udp: false }),
-    ]);
+  if (rpc.port !== 0) {
+    yield ["port of the RPC", examinePorts({ ...rpc, what: "RPC", flag: "-rpc-addr", udp: false })];
   }
-  return parts;
+}
+
+function* clusterParts(contact: Contact): Generator<ExaminedPart> {
+  const { agent, self, setup } = contact;
+  // No member reaches an agent that has lost its address: the network is not at fault then.
+  const matters = ({ check }: Finding) => check !== "reach" || setup?.successor === undefined;
+  yield ["the cluster", examineCluster(contact).then((found) => found.filter(matters))];
+  if (setup === undefined) return;
+  const asked = askIfKnown(agent, "resolve", { name: `${self}.node` });
+  yield ["names in DNS", asked.then((resolution) => examineNames({ resolution }))];
+}
+
+function examineConfig({ faults, isGiven, warnings, withFlags }: PlannedAgent): Found {
+  const findings = new Findings("config", "configuration of the agent");
+  const show = withFlags("gossipd config show");
+  for (const line of faults) findings.fail(line, { remedy: remedyOfConfig(line, show) });
+  for (const line of warnings) findings.warn(line.replace(/^Warning: /, ""));
+  if (isGiven || findings.hasFaults) return findings.orOk("is valid");
+  return findings.skip("none was given: -config-file or flags of the agent");
 }
 
 /** A fault of a configuration says itself what would be right, and mostly where. */

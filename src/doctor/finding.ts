@@ -66,10 +66,17 @@ export class Findings {
   readonly all: Finding[] = [];
   readonly #check: CheckName;
   readonly #about: string;
+  readonly #parent: Findings | undefined;
 
-  constructor(check: CheckName, about: string) {
+  constructor(check: CheckName, about: string, parent?: Findings) {
     this.#check = check;
     this.#about = about;
+    this.#parent = parent;
+  }
+
+  /** Findings about another thing, which count among these as well. */
+  about(about: string, check = this.#check): Findings {
+    return new Findings(check, about, this);
   }
 
   ok(found: string): Found {
@@ -88,6 +95,12 @@ export class Findings {
     return this.#add("skipped", found, details);
   }
 
+  include(found: Found): Found {
+    this.all.push(...found);
+    this.#parent?.include(found);
+    return this.all;
+  }
+
   /** All of them, with what is well if nothing is to be done. */
   orOk(found: string): Found {
     return this.hasFaults ? this.all : this.ok(found);
@@ -100,9 +113,20 @@ export class Findings {
 
   #add(result: Result, found: string, { cause, remedy = [] }: Details): Found {
     const [check, about] = [this.#check, this.#about];
-    this.all.push({ check, about, result, found, cause: cause ?? null, remedy: [remedy].flat() });
-    return this.all;
+    return this.include([
+      { check, about, result, found, cause: cause ?? null, remedy: [remedy].flat() },
+    ]);
   }
+}
+
+export function asWarning(finding: Finding): Finding {
+  return finding.result === "fail" ? { ...finding, result: "warn" } : finding;
+}
+
+/** The first few names, for a sentence. */
+export function namesOf(some: readonly { readonly name: string }[], most = some.length): string {
+  const names = some.slice(0, most).map(({ name }) => name);
+  return names.join(", ");
 }
 
 /** A path as one word of a command line, which no command takes for a flag. */

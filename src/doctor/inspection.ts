@@ -1,17 +1,17 @@
-import type { BalancerConfig, HaproxyConfig, NginxConfig, ProxyKind } from "../lb/config/config.js";
+import type { HaproxyConfig, NginxConfig } from "../lb/config/config.js";
+import type { ConfigServer } from "../lb/haproxy/config-servers.js";
 import type { Found } from "./finding.js";
-import type { ServerPlace } from "./servers.js";
 
 /** A proxy whose file gossipd, a handler or nobody keeps. */
-export interface ProxyQuestion<Kind extends Exclude<ProxyKind, "command"> = "haproxy" | "nginx"> {
+export interface ProxyQuestion {
   readonly file: string;
   /** What is known beside the file; the rest is as the proxy was started. */
-  readonly proxy: { readonly kind: Kind } & Partial<
-    Extract<HaproxyConfig | NginxConfig, { kind: Kind }>
+  readonly proxy: { readonly kind: "haproxy" | "nginx" } & Partial<
+    Omit<HaproxyConfig, "kind"> & Omit<NginxConfig, "kind">
   >;
   /** Of those who run its checker. */
   readonly path: string;
-  readonly checkTimeout: BalancerConfig["checkTimeout"];
+  readonly checkTimeout: number;
   /** Names of pools whose markers the file needs; none: what keeps the file needs none. */
   readonly pools: readonly string[];
   /** What tells the proxy to load it anew, for remedies. */
@@ -26,9 +26,10 @@ export interface ProxyQuestion<Kind extends Exclude<ProxyKind, "command"> = "hap
 export interface ServerGroup {
   readonly name: string;
   /** Those that are to get requests. */
-  readonly servers: readonly ServerPlace[];
-  /** What the file has in their place, and what to do about it. */
-  readonly emptiness: { readonly found: string; readonly remedy?: string };
+  readonly servers: readonly Pick<ConfigServer, "name" | "line" | "host" | "port">[];
+  /** What the file has if there are none, and what to do about it. */
+  readonly instead: string;
+  readonly remedy?: string;
 }
 
 /** What the driver of a proxy makes of its file. */

@@ -6,16 +6,17 @@ export interface NameDeps {
   /** What the agent answers, or would, for its own member; undefined: it is too old to say. */
   readonly resolution: Resolution | undefined;
   /** The addresses that programs on this machine get; rejects if there are none. */
-  readonly lookUp: (name: string) => Promise<readonly string[]>;
+  readonly lookUp?: typeof systemLookUp;
 }
 
 /** The system's resolver, as programs ask it: a dot at the end keeps it from trying other domains. */
-export async function systemLookUp(name: string): Promise<readonly string[]> {
+async function systemLookUp(name: string): Promise<readonly string[]> {
   return (await lookup(`${name}.`, { all: true })).map(({ address }) => address);
 }
 
 /** Whether the programs of this machine find the members by DNS, if the agent answers it. */
-export async function examineNames({ lookUp, resolution }: NameDeps): Promise<Found> {
+export async function examineNames(deps: NameDeps): Promise<Found> {
+  const { lookUp = systemLookUp, resolution } = deps;
   const { name = "", places: [place] = [], servers: [server] = [] } = resolution ?? {};
   // A member's name that is no host name cannot be looked up.
   if (server === undefined || place?.target !== name) return [];
@@ -24,17 +25,15 @@ export async function examineNames({ lookUp, resolution }: NameDeps): Promise<Fo
   if (found?.includes(place.ip)) return findings.ok(`programs on this machine find ${name}`);
   const domain = name.slice(name.lastIndexOf(".node.") + ".node.".length);
   const [host, port] = server.replace(/^0\.0\.0\.0:|^\[::\]:/, "127.0.0.1:").split(/:(?=\d+$)/);
-  return findings.warn(
-    found === undefined
-      ? `programs on this machine do not find ${name}`
-      : `programs on this machine find ${name} at ${found.join(", ")}, not at ${place.ip}`,
-    {
-      cause: `the agent answers at ${host}:${port}, but the system's resolver does not ask there for ${domain}`,
-      remedy: [
-        `systemd-resolved, under [Resolve]: DNS=${host}:${port}, Domains=~${domain}, DNSSEC=no`,
-        `dnsmasq: server=/${domain}/${host}#${port} and rebind-domain-ok=/${domain}/`,
-        "others: docs/dns.md, Wiring",
-      ],
-    },
-  );
+  const what = found
+    ? `find ${name} at ${found.join(", ")}, not at ${place.ip}`
+    : `do not find ${name}`;
+  return findings.warn(`programs on this machine ${what}`, {
+    cause: `the agent answers at ${host}:${port}, but the system's resolver does not ask there for ${domain}`,
+    remedy: [
+      `systemd-resolved, under [Resolve]: DNS=${host}:${port}, Domains=~${domain}, DNSSEC=no`,
+      `dnsmasq: server=/${domain}/${host}#${port} and rebind-domain-ok=/${domain}/`,
+      "others: docs/dns.md, Wiring",
+    ],
+  });
 }

@@ -1,5 +1,4 @@
 import { readFile } from "node:fs/promises";
-import { OperatorError } from "../base/errors.js";
 import { findBlocks } from "../lb/file/marker.js";
 import { checkNginx } from "../lb/nginx/check.js";
 import {
@@ -9,18 +8,15 @@ import {
   nginxProcesses,
 } from "../lb/nginx/installation.js";
 import { upstreamsOf } from "../lb/nginx/lines.js";
+import { ignoreFault } from "../system/faults.js";
 import { Findings, type Found } from "./finding.js";
 import type { Inspection, ProxyQuestion } from "./inspection.js";
 
-export async function inspectNginx(
-  { checkTimeout: timeout, file, pools, proxy }: ProxyQuestion<"nginx">,
-  text: string,
-): Promise<Inspection> {
+export async function inspectNginx(question: ProxyQuestion, text: string): Promise<Inspection> {
+  const { checkTimeout: timeout, file, pools, proxy } = question;
   const start = await findNginx(file, timeout);
-  const find = async (binary: string | undefined): Promise<Installation> => {
-    const { mainFile, pidFile } = proxy;
-    return await findInstallation({ binary, mainFile, pidFile }, file, text, start, timeout);
-  };
+  const find = (binary?: string) =>
+    findInstallation({ ...proxy, binary }, file, text, start, timeout);
   return {
     program: start.program,
     check: async (binary) => {
@@ -28,20 +24,10 @@ export async function inspectNginx(
       await checkNginx({ binary, file, staged: file, mainFile, timeout });
     },
     findPlaces: () => void findBlocks(text, pools, { file }),
-    examineRunning: async (binary) => {
-      // Why it cannot be found is told by its check.
-      const found = await find(binary).catch((thrown: unknown) => thrown);
-      if (found instanceof OperatorError) return [];
-      return await examineProcess(found as Installation);
-    },
-    groups: upstreamsOf(text).map(({ name, servers }) => ({
-      name,
-      servers: servers.map(({ host, line, port, where }) => ({
-        ...{ name: `${name}/${where}`, where: `line ${line} of ${file}` },
-        ...{ host, port },
-      })),
-      emptiness: { found: "no server that is not down" },
-    })),
+    // Its check tells why it cannot be found.
+    examineRunning: (binary) =>
+      find(binary).then(examineProcess, (thrown) => ignoreFault(thrown) ?? []),
+    groups: upstreamsOf(text).map((one) => ({ ...one, instead: "no server that is not down" })),
   };
 }
 
@@ -51,15 +37,10 @@ async function examineProcess({ mainFile, master }: Installation): Promise<Found
     typeof master === "number" ? `${master}` : await readFile(master, "utf8").catch(() => "");
   const pid = Number(text.trim());
   const found = pid > 0 ? await nginxProcesses(pid) : undefined;
-  if (found !== undefined) findings.ok(`it runs, as process ${pid}`);
-  else {
-    const what =
-      text === ""
-        ? `there is no pid file ${master}`
-        : `process ${text.trim()} of ${master} is none of nginx`;
-    findings.fail(`nginx is not running: ${what}`, {
-      remedy: `start it: nginx -c ${mainFile}   (or: systemctl start nginx)`,
-    });
-  }
-  return findings.all;
+  if (found !== undefined) return findings.ok(`it runs, as process ${pid}`);
+  const what = text
+    ? `process ${text.trim()} of ${master} is none of nginx`
+    : `there is no pid file ${master}`;
+  const remedy = `start it: nginx -c ${mainFile}   (or: systemctl start nginx)`;
+  return findings.fail(`nginx is not running: ${what}`, { remedy });
 }

@@ -1,5 +1,3 @@
-import { formatAddress } from "../base/address.js";
-import { OperatorError } from "../base/errors.js";
 import { isObject, parseObject } from "../base/json-object.js";
 import { parseStatusAnswers, type StatusAnswer } from "../lb/questions.js";
 import type { ApplicationFault, ApplicationReport } from "../observe/application.js";
@@ -11,16 +9,19 @@ import {
   reachQuery,
 } from "../observe/reach.js";
 import type { TopicName, Topics } from "../observe/topics.js";
-import type { RpcMember } from "../rpc/api.js";
 import { askMembers, collectAnswers } from "../rpc/ask-members.js";
 import type { RpcClient } from "../rpc/client.js";
+import { ignoreFault } from "../system/faults.js";
+import { Findings, type Found } from "./finding.js";
 
 /** An answer with the times around it, by our own clock. */
-export interface TimedAnswer {
+interface TimedAnswer {
   readonly answer: ReachAnswer;
   readonly askedAt: number;
   readonly heardAt: number;
 }
+
+export type ReachAnswers = ReadonlyMap<string, TimedAnswer>;
 
 /** How long members have to try our address and to answer. */
 const patience = 3_000;
@@ -59,13 +60,7 @@ export class Peers {
 
   /** What our own agent, which has to keep some, says of its balancers. */
   async balancers(): Promise<readonly StatusAnswer[]> {
-    const nodes = [this.#self];
-    const answers = await collectAnswers(this.#agent, {
-      name: "lb-status",
-      filterNodes: nodes,
-      timeout: patience,
-      awaited: nodes,
-    });
+    const answers = await collectAnswers(this.#agent, queryTo([this.#self], "lb-status"));
     return [...answers.values()].flatMap(parseStatusAnswers);
   }
 
@@ -78,7 +73,7 @@ export class Peers {
   }
 
   /** How others reach our own agent, by their names; those of Serf do not answer. */
-  async howWeAreReached(names: readonly string[]): Promise<ReadonlyMap<string, TimedAnswer>> {
+  async howWeAreReached(names: readonly string[]): Promise<ReachAnswers> {
     return await this.#reachAnswers({ node: this.#self }, names);
   }
 
@@ -88,14 +83,14 @@ export class Peers {
     return answers.get(node)?.answer.port ?? undefined;
   }
 
-  /** The faults of a member's application; undefined if it runs none or does not answer. */
-  async application(node: string): Promise<readonly ApplicationFault[] | undefined> {
+  /** The faults of a member's application; none if it runs none or does not answer. */
+  async application(node: string): Promise<readonly ApplicationFault[]> {
     const faults: ApplicationFault[] = [];
     for (let round = 0; round < mostRounds; round += 1) {
       const question = { application: faults.length };
       const answers = await this.#reachAnswers(question, [node]);
       const report = answers.get(node)?.answer.application ?? undefined;
-      if (report === undefined) return round === 0 ? undefined : faults;
+      if (report === undefined) break;
       faults.push(...report.faults);
       if (report.faults.length === 0 || faults.length >= report.count) break;
     }
@@ -107,32 +102,15 @@ export class Peers {
     topic: Name,
     ask: Topics[Name]["ask"],
   ): Promise<Topics[Name]["answer"] | undefined> {
-    if (this.#connect === undefined) return undefined;
-    let agent: RpcClient | undefined;
-    try {
-      // The agent serves one request of a connection after the other, and some take it seconds.
-      agent = await this.#connect();
-      return await agent.ask(topic, ask, patience);
-    } catch (thrown) {
-      if (!(thrown instanceof OperatorError)) throw thrown;
-      return undefined;
-    } finally {
-      agent?.close();
-    }
+    // The agent serves one request of a connection after the other, and some take it seconds.
+    const agent = await this.#connect?.().catch(ignoreFault);
+    const answer = agent?.ask(topic, ask, patience).finally(() => agent.close());
+    return answer?.catch(ignoreFault);
   }
 
-  async #reachAnswers(
-    question: ReachQuestion,
-    names: readonly string[],
-  ): Promise<ReadonlyMap<string, TimedAnswer>> {
+  async #reachAnswers(question: ReachQuestion, names: readonly string[]): Promise<ReachAnswers> {
     const answers = new Map<string, TimedAnswer>();
-    const asked = {
-      name: reachQuery,
-      payload: JSON.stringify(question),
-      filterNodes: names,
-      timeout: patience,
-      awaited: names,
-    };
+    const asked = { ...queryTo(names, reachQuery), payload: JSON.stringify(question) };
     const askedAt = Date.now();
     await askMembers(this.#agent, asked, (given) => {
       const answer = given.kind === "response" ? readAnswer(given.payload) : undefined;
@@ -142,32 +120,48 @@ export class Peers {
   }
 }
 
-export function addressOfMember({ addr, port }: RpcMember): string {
-  return formatAddress({ ip: addr, port });
+/** Asks each member once for the faults of its application, and tells them once. */
+export class Applications {
+  readonly #peers: Pick<Peers, "application"> | undefined;
+  readonly #asked = new Map<string, Promise<readonly ApplicationFault[]> | undefined>();
+  readonly #told = new Set<string>();
+
+  constructor(peers: Pick<Peers, "application"> | undefined) {
+    this.#peers = peers;
+  }
+
+  async faultsOf(node: string): Promise<readonly ApplicationFault[]> {
+    if (!this.#asked.has(node)) this.#asked.set(node, this.#peers?.application(node));
+    return (await this.#asked.get(node)) ?? [];
+  }
+
+  /** Its faults, with remedies for that member's machine; none if they have been told already. */
+  async tell(node: string): Promise<Found> {
+    const faults = await this.faultsOf(node);
+    if (this.#told.has(node)) return [];
+    this.#told.add(node);
+    return faults.flatMap(({ about, cause, found, remedy }) =>
+      new Findings("application", `${node}: ${about}`).fail(found, {
+        cause: cause ?? undefined,
+        remedy: remedy.map((line) => (/^or[ ,]/.test(line) ? line : `on ${node}: ${line}`)),
+      }),
+    );
+  }
 }
 
-const reached: ReadonlySet<unknown> = new Set([
-  "answers",
-  "refused",
-  "unreachable",
-  "silent",
-  "mute",
-]);
-const listening: ReadonlySet<unknown> = new Set(["yes", "loopback", "no", "unknown"]);
+function queryTo(nodes: readonly string[], name: string) {
+  return { name, filterNodes: nodes, timeout: patience, awaited: nodes };
+}
+
+const reached = ["answers", "refused", "unreachable", "silent", "mute"] as const;
+const listening = ["yes", "loopback", "no", "unknown"] as const;
 
 /** Any program may have answered. */
 function readAnswer(payload: Uint8Array): ReachAnswer | undefined {
-  const value = parseObject(Buffer.from(payload).toString());
-  if (value === undefined) return undefined;
-  const { alive, application, now, port, reach } = value;
+  const { alive, now, ...rest } = parseObject(Buffer.from(payload).toString()) ?? {};
   if (typeof now !== "number" || typeof alive !== "number") return undefined;
-  return {
-    now,
-    alive,
-    reach: readReach(reach),
-    port: readPort(port),
-    application: readApplication(application),
-  };
+  const application = readApplication(rest.application);
+  return { now, alive, reach: readReach(rest.reach), port: readPort(rest.port), application };
 }
 
 function readApplication(value: unknown): ApplicationReport | null {
@@ -184,17 +178,14 @@ function readApplication(value: unknown): ApplicationReport | null {
 
 function readReach(value: unknown): Reach | null {
   if (!isObject(value) || typeof value.address !== "string") return null;
-  const { address, tcp, udp } = value;
-  if (!reached.has(tcp) || !reached.has(udp)) return null;
-  return { address, tcp: tcp as Reach["tcp"], udp: udp as Reach["udp"] };
+  const [tcp, udp] = [value.tcp, value.udp].map((given) => reached.find((one) => one === given));
+  return tcp && udp ? { address: value.address, tcp, udp } : null;
 }
 
 function readPort(value: unknown): PortState | null {
-  if (!isObject(value) || !listening.has(value.listens)) return null;
-  const others = Array.isArray(value.others) ? value.others.slice(0, 16) : [];
-  return {
-    port: Number(value.port),
-    listens: value.listens as PortState["listens"],
-    others: others.filter((one): one is number => Number.isInteger(one)),
-  };
+  if (!isObject(value)) return null;
+  const listens = listening.find((one) => one === value.listens);
+  const ports = Array.isArray(value.others) ? value.others.slice(0, 16) : [];
+  const others = ports.filter((one): one is number => Number.isInteger(one));
+  return listens ? { port: Number(value.port), listens, others } : null;
 }

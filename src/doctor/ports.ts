@@ -1,8 +1,7 @@
 import { createSocket } from "node:dgram";
-import { createServer } from "node:net";
 import { networkInterfaces } from "node:os";
 import { formatHostPort } from "../base/address.js";
-import { listenersAt, ownerOf, readListeners } from "../system/listeners.js";
+import { listenersAt, ownerOf, readListeners, tryListening } from "../system/listeners.js";
 import { Findings, type Found } from "./finding.js";
 
 export interface PortQuestion {
@@ -19,7 +18,7 @@ export interface PortQuestion {
 export async function examinePorts(question: PortQuestion): Promise<Found> {
   const { host, port, udp, what } = question;
   const findings = new Findings("ports", `${what} at ${formatHostPort(host, port)}`);
-  const tcp = await bindTcp(host, port);
+  const tcp = await tryListening({ host, port });
   if (tcp !== undefined) await explain(question, "TCP", tcp, findings);
   const datagrams = udp && tcp !== "EADDRNOTAVAIL" ? await bindUdp(host, port) : undefined;
   if (datagrams !== undefined) await explain(question, "UDP", datagrams, findings);
@@ -31,11 +30,11 @@ async function explain(
   way: "TCP" | "UDP",
   code: string,
   findings: Findings,
-): Promise<void> {
+): Promise<Found> {
   switch (code) {
     case "EADDRINUSE": {
       const holder = way === "TCP" ? await holderOf(host, port) : undefined;
-      findings.fail(`${way} port ${port} is taken${holder === undefined ? "" : ` by ${holder}`}`, {
+      return findings.fail(`${way} port ${port} is taken${holder ? ` by ${holder}` : ""}`, {
         cause: "two programs cannot listen at one address and port",
         remedy: [
           holder === undefined
@@ -44,22 +43,19 @@ async function explain(
           `or give this one another port: ${flag} ${formatHostPort(host, port + 1)}`,
         ],
       });
-      return;
     }
     case "EADDRNOTAVAIL":
-      findings.fail(`${host} is no address of this machine`, {
+      return findings.fail(`${host} is no address of this machine`, {
         cause: `it has: ${ownAddresses().join(", ")}`,
         remedy: `${flag} with one of those; what others are to be told, behind address translation, is -advertise`,
       });
-      return;
     case "EACCES":
-      findings.fail(`this user may not use ${way} port ${port}`, {
+      return findings.fail(`this user may not use ${way} port ${port}`, {
         cause: "ports below 1024 are for root",
         remedy: `${flag} ${formatHostPort(host, port + 7_000)}, or: setcap cap_net_bind_service=+ep $(readlink -f $(command -v node))`,
       });
-      return;
     default:
-      findings.fail(`${way} port ${port} cannot be used: ${code}`);
+      return findings.fail(`${way} port ${port} cannot be used: ${code}`);
   }
 }
 
@@ -71,18 +67,10 @@ async function holderOf(host: string, port: number): Promise<string | undefined>
   return owner === undefined ? undefined : `${owner.name}, process ${owner.pid}`;
 }
 
-function ownAddresses(): readonly string[] {
+export function ownAddresses(): readonly string[] {
   return Object.values(networkInterfaces())
     .flatMap((addresses) => addresses ?? [])
     .map(({ address }) => address);
-}
-
-function bindTcp(host: string, port: number): Promise<string | undefined> {
-  return new Promise((resolve) => {
-    const server = createServer();
-    server.once("error", ({ code }: NodeJS.ErrnoException) => resolve(code ?? "unknown"));
-    server.listen({ host, port, exclusive: true }, () => server.close(() => resolve(undefined)));
-  });
 }
 
 function bindUdp(host: string, port: number): Promise<string | undefined> {

@@ -1,10 +1,29 @@
 import { closeSync, type Dirent, openSync, readdirSync, readSync } from "node:fs";
-import { basename, dirname, join } from "node:path";
+import { basename, dirname, isAbsolute, join } from "node:path";
 import { suggest } from "../base/suggest.js";
 import { kindOfPath } from "../system/paths.js";
 
+/** The folder in which a command is started, and its PATH. */
+export interface CommandPlace {
+  readonly folder: string;
+  readonly path: string;
+}
+
 /** The folders of system programs, which the PATH of a plain user may lack. */
 export const systemFolders = "/usr/local/sbin:/usr/sbin:/sbin:/usr/local/bin:/usr/bin:/bin";
+
+export function pathIn(folder: string, path: string): string {
+  return isAbsolute(path) ? path : join(folder, path);
+}
+
+/** None if the folder cannot be read. */
+function entriesOf(folder: string): readonly Dirent[] {
+  try {
+    return readdirSync(folder, { withFileTypes: true });
+  } catch {
+    return [];
+  }
+}
 
 /**
  * Why nothing is at a path: the first of its folders that is missing too, or a name that is alike; of
@@ -29,12 +48,7 @@ export function whyMissing(path: string, hints: readonly string[] = []): string 
  */
 export function nearTo(path: string, hints: readonly string[] = []): string | undefined {
   const [folder, name] = [dirname(path), basename(path)];
-  let names: readonly string[];
-  try {
-    names = readdirSync(folder);
-  } catch {
-    return undefined;
-  }
+  const names = entriesOf(folder).map((entry) => entry.name);
   const ending = /\.[^.]+$/.exec(name)?.[0];
   const alike = ending === undefined ? [] : names.filter((one) => one.endsWith(ending)).sort();
   const hinted = alike.find((one) => hints.includes(one.slice(0, -(ending ?? "").length)));
@@ -57,16 +71,19 @@ export function beginningOf(path: string, bytes = 256 * 1024): Buffer {
   }
 }
 
+/** As much of a configuration or script as is searched for ports and paths. */
+export function firstTextOf(path: string): string {
+  return beginningOf(path, 64 * 1024).toString("utf8");
+}
+
 /** The loader that a dynamically linked program asks the system for; undefined if it is none. */
 export function elfLoader(program: Buffer): string | undefined {
   const isElf = program.length >= 64 && program.toString("latin1", 0, 4) === "\x7fELF";
   // Others than 64 bits, little-endian, are not looked into.
   if (!isElf || program[4] !== 2 || program[5] !== 1) return undefined;
-  const [offset, size, count] = [
-    Number(program.readBigUInt64LE(32)),
-    program.readUInt16LE(54),
-    program.readUInt16LE(56),
-  ];
+  const offset = Number(program.readBigUInt64LE(32));
+  const size = program.readUInt16LE(54);
+  const count = program.readUInt16LE(56);
   for (let index = 0; index < count; index += 1) {
     const at = offset + index * size;
     if (at + 40 > program.length) return undefined;
@@ -94,13 +111,7 @@ export function findNearby(path: string): string | undefined {
   let looked = 0;
   const queue: { folder: string; depth: number }[] = [{ folder: start, depth: 0 }];
   for (const { depth, folder } of queue) {
-    let entries: readonly Dirent[];
-    try {
-      entries = readdirSync(folder, { withFileTypes: true });
-    } catch {
-      continue;
-    }
-    for (const entry of entries) {
+    for (const entry of entriesOf(folder)) {
       looked += 1;
       if (looked > mostLooked) return undefined;
       if (entry.isFile() && entry.name === name) return join(folder, name);

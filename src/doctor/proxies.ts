@@ -1,6 +1,5 @@
 import { basename, resolve } from "node:path";
 import { formatIp } from "../base/address.js";
-import { OperatorError } from "../base/errors.js";
 import { balancerTag, stateOf } from "../base/member-state.js";
 import { firstCommand, shellWord } from "../base/shell-words.js";
 import { readAnyText } from "../files/read-text.js";
@@ -10,87 +9,64 @@ import { guessKind } from "../lb/config/proxy-kind.js";
 import { serversOf } from "../lb/haproxy/config-servers.js";
 import { ConfigText } from "../lb/haproxy/config-text.js";
 import { lbMember } from "../lb/lb-member.js";
-import type { StatusAnswer } from "../lb/questions.js";
 import { readStatus, statusFileIn } from "../lb/report/read-status.js";
-import type { LbStatus } from "../lb/report/status.js";
 import type { Setup } from "../observe/setup.js";
 import type { RpcMember } from "../rpc/api.js";
+import { attempt, unlessFault } from "../system/faults.js";
 import { listenersOf } from "../system/listeners.js";
 import { kindOfPath } from "../system/paths.js";
+import type { Environment } from "../system/process-group.js";
 import { sharesPaths } from "../system/processes.js";
-import type { Known } from "./agent-contact.js";
-import { Applications } from "./applications.js";
+import { agentTarget, type Contact } from "./agent-contact.js";
 import { examineBalancers, examineTold } from "./balancers.js";
-import type { Examination, ExaminedPart, PlannedAgent } from "./examination.js";
-import { Findings, type Found, operand, pathWord } from "./finding.js";
+import type { Examination, ExaminedPart } from "./examination.js";
+import { type Details, Findings, type Found, namesOf, operand, pathWord } from "./finding.js";
 import type { HandlerSetup } from "./handlers.js";
-import type { ProxyQuestion } from "./inspection.js";
-import { beginningOf } from "./programs.js";
+import { Applications } from "./peers.js";
+import { type CommandPlace, firstTextOf } from "./programs.js";
 import { examineProxy } from "./proxy.js";
 import { shipped } from "./proxy-place.js";
 import type { ServerDeps } from "./servers.js";
 
-interface KeptQuestion {
-  readonly file: string;
-  readonly members: readonly RpcMember[];
-  readonly self: string;
-  /** The value of the tag `role` of those who are to be servers; undefined: it is guessed. */
-  readonly role: string | undefined;
-  /** Its command line; undefined: there is none. */
-  readonly handler: string | undefined;
-  /** Whether the agent is none of Serf's, and where it takes commands. */
-  readonly isOurs: boolean;
-  readonly rpc: string;
+/** What the proxies are examined with. The folder and the PATH are those of the agent. */
+interface Scene extends Examination, CommandPlace {
+  readonly contact: Contact | undefined;
+  readonly handlers: readonly HandlerSetup[];
+  /** Those that handlers get. */
+  readonly variables: Environment;
 }
 
 /** The load balancer that gossipd keeps, and the proxies that handlers or nobody keep. */
-export function proxyParts(
-  { env, folder, plan, proxyConfigs }: Examination,
-  known: Known,
-  handlers: readonly HandlerSetup[],
-  path: string,
-): readonly ExaminedPart[] {
-  const { members, self, setup } = known;
-  const deps = serverDeps(plan, known);
-  const parts: ExaminedPart[] = [];
-  const lb = lbOf(plan, setup);
-  if (typeof lb === "string") parts.push(["the load balancer", examineUnread(lb, known)]);
-  else if (lb !== undefined) {
-    const isKnown = known.agent !== undefined;
-    const health = { isolated: false, awareness: 0 };
-    const view = isKnown
-      ? { self, members: members.map(lbMember), health, joined: true }
-      : undefined;
-    const examined = toldBalancers(known).then(async (told) => {
-      const isOurs = setup === undefined || (await isSeenHere(setup));
-      const keeper = { told, isOurs, file: setup?.lbFile };
-      const status = statusIn(lb);
-      return examineBalancers({ config: lb, path, view, deps, status, keeper, now: new Date() });
-    });
-    parts.push(["the load balancer", examined]);
+export function* proxyParts(scene: Scene): Generator<ExaminedPart> {
+  const lbFile = scene.contact?.setup?.lbFile ?? null;
+  const deps = serverDeps(scene);
+  const lb = scene.plan.lb ?? (lbFile === null ? undefined : attempt(() => readLbConfig(lbFile)));
+  if (lb !== undefined) yield ["the load balancer", examineLb(lb, scene, deps)];
+  const balancers = lb instanceof Error ? undefined : lb?.balancers;
+  for (const file of new Set([...scene.proxyConfigs, ...(lb ? [] : filesOfHandlers(scene))])) {
+    if (balancers?.some((one) => one.file === file)) continue;
+    yield [file, examineKeptFile(file, scene, deps, lb !== undefined)];
   }
-  const kept = new Set(
-    lb === undefined || typeof lb === "string" ? [] : lb.balancers.map(({ file }) => file),
-  );
-  const variables = { ...env, ...setup?.environment };
-  const files = [
-    ...proxyConfigs,
-    ...(lb === undefined ? filesOfHandlers(handlers, setup?.folder ?? folder, variables) : []),
-  ];
-  for (const file of new Set(files)) {
-    if (kept.has(file)) continue;
-    parts.push([
-      file,
-      examineKeptFile(file, handlers, known, deps, variables, path, lb === undefined),
-    ]);
-  }
-  return parts;
 }
 
-/** What the agent says itself of the balancers that it keeps. */
-async function toldBalancers({ members, peers, self }: Known): Promise<readonly StatusAnswer[]> {
-  const own = members.find(({ name }) => name === self);
-  return own?.tags.has(balancerTag) === true ? ((await peers?.balancers()) ?? []) : [];
+async function examineLb(config: LbConfig | Error, scene: Scene, deps: ServerDeps): Promise<Found> {
+  const { contact, path } = scene;
+  const { members = [], peers, self = "", setup } = contact ?? {};
+  const keepsSome = members.find(({ name }) => name === self)?.tags.has(balancerTag);
+  const told = keepsSome && peers ? await peers.balancers() : [];
+  if (config instanceof Error) {
+    const findings = new Findings("config", "configuration of the load balancer");
+    if (told.length === 0) return findings.fail(config.message);
+    // The agent may be on another machine.
+    findings.skip(`the agent has read it, which cannot be done here: ${config.message}`);
+    return findings.include(told.flatMap(examineTold));
+  }
+  const health = { isolated: false, awareness: 0 };
+  const view = contact && { self, members: members.map(lbMember), health, joined: true };
+  const isOurs = setup === undefined || (await isSeenHere(setup));
+  const keeper = { told, isOurs, file: setup?.lbFile };
+  const status = unlessFault(() => readStatus(statusFileIn(config.stateDir)));
+  return examineBalancers({ config, path, view, deps, status, keeper, now: new Date() });
 }
 
 /**
@@ -103,29 +79,18 @@ async function isSeenHere({ pid, rpc }: Setup): Promise<boolean> {
   return isThere === true && hasSameFiles === true;
 }
 
-/** The configuration cannot be read here, for `reason`: the agent, which may be on another machine, has read it. */
-async function examineUnread(reason: string, known: Known): Promise<Found> {
-  const told = await toldBalancers(known);
-  const findings = new Findings("config", "configuration of the load balancer");
-  if (told.length === 0) findings.fail(reason);
-  else findings.skip(`the agent has read it, which cannot be done here: ${reason}`);
-  return [...findings.all, ...told.flatMap(examineTold)];
-}
-
-function serverDeps(plan: PlannedAgent, { members, peers, setup }: Known): ServerDeps {
-  const ports = [setup?.bound ?? "", setup?.rpc ?? ""].map((one) =>
-    Number(/:(\d+)$/.exec(one)?.[1]),
-  );
+function serverDeps({ contact, plan }: Scene): ServerDeps {
+  const { members = [], peers, setup } = contact ?? {};
+  const ports = [setup?.bound, setup?.rpc].map((one = "") => Number(/:(\d+)$/.exec(one)?.[1]));
   const own = [7_946, 7_373, plan.gossip?.port ?? 0, plan.rpc?.port ?? 0, ...ports];
   return {
     applications: new Applications(peers),
     ownPorts: new Set([...own, ...members.map(({ port }) => port)]),
     ownerAt: (ip) => {
       const found = members.filter(({ addr }) => formatIp(addr) === ip);
-      const member = found.find(({ status }) => status === "alive") ?? found[0];
+      const [member = found[0], second] = found.filter(({ status }) => status === "alive");
       // Members that share an address, as on one machine, tell nothing of whose a server is.
-      if (member === undefined || found.filter(({ status }) => status === "alive").length > 1)
-        return undefined;
+      if (member === undefined || second !== undefined) return undefined;
       const { name, port, status, tags } = member;
       return { name, status, gossipPort: port, portTag: tags.get("port") };
     },
@@ -133,43 +98,16 @@ function serverDeps(plan: PlannedAgent, { members, peers, setup }: Known): Serve
   };
 }
 
-/** What a file says that could not be read, as a text. */
-function lbOf(plan: PlannedAgent, setup: Setup | undefined): LbConfig | string | undefined {
-  if (plan.lb !== undefined || setup?.lbFile === undefined || setup.lbFile === null) return plan.lb;
-  try {
-    return readLbConfig(setup.lbFile);
-  } catch (thrown) {
-    if (!(thrown instanceof OperatorError)) throw thrown;
-    return thrown.message;
-  }
-}
-
-function statusIn({ stateDir }: LbConfig): LbStatus | undefined {
-  try {
-    return readStatus(statusFileIn(stateDir));
-  } catch (thrown) {
-    if (!(thrown instanceof OperatorError)) throw thrown;
-    return undefined;
-  }
-}
-
 /** The files that our own handlers keep, and those that others name in their text. */
-function filesOfHandlers(
-  handlers: readonly HandlerSetup[],
-  folder: string,
-  variables: Readonly<Record<string, string | undefined>>,
-): readonly string[] {
+function filesOfHandlers({ variables, folder, handlers }: Scene): readonly string[] {
   return handlers.flatMap(({ script }) => {
     const files = firstCommand(script).words.map((word) => resolve(folder, word));
     const names = files.map((file) => basename(file));
     if (names.includes("haproxy.sh")) return [variables.HAPROXY_CFG || "/etc/haproxy/haproxy.cfg"];
     if (names.includes("nginx.sh")) return [variables.NGINX_CFG || "/etc/nginx/nginx.conf"];
-    const texts = files
-      .filter((file) => kindOfPath(file) === "file")
-      .map((file) => beginningOf(file, 64 * 1024).toString("utf8"));
-    return [script, ...texts].flatMap(
-      (text) => text.match(namedConfig)?.filter((file) => kindOfPath(file) === "file") ?? [],
-    );
+    const isFile = (path: string): boolean => kindOfPath(path) === "file";
+    const texts = [script, ...files.filter(isFile).map(firstTextOf)];
+    return texts.flatMap((text) => text.match(namedConfig) ?? []).filter(isFile);
   });
 }
 
@@ -179,43 +117,32 @@ const namedConfig = /\/[\w./-]*(?:haproxy|nginx)[\w./-]*\.(?:cfg|conf)\b/g;
 /** A proxy that a handler keeps, or that nobody does. */
 async function examineKeptFile(
   file: string,
-  handlers: readonly HandlerSetup[],
-  { agent, members, runs, self, where }: Known,
+  scene: Scene,
   deps: ServerDeps,
-  variables: Readonly<Record<string, string | undefined>>,
-  path: string,
-  isAlone: boolean,
+  hasLb: boolean,
 ): Promise<Found> {
-  const isNginx = guessKind(file) === "nginx";
+  const { contact, variables, handlers, path } = scene;
+  const kind = guessKind(file) === "nginx" ? "nginx" : "haproxy";
   const findings = new Findings("handler", `who keeps ${file}`);
-  const telling = handlers.filter(({ filters }) =>
-    filters.some((one) => /^(\*|member-|state|retry)/.test(one)),
-  );
-  if (agent !== undefined && isAlone && telling.length === 0) {
+  const isOfMembers = (filter: string): boolean => /^(\*|member-|state|retry)/.test(filter);
+  const handler = handlers.find(({ filters }) => filters.some(isOfMembers))?.script;
+  if (contact !== undefined && !hasLb && handler === undefined) {
     const found =
       "the agent has neither a handler of member events nor a load balancer: nobody writes servers into it";
-    findings.fail(found, {
-      remedy: `start it with: -event-handler '*=${shipped(`handlers/${isNginx ? "nginx" : "haproxy"}.sh`)}', or better with: -lb FILE`,
-    });
+    const remedy = `start it with: -event-handler '*=${shipped(`handlers/${kind}.sh`)}', or better with: -lb FILE`;
+    findings.fail(found, { remedy });
   }
   const emptyCause =
-    telling.length > 0
-      ? `the handler has written none: ${telling[0]?.script}`
-      : "nobody has written any into it";
+    handler === undefined
+      ? "nobody has written any into it"
+      : `the handler has written none: ${handler}`;
   const masterSocket = variables.HAPROXY_MASTER_SOCKET;
-  const pidFile = variables[isNginx ? "NGINX_PID_FILE" : "HAPROXY_PID_FILE"];
-  const proxy: ProxyQuestion["proxy"] = isNginx
-    ? { kind: "nginx", binary: "nginx", pidFile }
-    : { kind: "haproxy", binary: "haproxy", masterSocket, pidFile };
+  const pidFile = kind === "nginx" ? variables.NGINX_PID_FILE : variables.HAPROXY_PID_FILE;
+  const proxy = { kind, binary: kind, masterSocket, pidFile } as const;
   const reload = reloadOf(masterSocket, pidFile);
   const question = { file, proxy, path, checkTimeout: 10_000, pools: [], reload, emptyCause };
-  const examined = await examineProxy(question, deps);
-  if (agent === undefined || isNginx) return [...findings.all, ...examined];
-  const [handler] = telling.map(({ script }) => script);
-  const isOurs = runs !== undefined;
-  const role = variables.BACKEND_ROLE;
-  const kept = await examineKept({ file, members, self, role, handler, isOurs, rpc: where });
-  return [...findings.all, ...examined, ...kept];
+  findings.include(await examineProxy(question, deps));
+  return findings.include(kind === "haproxy" ? await examineListed(file, scene, handler) : []);
 }
 
 function reloadOf(masterSocket: string | undefined, pidFile: string | undefined): string {
@@ -224,76 +151,55 @@ function reloadOf(masterSocket: string | undefined, pidFile: string | undefined)
 }
 
 /** Whether the file that a handler keeps has the members that are alive. Of HAProxy alone. */
-async function examineKept(question: KeptQuestion): Promise<Found> {
-  const { file, handler, members, self } = question;
+async function examineListed(file: string, scene: Scene, handler?: string): Promise<Found> {
+  const { contact, variables } = scene;
   const findings = new Findings("pool-members", `members in ${file}`);
+  if (contact === undefined) return [];
   const text = await readAnyText(file).catch(() => undefined);
   if (text === undefined) return [];
-  const listed = new Set(serversOf(new ConfigText(text)).flatMap(({ ip }) => ip ?? []));
-  const others = members.filter(({ name }) => name !== self);
-  const inFile = others.filter(({ addr }) => listed.has(formatIp(addr)));
-  const role = question.role ?? commonRole(inFile) ?? "web";
-  const meant = others.filter(
-    ({ status, tags }) => status === "alive" && tags.get("role") === role,
-  );
-  const missing = meant.filter(
-    ({ addr, tags }) => !listed.has(formatIp(addr)) && stateOf(tags) === "ready",
-  );
+  const listed = new Set(serversOf(new ConfigText(text)).map(({ ip }) => ip));
+  const isListed = ({ addr }: RpcMember): boolean => listed.has(formatIp(addr));
+  const others = contact.members.filter(({ name }) => name !== contact.self);
+  const alive = others.filter(({ status }) => status === "alive");
+  const inFile = others.filter(isListed);
+  const role = variables.BACKEND_ROLE ?? commonRole(inFile) ?? "web";
+  const meant = alive.filter(({ tags }) => tags.get("role") === role);
+  const missing = meant.filter((one) => !isListed(one) && stateOf(one.tags) === "ready");
   if (missing.length > 0) {
-    findings.fail(
-      `alive with role=${role}, but not in the file: ${missing
-        .slice(0, 8)
-        .map(({ name }) => name)
-        .join(", ")}`,
-      {
-        cause:
-          handler === undefined
-            ? "the agent has no event handler that would write them"
-            : "the handler was not run for them, failed, or writes another file",
-        remedy:
-          handler === undefined
-            ? [`start the agent with: -event-handler '*=${shipped("handlers/haproxy.sh")}'`]
-            : [
-                "gossipd handlers, and gossipd handlers log, show its runs",
-                rerunOf(handler, question),
-              ],
-      },
-    );
+    const found = `alive with role=${role}, but not in the file: ${namesOf(missing, 8)}`;
+    findings.fail(found, whyUnlisted(scene, handler));
   }
   if (meant.length === 0) {
-    const roles = [
-      ...new Set(
-        others.filter(({ status }) => status === "alive").map(({ tags }) => tags.get("role") ?? ""),
-      ),
-    ];
+    const roles = [...new Set(alive.map(({ tags }) => `role=${tags.get("role") ?? ""}`))].join(
+      ", ",
+    );
     findings.fail(`no member that is alive has the tag role=${role}`, {
-      cause:
-        roles.length === 0
-          ? "the agent knows no other member that is alive"
-          : `they have: ${roles.map((one) => `role=${one}`).join(", ")}`,
+      cause: roles === "" ? "the agent knows no other member that is alive" : `they have: ${roles}`,
       remedy: `on each web server: gossipd tags -set role=${shellWord(role)}`,
     });
   }
   const stale = inFile.filter(({ status }) => status === "failed" || status === "left");
   if (stale.length > 0) {
-    findings.warn(
-      `in the file, but not alive: ${stale
-        .slice(0, 8)
-        .map(({ name, status }) => `${name} (${status})`)
-        .join(", ")}`,
-      {
-        remedy:
-          handler === undefined ? [] : ["gossipd handlers log shows why they were not taken out"],
-      },
-    );
+    const names = stale.slice(0, 8).map(({ name, status }) => `${name} (${status})`);
+    findings.warn(`in the file, but not alive: ${names.join(", ")}`, {
+      remedy: handler === undefined ? [] : "gossipd handlers log shows why they were not taken out",
+    });
   }
   return findings.orOk(`all ${meant.length} with role=${role} are in it`);
 }
 
-/** Agents of Serf's run none again by themselves. */
-function rerunOf(handler: string, { isOurs, rpc }: KeptQuestion): string {
-  if (isOurs) return `run it again: gossipd handlers rerun ${operand(handler)}`;
-  return `by hand: SERF_EVENT=member-join SERF_RPC_ADDR=${rpc} sh -c ${operand(handler)}`;
+function whyUnlisted(scene: Scene, handler: string | undefined): Details {
+  if (handler === undefined) {
+    const remedy = `start the agent with: -event-handler '*=${shipped("handlers/haproxy.sh")}'`;
+    return { cause: "the agent has no event handler that would write them", remedy };
+  }
+  const { host, port } = agentTarget(scene);
+  // Agents of Serf's run none again by themselves.
+  const rerun = scene.contact?.runs
+    ? `run it again: gossipd handlers rerun ${operand(handler)}`
+    : `by hand: SERF_EVENT=member-join SERF_RPC_ADDR=${host}:${port} sh -c ${operand(handler)}`;
+  const remedy = ["gossipd handlers, and gossipd handlers log, show its runs", rerun];
+  return { cause: "the handler was not run for them, failed, or writes another file", remedy };
 }
 
 function commonRole(members: readonly RpcMember[]): string | undefined {

@@ -1,16 +1,15 @@
 import { constants } from "node:fs";
 import { dirname } from "node:path";
 import { fileURLToPath } from "node:url";
-import { findInPath, isAllowed, isExecutable, kindOfPath } from "../system/paths.js";
+import { findInPath, isAllowed, kindOfPath } from "../system/paths.js";
 import { type Findings, pathWord } from "./finding.js";
 import { nearTo, systemFolders, whyMissing } from "./programs.js";
 
-/** The package that has a program, where that is not its name. */
-const installations: Readonly<Record<string, string>> = {
-  haproxy: "apt-get install haproxy   (or: apk add haproxy, dnf install haproxy)",
-  nginx: "apt-get install nginx   (or: apk add nginx, dnf install nginx)",
-  keepalived: "apt-get install keepalived   (or: apk add keepalived, dnf install keepalived)",
-};
+/** The remedy for a program that is missing. */
+export function howToInstall(name: string): string {
+  if (!["haproxy", "keepalived", "nginx"].includes(name)) return `install ${name}`;
+  return `apt-get install ${name}   (or: apk add ${name}, dnf install ${name})`;
+}
 
 /** A file that comes with gossipd, such as `handlers/haproxy.sh`, as one word of a command line. */
 export function shipped(file: string): string {
@@ -27,8 +26,9 @@ export function findProxyProgram(
   path: string,
   findings: Findings,
 ): string | undefined {
+  const found = findInPath(binary, path);
+  if (found !== undefined) return found;
   if (binary.includes("/")) {
-    if (isExecutable(binary)) return binary;
     const cause = kindOfPath(binary) === "missing" ? whyMissing(binary) : "it is not executable";
     findings.fail(`there is no program ${binary}`, {
       cause,
@@ -39,8 +39,6 @@ export function findProxyProgram(
     });
     return undefined;
   }
-  const found = findInPath(binary, path);
-  if (found !== undefined) return found;
   const elsewhere = findInPath(binary, systemFolders);
   if (elsewhere !== undefined) {
     findings.warn(`${binary} is at ${elsewhere}, but not in the PATH of the agent (${path})`, {
@@ -50,10 +48,7 @@ export function findProxyProgram(
   }
   findings.fail(`there is no program ${binary} on this machine`, {
     cause: "without it the configuration is neither checked nor served",
-    remedy: [
-      installations[binary] ?? `install ${binary}`,
-      `or, if it is elsewhere, give its path as "binary"`,
-    ],
+    remedy: [howToInstall(binary), `or, if it is elsewhere, give its path as "binary"`],
   });
   return undefined;
 }

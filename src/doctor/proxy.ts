@@ -1,14 +1,15 @@
-import { OperatorError } from "../base/errors.js";
 import { readAnyText } from "../files/read-text.js";
+import { asFault, attempt } from "../system/faults.js";
 import { Findings, type Found } from "./finding.js";
 import { inspectHaproxy } from "./haproxy.js";
 import type { Inspection, ProxyQuestion } from "./inspection.js";
 import { inspectNginx } from "./nginx.js";
 import { findProxyProgram, isReadableFile } from "./proxy-place.js";
-import { examineServers, type ServerDeps } from "./servers.js";
+import { examineServers, type ServerDeps, type ServerPlace } from "./servers.js";
 
 const kinds = {
   haproxy: {
+    inspect: inspectHaproxy,
     title: "HAProxy",
     sample: "handlers/haproxy.cfg",
     group: "backend",
@@ -19,6 +20,7 @@ const kinds = {
     mend: "change",
   },
   nginx: {
+    inspect: inspectNginx,
     title: "nginx",
     sample: "handlers/nginx.conf",
     group: "upstream",
@@ -32,7 +34,7 @@ const kinds = {
 /** All that can keep a proxy from serving what its configuration file says, up to its servers. */
 export async function examineProxy(question: ProxyQuestion, deps: ServerDeps): Promise<Found> {
   const { file, path, proxy } = question;
-  const { group, sample, status, title } = kinds[proxy.kind];
+  const { inspect, sample, title } = kinds[proxy.kind];
   const config = new Findings("proxy-config", file);
   const isThere = isReadableFile(file, config, sample);
   const text = isThere ? await readAnyText(file) : "";
@@ -40,68 +42,58 @@ export async function examineProxy(question: ProxyQuestion, deps: ServerDeps): P
   const program = new Findings("proxy-program", title);
   const named = proxy.binary ?? inspection.program ?? proxy.kind;
   const binary = findProxyProgram(named, path, program);
-  if (binary !== undefined && !program.hasFaults) program.ok(`is at ${binary}`);
+  program.orOk(`is at ${binary}`);
   if (!isThere) return [...program.all, ...config.all];
-  if (binary !== undefined) await examineWords(inspection, binary, text, question, config);
-  examineMarkers(inspection, text, question, config);
-  if (!config.hasFaults) config.ok(`${title} accepts it`);
-  const running = await inspection.examineRunning(binary);
-  const { groups } = inspection;
-  const examined = await examineServers(
-    groups.flatMap(({ servers }) => servers),
-    deps,
-  );
-  const pools = groups.flatMap(({ emptiness, name, servers }) => {
-    const pool = new Findings("pool", `${group} ${name} of ${file}`);
-    const own = examined.filter(({ server }) => servers.includes(server));
-    const up = own.filter(({ dialled }) => dialled === "answers").length;
-    const answers = `${title} answers ${status}, since`;
-    if (servers.length === 0) {
-      const { found, remedy = [] } = emptiness;
-      pool.fail(`${answers} it has ${found}`, { cause: question.emptyCause, remedy });
-    } else if (own.length > 0 && up === 0) {
-      const faults = own.map(({ findings }) => findings.find(({ result }) => result === "fail"));
-      const cause = [...new Set(faults.flatMap((fault) => fault?.found ?? []))].join("; ");
-      pool.fail(`${answers} none of its ${servers.length} servers accepts connections`, { cause });
-    } else pool.ok(`${up} of ${servers.length} servers accept connections`);
-    return pool.all;
-  });
-  const backends = examined.flatMap(({ findings }) => findings);
-  return [...program.all, ...config.all, ...running, ...backends, ...pools];
-}
-
-function inspect(question: ProxyQuestion, text: string): Promise<Inspection> {
-  const { proxy } = question;
-  return proxy.kind === "haproxy"
-    ? inspectHaproxy({ ...question, proxy }, text)
-    : inspectNginx({ ...question, proxy }, text);
-}
-
-async function examineWords(
-  inspection: Inspection,
-  binary: string,
-  text: string,
-  { file, proxy }: ProxyQuestion,
-  findings: Findings,
-): Promise<void> {
-  const { checker, line: named, mend, title } = kinds[proxy.kind];
-  try {
-    await inspection.check(binary);
-  } catch (thrown) {
-    if (!(thrown instanceof OperatorError)) throw thrown;
-    const number = Number(named.exec(thrown.message)?.[1]);
-    const line = text.split("\n")[number - 1]?.trim();
-    const main = (proxy.kind === "nginx" && proxy.mainFile) || file;
-    findings.fail(thrown.message, {
-      cause: /could not resolve address/.test(thrown.message)
-        ? "a name that nobody knows keeps HAProxy from starting; write addresses, or: init-addr last,libc,none"
-        : `until that is right ${title} starts with nothing, and a running one keeps what it had`,
-      remedy: [
-        ...(line ? [`${mend} line ${number} of ${file}: ${line.slice(0, 120)}`] : []),
-        `then: ${binary} ${checker} ${main}`,
-      ],
-    });
+  if (binary !== undefined) {
+    const refusal = await inspection.check(binary).catch((thrown) => asFault(thrown).message);
+    if (refusal) config.fail(refusal, explainRefusal(refusal, binary, text, question));
   }
+  examineMarkers(inspection, text, question, config);
+  config.orOk(`${title} accepts it`);
+  const running = await inspection.examineRunning(binary);
+  const groups = await examineGroups(inspection, question, deps);
+  return [...program.all, ...config.all, ...running, ...groups];
+}
+
+async function examineGroups(
+  { groups }: Inspection,
+  { emptyCause, file, proxy }: ProxyQuestion,
+  deps: ServerDeps,
+): Promise<Found> {
+  const { group, status, title } = kinds[proxy.kind];
+  const places: ServerPlace[][] = groups.map(({ name, servers }) =>
+    servers.map((one) => ({
+      ...one,
+      name: `${name}/${one.name}`,
+      where: `line ${one.line} of ${file}`,
+    })),
+  );
+  const examined = await examineServers(places.flat(), deps);
+  const fails = `${title} answers ${status}, since`;
+  const pools = groups.flatMap(({ instead, name, remedy = [], servers }, index) => {
+    const pool = new Findings("pool", `${group} ${name} of ${file}`);
+    const all = servers.length;
+    if (all === 0) return pool.fail(`${fails} it has ${instead}`, { cause: emptyCause, remedy });
+    const own = examined.filter(({ server }) => places[index]?.includes(server));
+    const up = own.filter(({ answers }) => answers).length;
+    if (own.length === 0 || up > 0) return pool.ok(`${up} of ${all} servers accept connections`);
+    const faults = own.map(({ findings }) => findings.find(({ result }) => result === "fail"));
+    const cause = [...new Set(faults.flatMap((fault) => fault?.found ?? []))].join("; ");
+    return pool.fail(`${fails} none of its ${all} servers accepts connections`, { cause });
+  });
+  return [...examined.flatMap(({ findings }) => findings), ...pools];
+}
+
+function explainRefusal(words: string, binary: string, text: string, question: ProxyQuestion) {
+  const { file, proxy } = question;
+  const { checker, line: named, mend, title } = kinds[proxy.kind];
+  const number = Number(named.exec(words)?.[1]);
+  const line = text.split("\n")[number - 1]?.trim();
+  const cause = /could not resolve address/.test(words)
+    ? "a name that nobody knows keeps HAProxy from starting; write addresses, or: init-addr last,libc,none"
+    : `until that is right ${title} starts with nothing, and a running one keeps what it had`;
+  const change = line ? [`${mend} line ${number} of ${file}: ${line.slice(0, 120)}`] : [];
+  return { cause, remedy: [...change, `then: ${binary} ${checker} ${proxy.mainFile || file}`] };
 }
 
 function examineMarkers(
@@ -111,11 +103,9 @@ function examineMarkers(
   findings: Findings,
 ): void {
   const { group } = kinds[proxy.kind];
-  try {
-    if (pools.length > 0) inspection.findPlaces();
-  } catch (thrown) {
-    if (!(thrown instanceof OperatorError)) throw thrown;
-    findings.fail(thrown.message, {
+  const fault = pools.length > 0 && attempt(inspection.findPlaces);
+  if (fault instanceof Error) {
+    findings.fail(fault.message, {
       cause: "without markers gossipd does not know which lines are its own",
       remedy: pools.map(
         (pool) =>

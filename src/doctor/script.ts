@@ -3,33 +3,38 @@ import { basename, dirname, isAbsolute } from "node:path";
 import { shellWord } from "../base/shell-words.js";
 import { runProgram } from "../lb/run-program.js";
 import { findInPath, isExecutable, kindOfPath } from "../system/paths.js";
-import { type Findings, notFlag, pathWord } from "./finding.js";
+import { type Findings, type Found, notFlag, pathWord } from "./finding.js";
 import { beginningOf, elfLoader, findNearby, nearTo, whyMissing } from "./programs.js";
 
-/** What a script or program is run with. */
-export interface RunAs {
-  /** Of those who run it. */
+/** A script or program that is to be run, and where its faults are noted. */
+interface Runnable {
+  readonly file: string;
+  /** The PATH that it is run with. */
   readonly path: string;
   /** `bash` of `bash SCRIPT`: then neither its mode nor its first line matter. */
-  readonly interpreter: string | undefined;
+  readonly interpreter?: string;
+  readonly findings: Findings;
 }
 
 /** How long a shell may take to read a script. */
 const syntaxLimit = 3_000;
 
 /** A file that is to be run: whether the system would, and whether it would understand it. */
-export async function examineProgram(file: string, as: RunAs, findings: Findings): Promise<void> {
-  if (!refuseMissing(file, findings)) return;
+export async function examineProgram(runnable: Runnable): Promise<Found> {
+  const { file, findings, interpreter } = runnable;
+  const kind = kindOfPath(file);
+  if (kind === "missing") {
+    const remedy = remedyOfMissing(file);
+    return findings.fail("there is no such file", { cause: whyMissing(file), remedy });
+  }
+  if (kind === "folder") return findings.fail("is no file but a folder");
+  if (kind === "other") return findings.fail("is no file but a device or socket");
+  if (interpreter === undefined && !isExecutable(file)) {
+    const cause = "the system runs only files with that permission";
+    findings.fail("is not executable", { cause, remedy: `chmod +x ${pathWord(file)}` });
+  }
   const bytes = beginningOf(file);
   const loader = elfLoader(bytes);
-  const isProgram = loader !== undefined || bytes.includes(0);
-  if (as.interpreter === undefined && !isExecutable(file)) {
-    const remedy = [`chmod +x ${pathWord(file)}`];
-    findings.fail("is not executable", {
-      cause: "the system runs only files with that permission",
-      remedy,
-    });
-  }
   if (loader !== undefined && kindOfPath(loader) === "missing") {
     findings.fail(`cannot be started here: it needs ${loader}`, {
       cause:
@@ -37,26 +42,30 @@ export async function examineProgram(file: string, as: RunAs, findings: Findings
       remedy: "build it in an image of the same base as the one it runs in, or link it statically",
     });
   }
-  if (isProgram) return;
-  const text = bytes.toString("utf8");
-  if (text.trim() === "") {
-    findings.fail("is empty: nothing happens when it is run");
-    return;
-  }
-  if (refuseForeignText(file, text, findings)) return;
-  const shell = interpreterOf(file, text, as, findings);
-  if (shell === undefined) return;
-  await examineShellText(file, text, shell, as, findings);
+  const isBinary = loader !== undefined || bytes.includes(0);
+  return isBinary ? findings.all : examineText(runnable, bytes.toString("utf8"));
 }
 
-function refuseMissing(file: string, findings: Findings): boolean {
-  const kind = kindOfPath(file);
-  if (kind === "file") return true;
-  if (kind === "missing") {
-    const remedy = remedyOfMissing(file);
-    findings.fail("there is no such file", { cause: whyMissing(file), remedy });
-  } else findings.fail(`is no file but a ${kind === "folder" ? "folder" : "device or socket"}`);
-  return false;
+async function examineText(runnable: Runnable, text: string): Promise<Found> {
+  const { file, findings } = runnable;
+  if (text.trim() === "") return findings.fail("is empty: nothing happens when it is run");
+  // Editors on other systems leave signs that the kernel takes for a part of the first line.
+  if (text.startsWith("\ufeff")) {
+    return findings.fail("begins with a byte order mark, so that its first line is not seen", {
+      remedy: `sed -i '1s/^\\xEF\\xBB\\xBF//' ${pathWord(file)}`,
+    });
+  }
+  const line = text.split("\n").findIndex((one) => one.endsWith("\r"));
+  if (line >= 0) {
+    return findings.fail(`has Windows line endings (CRLF), first in line ${line + 1}`, {
+      cause: "the carriage return becomes a part of the interpreter's name and of every last word",
+      remedy: `sed -i 's/\\r$//' ${pathWord(file)}`,
+    });
+  }
+  const reader = runnable.interpreter ?? interpreterOf(runnable, text);
+  if (reader === undefined || !shells.has(basename(reader))) return findings.all;
+  const shell = reader.includes("/") ? reader : (findInPath(reader, runnable.path) ?? "/bin/sh");
+  return examineShellText(runnable, text, shell);
 }
 
 function remedyOfMissing(file: string): readonly string[] {
@@ -79,72 +88,34 @@ function remedyOfMissing(file: string): readonly string[] {
   ];
 }
 
-/** Signs of an editor on another system, which the kernel takes for a part of the first line. */
-function refuseForeignText(file: string, text: string, findings: Findings): boolean {
-  const word = pathWord(file);
-  if (text.startsWith("\ufeff")) {
-    findings.fail("begins with a byte order mark, so that its first line is not seen", {
-      remedy: `sed -i '1s/^\\xEF\\xBB\\xBF//' ${word}`,
-    });
-    return true;
-  }
-  const line = text.split("\n").findIndex((one) => one.endsWith("\r"));
-  if (line < 0) return false;
-  findings.fail(`has Windows line endings (CRLF), first in line ${line + 1}`, {
-    cause: "the carriage return becomes a part of the interpreter's name and of every last word",
-    remedy: `sed -i 's/\\r$//' ${word}`,
-  });
-  return true;
-}
-
-/** The shell that will read it; undefined if it is none, or is not there. */
-function interpreterOf(
-  file: string,
-  text: string,
-  as: RunAs,
-  findings: Findings,
-): string | undefined {
-  if (as.interpreter !== undefined) return shellOf(as.interpreter, as.path);
+/** The program that will read a script; undefined if there is none. */
+function interpreterOf({ file, findings, path }: Runnable, text: string): string | undefined {
   const shebang = /^#![ \t]*(\S+)(?:[ \t]+(-S[ \t]+)?(\S+))?/.exec(text);
   if (shebang === null) {
     // The shell that runs the handler's command line reads it by itself then.
-    if (!isAbsolute(file) || /^\s*(#|[\w"'[.$(:{])/.test(text)) return "sh";
-    return undefined;
+    return !isAbsolute(file) || /^\s*(#|[\w"'[.$(:{])/.test(text) ? "/bin/sh" : undefined;
   }
   const [, program = "", , argument = ""] = shebang;
   const isEnv = basename(program) === "env";
-  const named = isEnv ? argument : program;
-  const found = isEnv ? findInPath(argument, as.path) : isExecutable(program) ? program : undefined;
-  if (found !== undefined) return shellOf(found, as.path);
-  const near = findInPath(basename(named), as.path);
+  const found = isEnv ? findInPath(argument, path) : program;
+  if (found !== undefined && isExecutable(found)) return found;
+  const name = basename(isEnv ? argument : program);
+  const near = findInPath(name, path);
   const lack = `its first line asks for ${isEnv ? `${argument} in the PATH` : program}, which is not there`;
   findings.fail(lack, {
     cause: "the system then says that the script itself was not found (exit status 126 or 127)",
-    remedy:
-      near === undefined
-        ? [
-            `install ${basename(named)}, or change line 1 of ${file} to an interpreter that is there: #!/bin/sh`,
-          ]
-        : [`change line 1 of ${file} to: #!${near}`],
+    remedy: near
+      ? `change line 1 of ${file} to: #!${near}`
+      : `install ${name}, or change line 1 of ${file} to an interpreter that is there: #!/bin/sh`,
   });
   return undefined;
 }
 
 const shells: ReadonlySet<string> = new Set(["sh", "dash", "ash", "bash", "busybox", "ksh", "zsh"]);
 
-function shellOf(interpreter: string, path: string): string | undefined {
-  if (!shells.has(basename(interpreter))) return undefined;
-  return interpreter.includes("/") ? interpreter : (findInPath(interpreter, path) ?? "/bin/sh");
-}
-
-async function examineShellText(
-  file: string,
-  text: string,
-  shell: string,
-  { interpreter, path }: RunAs,
-  findings: Findings,
-): Promise<void> {
-  const plain = realNameOf(shell === "sh" ? "/bin/sh" : shell);
+async function examineShellText(runnable: Runnable, text: string, shell: string): Promise<Found> {
+  const { file, findings, interpreter, path } = runnable;
+  const plain = realNameOf(shell);
   const wide = plain === "bash" || plain === "ksh" || plain === "zsh";
   const bash = wide ? undefined : bashOnly(text, plain);
   const how =
@@ -152,24 +123,21 @@ async function examineShellText(
       ? `change line 1 of ${file} to: #!${findInPath("bash", path) ?? "/bin/bash"}`
       : `in the handler write bash in place of ${interpreter}`;
   if (bash !== undefined) {
-    findings.fail(`line ${bash.line} is for bash, but ${plain} reads it: ${bash.text}`, {
+    return findings.fail(`line ${bash.line} is for bash, but ${plain} reads it: ${bash.text}`, {
       cause: `${bash.what} is not in ${plain}, which /bin/sh is here`,
       remedy: findInPath("bash", path) === undefined ? `install bash, then ${how}` : how,
     });
-    return;
   }
-  const argv = [shell === "sh" ? "/bin/sh" : shell, "-n", notFlag(file)];
+  const argv = [shell, "-n", notFlag(file)];
   const result = await runProgram(argv, { timeout: syntaxLimit });
   if (result.code !== undefined && result.code !== 0) {
     const words = result.output.trim().split("\n")[0] ?? "";
-    findings.fail(`${plain} cannot read it: ${words}`, {
-      remedy: `${argv.map(shellWord).join(" ")}`,
-    });
-    return;
+    const remedy = argv.map(shellWord).join(" ");
+    return findings.fail(`${plain} cannot read it: ${words}`, { remedy });
   }
-  for (const fault of [...missingTools(text, path), ...missingFolders(text)]) {
-    findings.fail(fault.found, { remedy: fault.remedy });
-  }
+  examineTools(runnable, text);
+  examineFolders(runnable, text);
+  return findings.all;
 }
 
 /** What `/bin/sh` really is. */
@@ -181,39 +149,30 @@ function realNameOf(shell: string): string {
   }
 }
 
-interface BashLine {
-  readonly line: number;
-  readonly text: string;
-  readonly what: string;
-}
-
 /** What only bash and its like understand; `ash`: busybox does as well. */
-const bashForms: readonly { readonly form: RegExp; readonly what: string; readonly ash?: true }[] =
-  [
-    { form: /^\s*(?:(?:el)?if|while|until|!)?\s*\[\[\s/, what: "[[", ash: true },
-    { form: /(?:^|[;&|]\s*)[A-Za-z_]\w*\+?=\(/, what: "an array" },
-    { form: /\bread\s+(?:-\w+\s+)*-a\b/, what: "read -a" },
-    { form: /<<</, what: "<<<" },
-    {
-      form: /(?:^|\s)(?:declare|typeset|shopt|mapfile|readarray|pushd|popd)\s/,
-      what: "this command",
-    },
-    { form: /^\s*function\s+\w+/, what: "function", ash: true },
-    { form: /^\s*source\s/, what: "source", ash: true },
-    { form: /\$\{[A-Za-z_]\w*(?:\/|:\d)/, what: "this form of expansion", ash: true },
-    { form: /\$\{[A-Za-z_]\w*[\^,]/, what: "this form of expansion" },
-    { form: /<\(/, what: "<()" },
-    { form: /\$\{[A-Za-z_]\w*\[/, what: "an array" },
-  ];
+const bashForms = [
+  { form: /^\s*(?:(?:el)?if|while|until|!)?\s*\[\[\s/, what: "[[", ash: true },
+  { form: /(?:^|[;&|]\s*)[A-Za-z_]\w*\+?=\(/, what: "an array" },
+  { form: /\bread\s+(?:-\w+\s+)*-a\b/, what: "read -a" },
+  { form: /<<</, what: "<<<" },
+  {
+    form: /(?:^|\s)(?:declare|typeset|shopt|mapfile|readarray|pushd|popd)\s/,
+    what: "this command",
+  },
+  { form: /^\s*function\s+\w+/, what: "function", ash: true },
+  { form: /^\s*source\s/, what: "source", ash: true },
+  { form: /\$\{[A-Za-z_]\w*(?:\/|:\d)/, what: "this form of expansion", ash: true },
+  { form: /\$\{[A-Za-z_]\w*[\^,]/, what: "this form of expansion" },
+  { form: /<\(/, what: "<()" },
+  { form: /\$\{[A-Za-z_]\w*\[/, what: "an array" },
+];
 
 /** The first line that `shell`, which is none of bash's like, does not understand. */
-function bashOnly(text: string, shell: string): BashLine | undefined {
+function bashOnly(text: string, shell: string) {
   const isAsh = shell === "busybox" || shell === "ash";
   for (const { code, line } of codeLines(text)) {
-    for (const { ash, form, what } of bashForms) {
-      if (form.test(code) && !(isAsh && ash === true))
-        return { line, text: code.trim().slice(0, 80), what };
-    }
+    const what = bashForms.find(({ ash, form }) => form.test(code) && !(isAsh && ash))?.what;
+    if (what !== undefined) return { line, text: code.trim().slice(0, 80), what };
   }
   return undefined;
 }
@@ -248,41 +207,32 @@ const toolCall = new RegExp(
   "g",
 );
 
-function missingTools(text: string, path: string): readonly { found: string; remedy: string }[] {
+function examineTools({ findings, path }: Runnable, text: string): void {
   const seen = new Set<string>();
-  return codeLines(text).flatMap(({ code, line }) =>
-    [...code.matchAll(toolCall)].flatMap(([, tool = ""]) => {
+  for (const { code, line } of codeLines(text)) {
+    for (const [, tool = ""] of code.matchAll(toolCall)) {
       const asks = new RegExp(`command -v ${tool}|which ${tool}|type ${tool}`).test(text);
-      if (seen.has(tool) || asks || findInPath(tool, path) !== undefined) return [];
+      if (seen.has(tool) || asks || findInPath(tool, path) !== undefined) continue;
       seen.add(tool);
-      return [
-        {
-          found: `line ${line} calls ${tool}, which is not in its PATH`,
-          remedy: `install ${tool}, or write its whole path in the script (PATH is ${path})`,
-        },
-      ];
-    }),
-  );
+      const remedy = `install ${tool}, or write its whole path in the script (PATH is ${path})`;
+      findings.fail(`line ${line} calls ${tool}, which is not in its PATH`, { remedy });
+    }
+  }
 }
 
 /** Folders that a script writes into and that are not there. */
-function missingFolders(text: string): readonly { found: string; remedy: string }[] {
-  const made = new Set(text.match(/(?<=mkdir[^\n;&|]*\s)\/[\w./-]+/g) ?? []);
+function examineFolders({ findings }: Runnable, text: string): void {
+  const made = text.match(/(?<=mkdir[^\n;&|]*\s)\/[\w./-]+/g) ?? [];
   const seen = new Set<string>();
-  return codeLines(text).flatMap(({ code, line }) => {
-    const targets = [...code.matchAll(/(?:>>?|\btee(?:\s+-a)?)\s*"?(\/[\w./$"{}-]+)/g)];
-    return targets.flatMap(([, target = ""]) => {
+  for (const { code, line } of codeLines(text)) {
+    for (const [, target = ""] of code.matchAll(/(?:>>?|\btee(?:\s+-a)?)\s*"?(\/[\w./$"{}-]+)/g)) {
       const literal = target.replace(/["$].*$/s, "");
       const folder = literal.endsWith("/") ? literal.replace(/\/+$/, "") : dirname(literal);
-      if (folder === "" || seen.has(folder) || kindOfPath(folder) !== "missing") return [];
-      if ([...made].some((one) => folder.startsWith(one.replace(/\/+$/, "")))) return [];
+      if (folder === "" || seen.has(folder) || kindOfPath(folder) !== "missing") continue;
+      if (made.some((one) => folder.startsWith(one.replace(/\/+$/, "")))) continue;
       seen.add(folder);
-      return [
-        {
-          found: `line ${line} writes into ${folder}, and there is no such folder`,
-          remedy: `mkdir -p ${pathWord(folder)}`,
-        },
-      ];
-    });
-  });
+      const remedy = `mkdir -p ${pathWord(folder)}`;
+      findings.fail(`line ${line} writes into ${folder}, and there is no such folder`, { remedy });
+    }
+  }
 }

@@ -1,9 +1,9 @@
 import type { Reach } from "../observe/reach.js";
-import { Findings, type Found, operand } from "./finding.js";
+import { asWarning, Findings, type Found, operand } from "./finding.js";
 
 export interface SeedDeps {
   /** Addresses, or why there are none. */
-  resolve(seed: string): Promise<readonly string[] | string>;
+  resolveSeed(seed: string): Promise<readonly string[] | string>;
   /** A ping to an address as a member with our keys would send it; `plain`: without any. */
   probe(address: string, plain: boolean): Promise<Reach>;
   /** Whether we have keys. */
@@ -12,18 +12,15 @@ export interface SeedDeps {
 
 /** Whether those whom an agent is told to join are there, and would have it. */
 export async function examineSeeds(seeds: readonly string[], deps: SeedDeps): Promise<Found> {
-  const all = await Promise.all(
-    [...new Set(seeds)].slice(0, 16).map((seed) => examineSeed(seed, deps)),
-  );
-  const findings = all.flat();
+  const some = [...new Set(seeds)].slice(0, 16);
+  const findings = (await Promise.all(some.map((seed) => examineSeed(seed, deps)))).flat();
   // One that answers is enough.
-  if (!findings.some(({ result }) => result === "ok")) return findings;
-  return findings.map((one) => (one.result === "fail" ? { ...one, result: "warn" as const } : one));
+  return findings.some(({ result }) => result === "ok") ? findings.map(asWarning) : findings;
 }
 
 async function examineSeed(seed: string, deps: SeedDeps): Promise<Found> {
   const findings = new Findings("seeds", `member to join ${seed}`);
-  const addresses = await deps.resolve(seed);
+  const addresses = await deps.resolveSeed(seed);
   if (typeof addresses === "string") {
     return findings.fail(addresses, {
       cause: "the name is not in DNS nor in /etc/hosts, or not yet",
@@ -37,35 +34,30 @@ async function examineSeed(seed: string, deps: SeedDeps): Promise<Found> {
   return findings.all;
 }
 
-async function examineAddress(address: string, deps: SeedDeps, findings: Findings): Promise<void> {
+async function examineAddress(address: string, deps: SeedDeps, findings: Findings): Promise<Found> {
   const reach = await deps.probe(address, false);
   const port = address.slice(address.lastIndexOf(":") + 1);
+  const about = `member to join at ${address}`;
   switch (reach.tcp) {
     case "answers":
-      if (reach.udp === "answers") findings.ok(`an agent answers at ${address}, over TCP and UDP`);
-      else {
-        const reachFindings = new Findings("reach", `member to join at ${address}`);
-        reachFindings.fail("answers over TCP, but not over UDP", {
-          cause: "a firewall lets only TCP through; gossip and pings are UDP",
-          remedy: `on both machines: iptables -I INPUT -p udp --dport ${port} -j ACCEPT`,
-        });
-        findings.all.push(...reachFindings.all);
-      }
-      return;
+      if (reach.udp === "answers")
+        return findings.ok(`an agent answers at ${address}, over TCP and UDP`);
+      return findings.about(about, "reach").fail("answers over TCP, but not over UDP", {
+        cause: "a firewall lets only TCP through; gossip and pings are UDP",
+        remedy: `on both machines: iptables -I INPUT -p udp --dport ${port} -j ACCEPT`,
+      });
     case "mute":
-      findings.all.push(...(await examineKeys(address, deps)));
-      return;
+      return examineKeys(address, deps, findings.about(about, "keys"));
     case "refused":
-      findings.fail(`nothing listens at ${address}`, {
+      return findings.fail(`nothing listens at ${address}`, {
         cause: "no agent runs there, or it listens on another address or port",
         remedy: [
           `start an agent there, with -bind or -advertise of that address`,
           `on that machine: ss -ltnp 'sport = :${port}'`,
         ],
       });
-      return;
     default:
-      findings.fail(`${address} does not answer (${reach.tcp})`, {
+      return findings.fail(`${address} does not answer (${reach.tcp})`, {
         cause: "the machine is off, the address is wrong, or a firewall drops what comes",
         remedy: [
           `nc -vz ${address.slice(0, address.lastIndexOf(":"))} ${port}`,
@@ -75,30 +67,19 @@ async function examineAddress(address: string, deps: SeedDeps, findings: Finding
   }
 }
 
-async function examineKeys(address: string, deps: SeedDeps): Promise<Found> {
-  const findings = new Findings("keys", `member to join at ${address}`);
-  const plain = deps.encrypted ? (await deps.probe(address, true)).tcp === "answers" : false;
-  if (plain) {
-    findings.fail("does not encrypt, but this agent does", {
+async function examineKeys(address: string, deps: SeedDeps, findings: Findings): Promise<Found> {
+  if (deps.encrypted && (await deps.probe(address, true)).tcp === "answers") {
+    return findings.fail("does not encrypt, but this agent does", {
       cause: "members understand each other only with the same keys, or all without",
       remedy: "start all agents with the same -encrypt KEY or keyring_file, or this one without",
     });
-  } else if (deps.encrypted) {
-    findings.fail("takes the connection, but does not understand this agent: its keys are others", {
-      cause: "or what listens there is no agent",
-      remedy: [
-        "give this agent the key of the cluster: -encrypt KEY, as in the configuration of that one",
-        "on a member: gossipd keys -list",
-      ],
-    });
-  } else {
-    const found =
-      "takes the connection, but does not understand this agent: it encrypts, and this one does not";
-    findings.fail(found, {
-      cause: "or what listens there is no agent",
-      remedy:
-        "give this agent the key of the cluster: -encrypt KEY, as in the configuration of that one",
-    });
   }
-  return findings.all;
+  const why = deps.encrypted ? "its keys are others" : "it encrypts, and this one does not";
+  return findings.fail(`takes the connection, but does not understand this agent: ${why}`, {
+    cause: "or what listens there is no agent",
+    remedy: [
+      "give this agent the key of the cluster: -encrypt KEY, as in the configuration of that one",
+      ...(deps.encrypted ? ["on a member: gossipd keys -list"] : []),
+    ],
+  });
 }

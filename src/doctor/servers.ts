@@ -1,23 +1,17 @@
 import { lookup } from "node:dns/promises";
 import { connect } from "node:net";
-import { networkInterfaces } from "node:os";
 import { canonicalIp, formatHostPort } from "../base/address.js";
 import type { PortState } from "../observe/reach.js";
-import {
-  type ListeningSocket,
-  listenersAt,
-  type Owner,
-  ownerOf,
-  readListeners,
-} from "../system/listeners.js";
-import type { Applications } from "./applications.js";
+import { type ListeningSocket, listenersAt, ownerOf, readListeners } from "../system/listeners.js";
 import { Findings, type Found, operand } from "./finding.js";
+import type { Applications } from "./peers.js";
+import { ownAddresses } from "./ports.js";
 
 /** A server of a balancer, as its configuration has it. */
 export interface ServerPlace {
   /** What it is called there. */
   readonly name: string;
-  /** Of the file: `/etc/haproxy/haproxy.cfg, line 12`; empty if it has no line of its own. */
+  /** `line 12 of /etc/haproxy/haproxy.cfg` */
   readonly where: string;
   readonly host: string;
   readonly port: number;
@@ -43,7 +37,7 @@ export interface ServerDeps {
 
 export interface Examined {
   readonly server: ServerPlace;
-  readonly dialled: DialResult;
+  readonly answers: boolean;
   /** The first fault is why it does not answer. */
   readonly findings: Found;
 }
@@ -57,7 +51,7 @@ const atOnce = 32;
 const mostServers = 256;
 
 /** `closed`: the connection stood and was cut at once, without a word. */
-type DialResult = "answers" | "refused" | "silent" | "unreachable" | "closed" | "unknown host";
+type DialResult = "answers" | "refused" | "silent" | "unreachable" | "closed";
 
 /** So long a connection stays open to see whether it is cut; services that speak first or wait are well. */
 const lookLonger = 60;
@@ -73,197 +67,158 @@ export async function examineServers(
   const looked = servers.slice(0, mostServers);
   for (let at = 0; at < looked.length; at += atOnce) {
     const some = looked.slice(at, at + atOnce);
-    const looks = some.map((server) => new Look(server, { deps, listeners, known }).examine());
+    const looks = some.map((server) => examineServer(server, { ...deps, listeners, known }));
     examined.push(...(await Promise.all(looks)));
   }
   return examined;
 }
 
 /** What is the same for all servers. */
-interface Around {
-  readonly deps: ServerDeps;
+interface Around extends ServerDeps {
   readonly listeners: readonly ListeningSocket[] | undefined;
   /** Ports that servers are meant to have. */
   readonly known: ReadonlySet<number>;
 }
 
-/** A look at one server. */
-class Look {
-  readonly #server: ServerPlace;
-  readonly #around: Around;
-  readonly #findings: Findings;
-  #owner: ServerOwner | undefined;
+/** A server whose address is known, and where its faults are noted. */
+interface Look extends Around, ServerPlace {
+  readonly ip: string;
+  readonly owner: ServerOwner | undefined;
+  readonly findings: Findings;
+}
 
-  constructor(server: ServerPlace, around: Around) {
-    const { host, name, port } = server;
-    this.#server = server;
-    this.#around = around;
-    this.#findings = new Findings("backend", `server ${name} at ${formatHostPort(host, port)}`);
+async function examineServer(server: ServerPlace, around: Around): Promise<Examined> {
+  const { host, name, port, where } = server;
+  const findings = new Findings("backend", `server ${name} at ${formatHostPort(host, port)}`);
+  const ip = canonicalIp(host) ?? (await lookup(host).catch(() => undefined))?.address;
+  if (ip === undefined) {
+    findings.fail(`the name ${host} is not known`, {
+      cause: "HAProxy looks names up when it starts, and refuses to start without",
+      remedy: `write the address in ${where}; gossipd members shows it`,
+    });
+    return { server, answers: false, findings: findings.all };
   }
+  const dialled = port === 0 ? "refused" : await dial(ip, port);
+  const look = { ...around, ...server, ip, owner: around.ownerAt(ip), findings };
+  return { server, answers: dialled === "answers", findings: await explain(dialled, look) };
+}
 
-  async examine(): Promise<Examined> {
-    const dialled = await this.#dial();
-    return { server: this.#server, dialled, findings: this.#findings.all };
-  }
-
-  async #dial(): Promise<DialResult> {
-    const { host, port, where } = this.#server;
-    const findings = this.#findings;
-    const ip = await addressOf(host);
-    if (ip === undefined) {
-      const line = where === "" ? "" : ` in ${where}`;
-      findings.fail(`the name ${host} is not known`, {
-        cause: "HAProxy looks names up when it starts, and refuses to start without",
-        remedy: `write the address${line}; gossipd members shows it`,
+async function explain(dialled: DialResult, look: Look): Promise<Found> {
+  const { findings, host, ip, owner, port } = look;
+  const who = owner === undefined ? "" : `, which is member ${owner.name} (${owner.status})`;
+  switch (dialled) {
+    case "answers":
+      return findings.ok("accepts connections");
+    case "refused":
+      return explainRefusal(look);
+    case "closed":
+      return findings.warn("accepts connections and cuts them at once", {
+        cause: "the service may speak another protocol there (TLS?), or want something first",
       });
-      return "unknown host";
-    }
-    const owner = this.#around.deps.ownerAt(ip);
-    this.#owner = owner;
-    const dialled = port === 0 ? "refused" : await dial(ip, port, dialTimeout);
-    const who = owner === undefined ? "" : `, which is member ${owner.name} (${owner.status})`;
-    switch (dialled) {
-      case "answers":
-        findings.ok("accepts connections");
-        break;
-      case "refused":
-        await this.#explainRefusal(ip);
-        break;
-      case "closed":
-        findings.warn("accepts connections and cuts them at once", {
-          cause: "the service may speak another protocol there (TLS?), or want something first",
-        });
-        break;
-      case "silent":
-        findings.fail("does not answer: packets to it get lost", {
-          cause: `a firewall drops them, the address is another machine's, or the machine is gone${who}`,
-          remedy: [
-            ...(owner?.status === "failed"
-              ? [`start ${owner.name} again, or: gossipd force-leave ${operand(owner.name)}`]
-              : []),
-            `let TCP port ${port} through on ${owner?.name ?? host}; check: nc -vz ${operand(host)} ${port}`,
-          ],
-        });
-        break;
-      case "unreachable":
-      case "unknown host":
-        findings.fail("there is no way to it from here", {
-          cause: `no route to its network, or a firewall refuses${who}`,
-          remedy: `ip route get ${ip}`,
-        });
-    }
-    return dialled;
-  }
-
-  async #explainRefusal(ip: string): Promise<void> {
-    const { port } = this.#server;
-    const { deps, known, listeners } = this.#around;
-    const owner = this.#owner;
-    if (owner?.status === "alive" && ((await deps.applications.count(owner.name)) ?? 0) > 0) {
-      const cause = `the application of ${owner.name} is at fault, which is told by its agent`;
-      this.#findings.fail(this.#refused, { cause });
-      this.#findings.all.push(...(await deps.applications.tell(owner.name)));
-      return;
-    }
-    if (isLocal(ip) && listeners !== undefined) {
-      const here = listenersAt(listeners, ip);
-      const narrow = listeners.find((one) => one.port === port && !here.includes(one));
-      if (narrow !== undefined) {
-        const found = `connection refused: the service listens on port ${port} of ${narrow.ip} alone`;
-        const remedy = `have it listen on ${ip} or 0.0.0.0, or give ${narrow.ip} as its address`;
-        this.#findings.fail(found, { remedy });
-        return;
-      }
-      const open = await this.#otherServices(here, ip);
-      // Of those that listen everywhere only one whose program is known may be meant: there are others too.
-      const [only, ...more] = open.filter((one) => one.isExact || one.owner !== undefined);
-      this.#explain(open.map(described), more.length === 0 ? only?.port : undefined);
-      return;
-    }
-    const state = owner?.status === "alive" ? await deps.askPort(owner.name, port) : undefined;
-    if (state?.listens === "loopback") {
-      const found = `connection refused: on ${owner?.name} the service listens on port ${port} of 127.0.0.1 alone`;
-      const remedy = `on ${owner?.name} have it listen on 0.0.0.0 or ${ip}`;
-      this.#findings.fail(found, { remedy });
-    } else if (state?.listens === "yes") {
-      const found = `connection refused, though ${owner?.name} says that something listens on port ${port}`;
-      this.#findings.fail(found, {
-        cause: "a firewall refuses, or the address leads to another machine",
-        remedy: `let TCP port ${port} through on ${owner?.name}: iptables -S, nft list ruleset`,
+    case "silent":
+      return findings.fail("does not answer: packets to it get lost", {
+        cause: `a firewall drops them, the address is another machine's, or the machine is gone${who}`,
+        remedy: [
+          ...(owner?.status === "failed"
+            ? [`start ${owner.name} again, or: gossipd force-leave ${operand(owner.name)}`]
+            : []),
+          `let TCP port ${port} through on ${owner?.name ?? host}; check: nc -vz ${operand(host)} ${port}`,
+        ],
       });
-    } else {
-      const others = (state?.others ?? []).filter(
-        (one) => !known.has(one) && one !== owner?.gossipPort && one !== 7_373,
-      );
-      this.#explain(others.map(String), others.length === 1 ? others[0] : undefined);
-    }
+    case "unreachable":
+      return findings.fail("there is no way to it from here", {
+        cause: `no route to its network, or a firewall refuses${who}`,
+        remedy: `ip route get ${ip}`,
+      });
   }
+}
 
-  get #refused(): string {
-    return `connection refused: nothing listens on port ${this.#server.port} there`;
+async function explainRefusal(look: Look): Promise<Found> {
+  const { applications, findings, ip, known, listeners, owner, port } = look;
+  const node = owner?.status === "alive" ? owner.name : undefined;
+  if (node !== undefined && (await applications.faultsOf(node)).length > 0) {
+    const cause = `the application of ${node} is at fault, which is told by its agent`;
+    findings.fail(nothingListens(port), { cause });
+    return findings.include(await applications.tell(node));
   }
+  if (isLocal(ip) && listeners !== undefined) return explainLocalRefusal(look, listeners);
+  const state = node === undefined ? undefined : await look.askPort(node, port);
+  if (state?.listens === "loopback") {
+    const found = `connection refused: on ${node} the service listens on port ${port} of 127.0.0.1 alone`;
+    return findings.fail(found, { remedy: `on ${node} have it listen on 0.0.0.0 or ${ip}` });
+  }
+  if (state?.listens === "yes") {
+    const found = `connection refused, though ${node} says that something listens on port ${port}`;
+    return findings.fail(found, {
+      cause: "a firewall refuses, or the address leads to another machine",
+      remedy: `let TCP port ${port} through on ${node}: iptables -S, nft list ruleset`,
+    });
+  }
+  const others = (state?.others ?? []).filter(
+    (one) => !known.has(one) && one !== owner?.gossipPort && one !== 7_373,
+  );
+  return explainClosedPort(look, others.map(String), others);
+}
 
-  /** `only`: the one port at which something else listens: it may be the service. */
-  #explain(open: readonly string[], only: number | undefined): void {
-    const { port, where } = this.#server;
-    const owner = this.#owner;
-    const on = owner === undefined ? "there" : `on ${owner.name}`;
-    const start = [
-      `start the service ${on}, and look at what it says when it ends at once`,
-      `to find a missing program, file or folder, ${on}: gossipd doctor -service 'THE COMMAND LINE THAT STARTS IT'`,
-    ];
-    if (only === undefined) {
-      const cause =
-        owner !== undefined && owner.status !== "alive"
-          ? `member ${owner.name} is ${owner.status}: its agent does not run either`
-          : open.length === 0
-            ? "the service is not running, or ended when it was started"
-            : `the service is not running, or on another port; open ${on}: ${open.join(", ")}`;
-      this.#findings.fail(this.#refused, { cause, remedy: start });
-      return;
-    }
-    const isTag = owner?.portTag === String(port) || where === "";
-    const change = isTag
-      ? `${on}: gossipd tags -set port=${only}`
-      : `change ${where}: port ${only} in place of ${port}`;
-    const shown = open.find((one) => one.startsWith(String(only))) ?? only;
-    this.#findings.fail(this.#refused, {
+/** On this machine the system tells what else listens at the address and may be the service. */
+async function explainLocalRefusal(look: Look, all: readonly ListeningSocket[]): Promise<Found> {
+  const { findings, ip, known, ownPorts } = look;
+  const here = listenersAt(all, ip);
+  const narrow = all.find((one) => one.port === look.port && !here.includes(one));
+  if (narrow !== undefined) {
+    const found = `connection refused: the service listens on port ${look.port} of ${narrow.ip} alone`;
+    const remedy = `have it listen on ${ip} or 0.0.0.0, or give ${narrow.ip} as its address`;
+    return findings.fail(found, { remedy });
+  }
+  const others = here.filter(
+    ({ port }) => !known.has(port) && !ownPorts.has(port) && port !== look.owner?.gossipPort,
+  );
+  const exact = others.filter((one) => one.ip === ip);
+  const ports = new Map((exact.length > 0 ? exact : others).map((one) => [one.port, one]));
+  const some = [...ports.values()].sort((one, other) => one.port - other.port).slice(0, 8);
+  const owned = await Promise.all(some.map(async (one) => ({ ...one, by: await ownerOf(one) })));
+  const open = owned.filter(({ by }) => !/^(haproxy|nginx|sshd|systemd)/.test(by?.name ?? ""));
+  const shown = open.map(({ by, port }) =>
+    by ? `${port} (${by.name}, process ${by.pid})` : String(port),
+  );
+  // Of those that listen everywhere only one whose program is known may be meant: there are others too.
+  const likely = open.filter((one) => one.ip === ip || one.by).map(({ port }) => port);
+  return explainClosedPort(look, shown, likely);
+}
+
+/** `open` describes the other ports there; a single one that is `likely` may be the service. */
+function explainClosedPort(look: Look, open: readonly string[], likely: readonly number[]): Found {
+  const { findings, owner, port, where } = look;
+  const on = owner === undefined ? "there" : `on ${owner.name}`;
+  const start = `start the service ${on}, and look at what it says when it ends at once`;
+  const search = `to find a missing program, file or folder, ${on}: gossipd doctor -service 'THE COMMAND LINE THAT STARTS IT'`;
+  if (likely.length === 1) {
+    const only = String(likely[0]);
+    const change =
+      owner?.portTag === String(port)
+        ? `${on}: gossipd tags -set port=${only}`
+        : `change ${where}: port ${only} in place of ${port}`;
+    const shown = open.find((one) => one.startsWith(only)) ?? only;
+    return findings.fail(nothingListens(port), {
       cause: `the port may be wrong: ${shown} is open ${on}, and ${port} is not`,
-      remedy: [`if that is the service, ${change}`, `else ${start[0]}`, ...start.slice(1)],
+      remedy: [`if that is the service, ${change}`, `else ${start}`, search],
     });
   }
-
-  /** What else listens at an address of this machine and may be the service. */
-  async #otherServices(here: readonly ListeningSocket[], ip: string): Promise<readonly OpenPort[]> {
-    const { deps, known } = this.#around;
-    const specific = here.filter(
-      ({ port }) =>
-        !known.has(port) && !deps.ownPorts.has(port) && port !== this.#owner?.gossipPort,
-    );
-    const exact = specific.filter((one) => one.ip === ip);
-    const ports = new Map((exact.length > 0 ? exact : specific).map((one) => [one.port, one]));
-    const some = [...ports.values()].sort((one, other) => one.port - other.port).slice(0, 8);
-    const owned = some.map(async (one) => {
-      return { port: one.port, isExact: one.ip === ip, owner: await ownerOf(one) };
-    });
-    const all = await Promise.all(owned);
-    return all.filter(({ owner }) => !/^(haproxy|nginx|sshd|systemd)/.test(owner?.name ?? ""));
+  let cause = "the service is not running, or ended when it was started";
+  if (owner !== undefined && owner.status !== "alive") {
+    cause = `member ${owner.name} is ${owner.status}: its agent does not run either`;
+  } else if (open.length > 0) {
+    cause = `the service is not running, or on another port; open ${on}: ${open.join(", ")}`;
   }
+  return findings.fail(nothingListens(port), { cause, remedy: [start, search] });
 }
 
-interface OpenPort {
-  readonly port: number;
-  /** It listens at this address alone. */
-  readonly isExact: boolean;
-  readonly owner: Owner | undefined;
-}
-
-function described({ owner, port }: OpenPort): string {
-  return owner === undefined ? String(port) : `${port} (${owner.name}, process ${owner.pid})`;
+function nothingListens(port: number): string {
+  return `connection refused: nothing listens on port ${port} there`;
 }
 
 /** What a connection to a service comes to; no byte is sent. */
-function dial(host: string, port: number, timeout: number): Promise<DialResult> {
+function dial(host: string, port: number): Promise<DialResult> {
   return new Promise((resolve) => {
     let stands = false;
     const socket = connect({ host, port });
@@ -272,7 +227,7 @@ function dial(host: string, port: number, timeout: number): Promise<DialResult> 
       socket.destroy();
       resolve(dialled);
     };
-    const timer = setTimeout(() => end("silent"), timeout);
+    const timer = setTimeout(() => end("silent"), dialTimeout);
     socket.once("connect", () => {
       stands = true;
       setTimeout(() => end("answers"), lookLonger);
@@ -283,35 +238,13 @@ function dial(host: string, port: number, timeout: number): Promise<DialResult> 
   });
 }
 
-function byCode({ code }: NodeJS.ErrnoException): DialResult {
-  switch (code) {
-    case "ECONNREFUSED":
-      return "refused";
-    case "ENOTFOUND":
-    case "EAI_AGAIN":
-      return "unknown host";
-    case "EHOSTUNREACH":
-    case "ENETUNREACH":
-    case "EACCES":
-    case "EPERM":
-      return "unreachable";
-    default:
-      return "silent";
-  }
+function byCode({ code = "" }: NodeJS.ErrnoException): DialResult {
+  if (code === "ECONNREFUSED") return "refused";
+  const noWay = ["EHOSTUNREACH", "ENETUNREACH", "EACCES", "EPERM", "ENOTFOUND", "EAI_AGAIN"];
+  return noWay.includes(code) ? "unreachable" : "silent";
 }
 
-/** Of a host name, or of an address in any form; undefined if no name server knows it. */
-async function addressOf(host: string): Promise<string | undefined> {
-  const ip = canonicalIp(host);
-  if (ip !== undefined) return ip;
-  const found = await lookup(host).catch(() => undefined);
-  return found?.address;
-}
-
-/** Whether an address is one of this machine. */
 function isLocal(ip: string): boolean {
   if (/^127\./.test(ip) || ip === "::1") return true;
-  return Object.values(networkInterfaces())
-    .flatMap((addresses) => addresses ?? [])
-    .some(({ address }) => address.replace(/%.*$/, "") === ip);
+  return ownAddresses().some((address) => address.replace(/%.*$/, "") === ip);
 }

@@ -1,18 +1,23 @@
 import { constants } from "node:fs";
-import { basename, dirname, extname, isAbsolute, join } from "node:path";
+import { basename, dirname, extname } from "node:path";
 import { firstCommand } from "../base/shell-words.js";
 import { runProgram } from "../lb/run-program.js";
 import { portStateOf, readListeners } from "../system/listeners.js";
 import { findInPath, isAllowed, kindOfPath } from "../system/paths.js";
 import { Findings, type Found, pathWord } from "./finding.js";
-import { beginningOf, nearTo, systemFolders, whyMissing } from "./programs.js";
+import {
+  type CommandPlace,
+  firstTextOf,
+  nearTo,
+  pathIn,
+  systemFolders,
+  whyMissing,
+} from "./programs.js";
 import { examineProgram } from "./script.js";
 
-export interface ServiceQuestion {
+export interface ServiceQuestion extends CommandPlace {
   /** The command line that starts the service. */
   readonly command: string;
-  readonly path: string;
-  readonly folder: string;
   /** Start it for a moment to hear what it says. */
   readonly tries: boolean;
 }
@@ -38,64 +43,39 @@ export async function examineService(question: ServiceQuestion): Promise<Found> 
   if (tries && !findings.all.some(({ found }) => /^listens/.test(found))) {
     await tryIt(question, findings);
   }
-  if (!findings.hasFaults && !findings.all.some(({ result }) => result === "ok")) {
-    findings.ok("its program, and the files and folders that it names, are there");
-  }
-  return findings.all;
+  if (findings.all.length > 0) return findings.all;
+  return findings.ok("its program, and the files and folders that it names, are there");
 }
-
-/** From where a command is started, and its PATH. */
-export type CommandPlace = Pick<ServiceQuestion, "folder" | "path">;
 
 /** Whether its program is there, and the files and folders that it and its configuration name. */
 export async function examineCommand(
   [program = "", ...rest]: readonly string[],
-  place: CommandPlace,
+  { folder, path }: CommandPlace,
   findings: Findings,
 ): Promise<void> {
-  await examineItsProgram(program, rest, place, findings);
-  for (const { path, what, option } of namedPaths(rest)) {
-    examinePath(pathIn(place.folder, path), what, option, rest, findings);
+  const own = findings.about(`program ${program}`);
+  if (program.includes("/")) {
+    await examineProgram({ file: pathIn(folder, program), path, findings: own });
+  } else if (findInPath(program, `${path}:${systemFolders}`) === undefined) {
+    const remedy = `install ${program}, or write its whole path (PATH is ${path})`;
+    own.fail("there is no such program in the PATH", { remedy });
   }
-  for (const config of configsOf(rest, place.folder)) examineConfig(config, findings);
+  const runsFile =
+    interpreters.test(basename(program)) && !rest.some((word) => /^-[cem]$/.test(word));
+  const script = rest.find((word) => !word.startsWith("-"));
+  if (runsFile && script !== undefined && kindOfPath(pathIn(folder, script)) === "missing") {
+    const cause = whyMissing(pathIn(folder, script));
+    own.fail(`there is no file ${script}, which ${program} is to run`, { cause });
+  }
+  for (const named of namedPaths(rest, folder)) examinePath(named, rest, findings);
+  for (const config of configsOf(rest, folder)) examineConfig(config, findings);
 }
 
 /** The configuration files that a command line names and that are there. */
 export function configsOf(words: readonly string[], folder: string): readonly string[] {
-  const named = namedPaths(words).filter(({ what }) => what === "file");
-  const paths = new Set(named.map(({ path }) => pathIn(folder, path)));
+  const named = namedPaths(words, folder).filter(({ what }) => what === "file");
+  const paths = new Set(named.map(({ path }) => path));
   return [...paths].filter((path) => kindOfPath(path) === "file");
-}
-
-function pathIn(folder: string, path: string): string {
-  return isAbsolute(path) ? path : join(folder, path);
-}
-
-async function examineItsProgram(
-  program: string,
-  rest: readonly string[],
-  { folder, path }: CommandPlace,
-  findings: Findings,
-): Promise<void> {
-  const own = new Findings("service", `program ${program}`);
-  if (program.includes("/")) {
-    await examineProgram(pathIn(folder, program), { path, interpreter: undefined }, own);
-  } else if (findInPath(program, `${path}:${systemFolders}`) === undefined) {
-    own.fail("there is no such program in the PATH", {
-      remedy: `install ${program}, or write its whole path (PATH is ${path})`,
-    });
-  }
-  const script = interpreters.test(basename(program))
-    ? rest.find((word) => !word.startsWith("-"))
-    : undefined;
-  if (script !== undefined && !rest.some((word) => /^-[cem]$/.test(word))) {
-    if (kindOfPath(pathIn(folder, script)) === "missing") {
-      own.fail(`there is no file ${script}, which ${program} is to run`, {
-        cause: whyMissing(pathIn(folder, script)),
-      });
-    }
-  }
-  findings.all.push(...own.all);
 }
 
 interface NamedPath {
@@ -107,7 +87,7 @@ interface NamedPath {
 }
 
 /** What on a command line looks like a path, and what it is by the name of its option. */
-function namedPaths(words: readonly string[]): readonly NamedPath[] {
+function namedPaths(words: readonly string[], folder: string): readonly NamedPath[] {
   return words.flatMap((word, index) => {
     const [, joined, value] = /^(--?[\w-]+)=(.+)$/s.exec(word) ?? [];
     const before = words[index - 1] ?? "";
@@ -116,7 +96,7 @@ function namedPaths(words: readonly string[]): readonly NamedPath[] {
     const path = (value ?? word).replace(/(?<=\w),(mode|uid|gid|user|group|level),.*$/s, "");
     const isPath = /^\.{0,2}\//.test(path) || (option !== "" && /\w\/\w/.test(path));
     if (!isPath || path.startsWith("-") || /^\w+:\/\//.test(path) || path.includes("$")) return [];
-    return [{ path, what: kindByName(option, path), option }];
+    return [{ path: pathIn(folder, path), what: kindByName(option, path), option }];
   });
 }
 
@@ -129,14 +109,9 @@ function kindByName(option: string, path: string): NamedPath["what"] {
     : "any";
 }
 
-function examinePath(
-  path: string,
-  what: NamedPath["what"],
-  option: string,
-  hints: readonly string[],
-  all: Findings,
-): void {
-  const findings = new Findings("service", `${option === "" ? "" : `${option} `}${path}`);
+function examinePath(named: NamedPath, hints: readonly string[], all: Findings): void {
+  const { option, path, what } = named;
+  const findings = all.about(option === "" ? path : `${option} ${path}`);
   const kind = kindOfPath(path);
   const word = pathWord(path);
   if (what === "new") {
@@ -148,10 +123,11 @@ function examinePath(
   } else if (kind === "missing" && what === "folder") {
     findings.fail("there is no such folder", { remedy: `mkdir -p ${word}` });
   } else if (kind === "missing") {
-    findings.fail("there is no such file", {
-      cause: whyMissing(path, hints),
-      remedy: insteadOf(path, hints),
-    });
+    const near = nearTo(path, hints);
+    const remedy = near
+      ? [`cp ${pathWord(near)} ${word}`, "or name the one that is there"]
+      : `mkdir -p ${pathWord(dirname(path))}, and put the file there`;
+    findings.fail("there is no such file", { cause: whyMissing(path, hints), remedy });
   } else if (kind === "folder" && what === "file") {
     findings.fail("is a folder, not a file", {
       cause: "a container makes a folder of a mount whose source is not there",
@@ -164,14 +140,6 @@ function examinePath(
   } else if (kind === "file" && !isAllowed(path, constants.R_OK)) {
     findings.fail("may not be read by this user", { remedy: `chmod a+r ${word}` });
   }
-  all.all.push(...findings.all);
-}
-
-function insteadOf(path: string, hints: readonly string[]): readonly string[] {
-  const near = nearTo(path, hints);
-  if (near !== undefined)
-    return [`cp ${pathWord(near)} ${pathWord(path)}`, "or name the one that is there"];
-  return [`mkdir -p ${pathWord(dirname(path))}, and put the file there`];
 }
 
 /** Keys of configuration files whose values are paths of folders, or of files that have to be there. */
@@ -180,27 +148,24 @@ const fileKey = /(cert|key|ca|pem|secret)(_?-?(file|path))?$/i;
 
 /** Paths that a configuration file names; of whatever format, a key and a value in one line. */
 function examineConfig(config: string, all: Findings): void {
-  const text = beginningOf(config, 64 * 1024).toString("utf8");
+  const text = firstTextOf(config);
   const tlsIsOff = /\b(enable_)?(ssl|tls)(_enabled)?["']?\s*[:=]\s*(false|no|off)\b/i.test(text);
   for (const [index, line] of text.split("\n").entries()) {
     if (/^\s*(#|;|\/\/)/.test(line)) continue;
     const [, key = "", path = ""] = /([\w.-]+)["']?\s*[:=]\s*["']?(\/[^\s"',#;]+)/.exec(line) ?? [];
     if (path === "" || kindOfPath(path) !== "missing") continue;
-    const findings = new Findings("service", `${config}, line ${index + 1}: ${key}`);
+    const findings = all.about(`${config}, line ${index + 1}: ${key}`);
     if (fileKey.test(key)) {
       if (tlsIsOff) continue;
       findings.fail(`there is no file ${path}`, {
         cause: whyMissing(path),
         remedy: `put the file there, or change line ${index + 1} of ${config}`,
       });
-    } else if (folderKey.test(key) && extname(path) === "") {
-      findings.fail(`there is no folder ${path}`, { remedy: `mkdir -p ${pathWord(path)}` });
-    } else if (kindOfPath(dirname(path)) === "missing") {
-      findings.fail(`there is no folder ${dirname(path)}`, {
-        remedy: `mkdir -p ${pathWord(dirname(path))}`,
-      });
+    } else {
+      const folder = folderKey.test(key) && extname(path) === "" ? path : dirname(path);
+      if (kindOfPath(folder) !== "missing") continue;
+      findings.fail(`there is no folder ${folder}`, { remedy: `mkdir -p ${pathWord(folder)}` });
     }
-    all.all.push(...findings.all);
   }
 }
 
@@ -213,7 +178,7 @@ function portOf(words: readonly string[], configs: readonly string[]): number | 
     if (port > 0 && port < 65_536) return port;
   }
   for (const config of configs) {
-    const text = beginningOf(config, 64 * 1024).toString("utf8");
+    const text = firstTextOf(config);
     const port = Number(
       /^\s*["']?(?:listen_?|server_?)?port["']?\s*[:=]\s*["']?(\d+)/im.exec(text)?.[1],
     );
@@ -233,37 +198,23 @@ async function examinePort(port: number | undefined, findings: Findings): Promis
     });
   }
   if (listens === "no") {
-    const elsewhere =
-      others.length === 0 ? undefined : `ports that are open here: ${others.join(", ")}`;
     findings.fail(`nothing listens on port ${port}`, {
-      cause: elsewhere,
+      cause: others.length === 0 ? undefined : `ports that are open here: ${others.join(", ")}`,
       remedy: "start it, with -try to see what it says",
     });
   }
 }
 
-async function tryIt(
-  { command, folder, path }: ServiceQuestion,
-  findings: Findings,
-): Promise<void> {
-  const env = { ...process.env, PATH: path };
-  const argv = ["/bin/sh", "-c", command];
-  const { code, output, signal, timedOut } = await runProgram(argv, {
-    timeout: tryTime,
-    cwd: folder,
-    env,
-  });
+async function tryIt(question: ServiceQuestion, findings: Findings): Promise<Found> {
+  const { command, folder, path } = question;
+  const limits = { timeout: tryTime, cwd: folder, env: { ...process.env, PATH: path } };
+  const { code, output, signal, timedOut } = await runProgram(["/bin/sh", "-c", command], limits);
   const words = output.trim().split("\n").slice(-3).join(" | ");
-  const said = words === "" ? undefined : `it says: ${words}`;
-  if (timedOut)
-    findings.warn("was started to try it, kept running, and was ended again", {
-      cause: said,
-      remedy: `start it: ${command}`,
-    });
-  else {
-    findings.fail(
-      `was started to try it and ended at once, with ${code === undefined ? signal : `status ${code}`}`,
-      { cause: said },
-    );
+  const cause = words === "" ? undefined : `it says: ${words}`;
+  if (timedOut) {
+    const found = "was started to try it, kept running, and was ended again";
+    return findings.warn(found, { cause, remedy: `start it: ${command}` });
   }
+  const end = code === undefined ? signal : `status ${code}`;
+  return findings.fail(`was started to try it and ended at once, with ${end}`, { cause });
 }

@@ -1,6 +1,7 @@
-import { readdir, readFile, readlink } from "node:fs/promises";
+import { readdir, readlink } from "node:fs/promises";
+import { createServer, type ListenOptions } from "node:net";
 import { formatIp } from "../base/address.js";
-import { familyOf } from "./processes.js";
+import { familyOf, procText } from "./processes.js";
 
 /** A TCP socket that waits for connections. */
 export interface ListeningSocket {
@@ -20,11 +21,8 @@ const maxOthers = 16;
 export async function readListeners(
   pid: number | "self" = "self",
 ): Promise<readonly ListeningSocket[] | undefined> {
-  const [four, six] = await Promise.all(
-    ["tcp", "tcp6"].map((name) =>
-      readFile(`/proc/${pid}/net/${name}`, "utf8").catch(() => undefined),
-    ),
-  );
+  const tables = ["tcp", "tcp6"].map((name) => procText(`${pid}/net/${name}`));
+  const [four, six] = await Promise.all(tables);
   if (four === undefined) return undefined;
   return [...parseListeners(four), ...parseListeners(six ?? "")];
 }
@@ -43,8 +41,7 @@ export function parseListeners(text: string): readonly ListeningSocket[] {
 /** Words of four bytes in the order of the machine, which is little-endian wherever Node.js runs. */
 function readIp(hex: string): Uint8Array | undefined {
   if (!/^([0-9A-F]{8}|[0-9A-F]{32})$/.test(hex)) return undefined;
-  const bytes = Buffer.from(hex, "hex");
-  for (let at = 0; at < bytes.length; at += 4) bytes.subarray(at, at + 4).reverse();
+  const bytes = Buffer.from(hex, "hex").swap32();
   const isMapped =
     bytes.length === 16 && bytes.readUInt32BE(8) === 0xffff && bytes.readBigUInt64BE() === 0n;
   return isMapped ? bytes.subarray(12) : bytes;
@@ -88,7 +85,7 @@ export async function ownerOf({ inode }: ListeningSocket): Promise<Owner | undef
   const pids = await readdir("/proc").catch((): string[] => []);
   for (const pid of pids.map(Number).filter(Number.isSafeInteger)) {
     if (!(await socketsOf(pid))?.has(inode)) continue;
-    const name = await readFile(`/proc/${pid}/comm`, "utf8").catch(() => "?");
+    const name = (await procText(`${pid}/comm`)) ?? "?";
     return { pid, name: name.trim() };
   }
   return undefined;
@@ -112,7 +109,7 @@ export async function isListening(pid: number): Promise<boolean | undefined> {
 }
 
 /** The inodes of the sockets that a process has open; undefined if they are not for us to see. */
-export async function socketsOf(pid: number): Promise<ReadonlySet<string> | undefined> {
+async function socketsOf(pid: number): Promise<ReadonlySet<string> | undefined> {
   const folder = `/proc/${pid}/fd`;
   const files = await readdir(folder).catch(() => undefined);
   if (files === undefined) return undefined;
@@ -126,4 +123,13 @@ export async function socketsOf(pid: number): Promise<ReadonlySet<string> | unde
   );
   if (links.includes(undefined)) return undefined;
   return new Set(links.flatMap((link = "") => /^socket:\[(\d+)\]$/.exec(link)?.[1] ?? []));
+}
+
+/** Listens for a moment. Gives the system's code if that fails, such as `EADDRINUSE`. */
+export function tryListening(address: ListenOptions): Promise<string | undefined> {
+  return new Promise((resolve) => {
+    const server = createServer((socket) => socket.destroy());
+    server.once("error", ({ code }: NodeJS.ErrnoException) => resolve(code ?? "unknown"));
+    server.listen({ ...address, exclusive: true }, () => server.close(() => resolve(undefined)));
+  });
 }

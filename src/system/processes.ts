@@ -22,7 +22,7 @@ export interface ProcessEntry {
 const ticksPerSecond = 100;
 
 export async function entryOf(pid: number): Promise<ProcessEntry | undefined> {
-  return readEntry(await textOf(`/proc/${pid}/stat`));
+  return readEntry(await procText(`${pid}/stat`));
 }
 
 /** Our own process. */
@@ -42,7 +42,7 @@ function readEntry(text = ""): ProcessEntry | undefined {
 
 /** In the order of their birth, as far as the system tells. */
 export async function childrenOf(pid: number): Promise<readonly ProcessEntry[]> {
-  const listed = await textOf(`/proc/${pid}/task/${pid}/children`);
+  const listed = await procText(`${pid}/task/${pid}/children`);
   if (listed !== undefined) return entriesOf(listed.split(" "));
   // Not all kernels have that list.
   return (await allProcesses()).filter(({ parent }) => parent === pid);
@@ -64,7 +64,7 @@ export async function allProcesses(): Promise<readonly ProcessEntry[]> {
 
 /** Its command line, also where the program has written a title over it; undefined if it has none. */
 export async function argumentsOf(pid: number): Promise<readonly string[] | undefined> {
-  const text = await textOf(`/proc/${pid}/cmdline`);
+  const text = await procText(`${pid}/cmdline`);
   return text ? text.replace(/\0+$/, "").split("\0") : undefined;
 }
 
@@ -72,7 +72,7 @@ export async function argumentsOf(pid: number): Promise<readonly string[] | unde
 export async function variablesOf(
   pid: number,
 ): Promise<Readonly<Record<string, string>> | undefined> {
-  const text = await textOf(`/proc/${pid}/environ`);
+  const text = await procText(`${pid}/environ`);
   if (text === undefined) return undefined;
   const pairs = text.split("\0").flatMap((pair) => {
     const [, name, value = ""] = /^([^=]+)=(.*)$/s.exec(pair) ?? [];
@@ -97,7 +97,7 @@ export async function sharesPaths(pid: number): Promise<boolean | undefined> {
 
 /** When a process began, as wall-clock time. Exact to a few hundredths of a second, unless the clock is set. */
 export async function startedAt(pid: number): Promise<Millis | undefined> {
-  const [entry, uptime] = await Promise.all([entryOf(pid), textOf("/proc/uptime")]);
+  const [entry, uptime] = await Promise.all([entryOf(pid), procText("uptime")]);
   const up = Number(uptime?.split(" ")[0] ?? Number.NaN);
   const ticks = entry?.ticks ?? Number.NaN;
   const started = Date.now() - up * 1_000 + ticks * (1_000 / ticksPerSecond);
@@ -127,9 +127,9 @@ async function entriesOf(words: readonly string[]): Promise<readonly ProcessEntr
   return entries.filter((entry) => entry !== undefined);
 }
 
-async function textOf(path: string): Promise<string | undefined> {
-  // What cannot be read has ended meanwhile, or is not for this user.
-  return await readFile(path, "utf8").catch(() => undefined);
+/** A file below `/proc`; undefined if its process has ended meanwhile, or it is not for this user. */
+export function procText(path: string): Promise<string | undefined> {
+  return readFile(`/proc/${path}`, "utf8").catch(() => undefined);
 }
 
 function textNow(pid: number | "self", name: string): string | undefined {

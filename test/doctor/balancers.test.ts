@@ -1,7 +1,7 @@
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { Applications } from "../../src/doctor/applications.js";
 import { examineBalancers } from "../../src/doctor/balancers.js";
+import { Applications } from "../../src/doctor/peers.js";
 import { readLbConfig } from "../../src/lb/config/config-file.js";
 import type { StatusAnswer } from "../../src/lb/questions.js";
 import { tempDir } from "../agent/temp-dir.js";

@@ -1,7 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { firstCommand, programOf } from "../../src/base/shell-words.js";
-import { examineRuns } from "../../src/doctor/handler-runs.js";
-import { examineHandler } from "../../src/doctor/handlers.js";
+import { examineHandler, examineRuns } from "../../src/doctor/handlers.js";
 import type { HandlerRun, HandlerState } from "../../src/observe/handler-run.js";
 import { handlersDir } from "../handlers/sandbox.js";
 import { Folder, told, words } from "./files.js";

@@ -64,7 +64,7 @@ const key = (fill: number): Keyring => new Keyring([new Uint8Array(16).fill(fill
 function deps(keyring?: Keyring): SeedDeps {
   return {
     encrypted: keyring !== undefined,
-    resolve: async (seed) => (seed === "nowhere" ? "lookup nowhere: no such host" : [seed]),
+    resolveSeed: async (seed) => (seed === "nowhere" ? "lookup nowhere: no such host" : [seed]),
     probe: async (address, plain) => {
       const [ip = "", port] = address.split(":");
       const to = { ip: ipOf(ip), port: Number(port) };

@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import { createServer, type Server } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
-import { Applications } from "../../src/doctor/applications.js";
+import { Applications } from "../../src/doctor/peers.js";
 import { examineServers, type ServerDeps } from "../../src/doctor/servers.js";
 import { parseListeners, portStateOf } from "../../src/system/listeners.js";
 import { told, words } from "./files.js";

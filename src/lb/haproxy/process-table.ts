@@ -65,6 +65,6 @@ async function workersOf(master: number): Promise<readonly number[]> {
 }
 
 /** Also `haproxy-2.8` and the like. */
-export function isHaproxy({ name }: ProcessEntry): boolean {
+export function isHaproxy({ name }: Pick<ProcessEntry, "name">): boolean {
   return name.startsWith("haproxy");
 }

@@ -54,7 +54,7 @@ export interface NginxProcesses {
  * main file says, or as the program was built. `text` is the content of `file`.
  */
 export async function findInstallation(
-  config: Pick<NginxConfig, "binary" | "mainFile" | "pidFile">,
+  config: Partial<Omit<NginxConfig, "kind">>,
   file: string,
   text: string,
   start: NginxStart,

@@ -85,7 +85,7 @@ export function parseLines(pool: string, lines: readonly string[]): readonly Ser
 interface UpstreamServer {
   readonly line: number;
   /** As it is written: `10.0.0.1:8080`. */
-  readonly where: string;
+  readonly name: string;
   readonly host: string;
   readonly port: number;
 }
@@ -107,7 +107,7 @@ export function upstreamsOf(
     if (where !== "" && !/\bdown\b/.test(rest) && !where.startsWith("unix:")) {
       const [, v6, host = "", port = "80"] =
         /^(?:\[([^\]]+)\]|([^:]+))(?::(\d+))?$/.exec(where) ?? [];
-      servers?.push({ line: index + 1, where, host: v6 ?? host, port: Number(port) });
+      servers?.push({ line: index + 1, name: where, host: v6 ?? host, port: Number(port) });
     }
     if (code.includes("}")) servers = undefined;
   }

@@ -1,0 +1,203 @@
+import { networkInterfaces } from "node:os";
+import { firstCommand, shellWord } from "../base/shell-words.js";
+import { readAnyText } from "../files/read-text.js";
+import { ipOf, type LbConfig } from "../lb/config/config.js";
+import type { View } from "../lb/model.js";
+import type { LbStatus } from "../lb/report/status.js";
+import { programFailure, runProgram } from "../lb/run-program.js";
+import { claimTag, parseClaim } from "../lb/vip/claim.js";
+import { findInPath, kindOfPath } from "../system/paths.js";
+import { Findings, type Found } from "./finding.js";
+import { systemFolders } from "./programs.js";
+import { howToInstall, isReadableFile } from "./proxy-place.js";
+
+/** What keeps the address that moves between balancers from being served. */
+export function examineVirtualIp(
+  { virtualIp: config }: LbConfig,
+  path: string,
+  view: View | undefined,
+  status: LbStatus | undefined,
+): Found {
+  if (config === undefined) return [];
+  const ip = ipOf(config);
+  const findings = new Findings("virtual-ip", `address ${config.address}`);
+  if (findInPath("ip", `${path}:${systemFolders}`) === undefined) {
+    findings.fail("there is no program ip to put it on an interface", {
+      remedy: "apt-get install iproute2   (or: apk add iproute2, dnf install iproute)",
+    });
+  }
+  const own = status?.virtualIp ?? undefined;
+  if (own !== undefined && own.trouble !== null) {
+    findings.fail(own.trouble, {
+      remedy:
+        "run the agent as root or with CAP_NET_ADMIN (a container: --cap-add NET_ADMIN), and see: ip addr",
+    });
+  }
+  if (own !== undefined && own.interface === null) {
+    findings.fail(`no interface here has a network with ${ip} in it`, {
+      remedy: 'name one: "interface" of virtual_ip, and see: ip addr',
+    });
+  }
+  if (own?.cutOff === true) {
+    findings.fail("is not taken here: fewer than half of the members are seen from here", {
+      remedy:
+        "if those who are missed will not come back: gossipd force-leave NODE, for each of them",
+    });
+  } else if (own?.state === "unfit" && own.trouble === null) {
+    findings.warn(`could not be taken here: ${own.reason}`, { remedy: "gossipd lb status" });
+  }
+  if (view !== undefined) examineClaims(ip, view, own?.reason, findings);
+  return findings.orOk(own === undefined ? "one member has it" : `${own.holder} has it`);
+}
+
+function examineClaims(
+  ip: string,
+  { members, self }: View,
+  reason: string | undefined,
+  findings: Findings,
+): void {
+  const claims = members.flatMap(({ name, status, tags }) => {
+    const claim = status === "alive" ? parseClaim(tags.get(claimTag)) : undefined;
+    return claim?.address === ip ? [{ name, stand: claim.stand }] : [];
+  });
+  const holders = claims.filter(({ stand }) => stand === "holds" || stand === "yields");
+  if (holders.length === 0) {
+    findings.fail(`no member has it${reason === undefined ? "" : `: ${reason}`}`, {
+      remedy: "gossipd lb status on each balancer says why not",
+    });
+  }
+  if (holders.length > 1) {
+    findings.fail(`${holders.map(({ name }) => name).join(" and ")} both say that they have it`, {
+      cause: "they cannot hear each other, or it is just moving",
+      remedy: "gossipd reachability",
+    });
+  }
+  if (claims.length === 1 && holders[0]?.name === self) {
+    findings.warn("nobody else could take it", {
+      remedy: `start a second balancer with the same "virtual_ip"`,
+    });
+  }
+}
+
+/** How long keepalived may take for its check. */
+const checkTimeout = 10_000;
+
+/** What keeps a keepalived from moving the shared address when the proxy beside it dies. */
+export async function examineKeepalived(file: string, path: string): Promise<Found> {
+  const findings = new Findings("keepalived", file);
+  if (!isReadableFile(file, findings, "handlers/lb/keepalived.conf")) return findings.all;
+  const text = await readAnyText(file);
+  await checkWords(file, path, findings);
+  for (const block of blocksOf(text)) {
+    if (/^vrrp_script\b/.test(block.title)) examineScript(block, file, path, findings);
+    if (/^vrrp_instance\b/.test(block.title)) examineInstance(block, file, findings);
+    if (/^(vrrp_)?track_file\b/.test(block.title)) examineTrackFile(block, findings);
+  }
+  return findings.orOk("nothing in it keeps the address from moving");
+}
+
+async function checkWords(file: string, path: string, findings: Findings): Promise<void> {
+  const program = findInPath("keepalived", `${path}:${systemFolders}`);
+  if (program === undefined) {
+    const remedy = howToInstall("keepalived");
+    findings.fail("there is no program keepalived on this machine", { remedy });
+    return;
+  }
+  const argv = [program, "-t", "-f", file];
+  const result = await runProgram(argv, { timeout: checkTimeout });
+  const failure = programFailure(argv, { timeout: checkTimeout }, result);
+  if (failure === undefined) return;
+  const [line, ...more] = result.output.split("\n").filter((one) => one.trim() !== "");
+  // It runs the scripts all the same.
+  if (line !== undefined && more.length === 0 && line.startsWith("SECURITY VIOLATION")) {
+    findings.warn("its scripts are run without a look at who may change them", {
+      remedy: `add to global_defs of ${file}: script_user root, and in the next line enable_script_security`,
+    });
+    return;
+  }
+  findings.fail(`keepalived refuses it: ${failure}`, { remedy: argv.map(shellWord).join(" ") });
+}
+
+interface Block {
+  /** `vrrp_script check_haproxy` */
+  readonly title: string;
+  body: string;
+  readonly line: number;
+}
+
+/** The outermost blocks. */
+function blocksOf(text: string): readonly Block[] {
+  const blocks: Block[] = [];
+  let depth = 0;
+  let current: Block | undefined;
+  for (const [index, whole] of text.split("\n").entries()) {
+    const code = whole.replace(/[#!].*$/, "");
+    if (depth === 0 && code.includes("{")) {
+      current = { title: code.replace(/\{.*$/, "").trim(), body: code, line: index + 1 };
+    } else if (current !== undefined) current.body += `\n${code}`;
+    depth += (code.match(/\{/g) ?? []).length - (code.match(/\}/g) ?? []).length;
+    if (depth === 0 && current !== undefined) {
+      blocks.push(current);
+      current = undefined;
+    }
+  }
+  return blocks;
+}
+
+function examineScript(block: Block, file: string, path: string, findings: Findings): void {
+  const { body, line, title } = block;
+  const script = /^\s*script\s+(?:"([^"]*)"|(\S.*))$/m.exec(body);
+  const command = script?.[1] ?? script?.[2] ?? "";
+  const weight = Number(/^\s*weight\s+(-?\d+)/m.exec(body)?.[1] ?? 0);
+  const [program = ""] = firstCommand(command).words;
+  const there = program.includes("/")
+    ? kindOfPath(program) === "file"
+    : findInPath(program, `${path}:${systemFolders}`) !== undefined;
+  if (program !== "" && !there) {
+    findings.fail(`${title} runs ${program}, which is not there`, {
+      cause: "a check that cannot be run fails always",
+      remedy: `install ${program}, or correct the script of ${title} in ${file}`,
+    });
+  }
+  if (weight > 0) {
+    findings.fail(`${title} has weight ${weight}: the address never moves when its check fails`, {
+      cause:
+        "a weight above 0 is added while the check succeeds, and nothing is taken away when it fails",
+      remedy: `remove the line "weight ${weight}" below line ${line} of ${file}: without one the failure counts at once`,
+    });
+  } else if (weight < 0) {
+    findings.warn(`${title} has weight ${weight}: the address moves only after 4 to 5 s`, {
+      remedy: `remove the line "weight ${weight}" below line ${line} of ${file}: without one it takes 1.5 s`,
+    });
+  }
+  if (/\b(killall|pkill|kill)\s+-0\b/.test(command)) {
+    const found = `${title} asks with kill -0, which takes a zombie and a proxy that hangs for a living one`;
+    findings.warn(found, {
+      remedy: `script "/etc/gossipd/check-haproxy.sh" as in handlers/lb/check-haproxy.sh, which asks HAProxy itself`,
+    });
+  }
+}
+
+function examineInstance({ body, title }: Block, file: string, findings: Findings): void {
+  const name = /^\s*interface\s+(\S+)/m.exec(body)?.[1];
+  const known = Object.keys(networkInterfaces());
+  if (name !== undefined && !known.includes(name)) {
+    findings.fail(`${title} uses the interface ${name}, which is not there`, {
+      remedy: `change "interface ${name}" in ${file} to one of: ${known.join(", ")}`,
+    });
+  }
+  if (!/\btrack_(script|file|process)\b/.test(body)) {
+    findings.fail(`${title} tracks nothing: the address stays when the proxy dies`, {
+      remedy: `add to it: track_script { NAME OF A vrrp_script }`,
+    });
+  }
+}
+
+function examineTrackFile({ body, title }: Block, findings: Findings): void {
+  const path = /^\s*file\s+"?([^"\s]+)/m.exec(body)?.[1];
+  if (path === undefined || kindOfPath(path) === "file") return;
+  findings.warn(`${title} reads ${path}, which is not there`, {
+    cause: "gossipd makes it when it is named as track_file of its load balancer",
+    remedy: `set "track_file": "${path}" in the load balancer's configuration`,
+  });
+}
