@@ -19,8 +19,8 @@ import {
   operand,
   pathWord,
 } from "./finding.js";
+import { examineFolder, findProxyProgram, isReadableFile } from "./programs.js";
 import { examineProxy } from "./proxy.js";
-import { examineFolder, findProxyProgram, isReadableFile } from "./proxy-place.js";
 import type { ServerDeps } from "./servers.js";
 import { examineVirtualIp } from "./shared-address.js";
 

@@ -1,14 +1,13 @@
 import { stat } from "node:fs/promises";
 import { canonicalIp } from "../base/address.js";
 import { statRows } from "../lb/haproxy/answers.js";
-import { AroundHaproxy } from "../lb/haproxy/around.js";
 import { bindAddresses } from "../lb/haproxy/binds.js";
 import { checkFile } from "../lb/haproxy/check.js";
 import { type ConfigServer, serversOf } from "../lb/haproxy/config-servers.js";
 import { ConfigText, type Section } from "../lb/haproxy/config-text.js";
 import { isHaproxy } from "../lb/haproxy/process-table.js";
 import { MasterSocket, RuntimeSocket } from "../lb/haproxy/sockets.js";
-import { readCommandLine } from "../lb/haproxy/start.js";
+import { AroundHaproxy, readCommandLine } from "../lb/haproxy/start.js";
 import { asFault } from "../system/faults.js";
 import { type Owner, ownerOf, readListeners } from "../system/listeners.js";
 import { argumentsOf, startedAt } from "../system/processes.js";

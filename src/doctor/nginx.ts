@@ -24,9 +24,11 @@ export async function inspectNginx(question: ProxyQuestion, text: string): Promi
       await checkNginx({ binary, file, staged: file, mainFile, timeout });
     },
     findPlaces: () => void findBlocks(text, pools, { file }),
-    // Its check tells why it cannot be found.
-    examineRunning: (binary) =>
-      find(binary).then(examineProcess, (thrown) => ignoreFault(thrown) ?? []),
+    examineRunning: async (binary) => {
+      // Its check tells why it cannot be found.
+      const found = await find(binary).catch(ignoreFault);
+      return found === undefined ? [] : examineProcess(found);
+    },
     groups: upstreamsOf(text).map((one) => ({ ...one, instead: "no server that is not down" })),
   };
 }

@@ -4,8 +4,7 @@ import { balancerTag, stateOf } from "../base/member-state.js";
 import { firstCommand, shellWord } from "../base/shell-words.js";
 import { readAnyText } from "../files/read-text.js";
 import type { LbConfig } from "../lb/config/config.js";
-import { readLbConfig } from "../lb/config/config-file.js";
-import { guessKind } from "../lb/config/proxy-kind.js";
+import { guessKind, readLbConfig } from "../lb/config/config-file.js";
 import { serversOf } from "../lb/haproxy/config-servers.js";
 import { ConfigText } from "../lb/haproxy/config-text.js";
 import { lbMember } from "../lb/lb-member.js";
@@ -23,9 +22,8 @@ import type { Examination, ExaminedPart } from "./examination.js";
 import { type Details, Findings, type Found, namesOf, operand, pathWord } from "./finding.js";
 import type { HandlerSetup } from "./handlers.js";
 import { Applications } from "./peers.js";
-import { type CommandPlace, firstTextOf } from "./programs.js";
+import { type CommandPlace, firstTextOf, shipped } from "./programs.js";
 import { examineProxy } from "./proxy.js";
-import { shipped } from "./proxy-place.js";
 import type { ServerDeps } from "./servers.js";
 
 /** What the proxies are examined with. The folder and the PATH are those of the agent. */

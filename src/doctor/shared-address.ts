@@ -8,8 +8,7 @@ import { programFailure, runProgram } from "../lb/run-program.js";
 import { claimTag, parseClaim } from "../lb/vip/claim.js";
 import { findInPath, kindOfPath } from "../system/paths.js";
 import { Findings, type Found } from "./finding.js";
-import { systemFolders } from "./programs.js";
-import { howToInstall, isReadableFile } from "./proxy-place.js";
+import { howToInstall, isReadableFile, systemFolders } from "./programs.js";
 
 /** What keeps the address that moves between balancers from being served. */
 export function examineVirtualIp(

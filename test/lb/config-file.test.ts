@@ -5,8 +5,7 @@ import fc from "fast-check";
 import { afterAll, describe, expect, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
 import type { LbConfig } from "../../src/lb/config/config.js";
-import { decodeLbConfig, readLbConfig } from "../../src/lb/config/config-file.js";
-import { kindOfText } from "../../src/lb/config/proxy-kind.js";
+import { decodeLbConfig, kindOfText, readLbConfig } from "../../src/lb/config/config-file.js";
 import { parseSelector } from "../../src/lb/selector.js";
 
 const folder = mkdtempSync(join(tmpdir(), "gossipd-lb-config-"));

@@ -23,7 +23,6 @@ export class FaultyDisk implements Disk {
     this.#faults = faults;
   }
 
-  readonly lstat = this.#wrap("lstat", realDisk.lstat);
   readonly mkdir = this.#wrap("mkdir", realDisk.mkdir);
   readonly readdir = this.#wrap("readdir", realDisk.readdir);
   readonly readlink = this.#wrap("readlink", realDisk.readlink);

@@ -9,13 +9,13 @@ import {
   refuseBindChanges,
   tryBinds,
 } from "../../src/lb/haproxy/binds.js";
-import { faults } from "../../src/lb/haproxy/check.js";
-import { ConfigText } from "../../src/lb/haproxy/config-text.js";
 import {
   checkDescriptors,
+  faults,
   neededDescriptors,
   readDescriptors,
-} from "../../src/lb/haproxy/running.js";
+} from "../../src/lb/haproxy/check.js";
+import { ConfigText } from "../../src/lb/haproxy/config-text.js";
 
 const file = "/etc/haproxy/haproxy.cfg";
 const withBinds = (...binds: string[]): ConfigText =>

@@ -1,6 +1,7 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { type Drains, type PlannedPool, planSlots } from "../../src/lb/haproxy/runtime-plan.js";
+import { type Drains, planSlots } from "../../src/lb/haproxy/runtime-plan.js";
+import type { PlannedPool } from "../../src/lb/haproxy/runtime-slot.js";
 import {
   identityOf,
   namedLines,

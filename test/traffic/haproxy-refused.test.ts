@@ -2,12 +2,12 @@ import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { freePort } from "../../src/kit/loopback.js";
-import { ConfigText } from "../../src/lb/haproxy/config-text.js";
 import {
   type Descriptors,
   neededDescriptors,
   readDescriptors,
-} from "../../src/lb/haproxy/running.js";
+} from "../../src/lb/haproxy/check.js";
+import { ConfigText } from "../../src/lb/haproxy/config-text.js";
 import { missingPrograms } from "../support/programs.js";
 import { configFor, desiredOf, Rig } from "./haproxy-rig.js";
 import { memberOf, print, running, webServer, withoutLoss } from "./haproxy-stage.js";

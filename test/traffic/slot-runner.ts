@@ -4,12 +4,8 @@ import { waitUntil } from "../../src/kit/waiting.js";
 import { findBlocks, replaceBlocks } from "../../src/lb/file/marker.js";
 import { observeHaproxy, type RuntimePool } from "../../src/lb/haproxy/observe.js";
 import { performSteps } from "../../src/lb/haproxy/runtime-perform.js";
-import {
-  type Drains,
-  type PlannedPool,
-  planSlots,
-  type RuntimePlan,
-} from "../../src/lb/haproxy/runtime-plan.js";
+import { type Drains, planSlots, type RuntimePlan } from "../../src/lb/haproxy/runtime-plan.js";
+import type { PlannedPool } from "../../src/lb/haproxy/runtime-slot.js";
 import {
   parseServerLines,
   renderServerLine,

@@ -1,25 +1,27 @@
-import { dirname, resolve } from "node:path";
-import { OperatorError, reasonOf } from "../../base/errors.js";
+import { readFileSync, statSync } from "node:fs";
+import { basename, dirname, resolve } from "node:path";
+import { OperatorError } from "../../base/errors.js";
 import { isObject, present } from "../../base/json-object.js";
 import { parseFirstJson } from "../../base/json-value.js";
+import { decodeAnyText } from "../../files/file-text.js";
 import { readTextFile } from "../../files/read-text.js";
+import { attempt } from "../../system/faults.js";
 import type { BalancerConfig, LbConfig, PoolConfig, ProxyConfig, ProxyKind } from "./config.js";
 import { balancerKeys, maxBalancers, type poolKeys, proxyKeys, topKeys } from "./config-keys.js";
+import { isWord, oneOf } from "./config-kinds.js";
 import {
   ConfigPlace,
   type Decoded,
   type DecodedKeys,
-  isWord,
+  type JsonObject,
   type Kind,
   keyNames,
   list,
-  oneOf,
   readShape,
   refuseUnknown,
   shown,
   wrong,
 } from "./decode.js";
-import { guessKind } from "./proxy-kind.js";
 
 /** At most so many faults are told at once. */
 const maxFaults = 50;
@@ -40,30 +42,21 @@ const section = "load_balancer";
 export function readLbConfig(path: string): LbConfig {
   const value = parse(path);
   const folder = dirname(resolve(path));
-  const inside =
-    isObject(value) && present(value, "balancers") === undefined
-      ? present(value, section)
-      : undefined;
+  const isOfAgent = isObject(value) && present(value, "balancers") === undefined;
+  const inside = isOfAgent ? present(value, section) : undefined;
   if (inside !== undefined) return decodeLbConfig(inside, `${path}: ${section}`, folder);
   return decodeLbConfig(value, path, folder);
 }
 
 function parse(path: string): unknown {
-  let text: string;
-  try {
-    text = readTextFile(path);
-  } catch (thrown) {
-    const reason = reasonOf(thrown);
-    throw new OperatorError(`The load balancer's configuration ${path} cannot be read: ${reason}`, {
-      cause: thrown,
-    });
+  const text = attempt(() => readTextFile(path));
+  if (text instanceof Error) {
+    const fault = `The load balancer's configuration ${path} cannot be read: ${text.message}`;
+    throw new OperatorError(fault, { cause: text });
   }
-  try {
-    return parseFirstJson(text);
-  } catch (thrown) {
-    if (!(thrown instanceof OperatorError)) throw thrown;
-    throw new OperatorError(`${path}: ${thrown.message}`, { cause: thrown });
-  }
+  const value = attempt(() => parseFirstJson(text));
+  if (!(value instanceof Error)) return value;
+  throw new OperatorError(`${path}: ${value.message}`, { cause: value });
 }
 
 /**
@@ -107,17 +100,11 @@ function refuseDoubles<Field extends string>(
   field: Field,
   place: ConfigPlace,
 ): void {
-  const first = new Map<string, number>();
   for (const [index, item] of items.entries()) {
-    const earlier = first.get(item[field]);
-    if (earlier === undefined) first.set(item[field], index);
-    else {
-      const key = field === "file" ? "config" : field;
-      place
-        .item(index)
-        .key(key)
-        .refuse(`${shown(item[field])} is that of ${place.item(earlier).path} as well`);
-    }
+    const first = items.findIndex((other) => other[field] === item[field]);
+    const at = place.item(index).key(field === "file" ? "config" : field);
+    if (first < index)
+      at.refuse(`${shown(item[field])} is that of ${place.item(first).path} as well`);
   }
 }
 
@@ -127,47 +114,33 @@ const balancerKind: Kind<BalancerConfig> = {
   read: (value, place) => {
     if (!isObject(value)) return place.refuse(`${shown(value)} is no object`);
     const common = readShape(balancerKeys, value, place);
-    const kind = kindOf(value, common, place);
+    const kind = kindOf(value, place);
     if (kind === wrong) {
       const all = kinds.flatMap((one) => keyNames<unknown>(proxyKeys[one]));
       refuseUnknown(value, ["kind", ...keyNames(balancerKeys), ...all], place);
       return wrong;
     }
     refuseForeign(value, kind, place);
-    const proxy = readProxy(kind, value, place);
-    return common === wrong || proxy === wrong ? wrong : balancerOf(common, proxy, place);
+    const own = readShape<object>(proxyKeys[kind], value, place);
+    if (common === wrong || own === wrong) return wrong;
+    return balancerOf(common, { ...own, kind } as ProxyConfig, place);
   },
 };
 
 /** As it is said, or by the command that reloads, or by the file. */
-function kindOf(
-  value: Readonly<Record<string, unknown>>,
-  common: Decoded<CommonKeys>,
-  place: ConfigPlace,
-): Decoded<ProxyKind> {
+function kindOf(value: JsonObject, place: ConfigPlace): Decoded<ProxyKind> {
   const given = present(value, "kind");
   if (given !== undefined) return oneOf(...kinds).read(given, place.key("kind"));
   if (present(value, "reload") !== undefined) return "command";
   const file = present(value, "config");
   if (typeof file !== "string") return wrong;
-  const guessed = guessKind(common === wrong ? resolve(place.folder, file) : common.file);
   const choice = kinds.map((kind) => `"${kind}"`).join(", ");
-  return (
-    guessed ??
-    place
-      .key("kind")
-      .refuse(
-        `is missing, and ${shown(file)} does not tell by name or content; one of ${choice} would be right`,
-      )
-  );
+  const fault = `is missing, and ${shown(file)} does not tell by name or content; one of ${choice} would be right`;
+  return guessKind(resolve(place.folder, file)) ?? place.key("kind").refuse(fault);
 }
 
 /** Keys that are none, or none of this kind. */
-function refuseForeign(
-  value: Readonly<Record<string, unknown>>,
-  kind: ProxyKind,
-  place: ConfigPlace,
-): void {
+function refuseForeign(value: JsonObject, kind: ProxyKind, place: ConfigPlace): void {
   const own = ["kind", ...keyNames(balancerKeys), ...keyNames<unknown>(proxyKeys[kind])];
   const rest: Record<string, unknown> = {};
   for (const [key, one] of Object.entries(value)) {
@@ -177,15 +150,6 @@ function refuseForeign(
       place.key(key).refuse(`is for the kind ${owners.join(" and ")}, this one is ${kind}`);
   }
   refuseUnknown(rest, own, place);
-}
-
-function readProxy(
-  kind: ProxyKind,
-  value: Readonly<Record<string, unknown>>,
-  place: ConfigPlace,
-): Decoded<ProxyConfig> {
-  const fields = readShape<object>(proxyKeys[kind], value, place);
-  return fields === wrong ? wrong : ({ ...fields, kind } as ProxyConfig);
 }
 
 function balancerOf(
@@ -206,31 +170,55 @@ function balancerOf(
     if (suppress > ceiling) at.key("suppress").refuse(`${suppress} is above ceiling, ${ceiling}`);
   }
   if (!pools.every((pool) => pool !== wrong)) return wrong;
-  refuseDoubles(pools as PoolConfig[], "name", poolsPlace);
-  return { ...common, name: common.name ?? proxy.kind, proxy, pools: pools as PoolConfig[] };
+  refuseDoubles(pools, "name", poolsPlace);
+  return { ...common, name: common.name ?? proxy.kind, proxy, pools };
 }
 
 function poolOf(pool: PoolKeys, place: ConfigPlace): Decoded<PoolConfig> {
-  const { probe } = pool;
-  const name = pool.name ?? nameOf(pool);
+  const { probe, select } = pool;
+  // The first value that members are selected by, or else the first tag.
+  const terms = select.terms.filter(({ negated }) => !negated);
+  const name = pool.name ?? terms.flatMap(({ tag, values }) => [...(values ?? [tag])]).find(isWord);
   if (name === undefined) {
-    return place
-      .key("name")
-      .refuse(
-        `is missing, and members ${shown(pool.select.text)} gives none; a word would be right`,
-      );
+    const fault = `is missing, and members ${shown(select.text)} gives none; a word would be right`;
+    return place.key("name").refuse(fault);
   }
   const path = probe?.type === "tcp" ? undefined : probe?.path;
-  return {
-    ...pool,
-    name,
-    probe: probe && { path, timeout: probe.timeout, tries: probe.tries },
-  };
+  return { ...pool, name, probe: probe && { path, timeout: probe.timeout, tries: probe.tries } };
 }
 
-/** The first value that members are selected by, or else the first tag. */
-function nameOf({ select }: PoolKeys): string | undefined {
-  const terms = select.terms.filter(({ negated }) => !negated);
-  const values = terms.flatMap(({ tag, values }) => [...(values ?? [tag])]);
-  return values.find(isWord);
+/** As for all files of proxies. */
+const mostBytes = 16 * 1024 * 1024;
+
+/** Which proxy a configuration file is for, by its content or else its name; undefined if neither tells. */
+export function guessKind(file: string): ProxyKind | undefined {
+  const kind = kindOfText(textOf(file));
+  if (kind !== undefined) return kind;
+  const name = basename(file).toLowerCase();
+  if (name.includes("haproxy")) return "haproxy";
+  return name.includes("nginx") ? "nginx" : undefined;
+}
+
+/** A line that begins a section of HAProxy, or else a block of nginx, which has a brace. */
+const headers =
+  /^[ \t]*(?:(global|defaults|(?:frontend|backend|listen)[ \t]+[^\s{;]+)[^{;\n]*$|(?:events|http|stream|server|upstream[ \t]+[^\s{;]+)\s*\{)/gm;
+
+/** By what the first marker stands in; without one, by what the text begins with. */
+export function kindOfText(text: string): ProxyKind | undefined {
+  const marker = text.search(/^[ \t]*# gossipd begin\b/m);
+  const found = [...text.slice(0, marker < 0 ? undefined : marker).matchAll(headers)];
+  const header = marker < 0 ? found[0] : found.at(-1);
+  if (header === undefined) return undefined;
+  return header[1] === undefined ? "nginx" : "haproxy";
+}
+
+/** Nothing if it cannot be read, which is told where it matters. */
+function textOf(path: string): string {
+  try {
+    const stats = statSync(path);
+    // A pipe would be waited for.
+    return stats.isFile() && stats.size <= mostBytes ? decodeAnyText(readFileSync(path)).text : "";
+  } catch {
+    return "";
+  }
 }

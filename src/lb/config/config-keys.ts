@@ -1,27 +1,25 @@
 import { minutes, seconds } from "../../base/units.js";
-import { parseNetwork } from "../vip/ipv4-network.js";
-import { orOff, orOn, selector, serverOptions, share, url, urlPath } from "./config-kinds.js";
 import {
   argv,
-  checked,
+  bounds,
   duration,
   integer,
-  type Kind,
-  list,
-  object,
+  ipv4Prefix,
   oneOf,
-  optional,
+  orOff,
+  orOn,
   path,
   program,
   real,
-  required,
-  type Shape,
-  shown,
-  standard,
+  selector,
+  serverOptions,
   text,
   toggle,
+  url,
+  urlPath,
   word,
-} from "./decode.js";
+} from "./config-kinds.js";
+import { list, object, optional, required, type Shape, standard } from "./decode.js";
 
 // Every key with its range, default and meaning. The reference in handlers/lb is made of these.
 
@@ -33,6 +31,7 @@ const maxPools = 256;
 const mostServers = 10_000;
 
 const tag = text("the name of a tag");
+const share = real("a share of the pool", 0, 1);
 
 /** Its type decides whether the path counts. */
 export const probeKeys = {
@@ -93,7 +92,7 @@ export const poolKeys = {
   onSuspect: standard(oneOf("drain", "weight", "out", "none"), "drain").describe(
     "What happens to a member that is suspected: no new requests (`drain`), a tenth of its weight, no new requests and an end of its sessions (`out`: the soonest for clients whose requests the proxy may repeat, a loss for all others if the suspicion is false), or nothing.",
   ),
-  maxSuspects: standard(share("a share of the pool"), 0.25).describe(
+  maxSuspects: standard(share, 0.25).describe(
     "The share of the pool that suspicion may take out; one server is always left.",
   ),
   probe: standard(orOff(object(probeKeys)), defaultsOf(probeKeys)).describe(
@@ -123,17 +122,8 @@ export const governorKeys = {
   ),
 };
 
-/** Two of a kind, of which the second is the upper one. */
-function bounds(kind: Kind<number>): Kind<readonly [number, number]> {
-  const pair = list(kind, 2, 2);
-  const ordered = checked(pair, 'two durations: ["1s", "30s"]', ([low = 0, high = 0]) =>
-    low <= high ? undefined : "the first is longer than the second",
-  );
-  return ordered as Kind<readonly [number, number]>;
-}
-
 export const guardKeys = {
-  keepShare: standard(share("a share of the pool"), 0.5).describe(
+  keepShare: standard(share, 0.5).describe(
     "Failures that would leave less than this share of the recent maximum are held: the servers stay. Members that leave are not held.",
   ),
   window: standard(duration(seconds(1)), minutes(10)).describe(
@@ -282,15 +272,6 @@ const commandKeys = {
 
 /** The keys that stand beside those of every balancer, by its kind. */
 export const proxyKeys = { haproxy: haproxyKeys, nginx: nginxKeys, command: commandKeys };
-
-const ipv4Prefix: Kind<string> = checked(
-  text("an IPv4 address with its prefix, such as 192.0.2.10/24"),
-  "an IPv4 address with its prefix, such as 192.0.2.10/24",
-  (value) =>
-    parseNetwork(value) === undefined
-      ? `${shown(value)} is no IPv4 address with its prefix, "192.0.2.10/24" is one`
-      : undefined,
-);
 
 export const virtualIpKeys = {
   address: required(ipv4Prefix).describe(

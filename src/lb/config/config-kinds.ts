@@ -1,9 +1,10 @@
-import { OperatorError } from "../../base/errors.js";
-import { parseSelector, type Selector } from "../selector.js";
-import { checked, type Decoded, type Kind, real, shown, text, written, wrong } from "./decode.js";
-
-/** A part of a whole. */
-export const share = (what: string): Kind<number> => real(what, 0, 1);
+import { resolve } from "node:path";
+import { formatDuration, parseDuration } from "../../base/duration.js";
+import { longestTimer, type Millis } from "../../base/units.js";
+import { attempt, unlessFault } from "../../system/faults.js";
+import { parseSelector } from "../selector.js";
+import { parseNetwork } from "../vip/ipv4-network.js";
+import { type Decoded, type Kind, list, refined, shown, written, wrong } from "./decode.js";
 
 /** What `false` turns off. */
 export function orOff<T>(kind: Kind<T>): Kind<T | undefined> {
@@ -24,41 +25,177 @@ export function orOn<T>(kind: Kind<T>): Kind<T | undefined> {
   });
 }
 
-const selectorText = text('a selector such as "role=web"');
+/** Whole numbers; `what` is one of them: `a port`. */
+export function integer(what: string, min: number, max: number): Kind<number> {
+  return real(what, min, max, Number.isInteger);
+}
 
-export const selector: Kind<Selector> = {
-  expects: selectorText.expects,
-  read: (value, place) => {
-    const read = selectorText.read(value, place);
-    if (read === wrong) return wrong;
-    try {
-      return parseSelector(read);
-    } catch (thrown) {
-      if (!(thrown instanceof OperatorError)) throw thrown;
-      return place.refuse(thrown.message);
-    }
-  },
-  write: (value) => value.text,
+/** Numbers with fractions, unless `isOne` refuses them. */
+export function real(
+  what: string,
+  min: number,
+  max: number,
+  isOne = Number.isFinite,
+): Kind<number> {
+  const expects = `${what}, ${min} to ${max}`;
+  const isRight = (value: number): boolean => isOne(value) && value >= min && value <= max;
+  return {
+    expects,
+    read: (value, place) => {
+      if (typeof value === "number" && isRight(value)) return value;
+      const isQuoted = typeof value === "string" && value !== "" && isRight(Number(value));
+      const hint = isQuoted ? "; write it without quotes" : "";
+      return place.refuse(`${shown(value)} is no ${bare(expects)}${hint}`);
+    },
+  };
+}
+
+function bare(expects: string): string {
+  return expects.replace(/^an? /, "");
+}
+
+export const toggle: Kind<boolean> = {
+  expects: "true or false",
+  read: (value, place) =>
+    typeof value === "boolean" ? value : place.refuse(`${shown(value)} is neither true nor false`),
 };
 
-/** What follows the address on a line of a server: one line without a comment. */
+/** One of a few words. */
+export function oneOf<T extends string>(...words: readonly T[]): Kind<T> {
+  const quoted = words.map((word) => `"${word}"`);
+  const expects = `${quoted.slice(0, -1).join(", ")} or ${quoted.at(-1)}`;
+  return {
+    expects,
+    read: (value, place) => {
+      const word = words.find((one) => one === value);
+      return word ?? place.refuse(`${shown(value)} is none of ${quoted.join(", ")}`);
+    },
+  };
+}
+
+/** A length of time in Go's form. */
+export function duration(min: Millis, max: Millis = longestTimer): Kind<Millis> {
+  const upTo = max === longestTimer ? "or more" : `to ${formatDuration(max)}`;
+  const range = `${formatDuration(min)} ${upTo}`;
+  return {
+    expects: `a duration, ${range}`,
+    read: (value, place) => {
+      if (typeof value === "number") {
+        return place.refuse(`${shown(value)} has no unit; "${shown(value)}s" are seconds`);
+      }
+      const millis =
+        typeof value === "string" ? unlessFault(() => parseDuration(value)) : undefined;
+      if (millis === undefined)
+        return place.refuse(`${shown(value)} is no duration, "1.5s" is one`);
+      return millis >= min && millis <= max
+        ? millis
+        : place.refuse(`${shown(value)} is out of range, ${range}`);
+    },
+    write: formatDuration,
+  };
+}
+
+/** Long enough for any path, short enough for any line. */
+const longestText = 4_096;
+
+/** One line of text without what a terminal or a configuration would act upon. */
+export function text(expects: string, { empty = false } = {}): Kind<string> {
+  return {
+    expects,
+    read: (value, place) => {
+      if (typeof value !== "string")
+        return place.refuse(`${shown(value)} is no string; ${expects} would be right`);
+      if (value === "" && !empty) return place.refuse(`is empty; ${expects} would be right`);
+      if (value.length > longestText)
+        return place.refuse(`has ${value.length} characters, more than ${longestText}`);
+      return /[\p{Cc}\p{Zl}\p{Zp}]/u.test(value)
+        ? place.refuse(`${shown(value)} has control characters or line ends in it`)
+        : value;
+    },
+  };
+}
+
+/** The texts that pass a test; `fault` follows one that does not. */
+function checked(kind: Kind<string>, isRight: (text: string) => boolean, fault: string) {
+  return refined(kind, (value, place) =>
+    isRight(value) ? value : place.refuse(`${shown(value)} ${fault}`),
+  );
+}
+
+/** A word for names that stand in configurations, file names and tags. */
+export function word(what: string): Kind<string> {
+  const expects = `${what} of letters, digits and . _ -, at most 64`;
+  return checked(text(expects), isWord, `is no ${bare(expects)}`);
+}
+
+/** It begins with a letter, digit or `_`, so that it is neither a hidden file nor an option. */
+export function isWord(text: string): boolean {
+  return /^\w[\w.-]{0,63}$/.test(text);
+}
+
+/** A path; a relative one begins at the folder of the configuration's file. */
+export function path(expects: string): Kind<string> {
+  return refined(text(expects), (name, { folder }) => resolve(folder, name));
+}
+
+/** A path, or a plain name that is looked for in the PATH. */
+export function program(expects: string): Kind<string> {
+  return refined(text(expects), (name, { folder }) =>
+    name.includes("/") ? resolve(folder, name) : name,
+  );
+}
+
+/** A program and its arguments. */
+export const argv: Kind<readonly string[]> = {
+  expects: 'a program and its arguments: ["nginx", "-t"]',
+  read: (value, place) => {
+    if (typeof value === "string") {
+      return place.refuse(
+        `${shown(value)} is no list; there is no shell, write ["program", "argument"]`,
+      );
+    }
+    const words = list(text("an argument", { empty: true }), 1, 100).read(value, place);
+    if (words === wrong) return wrong;
+    const first = program("a program").read(words[0], place.item(0));
+    return first === wrong ? wrong : [first, ...words.slice(1)];
+  },
+};
+
+/** Two durations, of which the second is the upper one. */
+export function bounds(kind: Kind<Millis>): Kind<readonly [Millis, Millis]> {
+  const pair = list(kind, 2, 2);
+  const { read } = refined(pair, ([low = 0, high = 0], place) =>
+    low <= high ? ([low, high] as const) : place.refuse("the first is longer than the second"),
+  );
+  return { ...pair, expects: 'two durations: ["1s", "30s"]', read };
+}
+
+export const selector = refined(text('a selector such as "role=web"'), (value, place) => {
+  const parsed = attempt(() => parseSelector(value));
+  return parsed instanceof Error ? place.refuse(parsed.message) : parsed;
+});
+
 export const serverOptions = checked(
   text("what follows the address on each server line", { empty: true }),
-  "what follows the address on each server line",
-  (value) =>
-    value.includes("#") ? `${shown(value)} has a # in it, which begins a comment` : undefined,
+  (value) => !value.includes("#"),
+  "has a # in it, which begins a comment",
 );
 
 /** Where the proxy itself answers, by HTTP. */
 export const url = checked(
-  text("a URL"),
-  'a URL such as "http://127.0.0.1:8081/generation"',
-  (value) => {
-    const { protocol } = URL.canParse(value) ? new URL(value) : { protocol: undefined };
-    return protocol === "http:" ? undefined : `${shown(value)} is no URL that begins with http://`;
-  },
+  { ...text("a URL"), expects: 'a URL such as "http://127.0.0.1:8081/generation"' },
+  (value) => URL.canParse(value) && new URL(value).protocol === "http:",
+  "is no URL that begins with http://",
 );
 
-export const urlPath = checked(text("a path"), 'the path of a URL, such as "/health"', (value) =>
-  /^\/[!-~]*$/.test(value) ? undefined : `${shown(value)} is no path of a URL, "/health" is one`,
+export const urlPath = checked(
+  { ...text("a path"), expects: 'the path of a URL, such as "/health"' },
+  (value) => /^\/[!-~]*$/.test(value),
+  'is no path of a URL, "/health" is one',
+);
+
+export const ipv4Prefix = checked(
+  text("an IPv4 address with its prefix, such as 192.0.2.10/24"),
+  (value) => parseNetwork(value) !== undefined,
+  'is no IPv4 address with its prefix, "192.0.2.10/24" is one',
 );

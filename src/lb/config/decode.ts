@@ -1,14 +1,12 @@
-import { resolve } from "node:path";
-import { formatDuration, parseDuration } from "../../base/duration.js";
-import { OperatorError } from "../../base/errors.js";
 import { isObject, present } from "../../base/json-object.js";
 import { suggest } from "../../base/suggest.js";
-import { longestTimer, type Millis } from "../../base/units.js";
 
 /** What a reader gives for a value that is not right; what is wrong was noted then. */
 export const wrong: unique symbol = Symbol("wrong");
 
 export type Decoded<T> = T | typeof wrong;
+
+export type JsonObject = Readonly<Record<string, unknown>>;
 
 /** Where a value stands in a configuration, and where to note what is wrong with it. */
 export class ConfigPlace {
@@ -46,13 +44,10 @@ export class ConfigPlace {
 
 /** Anything of JSON on one line of bounded length. */
 export function shown(value: unknown): string {
-  const text = typeof value === "object" && value !== null ? bracketsOf(value) : String(value);
-  const whole = typeof value === "string" ? JSON.stringify(text.slice(0, 100)) : text;
+  if (Array.isArray(value)) return "a list";
+  if (isObject(value)) return "an object";
+  const whole = typeof value === "string" ? JSON.stringify(value.slice(0, 100)) : String(value);
   return whole.length <= 60 ? whole : `${whole.slice(0, 57)}...`;
-}
-
-function bracketsOf(value: object): string {
-  return Array.isArray(value) ? "a list" : "an object";
 }
 
 /** A way to read values of one type. */
@@ -86,10 +81,7 @@ export type DecodedKeys<Keys> = {
 };
 
 /** A key whose meaning is still to be said. */
-interface NewKey<T> {
-  /** `name` as for {@link ConfigKey}. */
-  describe(meaning: string, name?: string): ConfigKey<T>;
-}
+type NewKey<T> = { describe(meaning: string, name?: string): ConfigKey<T> };
 
 function newKey<T>(rest: Omit<ConfigKey<T>, "meaning" | "name">): NewKey<T> {
   return { describe: (meaning, name) => ({ ...rest, meaning, name }) };
@@ -124,33 +116,21 @@ export function keyNames<T>(shape: Shape<T>): string[] {
 }
 
 /** Reads what `shape` describes from an object; gives heed to no other key. */
-export function readShape<T>(
-  shape: Shape<T>,
-  object: Readonly<Record<string, unknown>>,
-  place: ConfigPlace,
-): Decoded<T> {
+export function readShape<T>(shape: Shape<T>, object: JsonObject, place: ConfigPlace): Decoded<T> {
   const fields: Record<string, unknown> = {};
-  let isRight = true;
   for (const [field, key] of Object.entries<ConfigKey<unknown>>(shape)) {
     const name = keyName(field, key);
     const value = present(object, name);
-    const read =
-      value === undefined ? absent(key, place.key(name)) : key.kind.read(value, place.key(name));
-    if (read === wrong) isRight = false;
-    else fields[field] = read;
+    if (value !== undefined) fields[field] = key.kind.read(value, place.key(name));
+    else if (key.fallback !== undefined) fields[field] = key.fallback();
+    else fields[field] = place.key(name).refuse(`is missing; ${key.kind.expects} would be right`);
   }
-  return isRight ? (fields as T) : wrong;
-}
-
-function absent(key: ConfigKey<unknown>, place: ConfigPlace): unknown {
-  return key.fallback === undefined
-    ? place.refuse(`is missing; ${key.kind.expects} would be right`)
-    : key.fallback();
+  return Object.values(fields).includes(wrong) ? wrong : (fields as T);
 }
 
 /** Notes every key that is not among `known`, with the one that may have been meant. */
 export function refuseUnknown(
-  object: Readonly<Record<string, unknown>>,
+  object: JsonObject,
   known: readonly string[],
   place: ConfigPlace,
 ): Decoded<undefined> {
@@ -195,173 +175,16 @@ export function list<T>(kind: Kind<T>, min: number, max: number): Kind<readonly 
   };
 }
 
-/** What `of` reads, if `check` has nothing against it; that says what is wrong and would be right. */
-export function checked<T>(
-  of: Kind<T>,
-  expects: string,
-  check: (value: T) => string | undefined,
-): Kind<T> {
+/** What `refine` makes of the values that `kind` reads. */
+export function refined<From, To>(
+  kind: Kind<From>,
+  refine: (value: From, place: ConfigPlace) => Decoded<To>,
+): Kind<To> {
   return {
-    ...of,
-    expects,
+    expects: kind.expects,
     read: (value, place) => {
-      const read = of.read(value, place);
-      const fault = read === wrong ? undefined : check(read);
-      return fault === undefined ? read : place.refuse(fault);
+      const read = kind.read(value, place);
+      return read === wrong ? wrong : refine(read, place);
     },
   };
 }
-
-/** Whole numbers; `what` is one of them: `a port`. */
-export function integer(what: string, min: number, max: number): Kind<number> {
-  return numbers(what, min, max, Number.isInteger);
-}
-
-/** Numbers with fractions. */
-export function real(what: string, min: number, max: number): Kind<number> {
-  return numbers(what, min, max, () => true);
-}
-
-function numbers(
-  what: string,
-  min: number,
-  max: number,
-  isOne: (value: number) => boolean,
-): Kind<number> {
-  const expects = `${what}, ${min} to ${max}`;
-  const isRight = (value: number): boolean => isOne(value) && value >= min && value <= max;
-  return {
-    expects,
-    read: (value, place) => {
-      if (typeof value === "number" && isRight(value)) return value;
-      const isQuoted = typeof value === "string" && value !== "" && isRight(Number(value));
-      const hint = isQuoted ? "; write it without quotes" : "";
-      return place.refuse(`${shown(value)} is no ${bare(expects)}${hint}`);
-    },
-  };
-}
-
-function bare(expects: string): string {
-  return expects.replace(/^an? /, "");
-}
-
-export const toggle: Kind<boolean> = {
-  expects: "true or false",
-  read: (value, place) =>
-    typeof value === "boolean" ? value : place.refuse(`${shown(value)} is neither true nor false`),
-};
-
-/** One of a few words. */
-export function oneOf<T extends string>(...words: readonly T[]): Kind<T> {
-  const quoted = words.map((word) => `"${word}"`);
-  const expects = `${quoted.slice(0, -1).join(", ")} or ${quoted.at(-1)}`;
-  return {
-    expects,
-    read: (value, place) => {
-      const word = words.find((one) => one === value);
-      return word ?? place.refuse(`${shown(value)} is none of ${quoted.join(", ")}`);
-    },
-  };
-}
-
-/** A length of time in Go's form. */
-export function duration(min: Millis, max: Millis = longestTimer): Kind<Millis> {
-  const range =
-    max === longestTimer
-      ? `${formatDuration(min)} or more`
-      : `${formatDuration(min)} to ${formatDuration(max)}`;
-  const expects = `a duration, ${range}`;
-  return {
-    expects,
-    read: (value, place) => {
-      if (typeof value === "number") {
-        return place.refuse(`${shown(value)} has no unit; "${shown(value)}s" are seconds`);
-      }
-      const millis = typeof value === "string" ? parsed(value) : undefined;
-      if (millis === undefined)
-        return place.refuse(`${shown(value)} is no duration, "1.5s" is one`);
-      return millis >= min && millis <= max
-        ? millis
-        : place.refuse(`${shown(value)} is out of range, ${range}`);
-    },
-    write: formatDuration,
-  };
-}
-
-function parsed(text: string): Millis | undefined {
-  try {
-    return parseDuration(text);
-  } catch (thrown) {
-    if (thrown instanceof OperatorError) return undefined;
-    throw thrown;
-  }
-}
-
-/** Long enough for any path, short enough for any line. */
-const longestText = 4_096;
-
-/** One line of text without what a terminal or a configuration would act upon. */
-export function text(expects: string, { empty = false } = {}): Kind<string> {
-  return {
-    expects,
-    read: (value, place) => {
-      if (typeof value !== "string")
-        return place.refuse(`${shown(value)} is no string; ${expects} would be right`);
-      if (value === "" && !empty) return place.refuse(`is empty; ${expects} would be right`);
-      if (value.length > longestText)
-        return place.refuse(`has ${value.length} characters, more than ${longestText}`);
-      return /[\p{Cc}\p{Zl}\p{Zp}]/u.test(value)
-        ? place.refuse(`${shown(value)} has control characters or line ends in it`)
-        : value;
-    },
-  };
-}
-
-/** A word for names that stand in configurations, file names and tags. */
-export function word(what: string): Kind<string> {
-  const expects = `${what} of letters, digits and . _ -, at most 64`;
-  return checked(text(expects), expects, (value) =>
-    isWord(value) ? undefined : `${shown(value)} is no ${bare(expects)}`,
-  );
-}
-
-/** It begins with a letter, digit or `_`, so that it is neither a hidden file nor an option. */
-export function isWord(text: string): boolean {
-  return /^\w[\w.-]{0,63}$/.test(text);
-}
-
-/** A path; a relative one begins at the folder of the configuration's file. */
-export function path(expects: string): Kind<string> {
-  return placed(expects, () => true);
-}
-
-/** A path, or a plain name that is looked for in the PATH. */
-export function program(expects: string): Kind<string> {
-  return placed(expects, (name) => name.includes("/"));
-}
-
-function placed(expects: string, isPath: (text: string) => boolean): Kind<string> {
-  return {
-    expects,
-    read: (value, place) => {
-      const read = text(expects).read(value, place);
-      return read === wrong || !isPath(read) ? read : resolve(place.folder, read);
-    },
-  };
-}
-
-/** A program and its arguments. */
-export const argv: Kind<readonly string[]> = {
-  expects: 'a program and its arguments: ["nginx", "-t"]',
-  read: (value, place) => {
-    if (typeof value === "string") {
-      return place.refuse(
-        `${shown(value)} is no list; there is no shell, write ["program", "argument"]`,
-      );
-    }
-    const words = list(text("an argument", { empty: true }), 1, 100).read(value, place);
-    if (words === wrong) return wrong;
-    const first = program("a program").read(words[0], place.item(0));
-    return first === wrong ? wrong : [first, ...words.slice(1)];
-  },
-};

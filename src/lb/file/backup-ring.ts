@@ -29,9 +29,9 @@ export class BackupRing {
       await disk.rm(join(folder, entry), { force: true });
     }
     const names = entries.filter((entry) => /^\d{6,}-(good|found)$/.test(entry));
-    const ring = new BackupRing(folder, capacity, disk, names.sort(byNumber));
-    const good = ring.#names.findLast(isGood);
-    if (good !== undefined) ring.#good = await readBytes(disk, join(folder, good));
+    names.sort((one, other) => Number.parseInt(one, 10) - Number.parseInt(other, 10));
+    const ring = new BackupRing(folder, capacity, disk, names);
+    ring.#good = await ring.#readOne(names.findLast(isGood));
     return ring;
   }
 
@@ -68,27 +68,17 @@ export class BackupRing {
     const name = `${String(number).padStart(6, "0")}-${kind}`;
     await replaceOwn(this.#disk, join(this.#folder, name), bytes);
     this.#names = [...this.#names, name];
-    await this.#prune();
+    const refuge = this.#names.findLast(isGood) ?? this.#names[0];
+    const old = this.#names.slice(0, -this.#capacity).filter((one) => one !== refuge);
+    for (const one of old) await this.#disk.rm(join(this.#folder, one), { force: true });
+    this.#names = this.#names.filter((one) => !old.includes(one));
   }
 
   async #readOne(name: string | undefined): Promise<Buffer | undefined> {
     return name === undefined ? undefined : readBytes(this.#disk, join(this.#folder, name));
   }
-
-  async #prune(): Promise<void> {
-    const refuge = this.#names.findLast(isGood) ?? this.#names[0];
-    const stay = new Set([refuge, ...this.#names.slice(-this.#capacity)]);
-    for (const name of this.#names.filter((one) => !stay.has(one))) {
-      await this.#disk.rm(join(this.#folder, name), { force: true });
-    }
-    this.#names = this.#names.filter((name) => stay.has(name));
-  }
 }
 
 function isGood(name: string): boolean {
   return name.endsWith("-good");
-}
-
-function byNumber(one: string, other: string): number {
-  return Number.parseInt(one, 10) - Number.parseInt(other, 10);
 }

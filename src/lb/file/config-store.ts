@@ -1,6 +1,6 @@
+import type { FileHandle } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import { assert, OperatorError } from "../../base/errors.js";
-import type { Bytes } from "../../base/units.js";
 import { decodeAnyText, type Encoding, encodeText } from "../../files/file-text.js";
 import { isOnlyInPlace, writesInPlace } from "../../files/in-place.js";
 import { BackupRing } from "./backup-ring.js";
@@ -9,6 +9,7 @@ import {
   codeOf,
   type Disk,
   diskError,
+  ignoreMissing,
   readBytes,
   realDisk,
   replaceOwn,
@@ -47,15 +48,15 @@ interface Staged {
 export class ConfigStore {
   readonly #file: string;
   readonly #folder: string;
+  readonly #stagedAway: string;
+  readonly #journal: string;
   readonly #disk: Disk;
   readonly #ring: BackupRing;
   #staged: Staged | undefined;
   /** What the file held when it was read last: what the staged text was made from. */
   #read: Buffer | undefined;
   /** What was read last, which is not read again before it changes. */
-  #known:
-    | { readonly stamp: string | undefined; readonly bytes: Buffer; readonly text: string }
-    | undefined;
+  #known: Readonly<{ stamp: string | undefined; bytes: Buffer; text: string }> | undefined;
   /** What we wrote last: only what others wrote has to be kept. */
   #written: Buffer | undefined;
   /** Also of what is written. */
@@ -65,6 +66,8 @@ export class ConfigStore {
   private constructor(options: StoreOptions, disk: Disk, ring: BackupRing) {
     this.#file = options.file;
     this.#folder = options.folder;
+    this.#stagedAway = join(options.folder, basename(options.file));
+    this.#journal = join(options.folder, "rewrite");
     this.#disk = disk;
     this.#ring = ring;
   }
@@ -95,7 +98,7 @@ export class ConfigStore {
     try {
       await this.#completeRewrite();
       const target = await this.#target();
-      const stamp = stampOf(await statOf(this.#disk, target));
+      const stamp = stampOf(await this.#disk.stat(target).catch(ignoreMissing));
       if (stamp !== undefined && stamp === this.#known?.stamp && this.#read === this.#known.bytes) {
         return this.#known.text;
       }
@@ -118,7 +121,7 @@ export class ConfigStore {
     const bytes = encodeText({ text, encoding: this.#encoding });
     try {
       const target = await this.#target();
-      const owner = await statOf(this.#disk, target);
+      const owner = await this.#disk.stat(target).catch(ignoreMissing);
       const mode = owner === undefined ? 0o600 : owner.mode & 0o777;
       const path = stagedBeside(target);
       try {
@@ -127,7 +130,7 @@ export class ConfigStore {
       } catch (error) {
         await this.#disk.rm(path, { force: true }).catch(() => {});
         if (!folderIsNotOurs.has(codeOf(error) ?? "") || owner === undefined) throw error;
-        const away = this.#stagedAway();
+        const away = this.#stagedAway;
         await writeNew(this.#disk, away, bytes, 0o600, undefined);
         this.#staged = { path: away, bytes, inPlace: true };
       }
@@ -222,18 +225,10 @@ export class ConfigStore {
     return behindLinks(this.#disk, this.#file);
   }
 
-  #stagedAway(): string {
-    return join(this.#folder, basename(this.#file));
-  }
-
-  #journal(): string {
-    return join(this.#folder, "rewrite");
-  }
-
   async #removeLeftovers(): Promise<void> {
     const target = await this.#target().catch(() => this.#file);
-    const journal = temporaryOf(this.#journal());
-    for (const path of [stagedBeside(target), this.#stagedAway(), journal]) {
+    const journal = temporaryOf(this.#journal);
+    for (const path of [stagedBeside(target), this.#stagedAway, journal]) {
       // In a folder that is read-only there are none.
       await this.#disk.rm(path, { force: true }).catch(() => {});
     }
@@ -250,7 +245,7 @@ export class ConfigStore {
         if (!isOnlyInPlace(codeOf(error)) || before === undefined) throw error;
       }
     }
-    await replaceOwn(this.#disk, this.#journal(), staged.bytes);
+    await replaceOwn(this.#disk, this.#journal, staged.bytes);
     await this.#rewrite(target, staged.bytes, before);
     this.#written = staged.bytes;
     await this.#endRewrite();
@@ -277,13 +272,13 @@ export class ConfigStore {
   }
 
   async #endRewrite(): Promise<void> {
-    await this.#disk.rm(this.#journal(), { force: true });
+    await this.#disk.rm(this.#journal, { force: true });
     await syncFolder(this.#disk, this.#folder);
   }
 
   /** Does again what a crash, or a disk that failed, may have left half done. */
   async #completeRewrite(): Promise<void> {
-    const intended = await readBytes(this.#disk, this.#journal());
+    const intended = await readBytes(this.#disk, this.#journal);
     if (intended === undefined) return;
     const target = await this.#target();
     const found = await readBytes(this.#disk, target);
@@ -292,11 +287,7 @@ export class ConfigStore {
       const torn = join(this.#folder, "torn");
       await replaceOwn(this.#disk, torn, found);
       const file = await this.#disk.open(target, "r+");
-      try {
-        await overwrite(file, intended, found.length);
-      } finally {
-        await file.close();
-      }
+      await overwrite(file, intended, found.length).finally(() => file.close());
       this.#recovered = `${this.#file} was half written; it was completed, and what was found is kept in ${torn}`;
     }
     await this.#endRewrite();
@@ -310,40 +301,17 @@ function stagedBeside(target: string): string {
 /** A new file cannot be made there, but the one that is there may be ours to write. */
 const folderIsNotOurs: ReadonlySet<string> = new Set(["EACCES", "EPERM", "EROFS"]);
 
-async function overwrite(
-  file: Awaited<ReturnType<Disk["open"]>>,
-  bytes: Buffer,
-  oldLength: number,
-): Promise<void> {
-  for (const one of writesInPlace(bytes, oldLength)) {
-    await writeAt(file, one.bytes, one.position);
+async function overwrite(file: FileHandle, content: Buffer, oldLength: number): Promise<void> {
+  for (const { bytes, position } of writesInPlace(content, oldLength)) {
+    for (let done = 0; done < bytes.length; ) {
+      done += (await file.write(bytes, done, bytes.length - done, position + done)).bytesWritten;
+    }
     await file.sync();
   }
-  await file.truncate(bytes.length);
+  await file.truncate(content.length);
   await file.sync();
-}
-
-async function writeAt(
-  file: Awaited<ReturnType<Disk["open"]>>,
-  bytes: Bytes,
-  position: number,
-): Promise<void> {
-  let written = 0;
-  while (written < bytes.length) {
-    const left = bytes.length - written;
-    written += (await file.write(bytes, written, left, position + written)).bytesWritten;
-  }
 }
 
 function same(one: Buffer | undefined, other: Buffer | undefined): boolean {
   return one === undefined || other === undefined ? one === other : one.equals(other);
-}
-
-async function statOf(disk: Disk, path: string) {
-  try {
-    return await disk.stat(path);
-  } catch (error) {
-    if (codeOf(error) === "ENOENT") return undefined;
-    throw error;
-  }
 }

@@ -1,15 +1,5 @@
 import type { Stats } from "node:fs";
-import {
-  lstat,
-  mkdir,
-  open,
-  readdir,
-  readlink,
-  realpath,
-  rename,
-  rm,
-  stat,
-} from "node:fs/promises";
+import { mkdir, open, readdir, readlink, realpath, rename, rm, stat } from "node:fs/promises";
 import { basename, dirname, resolve } from "node:path";
 import { OperatorError } from "../../base/errors.js";
 import { systemFault } from "../../base/system-texts.js";
@@ -20,7 +10,7 @@ import { systemFault } from "../../base/system-texts.js";
  */
 export type Disk = typeof realDisk;
 
-export const realDisk = { lstat, mkdir, open, readdir, readlink, realpath, rename, rm, stat };
+export const realDisk = { mkdir, open, readdir, readlink, realpath, rename, rm, stat };
 
 /** No file that is read here is larger, however it came there. */
 const maxFileBytes = 16 * 1024 * 1024;
@@ -30,6 +20,15 @@ export function codeOf(thrown: unknown): string | undefined {
   const code = thrown instanceof Error ? (thrown as NodeJS.ErrnoException).code : undefined;
   return typeof code === "string" ? code : undefined;
 }
+
+/** For `catch`: lets one error of the system pass as undefined, and throws all others again. */
+export function ignoreCode(code: string): (thrown: unknown) => undefined {
+  return (thrown) => {
+    if (codeOf(thrown) !== code) throw thrown;
+  };
+}
+
+export const ignoreMissing = ignoreCode("ENOENT");
 
 /** An error of the disk in the operator's words: `cannot write FILE: no space left on device`. */
 export function diskError(what: string, thrown: unknown, more = ""): OperatorError {
@@ -41,21 +40,13 @@ export function diskError(what: string, thrown: unknown, more = ""): OperatorErr
 
 /** What a file holds, undefined if there is none. Throws for what is no ordinary file. */
 export async function readBytes(disk: Disk, path: string): Promise<Buffer | undefined> {
-  try {
-    // A pipe would be waited for.
-    const stats = await disk.stat(path);
-    if (!stats.isFile()) throw new OperatorError(`${path} is not an ordinary file`);
-    if (stats.size > maxFileBytes) throw new OperatorError(`${path} is larger than 16 MiB`);
-    const file = await disk.open(path, "r");
-    try {
-      return await file.readFile();
-    } finally {
-      await file.close();
-    }
-  } catch (error) {
-    if (codeOf(error) === "ENOENT") return undefined;
-    throw error;
-  }
+  const stats = await disk.stat(path).catch(ignoreMissing);
+  if (stats === undefined) return undefined;
+  // A pipe would be waited for.
+  if (!stats.isFile()) throw new OperatorError(`${path} is not an ordinary file`);
+  if (stats.size > maxFileBytes) throw new OperatorError(`${path} is larger than 16 MiB`);
+  const file = await disk.open(path, "r").catch(ignoreMissing);
+  return file?.readFile().finally(() => file.close());
 }
 
 /** Times of files go in steps of some milliseconds. */
@@ -70,13 +61,10 @@ export function stampOf(stats: Stats | undefined): string | undefined {
 
 /** The file behind a link, so that the link stays, even if that file is not there. */
 export async function behindLinks(disk: Disk, path: string): Promise<string> {
-  try {
-    return await disk.realpath(path);
-  } catch (error) {
-    if (codeOf(error) !== "ENOENT") throw error;
-    const link = await disk.readlink(path).catch(() => undefined);
-    return link === undefined ? resolve(path) : resolve(dirname(path), link);
-  }
+  const real = await disk.realpath(path).catch(ignoreMissing);
+  if (real !== undefined) return real;
+  const link = await disk.readlink(path).catch(() => undefined);
+  return link === undefined ? resolve(path) : resolve(dirname(path), link);
 }
 
 /**
@@ -97,13 +85,10 @@ export async function writeNew(
     await file.writeFile(bytes);
     const own = await file.stat();
     if (owner !== undefined && (owner.uid !== own.uid || owner.gid !== own.gid)) {
-      owned = await file.chown(owner.uid, owner.gid).then(
-        () => true,
-        (error) => {
-          if (codeOf(error) !== "EPERM") throw error;
-          return false;
-        },
-      );
+      await file.chown(owner.uid, owner.gid).catch((error) => {
+        if (codeOf(error) !== "EPERM") throw error;
+        owned = false;
+      });
     }
     await file.chmod(mode);
     await file.sync();
@@ -135,11 +120,7 @@ export function temporaryOf(path: string): string {
 export async function syncFolder(disk: Disk, path: string): Promise<void> {
   try {
     const folder = await disk.open(path, "r");
-    try {
-      await folder.sync();
-    } finally {
-      await folder.close();
-    }
+    await folder.sync().finally(() => folder.close());
   } catch (error) {
     if (codeOf(error) === undefined) throw error;
   }

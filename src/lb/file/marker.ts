@@ -84,14 +84,11 @@ export function withBlocksOf(
 }
 
 interface Marker {
-  readonly kind: "begin" | "end";
+  readonly isBegin: boolean;
   /** Empty if it has none. */
   readonly name: string;
   readonly indent: string;
-}
-
-/** A marker with its place: the number of its line, from 1, and where that and the next begin. */
-interface MarkerLine extends Marker {
+  /** The number of its line, from 1, and where in the text that line and the next begin. */
   readonly line: number;
   readonly start: number;
   readonly next: number;
@@ -99,22 +96,18 @@ interface MarkerLine extends Marker {
 
 interface Located {
   readonly name: string;
-  readonly begin: MarkerLine;
-  readonly end: MarkerLine;
+  readonly begin: Marker;
+  readonly end: Marker;
 }
 
-function markerOf(text: string): Marker | undefined {
-  const [, indent = "", kind, name = ""] =
-    /^([ \t]*)# gossipd (begin|end)(?:[ \t]+(\S+))?[ \t]*$/.exec(text) ?? [];
-  return kind === "begin" || kind === "end" ? { kind, name, indent } : undefined;
-}
+const markerLine = /^([ \t]*)# gossipd (begin|end)(?:[ \t]+(\S+))?[ \t]*$/;
 
 function withoutReturn(line: string): string {
   return line.endsWith("\r") ? line.slice(0, -1) : line;
 }
 
 /** Looks at the lines alone that may be markers: a file has megabytes of others. */
-function* markersIn(text: string): Generator<MarkerLine> {
+function* markersIn(text: string): Generator<Marker> {
   let number = 1;
   let counted = 0;
   for (let next = 0; ; ) {
@@ -124,56 +117,42 @@ function* markersIn(text: string): Generator<MarkerLine> {
     const stop = text.indexOf("\n", at);
     next = stop < 0 ? text.length : stop + 1;
     const line = text.slice(start, stop < 0 ? next : stop);
-    const marker = markerOf(stop < 0 ? line : withoutReturn(line));
-    if (marker === undefined) continue;
+    const found = markerLine.exec(stop < 0 ? line : withoutReturn(line));
+    if (found === null) continue;
+    const [, indent = "", kind, name = ""] = found;
     for (; counted < start; number += 1) counted = text.indexOf("\n", counted) + 1;
-    yield { ...marker, line: number, start, next };
+    yield { isBegin: kind === "begin", name, indent, line: number, start, next };
   }
 }
 
-function locate(
-  text: string,
-  pools: readonly string[],
-  { file = "the file", optional = [] }: MarkerOptions,
-): readonly Located[] {
+/** All blocks of a text, by their names. */
+function pairsIn(text: string, file: string): ReadonlyMap<string, Located> {
   const found = new Map<string, Located>();
-  let open: MarkerLine | undefined;
+  let open: Marker | undefined;
   for (const marker of markersIn(text)) {
-    const fail = (words: string): never => {
-      throw new OperatorError(`${file}, line ${marker.line}: ${words}`);
-    };
-    const [begin, end] = textsOf(marker.name);
-    if (marker.kind === "begin") {
-      if (open !== undefined) {
-        const [, missing] = textsOf(open.name);
-        fail(
-          `${begin} stands inside the block that began on line ${open.line}: ${missing} must come before it`,
-        );
-      }
-      const before = found.get(marker.name);
-      if (before !== undefined) {
-        fail(
-          `a second ${begin}, the first is on line ${before.begin.line}: remove one of the blocks`,
-        );
-      }
-      open = marker;
-    } else {
-      if (open === undefined) fail(`${end} without ${begin} before it`);
-      else if (open.name !== marker.name) {
-        fail(
-          `${end} does not end the block that began on line ${open.line} with ${textsOf(open.name)[0]}`,
-        );
-      } else {
-        found.set(marker.name, { name: marker.name, begin: open, end: marker });
-        open = undefined;
-      }
-    }
+    const { name, line } = marker;
+    const fault = faultOf(marker, open, found.get(name));
+    if (fault !== undefined) throw new OperatorError(`${file}, line ${line}: ${fault}`);
+    if (open !== undefined) found.set(name, { name, begin: open, end: marker });
+    open = marker.isBegin ? marker : undefined;
   }
-  if (open !== undefined) {
-    const [begin, end] = textsOf(open.name);
-    throw new OperatorError(`${file}, line ${open.line}: ${begin} without ${end} after it`);
+  if (open === undefined) return found;
+  const [begin, end] = textsOf(open.name);
+  throw new OperatorError(`${file}, line ${open.line}: ${begin} without ${end} after it`);
+}
+
+/** Why a marker is out of place. `open` began the block around it, `earlier` has the same name. */
+function faultOf({ isBegin, name }: Marker, open?: Marker, earlier?: Located): string | undefined {
+  const [begin, end] = textsOf(name);
+  if (open === undefined) {
+    if (!isBegin) return `${end} without ${begin} before it`;
+    if (earlier === undefined) return undefined;
+    return `a second ${begin}, the first is on line ${earlier.begin.line}: remove one of the blocks`;
   }
-  return pick(found, pools, optional, file);
+  const [itsBegin, itsEnd] = textsOf(open.name);
+  const block = `the block that began on line ${open.line}`;
+  if (isBegin) return `${begin} stands inside ${block}: ${itsEnd} must come before it`;
+  return open.name === name ? undefined : `${end} does not end ${block} with ${itsBegin}`;
 }
 
 function textsOf(name: string): readonly [begin: string, end: string] {
@@ -182,12 +161,9 @@ function textsOf(name: string): readonly [begin: string, end: string] {
 }
 
 /** Those of the blocks that are asked for, in the order of the file. */
-function pick(
-  found: ReadonlyMap<string, Located>,
-  pools: readonly string[],
-  optional: readonly string[],
-  file: string,
-): readonly Located[] {
+function locate(text: string, pools: readonly string[], options: MarkerOptions): Located[] {
+  const { file = "the file", optional = [] } = options;
+  const found = pairsIn(text, file);
   const picked: Located[] = [];
   const missing: string[] = [];
   for (const name of pools) {
@@ -217,7 +193,7 @@ function pick(
 
 /** What is written must be found again, or the next change would hit foreign lines. */
 function refuseMarker(name: string, line: string): void {
-  if (!/[\r\n]/.test(line) && markerOf(line) === undefined) return;
+  if (!/[\r\n]/.test(line) && !markerLine.test(line)) return;
   throw new OperatorError(
     `the lines for ${name} must each be one line and no marker: ${JSON.stringify(line.slice(0, 100))}`,
   );

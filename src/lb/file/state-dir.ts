@@ -1,10 +1,11 @@
 import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import { reasonOf } from "../../base/errors.js";
+import { isObject } from "../../base/json-object.js";
 import type { Log } from "../../base/log.js";
 import type { Notes } from "../proxy.js";
 import { hashOf } from "../text-hash.js";
-import { DirLock } from "./dir-lock.js";
+import { lockFolder } from "./dir-lock.js";
 import { diskError, readBytes, realDisk, replaceOwn } from "./disk.js";
 
 /** What is kept in another form is as good as lost: it is made anew. */
@@ -17,14 +18,14 @@ const format = 1;
 export class StateDir {
   readonly path: string;
   /** undefined: only to read. */
-  readonly #lock: DirLock | undefined;
+  readonly #unlock: (() => Promise<void>) | undefined;
   readonly #log: Log;
-  /** At most one per balancer. */
-  readonly #notes: KeptNotes[] = [];
+  /** The notes that are being written; at most one write per balancer. */
+  readonly #writing = new Map<Notes, Promise<void>>();
 
-  private constructor(path: string, lock: DirLock | undefined, log: Log) {
+  private constructor(path: string, log: Log, unlock?: () => Promise<void>) {
     this.path = path;
-    this.#lock = lock;
+    this.#unlock = unlock;
     this.#log = log;
   }
 
@@ -32,7 +33,7 @@ export class StateDir {
   static async open(path: string, log: Log): Promise<StateDir> {
     try {
       await mkdir(path, { recursive: true, mode: 0o700 });
-      return new StateDir(path, await DirLock.take(path), log);
+      return new StateDir(path, log, await lockFolder(path));
     } catch (error) {
       const what = `cannot use the folder ${path} (state_dir)`;
       throw diskError(what, error, "; name another one in the configuration");
@@ -41,17 +42,14 @@ export class StateDir {
 
   /** Reads what is there beside the process that has the folder, and keeps nothing. */
   static look(path: string, log: Log): StateDir {
-    return new StateDir(path, undefined, log);
+    return new StateDir(path, log);
   }
 
   /**
    * What is kept of a balancer: notes, and a folder for earlier contents of its file, see ConfigStore. Another file
    * under the same name is another balancer: what was written and served in one says nothing of the other.
    */
-  async balancer(
-    name: string,
-    file: string,
-  ): Promise<{ readonly notes: Notes; readonly folder: string }> {
+  async balancer(name: string, file: string): Promise<{ notes: Notes; folder: string }> {
     // Names of balancers are the operator's, not the network's.
     const kept = async (key: string) => ({
       notes: await this.notes(`notes-${encodeURIComponent(key)}`),
@@ -81,11 +79,8 @@ export class StateDir {
     try {
       const bytes = await readBytes(realDisk, path);
       if (bytes === undefined) return undefined;
-      const kept = JSON.parse(bytes.toString("utf8")) as {
-        format?: unknown;
-        value?: unknown;
-      } | null;
-      if (kept?.format === format) return kept.value;
+      const kept: unknown = JSON.parse(bytes.toString("utf8"));
+      if (isObject(kept) && kept.format === format) return kept.value;
       this.#log.warn({ path }, "kept in another form, made anew");
     } catch (error) {
       this.#log.warn({ path, error: reasonOf(error) }, "cannot be read, made anew");
@@ -98,62 +93,35 @@ export class StateDir {
     await this.write(`${name}.json`, `${JSON.stringify({ format, value })}\n`);
   }
 
-  /** The notes of one balancer's proxy, kept under this name. */
+  /** The notes of one balancer's proxy, written behind: one write at a time, and one more if there is news. */
   async notes(name: string): Promise<Notes> {
     const kept = await this.recall(name);
-    const entries = typeof kept === "object" && kept !== null ? Object.entries(kept) : [];
-    const notes = new KeptNotes(new Map(entries), async (value) => {
-      if (this.#lock === undefined) return;
-      try {
-        await this.remember(name, value);
-      } catch (error) {
-        this.#log.warn({ error: reasonOf(error) }, "notes are not kept");
+    const values = new Map(typeof kept === "object" && kept !== null ? Object.entries(kept) : []);
+    let hasNews = false;
+    const writeNews = async (): Promise<void> => {
+      while (hasNews) {
+        hasNews = false;
+        await this.remember(name, Object.fromEntries(values)).catch((error: unknown) => {
+          this.#log.warn({ error: reasonOf(error) }, "notes are not kept");
+        });
       }
-    });
-    this.#notes.push(notes);
+      this.#writing.delete(notes);
+    };
+    const notes: Notes = {
+      read: (key) => values.get(key),
+      write: (key, value) => {
+        if (JSON.stringify(values.get(key)) === JSON.stringify(value)) return;
+        values.set(key, value);
+        hasNews = true;
+        if (this.#unlock && !this.#writing.has(notes)) this.#writing.set(notes, writeNews());
+      },
+    };
     return notes;
   }
 
   /** Waits until all is written, and gives the folder free. */
   async close(): Promise<void> {
-    for (const notes of this.#notes) await notes.written();
-    await this.#lock?.release();
-  }
-}
-
-/** Notes in memory, written behind: at most one write at a time, and one more if there is news. */
-class KeptNotes implements Notes {
-  /** As many as the proxy has keys for: a handful. */
-  readonly #values: Map<string, unknown>;
-  readonly #keep: (value: unknown) => Promise<void>;
-  #writing: Promise<void> | undefined;
-  #news = false;
-
-  constructor(values: Map<string, unknown>, keep: (value: unknown) => Promise<void>) {
-    this.#values = values;
-    this.#keep = keep;
-  }
-
-  read(key: string): unknown {
-    return this.#values.get(key);
-  }
-
-  write(key: string, value: unknown): void {
-    if (JSON.stringify(this.#values.get(key)) === JSON.stringify(value)) return;
-    this.#values.set(key, value);
-    this.#news = true;
-    this.#writing ??= this.#writeNews();
-  }
-
-  async written(): Promise<void> {
-    await this.#writing;
-  }
-
-  async #writeNews(): Promise<void> {
-    while (this.#news) {
-      this.#news = false;
-      await this.#keep(Object.fromEntries(this.#values));
-    }
-    this.#writing = undefined;
+    for (const writing of this.#writing.values()) await writing;
+    await this.#unlock?.();
   }
 }

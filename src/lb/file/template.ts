@@ -4,6 +4,7 @@ import { basename, dirname, resolve, sep } from "node:path";
 import type { Liquid, LiquidError, TagToken } from "liquidjs";
 import { formatHostPort } from "../../base/address.js";
 import { InvariantError, OperatorError, reasonOf } from "../../base/errors.js";
+import { isObject } from "../../base/json-object.js";
 import { lateModule } from "../../base/late-module.js";
 import { decodeAnyText } from "../../files/file-text.js";
 import type { Desired, Pool, Server } from "../model.js";
@@ -110,10 +111,7 @@ async function makeEngine(
     return address.includes(":") ? `[${address}]` : address;
   });
   engine.registerFilter("host_port", (server: unknown) => {
-    const { addr, port } = (typeof server === "object" && server !== null ? server : {}) as {
-      addr?: unknown;
-      port?: unknown;
-    };
+    const { addr, port } = isObject(server) ? server : {};
     if (typeof addr === "string" && typeof port === "number") return formatHostPort(addr, port);
     throw new Error("host_port stands behind a server: {{ s | host_port }}");
   });
@@ -200,16 +198,10 @@ function poolModel({ name, servers }: Pool) {
   };
 }
 
-function serverModel({ node, ip, port, weight, admission, tags }: Server) {
-  return {
-    name: node,
-    node,
-    addr: ip,
-    port,
-    weight,
-    state: admission === "out" ? "maint" : admission,
-    tags: Object.fromEntries(templateTags(tags)),
-  };
+function serverModel({ node, ip: addr, port, weight, admission, tags: all }: Server) {
+  const state = admission === "out" ? "maint" : admission;
+  const tags = Object.fromEntries(templateTags(all));
+  return { name: node, node, addr, port, weight, state, tags };
 }
 
 /** Which member lacks the tag that a template wants, and what to do about it: one member stops all others. */
@@ -267,20 +259,17 @@ function serverFault(code: string): string | undefined {
   const isNginx = code.endsWith(";");
   const words = code.replace(/;$/, "").trim().split(/\s+/).slice(1);
   const address = isNginx ? words[0] : words[1];
-  if (address === undefined || address === "") return "a server without an address";
-  return addressFault(address);
+  return addressFault(address ?? "");
 }
 
-/** Addresses of members are literal; what an operator wrote himself may also be a name, a path or a variable. */
+/** Addresses of members are literal; the operator may also write a name, a path or a variable. */
 function addressFault(address: string): string | undefined {
   const bare = address.replace(/^(ipv[46]|tcp[46]?|udp[46]?|stream\+\w+)@/, "");
   if (/^(unix:|unix@|uxst@|abns@|fd@|sockpair@|\/|\$|"\$)/.test(bare)) return undefined;
   const { host, port } = split(bare);
   if (host === "") return "a server without an address";
-  if (port !== undefined && !/^[+-]?\d{1,5}$/.test(port)) return "a port that is none";
-  if (port !== undefined && /^\d/.test(port) && readPort(port).fault !== undefined) {
-    return "a port that is none";
-  }
+  const isPort = port === undefined || /^[+-]\d{1,5}$/.test(port) || !readPort(port).fault;
+  if (!isPort) return "a port that is none";
   const literal = host.includes(":") || /^[\d.]+$/.test(host);
   if (literal && readIp(host).fault !== undefined) return "an address that is none";
   return /^[\w.:-]+$/.test(host) ? undefined : "an address that is none";

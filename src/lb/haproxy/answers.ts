@@ -1,3 +1,4 @@
+import { canonicalIp } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
 
 /** A field of the answer to `show info`. */
@@ -16,6 +17,26 @@ export function processOf(info: string): string {
   }
   // Without a start, as before 2.5, the number has to do.
   return `${pid}@${fieldOf(info, "Start_time_sec") ?? ""}`;
+}
+
+/**
+ * The bits of `srv_admin_state` that keep a server from all requests: maintenance set by a command (1),
+ * inherited from a tracked server (2), and by lack of an address (32). 4 only says that the file has
+ * `disabled`, and stays when the server is made ready. 64 (no name known) comes with 32.
+ */
+export const maintenanceBits = 0x01 | 0x02 | 0x20;
+
+/** Drain set by a command (8), or inherited (16). */
+export const drainBits = 0x08 | 0x10;
+
+/** Where the servers in an answer to `show servers state` are; `name` is `BACKEND/NAME`. */
+export function addressesIn(answer: string) {
+  return stateRows(answer, ["be_name", "srv_name", "srv_addr", "srv_port"]).map((row) => ({
+    backend: row.be_name,
+    name: `${row.be_name}/${row.srv_name}`,
+    ip: canonicalIp(row.srv_addr) ?? "",
+    port: Number(row.srv_port),
+  }));
 }
 
 /** `show servers state`: a version, the columns' names after `#`, then words between spaces. Throws OperatorError. */

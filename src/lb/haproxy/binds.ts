@@ -1,6 +1,6 @@
-import { createServer } from "node:net";
 import { canonicalIp, formatHostPort } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
+import { tryListening } from "../../system/listeners.js";
 import type { ConfigText, Directive } from "./config-text.js";
 
 /** One TCP address of a `bind` line. */
@@ -29,25 +29,15 @@ export function bindAddresses({ words, line }: Directive): readonly ListenAddres
     const isIpv6 = /^(ipv6|tcp6)@/.test(written);
     const text = written.replace(/^(ipv4|ipv6|tcp|tcp4|tcp6)@/, "");
     const end = text.lastIndexOf(":");
-    const [first = Number.NaN, last = first] = text
-      .slice(end + 1)
-      .split("-")
-      .map(Number);
+    const range = text.slice(end + 1);
+    const [first = Number.NaN, last = first] = range.split("-").map(Number);
     if (end < 0 || !(first >= 1 && last >= first && last <= 65_535)) return [];
-    const host = hostOf(text.slice(0, end), isIpv6);
-    const count = Math.min(last - first + 1, mostOfRange);
-    return Array.from({ length: count }, (_, index) => ({
-      host,
-      port: first + index,
-      line,
-      ipv6Only,
-    }));
+    const named = text.slice(0, end);
+    const all = isIpv6 ? "::" : "0.0.0.0";
+    const host = named === "" || named === "*" ? all : (canonicalIp(named) ?? named);
+    const length = Math.min(last - first + 1, mostOfRange);
+    return Array.from({ length }, (_, index) => ({ host, port: first + index, line, ipv6Only }));
   });
-}
-
-function hostOf(text: string, isIpv6: boolean): string {
-  if (text === "" || text === "*") return isIpv6 ? "::" : "0.0.0.0";
-  return canonicalIp(text) ?? text;
 }
 
 /** The line without its number: two of one form listen in the same way. */
@@ -76,7 +66,7 @@ export function notAmong(
 
 /**
  * The lines by which HAProxy listens: those of `live`, which was loaded last as far as is known, and those of `next`
- * that its owner had it load since. That tell the ports at which it is seen to listen; undefined: it is not seen.
+ * that its owner had it load since. The ports at which it `listens` tell that; undefined: it is not seen.
  */
 export function bindsInForce(
   live: readonly Directive[],
@@ -135,7 +125,7 @@ export async function tryBinds(
   const held = own.flatMap(bindAddresses);
   for (const address of lines.flatMap(bindAddresses)) {
     if (held.some((other) => overlaps(address, other))) continue;
-    const code = await faultOf(address);
+    const code = await tryListening(address);
     const what = faultTexts[code ?? ""];
     if (what === undefined) continue;
     throw new OperatorError(
@@ -162,14 +152,4 @@ function overlaps(one: ListenAddress, other: ListenAddress): boolean {
   return (
     one.port === other.port && (one.host === other.host || isAny(one.host) || isAny(other.host))
   );
-}
-
-function faultOf({ host, port, ipv6Only }: ListenAddress): Promise<string | undefined> {
-  return new Promise((resolve) => {
-    const server = createServer((socket) => socket.destroy());
-    server.once("error", (error: NodeJS.ErrnoException) => resolve(error.code));
-    server.listen({ host, port, ipv6Only, exclusive: true }, () => {
-      server.close(() => resolve(undefined));
-    });
-  });
 }

@@ -68,12 +68,8 @@ function readServers(
   if (!isTemplate) return [server];
   const [from = 1, to = from] = second.split("-").map(Number);
   const start = second.includes("-") ? from : 1;
-  const count = Math.min(to - start + 1, mostOfTemplate);
-  if (!(count >= 1)) return [];
-  return Array.from({ length: count }, (_, index) => ({
-    ...server,
-    name: `${first}${start + index}`,
-  }));
+  const length = Math.min(to - start + 1, mostOfTemplate);
+  return Array.from({ length }, (_, index) => ({ ...server, name: `${first}${start + index}` }));
 }
 
 function readWhere(where: string): Pick<ConfigServer, "host" | "ip" | "port"> {

@@ -1,4 +1,5 @@
 import { OperatorError } from "../../base/errors.js";
+import type { Environment } from "../../system/process-group.js";
 import { findBlocks } from "../file/marker.js";
 import { parseServerLines, type ServerLine } from "./server-lines.js";
 
@@ -46,7 +47,7 @@ export interface ConfigSurroundings {
   readonly before: readonly string[];
   readonly after: readonly string[];
   /** Those of HAProxy's process, which may be others than ours. */
-  readonly variables: Readonly<Record<string, string | undefined>>;
+  readonly variables: Environment;
 }
 
 /**
@@ -65,15 +66,12 @@ export class ConfigText {
   constructor(text: string, surroundings: Partial<ConfigSurroundings> = {}) {
     this.text = text;
     this.surroundings = surroundings;
-    this.sections = readSections(text, {
-      ...{ before: [], after: [], variables: process.env },
-      ...surroundings,
-    });
+    this.sections = readSections(text, surroundings);
   }
 
   /** The path of the runtime socket: the first one that lets us change something, or else the first. */
   get statsSocket(): string | undefined {
-    const sockets = this.#global("stats")
+    const sockets = this.global("stats")
       .filter(({ words }) => words[1] === "socket")
       .flatMap(({ words }) => {
         const path = unixPath(words[2] ?? "");
@@ -84,19 +82,19 @@ export class ConfigText {
 
   /** Where HAProxy reads the state of servers when it starts; undefined: nowhere. */
   get stateFile(): string | undefined {
-    const name = this.#global("server-state-file").at(-1)?.words[1];
+    const name = this.global("server-state-file").at(-1)?.words[1];
     if (name === undefined || name.startsWith("/")) return name;
-    const base = this.#global("server-state-base").at(-1)?.words[1];
+    const base = this.global("server-state-base").at(-1)?.words[1];
     return base === undefined ? name : `${base}/${name}`;
   }
 
   /** Where a master writes its process id. */
   get pidFile(): string | undefined {
-    return this.#global("pidfile").at(-1)?.words[1];
+    return this.global("pidfile").at(-1)?.words[1];
   }
 
   get maxconn(): number | undefined {
-    const count = Number(this.#global("maxconn").at(-1)?.words[1]);
+    const count = Number(this.global("maxconn").at(-1)?.words[1]);
     return Number.isSafeInteger(count) ? count : undefined;
   }
 
@@ -135,7 +133,8 @@ export class ConfigText {
     return places.sort((one, other) => pools.indexOf(one.pool) - pools.indexOf(other.pool));
   }
 
-  #global(keyword: string): readonly Directive[] {
+  /** The lines of the section `global` that begin with a keyword. */
+  global(keyword: string): readonly Directive[] {
     return this.sections
       .filter((section) => section.keyword === "global")
       .flatMap(({ directives }) => directives.filter(({ words }) => words[0] === keyword));
@@ -161,14 +160,8 @@ export class ConfigText {
     const numbers = section.directives
       .filter(({ words }) => words[0] === "server")
       .map(({ line }) => line);
-    const lines = numbers.map((line) => (all[line - 1] ?? "").replace(/\r$/, ""));
-    return {
-      pool,
-      section,
-      lines: parseServerLines(lines),
-      numbers: new Set(numbers),
-      marked: false,
-    };
+    const lines = parseServerLines(numbers.map((line) => (all[line - 1] ?? "").replace(/\r$/, "")));
+    return { pool, section, lines, numbers: new Set(numbers), marked: false };
   }
 }
 
@@ -176,10 +169,7 @@ export class ConfigText {
 export function settingOf(section: Section, ...keyword: string[]): Directive | undefined {
   const isIt = ({ words }: Directive): boolean =>
     keyword.every((word, index) => words[index] === word);
-  const own = section.directives.findLast(isIt);
-  return (
-    own ?? (section.defaults === undefined ? undefined : settingOf(section.defaults, ...keyword))
-  );
+  return section.directives.findLast(isIt) ?? section.defaults?.directives.findLast(isIt);
 }
 
 export function titleOf({ keyword, name }: Section): string {
@@ -192,45 +182,33 @@ export function unixPath(address: string): string | undefined {
   return path.startsWith("/") || path !== address ? path : undefined;
 }
 
-interface Draft extends Section {
-  readonly directives: Directive[];
-  readonly defaults: Draft | undefined;
-}
-
 /** As one text: what a file defines counts in all that are loaded after it. */
-function readSections(text: string, { before, after, variables }: ConfigSurroundings): Draft[] {
-  const sections: Draft[] = [];
-  const known: Record<string, string | undefined> = { ...variables };
-  for (const one of before) addSections(sections, one, known, false);
-  addSections(sections, text, known, true);
-  for (const one of after) addSections(sections, one, known, false);
+function readSections(own: string, surroundings: Partial<ConfigSurroundings>): Section[] {
+  const { before = [], after = [], variables = process.env } = surroundings;
+  const sections: Section[] = [];
+  const known = { ...variables };
+  for (const [place, text] of [...before, own, ...after].entries()) {
+    const isOwn = place === before.length;
+    let directives: Directive[] | undefined;
+    for (const [index, line] of text.split("\n").entries()) {
+      const words = expandWords(line, known);
+      const [keyword, name = "", ...rest] = words;
+      if (keyword === undefined) continue;
+      if (sectionKeywords.has(keyword)) {
+        const defaults = keyword === "defaults" ? undefined : defaultsOf(sections, rest);
+        directives = [];
+        sections.push({ keyword, name, isOwn, line: index + 1, directives, defaults });
+      } else if (directives !== undefined) {
+        directives.push({ line: index + 1, words });
+        if (sections.at(-1)?.keyword === "global") setVariable(words, known);
+      }
+    }
+  }
   return sections;
 }
 
-function addSections(
-  sections: Draft[],
-  text: string,
-  known: Record<string, string | undefined>,
-  isOwn: boolean,
-): void {
-  let section: Draft | undefined;
-  for (const [index, line] of text.split("\n").entries()) {
-    const words = expandWords(line, known);
-    const [keyword, name = "", ...rest] = words;
-    if (keyword === undefined) continue;
-    if (sectionKeywords.has(keyword)) {
-      const defaults = keyword === "defaults" ? undefined : defaultsOf(sections, rest);
-      section = { keyword, name, isOwn, line: index + 1, directives: [], defaults };
-      sections.push(section);
-      continue;
-    }
-    section?.directives.push({ line: index + 1, words });
-    if (section?.keyword === "global") setVariable(words, known);
-  }
-}
-
 /** The one that it names by `from`, or the last one before it. */
-function defaultsOf(sections: readonly Draft[], rest: readonly string[]): Draft | undefined {
+function defaultsOf(sections: readonly Section[], rest: readonly string[]): Section | undefined {
   const all = sections.filter(({ keyword }) => keyword === "defaults");
   const from = rest[0] === "from" ? rest[1] : undefined;
   return from === undefined ? all.at(-1) : all.findLast(({ name }) => name === from);
@@ -256,10 +234,7 @@ const variable = /^\$(?:([A-Za-z_]\w*)|\{([A-Za-z_.]\w*)(?:\[\*\])?(?:-([^}]*))?
  * and `\` resolved and without a comment; variables are replaced in double quotes and nowhere else.
  * What does not end (a quote) ends with the line. `${LIST[*]}` stays one word.
  */
-export function expandWords(
-  line: string,
-  variables: Readonly<Record<string, string | undefined>>,
-): readonly string[] {
+export function expandWords(line: string, variables: Environment): readonly string[] {
   const words: string[] = [];
   let word: string | undefined;
   let quote = "";

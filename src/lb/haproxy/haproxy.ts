@@ -1,6 +1,8 @@
 import { assert, OperatorError, reasonOf } from "../../base/errors.js";
+import { isObject } from "../../base/json-object.js";
 import { lateModule } from "../../base/late-module.js";
 import type { Instant } from "../../base/units.js";
+import { asFault, unlessFault } from "../../system/faults.js";
 import { listenersOf } from "../../system/listeners.js";
 import type { BalancerConfig, HaproxyConfig } from "../config/config.js";
 import { KnownText } from "../file/known-text.js";
@@ -9,12 +11,11 @@ import type { Desired, ProxyObservation, ProxyPlan, Step } from "../model.js";
 import type { Manner } from "../probe.js";
 import type { Proxy, ProxyDeps } from "../proxy.js";
 import { hashOf } from "../text-hash.js";
-import { AroundHaproxy } from "./around.js";
 import { bindsInForce, formOf, notAmong, parseForm, refuseBindChanges, tryBinds } from "./binds.js";
 import { checkFile } from "./check.js";
 import { mannerWith, serversOf } from "./config-servers.js";
 import { ConfigText, type PoolPlace } from "./config-text.js";
-import { LoadedNotes } from "./loaded.js";
+import { unobserved } from "./observe.js";
 import {
   defaultsOf,
   type LineKind,
@@ -23,21 +24,28 @@ import {
   ownedLines,
   refuseSharedBackends,
   shapeOf,
-  stateTargets,
   textOf,
 } from "./pool-text.js";
 import { planReload, reloadHaproxy } from "./reload.js";
-import { checkDescriptors, neededDescriptors, RunningHaproxy } from "./running.js";
+import { RunningHaproxy } from "./running.js";
 import { performSteps } from "./runtime-perform.js";
-import { type Drains, type PlannedPool, planSlots } from "./runtime-plan.js";
+import { type Drains, planSlots } from "./runtime-plan.js";
+import type { PlannedPool } from "./runtime-slot.js";
 import { withoutSlot } from "./slots.js";
-import { StateFile } from "./state-filter.js";
+import { AroundHaproxy } from "./start.js";
+import { discardStates, filterStates, stateTargets, writeStates } from "./state-filter.js";
 
 /** HAProxy behind its one configuration file. */
 export function openHaproxy(config: BalancerConfig, deps: ProxyDeps): Proxy {
   assert(config.proxy.kind === "haproxy", `not a configuration of HAProxy: ${config.proxy.kind}`);
   return new Haproxy(config, config.proxy, deps);
 }
+
+/**
+ * The note of what the process that serves has loaded, since HAProxy cannot be asked for that. It shows whether
+ * the file has to be loaded anew, also after a start of ours, and when another program loaded it last.
+ */
+const loadedKey = "haproxy loaded";
 
 /** Two texts are looked at in a round, the old one and the new one. */
 const keptTexts = 4;
@@ -47,7 +55,6 @@ class Haproxy implements Proxy {
   readonly #settings: HaproxyConfig;
   readonly #deps: ProxyDeps;
   readonly #pools: readonly string[];
-  readonly #loaded: LoadedNotes;
   readonly #file: KnownText;
   readonly #around: AroundHaproxy;
   readonly #running: RunningHaproxy;
@@ -72,7 +79,6 @@ class Haproxy implements Proxy {
     this.#settings = settings;
     this.#deps = deps;
     this.#pools = config.pools.map(({ name }) => name);
-    this.#loaded = new LoadedNotes(deps.notes);
     this.#file = new KnownText(config.file);
     this.#around = new AroundHaproxy(config.file, deps.now);
     this.#running = new RunningHaproxy(settings, deps, this.#around, config.file);
@@ -84,7 +90,7 @@ class Haproxy implements Proxy {
       const seen = await this.#file.read();
       const config = seen && this.#parse(seen.text);
       this.#disk = config;
-      const places = config === undefined ? [] : this.#placesIn(config);
+      const places = this.#placesIn(config);
       // In a file that lost its markers: HAProxy serves what it loaded, so no member is out.
       if (places.length > 0) this.#seen = places;
       const observed = await this.#running.observe(config, only === "process" ? [] : this.#seen);
@@ -93,9 +99,7 @@ class Haproxy implements Proxy {
       if (observed.trouble !== undefined || config === undefined) return observed;
       return { ...observed, isOutdated: this.#isNewer(config, seen?.modified ?? 0, observed) };
     } catch (error) {
-      if (!(error instanceof OperatorError)) throw error;
-      const at = this.#deps.now();
-      return { at, trouble: error.message, process: "", servers: [], lingering: 0 };
+      return unobserved(this.#deps.now(), error);
     }
   }
 
@@ -119,7 +123,7 @@ class Haproxy implements Proxy {
     const lines = linesOf({
       config: this.#config,
       desired,
-      places: config === undefined ? [] : this.#placesIn(config),
+      places: this.#placesIn(config),
       served: observed.trouble === undefined ? observed.servers : undefined,
       kind: this.#kindOf(config),
       slots: this.#settings.slots,
@@ -186,9 +190,7 @@ class Haproxy implements Proxy {
     if (!this.#settings.allowBindChanges) refuseBindChanges(next, { binds }, file);
     await this.#checkWords(staged, next);
     await tryBinds(notAmong(next.binds, binds.map(formOf)), binds, file);
-    const known = await this.#running.descriptors(before);
-    if (known === undefined) return;
-    checkDescriptors(neededDescriptors(known.running, before, next), known.limit, file);
+    await this.#running.checkDescriptors(before, next);
   }
 
   plan(now: Instant, desired: Desired, text: string, observed: ProxyObservation): ProxyPlan {
@@ -200,14 +202,9 @@ class Haproxy implements Proxy {
     const stale = this.#staleness(config, observed);
     const pools = this.#planned(config, desired);
     if (this.#kindOf(config) === "named") return planReload(pools, observed, stale);
-    const { steps, reload, waits, lookAgain, drains } = planSlots(
-      now,
-      pools,
-      observed,
-      this.#drains,
-    );
+    const { drains, ...plan } = planSlots(now, pools, observed, this.#drains);
     this.#drains = drains;
-    return { steps, reload: stale ?? reload, waits, lookAgain };
+    return { ...plan, reload: stale ?? plan.reload };
   }
 
   async perform(steps: readonly Step[]): Promise<void> {
@@ -222,10 +219,9 @@ class Haproxy implements Proxy {
     await this.#around.look();
     const next = this.#parse(text);
     await this.#reexamine(next);
-    const path = this.#settings.stateFile ?? next.stateFile;
-    const states = path === undefined ? undefined : new StateFile(path);
+    const states = this.#settings.stateFile ?? next.stateFile;
     try {
-      await this.#handStatesOver(states, next, desired);
+      if (states !== undefined) await this.#handStatesOver(states, next, desired);
       await reloadHaproxy({
         file,
         master: this.#running.master ?? (await this.#running.masterProcess(next)),
@@ -234,9 +230,9 @@ class Haproxy implements Proxy {
         now: this.#deps.now,
       });
     } finally {
-      await states?.discard().catch((error: unknown) => {
+      const complain = (error: unknown) =>
         this.#deps.log.error({ error: reasonOf(error) }, "states of servers left behind");
-      });
+      if (states !== undefined) await discardStates(states).catch(complain);
     }
     const { process } = await this.#running.observe(next, []);
     this.#remember(next, process);
@@ -254,13 +250,8 @@ class Haproxy implements Proxy {
   }
 
   /** Where the pools are; nowhere, in a file that lacks one of them. */
-  #placesIn(config: ConfigText): readonly PoolPlace[] {
-    try {
-      return config.places(this.#pools, this.#config.file);
-    } catch (error) {
-      if (!(error instanceof OperatorError)) throw error;
-      return [];
-    }
+  #placesIn(config: ConfigText | undefined): readonly PoolPlace[] {
+    return unlessFault(() => config?.places(this.#pools, this.#config.file)) ?? [];
   }
 
   /** Whether and how servers are changed at run time; if not, by loading the file anew. */
@@ -296,7 +287,7 @@ class Haproxy implements Proxy {
     if (failedReloads > 0) {
       return `the last reload failed (${failedReloads} in a row), and HAProxy would end with its process`;
     }
-    const loaded = this.#loaded.by(process);
+    const loaded = this.#loadedBy(process);
     if (loaded === undefined)
       return `it is not known whether process ${process} has loaded the file`;
     if (loaded.shape === this.#shapeHash(config)) return undefined;
@@ -308,16 +299,24 @@ class Haproxy implements Proxy {
    * file was written has loaded it, also if another program started it.
    */
   #isNewer(config: ConfigText, modified: number, { process }: ProxyObservation): boolean {
-    if (this.#loaded.by(process) !== undefined) return false;
+    if (this.#loadedBy(process) !== undefined) return false;
     // The start comes in whole seconds: in that second itself it cannot be told.
     const started = 1_000 * Number(process.split("@")[1] || Number.NaN);
     if (modified < started) this.#remember(config, process);
     return modified >= started + 1_000;
   }
 
+  /** The hash of the shape that a process has loaded, and the forms of its `bind` lines, if they are known. */
+  #loadedBy(process: string): { shape: string; binds: readonly string[] } | undefined {
+    const note = this.#deps.notes.read(loadedKey);
+    const { shape, binds } = isObject(note) && note.process === process ? note : {};
+    if (typeof shape !== "string" || !Array.isArray(binds)) return undefined;
+    return { shape, binds: binds.map(String) };
+  }
+
   #remember(config: ConfigText, process: string): void {
     const shape = this.#shapeHash(config);
-    this.#loaded.remember({ process, shape, binds: config.binds.map(formOf) });
+    this.#deps.notes.write(loadedKey, { process, shape, binds: config.binds.map(formOf) });
   }
 
   /** HAProxy's own checker says whether it understands what is in `staged`. */
@@ -336,26 +335,20 @@ class Haproxy implements Proxy {
   async #reexamine(next: ConfigText): Promise<void> {
     const { file } = this.#config;
     if (!this.#checked.includes(this.#shapeHash(next))) await this.#checkWords(file, next);
-    const binds = this.#loaded.by(this.#process)?.binds;
+    const binds = this.#loadedBy(this.#process)?.binds;
     if (binds === undefined) return;
     await tryBinds(notAmong(next.binds, binds), binds.map(parseForm), file);
   }
 
   /** Without it a new process takes every server for well, so it is no reason not to load the file. */
-  async #handStatesOver(
-    states: StateFile | undefined,
-    next: ConfigText,
-    desired: Desired,
-  ): Promise<void> {
-    if (states === undefined) return;
+  async #handStatesOver(path: string, next: ConfigText, desired: Desired): Promise<void> {
     try {
-      const [dump = ""] =
-        (await this.#running.stats(this.#disk)?.ask(["show servers state"])) ?? [];
-      await states.write(dump, stateTargets(next, this.#placesIn(next), desired));
+      const answers = await this.#running.stats(this.#disk)?.ask(["show servers state"]);
+      const targets = stateTargets(next, this.#placesIn(next), desired);
+      await writeStates(path, filterStates(answers?.[0] ?? "", targets));
     } catch (error) {
-      if (!(error instanceof OperatorError)) throw error;
-      this.#deps.log.warn({ error: error.message }, "states of servers not handed over");
-      await states.discard();
+      this.#deps.log.warn({ error: asFault(error).message }, "states of servers not handed over");
+      await discardStates(path);
     }
   }
 }

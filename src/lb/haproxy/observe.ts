@@ -1,9 +1,15 @@
 import { canonicalIp } from "../../base/address.js";
-import { OperatorError } from "../../base/errors.js";
 import type { Instant } from "../../base/units.js";
-import type { ProxyObservation, ServedServer } from "../model.js";
-import { byPoolAndName } from "../model.js";
-import { processOf, stateRows, statRows } from "./answers.js";
+import { asFault, ignoreFault } from "../../system/faults.js";
+import { byPoolAndName, type ProxyObservation, type ServedServer } from "../model.js";
+import {
+  addressesIn,
+  drainBits,
+  maintenanceBits,
+  processOf,
+  stateRows,
+  statRows,
+} from "./answers.js";
 import type { ServerLine } from "./server-lines.js";
 import type { MasterSocket, RuntimeSocket } from "./sockets.js";
 
@@ -28,18 +34,19 @@ export async function observeHaproxy(
     const answers = await socket.ask(questionsAbout(pools));
     return readObservation(now(), pools, answers);
   } catch (error) {
-    if (!(error instanceof OperatorError)) throw error;
-    return { at: now(), trouble: error.message, process: "", servers: [], lingering: 0 };
+    return unobserved(now(), error);
   }
+}
+
+/** The observation of an HAProxy that cannot be asked. Throws all but an OperatorError again. */
+export function unobserved(at: Instant, thrown: unknown): ProxyObservation {
+  return { at, trouble: asFault(thrown).message, process: "", servers: [], lingering: 0 };
 }
 
 /** The commands whose answers {@link readObservation} reads. */
 export function questionsAbout(pools: readonly RuntimePool[]): readonly string[] {
-  const backends = backendsOf(pools);
-  return [
-    "show info",
-    ...backends.flatMap((name) => [`show servers state ${name}`, `show stat ${name} 4 -1`]),
-  ];
+  const about = (name: string) => [`show servers state ${name}`, `show stat ${name} 4 -1`];
+  return ["show info", ...backendsOf(pools).flatMap(about)];
 }
 
 /** Throws OperatorError if HAProxy does not answer as one does that has these pools. */
@@ -64,36 +71,16 @@ export function readObservation(
     );
     return (byBackend.get(pool.backend) ?? [])
       .filter(({ name }) => !elsewhere.has(name) && pool.foreign?.has(name) !== true)
-      .map((server) => ({
-        ...server,
-        pool: pool.pool,
-        node: ownerOf(server, lines.get(server.name)),
-      }));
+      .map((server) => {
+        // A slot is whose the file says it is, unless it has another address.
+        const line = lines.get(server.name);
+        const node = line?.ip === server.ip && line.port === server.port ? line.node : undefined;
+        return { ...server, pool: pool.pool, node };
+      });
   });
-  return {
-    at,
-    trouble: undefined,
-    process: processOf(answers[0] ?? ""),
-    servers: servers.sort(byPoolAndName),
-    lingering: 0,
-  };
+  const process = processOf(answers[0] ?? "");
+  return { at, trouble: undefined, process, servers: servers.sort(byPoolAndName), lingering: 0 };
 }
-
-/** A slot is whose the file says it is, unless it has another address: then it is not known whose. */
-function ownerOf(server: ServedServer, line: ServerLine | undefined): string | undefined {
-  if (line === undefined || line.ip !== server.ip || line.port !== server.port) return undefined;
-  return line.node;
-}
-
-/**
- * The bits of `srv_admin_state` that keep a server from all requests: maintenance set by a command (1),
- * inherited from a tracked server (2), and by lack of an address (32). 4 only says that the file has
- * `disabled`, and stays when the server is made ready. 64 (no name known) comes with 32.
- */
-const maintenanceBits = 0x01 | 0x02 | 0x20;
-
-/** Drain set by a command (8), or inherited (16). */
-const drainBits = 0x08 | 0x10;
 
 /** Addresses as HAProxy tells them, which are the same in each look; at most {@link mostAddresses}. */
 const addresses = new Map<string, string | undefined>();
@@ -123,31 +110,29 @@ const statColumns = ["svname", "scur", "qcur", "used_conn_cur", "srv_icur"] as c
 function readServers(backend: string, state: string, stat: string): readonly ServedServer[] {
   if (/^Can't find backend/.test(state)) return [];
   const stats = new Map(statRows(stat, statColumns).map((row) => [row.svname, row]));
-  return stateRows(state, stateColumns).flatMap((row): readonly ServedServer[] => {
+  return stateRows(state, stateColumns).flatMap((row): ServedServer | [] => {
     const name = row.srv_name;
     const ip = ipOf(row.srv_addr);
     if (name === "" || ip === undefined) return [];
     const numbers = stats.get(name);
     const stat = (column: (typeof statColumns)[number]): number => Number(numbers?.[column] || 0);
     const admin = Number(row.srv_admin_state);
-    return [
-      {
-        pool: backend,
-        name,
-        node: undefined,
-        ip,
-        port: Number(row.srv_port),
-        weight: Number(row.srv_uweight),
-        state:
-          (admin & maintenanceBits) !== 0 ? "maint" : (admin & drainBits) !== 0 ? "drain" : "ready",
-        up: row.srv_op_state !== "0",
-        // Sessions count in every mode. Used connections alone would not do: none is counted in TCP mode
-        // or with `http-reuse never` (measured). Both, since the one ends a moment before the other.
-        inUse: Math.max(stat("scur"), stat("used_conn_cur")) + stat("qcur"),
-        idle: stat("srv_icur"),
-        unchangedFor: 1_000 * Number(row.srv_time_since_last_change),
-      },
-    ];
+    const inService = (admin & drainBits) === 0 ? "ready" : "drain";
+    return {
+      pool: backend,
+      name,
+      node: undefined,
+      ip,
+      port: Number(row.srv_port),
+      weight: Number(row.srv_uweight),
+      state: (admin & maintenanceBits) === 0 ? inService : "maint",
+      up: row.srv_op_state !== "0",
+      // Sessions count in every mode. Used connections alone would not do: none is counted in TCP mode
+      // or with `http-reuse never` (measured). Both, since the one ends a moment before the other.
+      inUse: Math.max(stat("scur"), stat("used_conn_cur")) + stat("qcur"),
+      idle: stat("srv_icur"),
+      unchangedFor: 1_000 * Number(row.srv_time_since_last_change),
+    };
   });
 }
 
@@ -174,7 +159,9 @@ export async function withOldWorkers(
   if (pids.length === 0 || !seen.servers.some(isLeaving)) return seen;
   const counts = new Map<string, number>();
   for (const pid of pids.slice(-mostAsked)) {
-    await countSessions(master, pid, counts);
+    // It may have ended since its master named it.
+    const keys = (await sessionsOf(master, pid).catch(ignoreFault)) ?? [];
+    for (const key of keys) counts.set(key, (counts.get(key) ?? 0) + 1);
   }
   if (counts.size === 0) return seen;
   const servers = seen.servers.map((server) => {
@@ -185,39 +172,14 @@ export async function withOldWorkers(
   return { ...seen, servers };
 }
 
-/** Adds the sessions of one process by backend and address: the names of its servers may be others. */
-async function countSessions(
-  master: MasterSocket,
-  pid: number,
-  counts: Map<string, number>,
-): Promise<void> {
-  try {
-    const sessions = await master.ask(`@!${pid} show sess`);
-    const busy = [...sessions.matchAll(/ be=(\S+) srv=(\S+) /g)].filter(
-      ([, , name]) => name !== "<none>",
-    );
-    if (busy.length === 0) return;
-    const addresses = readAddresses(await master.ask(`@!${pid} show servers state`));
-    for (const [, backend = "", name = ""] of busy) {
-      const key = addresses.get(`${backend}/${name}`);
-      if (key !== undefined) counts.set(key, (counts.get(key) ?? 0) + 1);
-    }
-  } catch (error) {
-    // It may have ended since its master named it.
-    if (!(error instanceof OperatorError)) throw error;
-  }
-}
-
-function readAddresses(states: string): ReadonlyMap<string, string> {
-  const rows = stateRows(states, ["be_name", "srv_name", "srv_addr", "srv_port"]);
-  return new Map(
-    rows.flatMap((row): [string, string][] => {
-      const ip = canonicalIp(row.srv_addr);
-      if (ip === undefined) return [];
-      const key = keyOf(row.be_name, ip, Number(row.srv_port));
-      return [[`${row.be_name}/${row.srv_name}`, key]];
-    }),
-  );
+/** Backend and address of each session of one process: the names of its servers may be others. */
+async function sessionsOf(master: MasterSocket, pid: number): Promise<readonly string[]> {
+  const sessions = await master.ask(`@!${pid} show sess`);
+  const busy = [...sessions.matchAll(/ be=(\S+) srv=(?!<none> )(\S+) /g)];
+  if (busy.length === 0) return [];
+  const servers = addressesIn(await master.ask(`@!${pid} show servers state`));
+  const keys = new Map(servers.map((one) => [one.name, keyOf(one.backend, one.ip, one.port)]));
+  return busy.flatMap(([, backend, name]) => keys.get(`${backend}/${name}`) ?? []);
 }
 
 function keyOf(backend: string, ip: string, port: number): string {

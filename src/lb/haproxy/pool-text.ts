@@ -1,11 +1,10 @@
 import { OperatorError } from "../../base/errors.js";
 import type { BalancerConfig } from "../config/config.js";
-import type { Admission, Desired, Pool, ServedServer } from "../model.js";
+import type { Desired, Pool, ServedServer } from "../model.js";
 import type { Notes } from "../proxy.js";
-import { defaultServerWords, serversOf } from "./config-servers.js";
-import { type ConfigText, type PoolPlace, settingOf, titleOf } from "./config-text.js";
+import { defaultServerWords } from "./config-servers.js";
+import { type PoolPlace, settingOf, titleOf } from "./config-text.js";
 import {
-  identityOf,
   namedLines,
   parseServerLine,
   renderServerLine,
@@ -13,7 +12,6 @@ import {
   shapeOfSlot,
 } from "./server-lines.js";
 import { assignSlots } from "./slots.js";
-import type { StateTarget } from "./state-filter.js";
 
 /**
  * How members get into the file: into slots, or each with a line of its own, under a name of which it
@@ -40,37 +38,28 @@ const slotRest = 60_000;
 
 /** The lines between the markers of each pool. */
 export function linesOf(question: LinesQuestion): ReadonlyMap<string, readonly ServerLine[]> {
-  const { config, desired, notes, places, served, slots, mayShrink } = question;
-  return new Map(
-    desired.pools.map((pool) => {
-      const place = places.find((one) => one.pool === pool.name);
-      const lines = place?.lines ?? [];
-      const options = optionsIn(config, pool.name, place, notes);
-      const sticky = isSticky(place) && !/(^|\s)cookie\s/.test(options);
-      if (question.kind === "named") {
-        const withIds = isConsistent(place);
-        return [pool.name, namedLines(pool.servers, options, withIds, lines, "", sticky)];
-      }
-      if (question.kind === "dynamic") {
-        // A server that is added at run time can have no cookie: with one, each member would need a reload.
-        return [pool.name, namedLines(pool.servers, options, true, lines, options)];
-      }
-      const reuse = place === undefined ? undefined : settingOf(place.section, "http-reuse");
-      return [
-        pool.name,
-        assignSlots({
-          pool,
-          lines,
-          served: served?.filter((server) => server.pool === pool.name),
-          slots,
-          options,
-          mayShrink,
-          rest: reuse?.words[1] === "never" ? slotRest : 0,
-          sticky,
-        }),
-      ];
-    }),
-  );
+  return new Map(question.desired.pools.map((pool) => [pool.name, linesOfPool(pool, question)]));
+}
+
+function linesOfPool(pool: Pool, question: LinesQuestion): readonly ServerLine[] {
+  const { config, kind, notes, places, slots, mayShrink } = question;
+  const place = places.find((one) => one.pool === pool.name);
+  const setting = (keyword: string) => place && settingOf(place.section, keyword)?.words;
+  const lines = place?.lines ?? [];
+  const options = optionsIn(config, pool.name, place, notes);
+  // A server that is added at run time can have no cookie: with one, each member would need a reload.
+  if (kind === "dynamic") return namedLines(pool.servers, options, true, lines, options);
+  // Clients are bound to servers by cookies whose values are on the lines.
+  const sticky =
+    setting("cookie")?.includes("dynamic") === false && !/(^|\s)cookie\s/.test(options);
+  if (kind === "named") {
+    // With a consistent hash every balancer should build the same ring, by ids.
+    const withIds = setting("hash-type")?.[1] === "consistent";
+    return namedLines(pool.servers, options, withIds, lines, "", sticky);
+  }
+  const served = question.served?.filter((server) => server.pool === pool.name);
+  const rest = setting("http-reuse")?.[1] === "never" ? slotRest : 0;
+  return assignSlots({ pool, lines, served, slots, options, mayShrink, rest, sticky });
 }
 
 /**
@@ -117,18 +106,6 @@ function othersIn({ section, numbers }: PoolPlace): readonly ServerLine[] {
   );
 }
 
-/** Whether clients are bound to servers by cookies whose values are on the lines. */
-function isSticky(place: PoolPlace | undefined): boolean {
-  const cookie = place && settingOf(place.section, "cookie");
-  return cookie !== undefined && !cookie.words.includes("dynamic");
-}
-
-/** With a consistent hash every balancer should build the same ring, by ids. */
-function isConsistent(place: PoolPlace | undefined): boolean {
-  if (place === undefined) return false;
-  return settingOf(place.section, "hash-type")?.words[1] === "consistent";
-}
-
 /** The words of the `default-server` lines that the servers of a pool have. */
 export function defaultsOf({ section }: PoolPlace): string {
   return [section.defaults, section].flatMap(defaultServerWords).join(" ");
@@ -152,11 +129,7 @@ export function refuseSharedBackends(places: readonly PoolPlace[], file: string)
 }
 
 /** The text without all that the runtime socket can change as well. */
-export function shapeOf(
-  text: string,
-  places: readonly PoolPlace[],
-  kind: "slots" | "dynamic" = "slots",
-): string {
+export function shapeOf(text: string, places: readonly PoolPlace[], kind: LineKind): string {
   const numbers = new Set(places.flatMap((place) => [...place.numbers]));
   return text
     .split("\n")
@@ -173,32 +146,11 @@ export function shapeOf(
  * The lines of a pool with their owners. Lines that gossipd made say whose they are; in those of a
  * template without that, a member is known by its address, and what has no member is foreign.
  */
-export function ownedLines(place: PoolPlace, pool: Pool | undefined): readonly ServerLine[] {
+export function ownedLines(place: PoolPlace, pool: Pool): readonly ServerLine[] {
   if (place.marked) return place.lines;
   return place.lines.flatMap((line) => {
     if (line.node !== undefined) return [line];
-    const owner = pool?.servers.find(({ ip, port }) => ip === line.ip && port === line.port);
+    const owner = pool.servers.find(({ ip, port }) => ip === line.ip && port === line.port);
     return owner === undefined ? [] : [{ ...line, node: owner.node }];
   });
-}
-
-/** What should become of each server of the file, for the states that a new process takes over. */
-export function stateTargets(
-  config: ConfigText,
-  places: readonly PoolPlace[],
-  desired: Desired,
-): readonly StateTarget[] {
-  const admissions = new Map<string, Admission>();
-  for (const place of places) {
-    const pool = desired.pools.find(({ name }) => name === place.pool);
-    if (pool === undefined) continue;
-    const members = new Map(pool.servers.map((server) => [identityOf(server), server.admission]));
-    for (const line of ownedLines(place, pool)) {
-      admissions.set(`${place.section.name}/${line.name}`, members.get(identityOf(line)) ?? "out");
-    }
-  }
-  return serversOf(config).map((server) => ({
-    ...server,
-    admission: admissions.get(`${server.backend}/${server.name}`),
-  }));
 }

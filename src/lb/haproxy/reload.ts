@@ -8,12 +8,12 @@ import { FileRefused, ProxyBusy } from "../proxy.js";
 import { faults } from "./check.js";
 import { observeHaproxy } from "./observe.js";
 import { familyOf } from "./process-table.js";
-import type { PlannedPool } from "./runtime-plan.js";
+import type { PlannedPool } from "./runtime-slot.js";
 import type { ServerLine } from "./server-lines.js";
 import type { MasterSocket, MasterState, RuntimeSocket } from "./sockets.js";
 
-/** Ways to an HAProxy process, as many as there are. */
-export interface ReloadPaths {
+/** The ways to an HAProxy that is to load its file. */
+interface ReloadPaths {
   /** Named in errors. */
   readonly file: string;
   /** Its socket, or the number of its process. */
@@ -42,20 +42,26 @@ const lookAgain: Millis = 250;
  * has to be loaded at once.
  */
 export async function reloadHaproxy(paths: ReloadPaths): Promise<void> {
-  const end = paths.now() + paths.timeout;
-  const { master } = paths;
+  const { master, now, stats, timeout } = paths;
+  const end = now() + timeout;
   const worker =
     typeof master === "number"
-      ? await reloadBySignal(paths, master, end)
-      : await reloadByMaster(paths, master, end);
-  await answers(paths, worker, end);
+      ? await bySignal(paths, master, end)
+      : await byMaster(paths, master, end);
+  if (stats === undefined) return;
+  // The new process must be reached by its own socket as well: that of the old one may linger for a moment.
+  for (;;) {
+    const { process, trouble } = await observeHaproxy(stats, now, []);
+    if (process.startsWith(`${worker}@`)) return;
+    if (now() >= end) {
+      const what = trouble ?? `process ${process} answers there`;
+      throw unseen(paths, `the new process ${worker} is not reached at ${stats.path}: ${what}`);
+    }
+    await sleep(pollInterval);
+  }
 }
 
-async function reloadByMaster(
-  paths: ReloadPaths,
-  master: MasterSocket,
-  end: Instant,
-): Promise<number> {
+async function byMaster(paths: ReloadPaths, master: MasterSocket, end: Instant): Promise<number> {
   const before = await stateOf(master, Math.min(end, paths.now() + masterGrace), paths.now);
   // Before 2.7 nothing is answered, and the connection may well break: what counts is what follows.
   const answer = await master.ask("reload", paths.timeout).catch(() => "");
@@ -66,9 +72,7 @@ async function reloadByMaster(
   let seen: MasterState | undefined;
   let trouble = "";
   do {
-    const state = await master
-      .state(Math.min(questionTimeout, paths.timeout))
-      .catch((error: unknown) => reasonOf(error));
+    const state = await master.state(Math.min(questionTimeout, paths.timeout)).catch(reasonOf);
     if (typeof state === "string") trouble = state;
     else {
       seen = state;
@@ -99,26 +103,11 @@ async function stateOf(
   }
 }
 
-/** The new process must be reached by its own socket as well: that of the old one may linger for a moment. */
-async function answers(paths: ReloadPaths, worker: number, end: Instant): Promise<void> {
-  const { stats, now } = paths;
-  if (stats === undefined) return;
-  for (;;) {
-    const { process, trouble } = await observeHaproxy(stats, now, []);
-    if (process.startsWith(`${worker}@`)) return;
-    if (now() >= end) {
-      const what = trouble ?? `process ${process} answers there`;
-      throw unseen(paths, `the new process ${worker} is not reached at ${stats.path}: ${what}`);
-    }
-    await sleep(pollInterval);
-  }
-}
-
 /**
  * By SIGUSR2, which has no answer. Since 3.1 a new process is no sign of success, as it reads the file itself:
  * what counts is that the old one is told to stop, and ceases to listen.
  */
-async function reloadBySignal(paths: ReloadPaths, master: number, end: Instant): Promise<number> {
+async function bySignal(paths: ReloadPaths, master: number, end: Instant): Promise<number> {
   const before = (await familyOf(master))?.workers ?? [];
   const past = await waitingWith(master);
   try {
@@ -136,7 +125,8 @@ async function reloadBySignal(paths: ReloadPaths, master: number, end: Instant):
     const waiting = await waitingWith(master);
     const workers = (await familyOf(master))?.workers ?? [];
     const fresh = workers.find((pid) => !before.includes(pid));
-    if (fresh !== undefined && (await haveStopped(workers, before, fresh))) return fresh;
+    const old = workers.filter((pid) => before.includes(pid));
+    if (fresh !== undefined && (await haveStopped(old, fresh))) return fresh;
     const isOver = tried !== undefined || (waiting !== undefined && waiting !== past);
     if (fresh === undefined && isOver) {
       throw refused(paths, waitMode({ master, worker: before[0], failed: 1 }));
@@ -147,12 +137,7 @@ async function reloadBySignal(paths: ReloadPaths, master: number, end: Instant):
 }
 
 /** Whether no earlier process takes connections any more. */
-async function haveStopped(
-  workers: readonly number[],
-  before: readonly number[],
-  fresh: number,
-): Promise<boolean> {
-  const old = workers.filter((pid) => before.includes(pid));
+async function haveStopped(old: readonly number[], fresh: number): Promise<boolean> {
   const listening = await Promise.all(old.map(isListening));
   if (listening.includes(true)) return false;
   if (!listening.includes(undefined)) return true;
@@ -180,11 +165,8 @@ function unseen({ file }: ReloadPaths, what: string): OperatorError {
   return new OperatorError(`HAProxy has not been seen to load ${file}: ${what}`);
 }
 
-function waitMode({
-  master,
-  worker,
-  failed,
-}: Pick<MasterState, "master" | "worker" | "failed">): string {
+function waitMode(state: Pick<MasterState, "master" | "worker" | "failed">): string {
+  const { master, worker, failed } = state;
   return `process ${worker ?? "?"} goes on with the old one (${failed} failed in a row), and if it ended now, so would the master ${master}; HAProxy's own log says why: mostly a port that is taken, or too few file descriptors`;
 }
 
@@ -197,10 +179,10 @@ export function planReload(
   observed: ProxyObservation,
   stale: string | undefined,
 ): ProxyPlan {
-  const served = new Map(observed.servers.map((server) => [keyOf(server.pool, server), server]));
+  const served = new Map(observed.servers.map((one) => [`${one.pool}/${one.name}`, one]));
   const different = pools.flatMap(({ pool, lines }) =>
     lines.flatMap((line) => {
-      const server = served.get(keyOf(pool, line));
+      const server = served.get(`${pool}/${line.name}`);
       const fault = server === undefined ? undefined : differenceOf(line, server);
       return fault === undefined ? [] : [`${pool}/${line.name} ${fault}`];
     }),
@@ -208,12 +190,8 @@ export function planReload(
   const waits = observed.servers
     .filter(({ state, inUse }) => state !== "ready" && inUse > 0)
     .map(({ pool, name, inUse }) => `${pool}/${name}: ${inUse} under way`);
-  return {
-    steps: [],
-    reload: stale ?? different[0],
-    waits,
-    lookAgain: waits.length > 0 ? lookAgain : undefined,
-  };
+  const reload = stale ?? different[0];
+  return { steps: [], reload, waits, lookAgain: waits.length > 0 ? lookAgain : undefined };
 }
 
 function differenceOf(line: ServerLine, server: ServedServer): string | undefined {
@@ -226,8 +204,4 @@ function differenceOf(line: ServerLine, server: ServedServer): string | undefine
   }
   if (line.weight === undefined || line.weight === server.weight) return undefined;
   return `has the weight ${server.weight} in HAProxy, ${line.weight} in the file`;
-}
-
-function keyOf(pool: string, { name }: { readonly name: string }): string {
-  return `${pool}/${name}`;
 }

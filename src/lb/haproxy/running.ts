@@ -1,26 +1,14 @@
-import { readFile } from "node:fs/promises";
 import { OperatorError, reasonOf } from "../../base/errors.js";
-import { maskOf, openFilesLimit } from "../../system/processes.js";
 import type { HaproxyConfig } from "../config/config.js";
 import type { ProxyObservation } from "../model.js";
 import type { ProxyDeps } from "../proxy.js";
 import { fieldOf } from "./answers.js";
-import type { AroundHaproxy } from "./around.js";
-import { serversOf } from "./config-servers.js";
-import type { ConfigText, PoolPlace, Section } from "./config-text.js";
-import { settingOf } from "./config-text.js";
-import { observeHaproxy, withOldWorkers } from "./observe.js";
+import { checkDescriptors, descriptorLimit, neededDescriptors, readDescriptors } from "./check.js";
+import type { ConfigText, PoolPlace } from "./config-text.js";
+import { observeHaproxy, type RuntimePool, unobserved, withOldWorkers } from "./observe.js";
 import { familyOf, masterAt, masterOf } from "./process-table.js";
-import type { ServerLine } from "./server-lines.js";
 import { MasterSocket, type MasterState, RuntimeSocket } from "./sockets.js";
-
-/** File descriptors of the process that runs now, as `show info` tells them. */
-export interface Descriptors {
-  /** `Ulimit-n`: what HAProxy found it needs, and what it set its limit to. */
-  readonly used: number;
-  /** `Maxconn`. */
-  readonly maxconn: number;
-}
+import type { AroundHaproxy } from "./start.js";
 
 /** The processes of an HAProxy, by every way to them that there is. Holds no connection. */
 export class RunningHaproxy {
@@ -90,25 +78,19 @@ export class RunningHaproxy {
       const whole = await withOldWorkers(seen, this.master, master.lingering, backends);
       return { ...whole, lingering };
     } catch (error) {
-      if (!(error instanceof OperatorError)) throw error;
-      const at = this.#deps.now();
-      return { at, trouble: error.message, process: "", servers: [], lingering: 0 };
+      return unobserved(this.#deps.now(), error);
     }
   }
 
-  /** What the running process needs of file descriptors, and what a new one may have. */
-  async descriptors(
-    config: ConfigText,
-  ): Promise<{ running: Descriptors; limit: number } | undefined> {
-    const answers = await this.stats(config)
-      ?.ask(["show info"])
-      .catch(() => undefined);
-    const info = answers?.[0] ?? "";
+  /** Throws OperatorError if a process with the `next` text would lack file descriptors. */
+  async checkDescriptors(live: ConfigText, next: ConfigText): Promise<void> {
+    const asked = this.stats(live)?.ask(["show info"]);
+    const [info = ""] = (await asked?.catch(() => undefined)) ?? [];
     const running = readDescriptors(info);
-    const worker = Number(fieldOf(info, "Pid"));
-    const family = await familyOf(worker);
-    const limit = family === undefined ? undefined : await descriptorLimit(family.master);
-    return running === undefined || limit === undefined ? undefined : { running, limit };
+    const family = await familyOf(Number(fieldOf(info, "Pid")));
+    if (running === undefined || family === undefined) return;
+    const limit = await descriptorLimit(family.master);
+    checkDescriptors(neededDescriptors(running, live, next), limit, this.#file);
   }
 
   /** By the runtime socket; without one only which process serves can be seen. */
@@ -117,22 +99,10 @@ export class RunningHaproxy {
     places: readonly PoolPlace[],
   ): Promise<ProxyObservation> {
     const stats = this.stats(config);
-    if (stats !== undefined) {
-      const pools = places.map(({ pool, section, lines }) => ({
-        pool,
-        backend: section.name,
-        lines,
-        foreign: foreignIn(section, lines),
-      }));
-      return await observeHaproxy(stats, this.#deps.now, pools);
-    }
-    return {
-      at: this.#deps.now(),
-      trouble: undefined,
-      process: await this.#processWithoutSocket(config),
-      servers: [],
-      lingering: 0,
-    };
+    if (stats !== undefined) return observeHaproxy(stats, this.#deps.now, places.map(runtimePool));
+    const at = this.#deps.now();
+    const process = await this.#processWithoutSocket(config);
+    return { at, trouble: undefined, process, servers: [], lingering: 0 };
   }
 
   async #processWithoutSocket(config: ConfigText | undefined): Promise<string> {
@@ -172,67 +142,10 @@ export class RunningHaproxy {
   }
 }
 
-/** The servers of a section that are not the pool's. */
-function foreignIn({ directives }: Section, lines: readonly ServerLine[]): ReadonlySet<string> {
+function runtimePool({ pool, section, lines }: PoolPlace): RuntimePool {
   const own = new Set(lines.map(({ name }) => name));
-  const names = directives.flatMap(({ words: [keyword, name] }) =>
+  const foreign = section.directives.flatMap(({ words: [keyword, name] }) =>
     keyword === "server" && name !== undefined && !own.has(name) ? [name] : [],
   );
-  return new Set(names);
-}
-
-/** From `show info`; undefined if it does not say. */
-export function readDescriptors(info: string): Descriptors | undefined {
-  const used = Number(fieldOf(info, "Ulimit-n") ?? Number.NaN);
-  const maxconn = Number(fieldOf(info, "Maxconn") ?? Number.NaN);
-  return Number.isNaN(used) || Number.isNaN(maxconn) ? undefined : { used, maxconn };
-}
-
-/**
- * How many file descriptors the new text needs: what the running process found for its own, and the
- * difference. A connection needs two (the client's and the server's), a check and a listener one each.
- * undefined: HAProxy fits itself into what it may have.
- */
-export function neededDescriptors(
-  running: Descriptors,
-  live: ConfigText,
-  next: ConfigText,
-): number | undefined {
-  const { maxconn } = next;
-  const isStrict = !next.sections.some(
-    (section) =>
-      section.keyword === "global" && settingOf(section, "no", "strict-limits") !== undefined,
-  );
-  if (maxconn === undefined || maxconn === 0 || !isStrict) return undefined;
-  return running.used + 2 * (maxconn - running.maxconn) + fixedPart(next) - fixedPart(live);
-}
-
-function fixedPart(text: ConfigText): number {
-  const checks = serversOf(text).map(
-    ({ checked, agentChecked }) => Number(checked) + Number(agentChecked),
-  );
-  return checks.reduce((sum, count) => sum + count, text.binds.length);
-}
-
-/** CAP_SYS_RESOURCE: with it the limit can be raised, up to what the kernel has at all. */
-const raiseLimits = 1n << 24n;
-
-/** How many files a master may open if it wants to; undefined if that is not known. */
-async function descriptorLimit(master: number): Promise<number | undefined> {
-  if (((maskOf(master, "CapEff") ?? 0n) & raiseLimits) === 0n) return openFilesLimit(master)?.hard;
-  // Without it HAProxy will tell by itself, later and less politely.
-  const most = await readFile("/proc/sys/fs/nr_open", "utf8").catch(() => undefined);
-  return most === undefined ? undefined : Number(most);
-}
-
-/** Throws OperatorError if so many are not to be had: HAProxy would not start with that file. */
-export function checkDescriptors(
-  needed: number | undefined,
-  limit: number | undefined,
-  file: string,
-): void {
-  if (needed === undefined || limit === undefined || needed <= limit) return;
-  throw new OperatorError(
-    `${file} needs about ${needed} file descriptors (2 for each of maxconn, 1 for each server that is checked), and HAProxy may have ${limit}: lower maxconn, or raise the limit (LimitNOFILE, ulimit -Hn) and restart it`,
-  );
+  return { pool, backend: section.name, lines, foreign: new Set(foreign) };
 }

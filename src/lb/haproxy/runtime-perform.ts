@@ -1,9 +1,8 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import { canonicalIp } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
 import type { Step } from "../model.js";
-import { fieldOf, processOf, stateRows } from "./answers.js";
+import { addressesIn, fieldOf, processOf } from "./answers.js";
 import type { RuntimeSocket } from "./sockets.js";
 
 type Socket = Pick<RuntimeSocket, "ask" | "path">;
@@ -77,14 +76,8 @@ async function move(
   const refused = refusalsIn(commands, answers);
   answers = answers.slice(commands.length);
   for (;;) {
-    const rows = answers
-      .filter((answer) => !answer.startsWith("Can't find"))
-      .flatMap((answer) => stateRows(answer, ["be_name", "srv_name", "srv_addr", "srv_port"]));
-    const there = new Set(
-      rows.map(({ be_name, srv_addr, srv_name, srv_port }) =>
-        addressCommand(`${be_name}/${srv_name}`, canonicalIp(srv_addr) ?? "", Number(srv_port)),
-      ),
-    );
+    const servers = answers.filter((one) => !one.startsWith("Can't find")).flatMap(addressesIn);
+    const there = new Set(servers.map(({ ip, name, port }) => addressCommand(name, ip, port)));
     const waiting = commands.filter((command) => !there.has(command));
     if (waiting.length === 0 || performance.now() > end) return { refused, waiting };
     await sleep(1);
@@ -98,7 +91,7 @@ async function move(
  */
 export function isConsent(command: string, answer: string): boolean {
   if (answer === "") return true;
-  if (isAddress(command)) return answer.split(", ").every(isAddressNews);
+  if (isAddress(command)) return answer.split(", ").every((words) => addressNews.test(words));
   if (command.startsWith("add server ")) return answer === "New server registered.";
   // One that still has connections is tried again, as long as it is there.
   if (command.startsWith("del server ")) {
@@ -112,11 +105,8 @@ export function isConsent(command: string, answer: string): boolean {
  * `IP changed from '10.0.0.1' to '10.0.0.2', no need to change the port by 'stats socket command'`. A server that
  * is there already has `nothing changed`.
  */
-function isAddressNews(words: string): boolean {
-  return /^(IP changed from|port changed from|no need to change the (addr|port)|nothing changed)\b/.test(
-    words,
-  );
-}
+const addressNews =
+  /^(IP changed from|port changed from|no need to change the (addr|port)|nothing changed)\b/;
 
 function firstLine(text: string): string {
   return text.split("\n", 1)[0]?.slice(0, 200) ?? "";

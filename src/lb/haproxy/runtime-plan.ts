@@ -1,17 +1,18 @@
 import { counted } from "../../base/phrases.js";
 import type { Instant, Millis } from "../../base/units.js";
-import type { ProxyObservation, ProxyPlan, ServedServer, Step } from "../model.js";
+import type { ProxyObservation, ProxyPlan, ServedServer } from "../model.js";
 import {
   decide,
   endAgainAfter,
   isEmptying,
+  type PlannedPool,
   patienceWith,
+  refusedOption,
+  type Slot,
   type SlotAction,
-} from "./runtime-verdict.js";
-import { type PlannedPool, refusedOption, type Slot, slotsOf } from "./runtime-wishes.js";
+  slotsOf,
+} from "./runtime-slot.js";
 import type { ServerLine } from "./server-lines.js";
-
-export type { PlannedPool } from "./runtime-wishes.js";
 
 /** Since when servers are being emptied, by pool, name and address. At most one per server of a pool. */
 export type Drains = ReadonlyMap<string, Instant>;
@@ -37,15 +38,10 @@ export function planSlots(
   drains: Drains,
 ): RuntimePlan {
   if (observed.trouble !== undefined) {
-    return {
-      steps: [],
-      reload: undefined,
-      waits: [observed.trouble],
-      lookAgain: undefined,
-      drains,
-    };
+    const waits = [observed.trouble];
+    return { steps: [], reload: undefined, waits, lookAgain: undefined, drains };
   }
-  const plans = pools.map((pool) => planPool(now, pool, observed.servers, drains));
+  const plans = pools.map((pool) => planPool(now, pool, observed, drains));
   const steps = plans.flatMap((plan) => plan.steps);
   const lookAgain = Math.min(...plans.map((plan) => plan.lookAgain));
   const reasons = plans.flatMap(({ reload }) => reload ?? []);
@@ -58,21 +54,8 @@ export function planSlots(
   };
 }
 
-interface PoolPlan {
-  readonly steps: readonly Step[];
-  readonly reload: string | undefined;
-  readonly waits: readonly string[];
-  /** Infinite if nothing is under way. */
-  readonly lookAgain: Millis;
-  readonly drains: readonly (readonly [string, Instant])[];
-}
-
-function planPool(
-  now: Instant,
-  pool: PlannedPool,
-  servers: readonly ServedServer[],
-  drains: Drains,
-): PoolPlan {
+/** Its `lookAgain` is infinite if nothing is under way. */
+function planPool(now: Instant, pool: PlannedPool, { servers }: ProxyObservation, drains: Drains) {
   const served = servers.filter((server) => server.pool === pool.pool);
   const slots = slotsOf(pool, served);
   const actions: SlotAction[] = [];
@@ -85,34 +68,27 @@ function planPool(
     const since = known ?? now;
     const verdict = decide(pool, slot, now - since, known !== undefined);
     if (isEmptying(slot)) clocks.set(key, since);
-    if (verdict.kind === "act") {
-      const { action } = verdict;
-      actions.push(action);
-      if (action.kind === "delete") clocks.set(key, now);
-      if (action.kind === "end") {
-        clocks.set(key, now - patienceWith(pool, slot) + endAgainAfter);
-      }
-    }
+    if (verdict.kind === "delete") clocks.set(key, now);
+    if (verdict.kind === "end") clocks.set(key, now - patienceWith(pool, slot) + endAgainAfter);
     if (verdict.kind === "wait") {
       waits.push(`${pool.pool}/${slot.served.name}: ${verdict.why}`);
       lookAgain = Math.min(lookAgain, pollAfter(now - since, pool.drainLimit));
-    }
+    } else if (verdict.kind !== "done") actions.push(verdict);
   }
   const held = pool.exclusive ? [] : heldBack(pool, slots, actions);
   for (const { slot } of held) {
     waits.push(`${pool.pool}/${slot.served.name}: drains once another server is ready`);
   }
   const doable = actions.filter((action) => !held.includes(action));
-  for (const { kind, slot } of doable) {
-    if (kind === "stop" || kind === "cut") clocks.set(clockKey(slot.served), now);
-  }
-  return {
-    steps: inOrder(pool, slots, doable).map((action) => stepOf(pool, action)),
-    reload: reloadReason(pool, slots, doable, held, served),
-    waits,
-    lookAgain,
-    drains: [...clocks],
-  };
+  for (const { slot } of doable.filter(isRemoval)) clocks.set(clockKey(slot.served), now);
+  const steps = inOrder(pool, slots, doable).map(({ slot, what, urgent, commands }) => {
+    return { words: `${pool.pool}/${slot.served.name}: ${what}`, urgent, commands };
+  });
+  const running = new Set(served.map((server) => server.name));
+  const missing = pool.lines.filter((line) => !running.has(line.name));
+  const lack = pool.dynamic === undefined ? lackOf(pool, missing) : refusalOf(pool, missing);
+  const reload = lack ?? (held.length > 0 ? deadlockOf(pool, slots) : undefined);
+  return { steps, reload, waits, lookAgain, drains: [...clocks] };
 }
 
 /**
@@ -128,11 +104,7 @@ function heldBack(
     ({ admission, weight }) => admission === "ready" && weight > 0,
   );
   if (!wanted || actions.some(isUsefulAdmission)) return [];
-  const leaving = new Set(
-    actions.filter(({ kind }) => kind === "stop" || kind === "cut").map(({ slot }) => slot),
-  );
-  const staying = slots.some((slot) => givesService(slot.served) && !leaving.has(slot));
-  if (staying) return [];
+  if (servesAfter(actions.filter(isRemoval), slots)) return [];
   return actions.filter(({ kind, slot }) => kind === "stop" && givesService(slot.served));
 }
 
@@ -150,36 +122,19 @@ function inOrder(
     ? { cut: 0, stop: 1, admit: 2, weight: 3, end: 4, tidy: 5, delete: 6 }
     : { admit: 0, weight: 1, cut: 2, stop: 3, end: 4, tidy: 5, delete: 6 };
   const sorted = [...actions].sort((one, other) => ranks[one.kind] - ranks[other.kind]);
-  const removals = sorted.filter(
-    ({ kind, urgent }) => urgent && (kind === "cut" || kind === "stop"),
-  );
-  if (removals.length === 0) return sorted;
-  const gone = new Set(removals.map(({ slot }) => slot));
-  const left = slots.some((slot) => givesService(slot.served) && !gone.has(slot));
-  if (left && !pool.exclusive) return sorted;
+  const removals = sorted.filter((action) => action.urgent && isRemoval(action));
+  if (removals.length === 0 || (!pool.exclusive && servesAfter(removals, slots))) return sorted;
   return sorted.map((action) => ({
     ...action,
     urgent: action.urgent || action.kind === "admit" || (pool.exclusive && action.kind === "cut"),
   }));
 }
 
-function reloadReason(
-  pool: PlannedPool,
-  slots: readonly Slot[],
-  actions: readonly SlotAction[],
-  held: readonly SlotAction[],
-  served: readonly ServedServer[],
-): string | undefined {
-  const running = new Set(served.map((server) => server.name));
-  const missing = pool.lines.filter((line) => !running.has(line.name));
-  const reason = pool.dynamic === undefined ? lackOf(pool, missing) : refusalOf(pool, missing);
-  if (reason !== undefined) return reason;
-  // A slot that is to have another address could only become free by a gap.
-  const onTheWay = slots.some(
-    ({ served: server, wish }) => wish.kind === "ready" && server.state !== "ready",
-  );
-  if (held.length === 0 || onTheWay || actions.some(isUsefulAdmission)) return undefined;
-  return `${pool.pool}: the only servers that are ready must change their addresses`;
+/** Drains are held back and no server is on its way in: a slot could only become free by a gap. */
+function deadlockOf({ pool }: PlannedPool, slots: readonly Slot[]): string | undefined {
+  const isComing = ({ served, wish }: Slot) => wish.kind === "ready" && served.state !== "ready";
+  if (slots.some(isComing)) return undefined;
+  return `${pool}: the only servers that are ready must change their addresses`;
 }
 
 /** Slots that the process does not have. */
@@ -204,12 +159,18 @@ function isUsefulAdmission({ kind, slot: { wish } }: SlotAction): boolean {
   return kind === "admit" && wish.kind === "ready" && wish.server.weight > 0;
 }
 
-function givesService(server: ServedServer): boolean {
-  return server.state === "ready" && server.weight > 0;
+function isRemoval({ kind }: SlotAction): boolean {
+  return kind === "stop" || kind === "cut";
 }
 
-function stepOf(pool: PlannedPool, { slot, what, urgent, commands }: SlotAction): Step {
-  return { words: `${pool.pool}/${slot.served.name}: ${what}`, urgent, commands };
+/** Whether a server that gets requests is left. */
+function servesAfter(removals: readonly SlotAction[], slots: readonly Slot[]): boolean {
+  const gone = new Set(removals.map(({ slot }) => slot));
+  return slots.some((slot) => givesService(slot.served) && !gone.has(slot));
+}
+
+function givesService(server: ServedServer): boolean {
+  return server.state === "ready" && server.weight > 0;
 }
 
 /** Often at first, when most drains end, and less often later; and at the limit. */

@@ -1,4 +1,4 @@
-import { createHash } from "node:crypto";
+import { hash } from "node:crypto";
 import { canonicalIp, formatHostPort } from "../../base/address.js";
 import { assert } from "../../base/errors.js";
 import type { Server } from "../model.js";
@@ -109,18 +109,14 @@ export function withCookie(options: string, value: string): string {
 }
 
 /** Node, address and port as one text: what a server is. */
-export function identityOf(server: {
-  readonly node: string | undefined;
-  readonly ip: string;
-  readonly port: number;
-}): string {
+export function identityOf(server: Pick<ServerLine, "node" | "ip" | "port">): string {
   return `${server.node ?? ""} ${server.ip} ${server.port}`;
 }
 
 /** The line that a member has in a slot, or under a name of its own. */
 export function lineOf(
   server: Server,
-  place: { readonly name: string; readonly id: number | undefined; readonly options: string },
+  place: Pick<ServerLine, "name" | "id" | "options">,
 ): ServerLine {
   const { ip, port, weight, node, admission } = server;
   return { ...place, ip, port, weight, disabled: admission !== "ready", node };
@@ -156,23 +152,17 @@ export function namedLines(
       ids.add(id);
       given.add(id);
     }
-    const own = sticky ? withCookie(options, cookieOf(server.node)) : options;
+    // The cookie is the same on every balancer, and nothing that clients could read.
+    const own = sticky ? withCookie(options, hash("sha256", server.node).slice(0, 12)) : options;
     return lineOf(server, { name, id, options: own });
   });
-}
-
-/** The same on every balancer, and nothing that clients could read. */
-function cookieOf(node: string): string {
-  return createHash("sha256").update(node).digest("hex").slice(0, 12);
 }
 
 /** What `namedLines` makes of a server: `web1-3fa2`. */
 export const namePattern = /^[A-Za-z0-9._:-]+-[0-9a-f]{4,}$/;
 
 function freeName(server: Server, salt: string, names: ReadonlySet<string>): string {
-  const digits = createHash("sha256")
-    .update(identityOf(server) + salt)
-    .digest("hex");
+  const digits = hash("sha256", identityOf(server) + salt);
   const plain = server.node.replace(/[^A-Za-z0-9._:-]/g, "_");
   for (let length = 4; ; length += 4) {
     const name = `${plain}-${digits.slice(0, length)}`;
@@ -182,8 +172,7 @@ function freeName(server: Server, salt: string, names: ReadonlySet<string>): str
 
 /** Positive and within 31 bits, as HAProxy wants it. */
 function freeId(node: string, ids: ReadonlySet<number>): number {
-  const hash = createHash("sha256").update(node).digest().readUInt32BE(0) & 0x7fff_ffff;
-  let id = Math.max(1, hash);
+  let id = Math.max(1, hash("sha256", node, "buffer").readUInt32BE(0) & 0x7fff_ffff);
   while (ids.has(id)) id = id >= 0x7fff_ffff ? 1 : id + 1;
   return id;
 }

@@ -42,16 +42,11 @@ export interface SlotQuestion {
 export function assignSlots(question: SlotQuestion): readonly ServerLine[] {
   const { pool, options, sticky = false } = question;
   const slots = knownSlots(question);
-  const holders = new Map<string, Slot>();
-  for (const slot of slots) {
-    if (slot.node === undefined) continue;
-    const identity = identityOf({ ...slot, node: slot.node });
-    if (!holders.has(identity)) holders.set(identity, slot);
-  }
+  const wanted = new Set(pool.servers.map(identityOf));
   const homes = new Map<string, number>();
-  for (const server of pool.servers) {
-    const slot = holders.get(identityOf(server));
-    if (slot !== undefined) homes.set(identityOf(server), slot.number);
+  for (const slot of slots) {
+    const identity = identityOf(slot);
+    if (wanted.has(identity) && !homes.has(identity)) homes.set(identity, slot.number);
   }
   const kept = new Set(homes.values());
   const unused = slots.filter((slot) => !kept.has(slot.number));
@@ -62,8 +57,14 @@ export function assignSlots(question: SlotQuestion): readonly ServerLine[] {
   if (question.served === undefined) free.push(...unused.filter((slot) => !slot.free));
   const homeless = pool.servers.filter((server) => !homes.has(identityOf(server)));
   const numbers = new Set(slots.map((slot) => slot.number));
-  const busy = unused.filter((slot) => !slot.free).length;
-  grow(numbers, pool.servers.length, homeless.length - free.length, busy, question.slots);
+  const busy = unused.filter((slot) => !slot.free).map((slot) => slot.number);
+  const count = pool.servers.length;
+  // Slots for all servers, with some to spare.
+  const enough = Math.max(question.slots, withSpares(count));
+  if (slots.length === 0) grow(numbers, enough);
+  else if (homeless.length > free.length) {
+    grow(numbers, Math.max(withSpares(slots.length), count + busy.length));
+  }
   const before = new Map(slots.map((slot) => [slot.number, slot]));
   const fresh = [...numbers].filter((number) => !before.has(number));
   const places = [...free.map((slot) => slot.number), ...fresh.sort(ascending)];
@@ -79,7 +80,7 @@ export function assignSlots(question: SlotQuestion): readonly ServerLine[] {
     const place = places[index];
     if (place !== undefined) homes.set(identityOf(server), place);
   }
-  if (question.mayShrink) shrink(numbers, slots, homes, pool.servers.length, question.slots);
+  if (question.mayShrink) shrink(numbers, enough, new Set([...homes.values(), ...busy]));
   const owners = new Map(pool.servers.map((server) => [homes.get(identityOf(server)), server]));
   return [...numbers].sort(ascending).map((number): ServerLine => {
     const name = slotName(number);
@@ -111,12 +112,8 @@ export function slotNumber(name: string): number | undefined {
   return number >= 1 && number <= mostSlots && slotName(number) === name ? number : undefined;
 }
 
-interface Slot {
+interface KnownSlot extends Pick<ServerLine, "ip" | "port" | "weight" | "node"> {
   readonly number: number;
-  readonly ip: string;
-  readonly port: number;
-  readonly weight: number | undefined;
-  readonly node: string | undefined;
   /** The member that has it, or had it last. */
   readonly former: string | undefined;
   /** Another server may have it. */
@@ -125,18 +122,17 @@ interface Slot {
 }
 
 /** The slots of the text, and those that only the process has. */
-function knownSlots({ pool, lines, served, rest }: SlotQuestion): readonly Slot[] {
+function knownSlots({ pool, lines, served, rest }: SlotQuestion): readonly KnownSlot[] {
   const running = new Map(served?.map((server) => [server.name, server]));
-  const slots = new Map<number, Slot>();
+  const slots = new Map<number, KnownSlot>();
   for (const line of lines) {
     const number = slotNumber(line.name);
     if (number === undefined) continue;
     const server = running.get(line.name);
     const { ip, port, weight, node } = line;
     const unchangedFor = server?.unchangedFor ?? Number.POSITIVE_INFINITY;
-    const free = isPlaceholder(line)
-      ? server === undefined || isUnused(server, rest)
-      : served !== undefined && (server === undefined || isUnused(server, rest));
+    const isPlaceholder = ip === placeholder.ip && port === placeholder.port;
+    const free = server ? isUnused(server, rest) : served !== undefined || isPlaceholder;
     const former = node ?? line.former;
     slots.set(number, { number, ip, port, weight, node, former, free, unchangedFor });
   }
@@ -153,61 +149,37 @@ function knownSlots({ pool, lines, served, rest }: SlotQuestion): readonly Slot[
   return [...slots.values()].sort((one, other) => ascending(one.number, other.number));
 }
 
-function isPlaceholder({ ip, port }: ServerLine): boolean {
-  return ip === placeholder.ip && port === placeholder.port;
-}
-
 function isUnused(server: ServedServer, rest: Millis): boolean {
   const { state, inUse, unchangedFor = Number.POSITIVE_INFINITY } = server;
   return state === "maint" && inUse === 0 && unchangedFor >= rest;
 }
 
 /** The longest unused, and of those equally long unused the first. */
-function bestFirst(one: Slot, other: Slot): number {
+function bestFirst(one: KnownSlot, other: KnownSlot): number {
   if (one.unchangedFor !== other.unchangedFor)
     return one.unchangedFor > other.unchangedFor ? -1 : 1;
   return ascending(one.number, other.number);
 }
 
 /** Its last member may come back. */
-function isAwaited({ former }: Slot): boolean {
+function isAwaited({ former }: KnownSlot): boolean {
   return former !== undefined;
 }
 
-/** Adds numbers that are not used yet, the lowest first, if `missing` places are needed. */
-function grow(
-  numbers: Set<number>,
-  servers: number,
-  missing: number,
-  busy: number,
-  initial: number,
-): void {
-  const has = numbers.size;
-  const room = has === 0 ? roomFor(servers, initial) : Math.max(Math.ceil(has * 1.5), has + 4);
-  const wanted =
-    has === 0 || missing > 0 ? Math.min(Math.max(room, servers + busy), mostSlots) : has;
-  for (let number = 1; numbers.size < wanted; number += 1) numbers.add(number);
+/** Adds numbers that are not used yet, the lowest first. */
+function grow(numbers: Set<number>, wanted: number): void {
+  for (let number = 1; numbers.size < Math.min(wanted, mostSlots); number += 1) numbers.add(number);
 }
 
-/** Slots for so many servers, with some to spare. */
-function roomFor(servers: number, initial: number): number {
-  return Math.max(initial, servers + 4, Math.ceil(servers * 1.5));
+function withSpares(count: number): number {
+  return Math.max(count + 4, Math.ceil(count * 1.5));
 }
 
-/** Takes the last ones away that are free, if there are twice as many as needed. */
-function shrink(
-  numbers: Set<number>,
-  slots: readonly Slot[],
-  homes: ReadonlyMap<string, number>,
-  servers: number,
-  initial: number,
-): void {
-  const enough = roomFor(servers, initial);
+/** Takes the last ones away that are not in use, if there are twice as many as needed. */
+function shrink(numbers: Set<number>, enough: number, inUse: ReadonlySet<number>): void {
   if (numbers.size <= 2 * enough) return;
-  const kept = new Set(homes.values());
-  const busy = new Set(slots.filter((slot) => !slot.free).map((slot) => slot.number));
   for (const number of [...numbers].sort(ascending).reverse()) {
-    if (numbers.size <= enough || kept.has(number) || busy.has(number)) return;
+    if (numbers.size <= enough || inUse.has(number)) return;
     numbers.delete(number);
   }
 }

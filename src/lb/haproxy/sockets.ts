@@ -59,11 +59,6 @@ export class RuntimeSocket {
   async ask(commands: readonly string[]): Promise<readonly string[]> {
     if (commands.length === 0) return [];
     for (const command of commands) checkCommand(command);
-    const answers = await this.#converse(commands);
-    return answers.slice(1);
-  }
-
-  #converse(commands: readonly string[]): Promise<string[]> {
     return new Promise((resolve, reject) => {
       const received: string[] = [];
       let length = 0;
@@ -89,7 +84,7 @@ export class RuntimeSocket {
         received.push(part);
         length += part.length;
         if (length > longestAnswers) return fail(`more than ${longestAnswers} bytes of answers`);
-        prompts += occurrences(tail + part, prompt);
+        prompts += (tail + part).split(prompt).length - 1;
         tail = (tail + part).slice(-(prompt.length - 1));
         if (prompts < expected) return;
         clearTimeout(timer);
@@ -99,11 +94,9 @@ export class RuntimeSocket {
         if (answers.length !== expected || rest !== "") {
           return fail(`${answers.length - 1} answers to ${commands.length} commands`);
         }
-        resolve(answers.map((answer) => answer.trim()));
+        resolve(answers.slice(1).map((answer) => answer.trim()));
       });
-      socket.once("error", (error: NodeJS.ErrnoException) =>
-        fail(troubleOf(error, runtimeHints), error),
-      );
+      socket.once("error", (error) => fail(troubleOf(error, runtimeHints), error));
       socket.once("close", () => fail(`closed after ${state()}: did HAProxy stop or reload?`));
     });
   }
@@ -115,10 +108,6 @@ function checkCommand(command: string): void {
     /^[\x20-\x7e]+$/.test(command) && !/[;\\#]|<</.test(command),
     `not one plain command: ${JSON.stringify(command)}`,
   );
-}
-
-function occurrences(text: string, part: string): number {
-  return text.split(part).length - 1;
 }
 
 /** What HAProxy's master says of its processes. */
@@ -185,9 +174,7 @@ export class MasterSocket {
         answer += part;
         if (answer.length > longestAnswer) fail(`more than ${longestAnswer} bytes of answer`);
       });
-      socket.once("error", (error: NodeJS.ErrnoException) =>
-        fail(troubleOf(error, masterHints), error),
-      );
+      socket.once("error", (error) => fail(troubleOf(error, masterHints), error));
       socket.once("end", () => {
         clearTimeout(timer);
         socket.destroy();
@@ -211,17 +198,10 @@ export function parseProcesses(answer: string): MasterState | undefined {
     const [, id = "", type] = /^(\d+)\s+(\w+)\s/.exec(line) ?? [];
     const pid = Number(id);
     if (type === "master") {
-      const failed = /\[failed: (\d+)\]/.exec(line)?.[1];
-      const cells = line
-        .replace(/\[failed: \d+\]/, "")
-        .trim()
-        .split(/\s+/);
-      master = {
-        master: pid,
-        reloads: Number(cells.at(-3)),
-        failed: Number(failed ?? 0),
-        version: cells.at(-1) ?? "",
-      };
+      const [note = "", failed = 0] = /\[failed: (\d+)\]/.exec(line) ?? [];
+      const cells = line.replace(note, "").trim().split(/\s+/);
+      const version = cells.at(-1) ?? "";
+      master = { master: pid, reloads: Number(cells.at(-3)), failed: Number(failed), version };
     } else if (type === "worker" && section === "workers") worker = pid;
     else if (type === "worker" && section === "old workers") lingering.push(pid);
   }

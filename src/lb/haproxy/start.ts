@@ -1,5 +1,8 @@
 import { readdir, readFile, stat } from "node:fs/promises";
 import { isAbsolute, join } from "node:path";
+import { isDeepStrictEqual } from "node:util";
+import type { Instant } from "../../base/units.js";
+import type { Environment } from "../../system/process-group.js";
 import {
   allProcesses,
   argumentsOf,
@@ -8,7 +11,9 @@ import {
   sharesPaths,
   variablesOf,
 } from "../../system/processes.js";
-import { unixPath } from "./config-text.js";
+import { KnownText } from "../file/known-text.js";
+import { SoughtProcess } from "../sought-process.js";
+import { type ConfigSurroundings, unixPath } from "./config-text.js";
 import { isHaproxy } from "./process-table.js";
 
 /**
@@ -20,14 +25,14 @@ export interface HaproxyStart {
   /** The process that loads files: the master, if there is one. undefined: none runs that can be seen. */
   readonly process: ProcessEntry | undefined;
   /** Its program; undefined if that is unknown, or runs only where it is. */
-  readonly program: string | undefined;
+  readonly program?: string | undefined;
   /** What relative paths are relative to. */
   readonly folder: string;
   /** The files and folders that it loads, in their order. */
   readonly configurations: readonly string[];
-  readonly masterSocket: string | undefined;
-  readonly pidFile: string | undefined;
-  readonly variables: Readonly<Record<string, string | undefined>>;
+  readonly masterSocket?: string | undefined;
+  readonly pidFile?: string | undefined;
+  readonly variables: Environment;
 }
 
 /** Those by which a master tells a new one that it is one: a checker must not take itself for it. */
@@ -35,41 +40,28 @@ const handedOver = /^HAPROXY_(MWORKER|PROCESSES$|LOAD_SUCCESS$)/;
 
 /** How the HAProxy that loads `file` was started; if none does, how Debian's package would start it. */
 export async function findStart(file: string): Promise<HaproxyStart> {
+  const loads = async (start: HaproxyStart) => (await filesOf(start, file)).own >= 0;
   const all = (await allProcesses()).filter(isHaproxy);
   const pids = new Set(all.map(({ pid }) => pid));
   for (const process of all.filter(({ parent }) => !pids.has(parent))) {
     const start = await startOf(process);
-    if (start !== undefined && (await loads(start, file))) return start;
+    if (start !== undefined && (await loads(start))) return start;
   }
   const debian = await debianStart();
-  return (await loads(debian, file)) ? debian : unknownStart(file);
+  return (await loads(debian)) ? debian : unknownStart(file);
 }
 
 /** What is known if nothing is: HAProxy loads this file alone. */
-export function unknownStart(file: string): HaproxyStart {
-  return {
-    process: undefined,
-    program: undefined,
-    folder: process.cwd(),
-    configurations: [file],
-    masterSocket: undefined,
-    pidFile: undefined,
-    variables: process.env,
-  };
+function unknownStart(file: string): HaproxyStart {
+  const folder = process.cwd();
+  return { process: undefined, folder, configurations: [file], variables: process.env };
 }
 
 /** All files that it loads, in their order, and which of them is `file`: -1 if none is. */
-export async function filesOf(
-  { configurations }: HaproxyStart,
-  file: string,
-): Promise<{ readonly files: readonly string[]; readonly own: number }> {
+async function filesOf({ configurations }: HaproxyStart, file: string) {
   const files = (await Promise.all(configurations.map(filesAt))).flat();
   const sames = await Promise.all(files.map((path) => isSameFile(path, file)));
   return { files, own: sames.indexOf(true) };
-}
-
-async function loads(start: HaproxyStart, file: string): Promise<boolean> {
-  return (await filesOf(start, file)).own >= 0;
 }
 
 /** undefined if it has ended, or has no command line. */
@@ -101,13 +93,8 @@ async function debianStart(): Promise<HaproxyStart> {
   const settings = readSettings(await readFile("/etc/default/haproxy", "utf8").catch(() => ""));
   const start = readStart(debianCommandLine(settings), { root: "", folder: "/" });
   const hasMaster = await stat(start.masterSocket ?? "").catch(() => undefined);
-  return {
-    ...start,
-    masterSocket: hasMaster && start.masterSocket,
-    process: undefined,
-    program: undefined,
-    variables: { ...process.env, ...settings },
-  };
+  const masterSocket = hasMaster && start.masterSocket;
+  return { ...start, masterSocket, process: undefined, variables: { ...process.env, ...settings } };
 }
 
 /** `places`: where its root and its working folder are seen from here. */
@@ -141,23 +128,11 @@ async function isSameFile(one: string, other: string): Promise<boolean> {
   return first !== undefined && first.dev === second?.dev && first.ino === second.ino;
 }
 
-/** What matters to us of how HAProxy is started. */
-export interface CommandLine {
-  /** The files and folders of `-f`, or behind `--`, in their order. */
-  readonly configurations: readonly string[];
-  /** `-C`: what relative paths are relative to. */
-  readonly folder: string | undefined;
-  /** `-S`, without the settings behind its path; undefined if it is no path of this machine. */
-  readonly masterSocket: string | undefined;
-  /** `-p` */
-  readonly pidFile: string | undefined;
-}
-
 /** Options that take the next word. */
 const withValue = new Set(["-C", "-L", "-N", "-S", "-cc", "-f", "-m", "-n", "-p", "-x"]);
 
 /** Reads the words behind the program's name as HAProxy does (its management guide, section 3). */
-export function readCommandLine(words: readonly string[]): CommandLine {
+export function readCommandLine(words: readonly string[]) {
   const configurations: string[] = [];
   const last = new Map<string, string>();
   for (let index = 0; index < words.length; index += 1) {
@@ -204,4 +179,62 @@ export function readSettings(text: string): Readonly<Record<string, string>> {
     return [[name, value.replace(/^(["'])(.*)\1$/, "$2")] as const];
   });
   return Object.fromEntries(pairs);
+}
+
+/** Knows how the HAProxy behind a file was started and what it loads beside that, and sees when either changes. */
+export class AroundHaproxy {
+  readonly #file: string;
+  readonly #sought: SoughtProcess<HaproxyStart>;
+  #start: HaproxyStart;
+  #files: readonly KnownText[] = [];
+  #own = 0;
+  #surroundings: ConfigSurroundings = { before: [], after: [], variables: process.env };
+
+  constructor(file: string, now: () => Instant) {
+    this.#file = file;
+    this.#sought = new SoughtProcess(() => findStart(file), now);
+    this.#start = unknownStart(file);
+  }
+
+  /** As seen by the last {@link look}. */
+  get start(): HaproxyStart {
+    return this.#start;
+  }
+
+  /** As seen by the last {@link look}; the same object for as long as nothing in it changes. */
+  get surroundings(): ConfigSurroundings {
+    return this.#surroundings;
+  }
+
+  /** All that HAProxy loads, with another file in the place of its own. */
+  filesWith(staged: string): readonly string[] {
+    return this.#files.map(({ path }, index) => (index === this.#own ? staged : path));
+  }
+
+  async look(): Promise<void> {
+    this.#start = await this.#sought.find();
+    const { files, own } = await filesOf(this.#start, this.#file);
+    // One that was removed is missed where it was.
+    if (own >= 0 || this.#files.length === 0) {
+      this.#own = Math.max(own, 0);
+      const known = new Map(this.#files.map((one) => [one.path, one]));
+      this.#files = files.map((path) => known.get(path) ?? new KnownText(path));
+    }
+    // HAProxy's own checker names a file that cannot be read.
+    const textOf = async (one: KnownText) => (await one.read().catch(() => undefined))?.text ?? "";
+    const texts = await Promise.all(
+      this.#files.map((one, index) => (index === this.#own ? "" : textOf(one))),
+    );
+    const surroundings = {
+      before: texts.slice(0, this.#own),
+      after: texts.slice(this.#own + 1),
+      variables: this.#start.variables,
+    };
+    if (!isDeepStrictEqual(surroundings, this.#surroundings)) this.#surroundings = surroundings;
+  }
+
+  /** Another process answers than before: it may have been started in another way. */
+  lookAnew(): void {
+    this.#sought.seekAnew();
+  }
 }

@@ -1,20 +1,18 @@
 import { rm } from "node:fs/promises";
 import { canonicalIp } from "../../base/address.js";
 import { diskError, readBytes, realDisk, replaceOwn } from "../file/disk.js";
-import type { Admission } from "../model.js";
-import type { ConfigServer } from "./config-servers.js";
+import type { Admission, Desired } from "../model.js";
+import { drainBits, maintenanceBits } from "./answers.js";
+import { type ConfigServer, serversOf } from "./config-servers.js";
+import type { ConfigText, PoolPlace } from "./config-text.js";
+import { ownedLines } from "./pool-text.js";
+import { identityOf } from "./server-lines.js";
 
 /** A server of the new file, and what is known of what should become of it. */
 export interface StateTarget extends ConfigServer {
   /** undefined: none of ours, whatever was done to it stays. */
   readonly admission: Admission | undefined;
 }
-
-/** Bits of `srv_admin_state`: maintenance by a command, by a tracked server, by lack of an address. */
-const maintenance = 0x01 | 0x02 | 0x20;
-
-/** Drain by a command, or inherited. */
-const drain = 0x08 | 0x10;
 
 /** `disabled` in the file that the dumped process had read. */
 const configured = 0x04;
@@ -58,19 +56,20 @@ function isSameServer(cell: Cell, { host, ip, port }: StateTarget): boolean {
 function changesFor(cell: Cell, target: StateTarget): Readonly<Record<string, string>> | undefined {
   const admin = Number(cell("srv_admin_state"));
   const isDown = cell("srv_op_state") === "0";
-  const weight = target.weight === undefined ? {} : weightCells(target.weight);
+  const given = target.weight?.toString();
+  const weight = given === undefined ? {} : { srv_uweight: given, srv_iweight: given };
   switch (target.admission) {
     case undefined:
-      return isDown && (admin & maintenance) === 0 && !target.checked ? undefined : {};
+      return isDown && (admin & maintenanceBits) === 0 && !target.checked ? undefined : {};
     case "ready":
-      if (target.disabled || (admin & maintenance) !== 0) return undefined;
+      if (target.disabled || (admin & maintenanceBits) !== 0) return undefined;
       if (isDown && !target.checked) return undefined;
       return { srv_admin_state: "0", ...weight };
     case "drain":
       // Bit 4 tells HAProxy that the file says `disabled` and a command has said otherwise since.
-      if ((admin & maintenance) !== 0) return undefined;
+      if ((admin & maintenanceBits) !== 0) return undefined;
       return {
-        srv_admin_state: String((admin & drain) | 0x08 | (target.disabled ? configured : 0)),
+        srv_admin_state: String((admin & drainBits) | 0x08 | (target.disabled ? configured : 0)),
         ...weight,
       };
     case "out":
@@ -78,48 +77,48 @@ function changesFor(cell: Cell, target: StateTarget): Readonly<Record<string, st
   }
 }
 
-function weightCells(weight: number): Readonly<Record<string, string>> {
-  return { srv_uweight: String(weight), srv_iweight: String(weight) };
+/**
+ * Writes the file from which HAProxy takes the state of servers when it starts: health above all, so that a
+ * server that is known to be down gets no request after a reload. Throws OperatorError.
+ */
+export async function writeStates(path: string, states: string | undefined): Promise<void> {
+  if (states === undefined) return discardStates(path);
+  await replaceOwn(realDisk, path, Buffer.from(states)).catch(async (error: unknown) => {
+    await discardStates(path);
+    throw diskError(`cannot write the state of servers to ${path}`, error);
+  });
 }
 
 /**
- * The file from which HAProxy takes the state of servers when it starts: health above all, so that a
- * server that is known to be down gets no request after a reload.
- *
- * It is there only while a reload is under way. Left behind, it would tell a start of next week what
- * was so today, and it would be believed: addresses and all.
+ * The file is there only while a reload is under way. Left behind, it would tell a start of next week what
+ * was so today, and HAProxy would believe it: addresses and all. Throws OperatorError if it stays.
  */
-export class StateFile {
-  readonly path: string;
+export async function discardStates(path: string): Promise<void> {
+  await rm(path, { force: true }).catch(async (error: unknown) => {
+    const bytes = await readBytes(realDisk, path).catch(() => undefined);
+    if (bytes?.length === 0) return;
+    const what = `cannot remove ${path}, whose states HAProxy would believe at its next start`;
+    throw diskError(what, error, ": let this user write in its folder");
+  });
+}
 
-  constructor(path: string) {
-    this.path = path;
-  }
-
-  /** Writes what of `dump` is right for the new file, or removes the file if nothing is. Throws OperatorError. */
-  async write(dump: string, targets: readonly StateTarget[]): Promise<void> {
-    const states = filterStates(dump, targets);
-    if (states === undefined) return this.discard();
-    try {
-      await replaceOwn(realDisk, this.path, Buffer.from(states));
-    } catch (error) {
-      await this.discard();
-      throw diskError(`cannot write the state of servers to ${this.path}`, error);
+/** What should become of each server of the file, for the states that a new process takes over. */
+export function stateTargets(
+  config: ConfigText,
+  places: readonly PoolPlace[],
+  desired: Desired,
+): readonly StateTarget[] {
+  const admissions = new Map<string, Admission>();
+  for (const place of places) {
+    const pool = desired.pools.find(({ name }) => name === place.pool);
+    if (pool === undefined) continue;
+    const members = new Map(pool.servers.map((server) => [identityOf(server), server.admission]));
+    for (const line of ownedLines(place, pool)) {
+      admissions.set(`${place.section.name}/${line.name}`, members.get(identityOf(line)) ?? "out");
     }
   }
-
-  /** Throws OperatorError if what is there must not be believed and cannot be removed. */
-  async discard(): Promise<void> {
-    try {
-      await rm(this.path, { force: true });
-    } catch (error) {
-      const bytes = await readBytes(realDisk, this.path).catch(() => undefined);
-      if (bytes?.length === 0) return;
-      throw diskError(
-        `cannot remove ${this.path}, whose states HAProxy would believe at its next start`,
-        error,
-        ": let this user write in its folder",
-      );
-    }
-  }
+  return serversOf(config).map((server) => ({
+    ...server,
+    admission: admissions.get(`${server.backend}/${server.name}`),
+  }));
 }

@@ -15,7 +15,7 @@ import type { NginxConfig } from "../config/config.js";
 import { behindLinks, readBytes, realDisk } from "../file/disk.js";
 import { programFailure, runProgram } from "../run-program.js";
 import type { ProcessSearch } from "../sought-process.js";
-import { exchanged } from "./includes.js";
+import { loads } from "./check.js";
 
 /** Where an nginx has its things. */
 export interface Installation {
@@ -62,7 +62,8 @@ export async function findInstallation(
 ): Promise<Installation> {
   const binary = config.binary ?? start.program ?? "nginx";
   const build = await knownBuild(binary, timeout);
-  const mainFile = config.mainFile ?? (isMain(text) ? file : (start.mainFile ?? build?.mainFile));
+  const isMain = /^\s*events\s*\{/m.test(text);
+  const mainFile = config.mainFile ?? (isMain ? file : (start.mainFile ?? build?.mainFile));
   if (mainFile === undefined) {
     throw new OperatorError(
       `${file} has no events block, so it is not nginx's main file, and ${binary} does not tell where that is: set main_file`,
@@ -81,11 +82,6 @@ export async function findInstallation(
     throw new OperatorError(`${mainFile} does not say where the pid file is: set pid_file`);
   }
   return { binary, mainFile, master: inPrefix(pidFile), errorLog };
-}
-
-/** Only the main file has the block `events`. */
-function isMain(text: string): boolean {
-  return /^\s*events\s*\{/m.test(text);
 }
 
 async function readText(path: string): Promise<string> {
@@ -107,13 +103,9 @@ const builds = new Map<string, Promise<Build | undefined>>();
 async function knownBuild(binary: string, timeout: Millis): Promise<Build | undefined> {
   const build = builds.get(binary) ?? readBuild(binary, timeout);
   builds.set(binary, build);
-  try {
-    return await build;
-  } catch (error) {
-    // It may be installed later.
-    builds.delete(binary);
-    throw error;
-  }
+  // It may be installed later.
+  build.catch(() => builds.delete(binary));
+  return build;
 }
 
 /** `nginx -V`; undefined if it tells nothing. Throws OperatorError if there is no such program. */
@@ -147,20 +139,16 @@ export async function findNginx(file: string, timeout: Millis): Promise<NginxSta
   const wanted = await behindLinks(realDisk, file);
   for (const entry of await allProcesses()) {
     const start = await startOf(entry, timeout);
-    const mainFile = start?.mainFile;
-    if (mainFile === undefined) continue;
-    if (await loads(mainFile, wanted).catch(() => false)) return start ?? unknown;
+    if (start?.mainFile && (await loads(start.mainFile, wanted).catch(() => false))) return start;
   }
-  return unknown;
+  return { process: undefined, program: undefined, mainFile: undefined };
 }
-
-const unknown: NginxStart = { process: undefined, program: undefined, mainFile: undefined };
 
 /** undefined if it is no master of an nginx on this very system. */
 async function startOf(process: ProcessEntry, timeout: Millis): Promise<NginxStart | undefined> {
   if (!process.name.startsWith("nginx")) return undefined;
   const { pid } = process;
-  const title = (await argumentsOf(pid))?.join(" ") ?? "";
+  const title = (await titleOf(pid)) ?? "";
   // The title holds the command line: `nginx: master process /usr/sbin/nginx -c /srv/nginx.conf`.
   const [, words] = /^nginx: master process \S+(.*)/.exec(title) ?? [];
   const [program, isHere] = await Promise.all([linkOf(pid, "exe"), sharesPaths(pid)]);
@@ -174,12 +162,8 @@ async function startOf(process: ProcessEntry, timeout: Millis): Promise<NginxSta
   return { process, program, mainFile };
 }
 
-async function loads(mainFile: string, wanted: string): Promise<boolean> {
-  const main = await behindLinks(realDisk, mainFile);
-  if (main === wanted) return true;
-  const text = (await readBytes(realDisk, main))?.toString("utf8") ?? "";
-  const copy = async () => "";
-  return (await exchanged(text, { file: wanted, by: "", copy, root: dirname(main) })) !== undefined;
+export function serving(workers: readonly Worker[]): readonly Worker[] {
+  return workers.filter(({ finishes }) => !finishes);
 }
 
 /** The master and its workers; undefined if there is no such process, or it is no nginx. */

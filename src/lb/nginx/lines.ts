@@ -1,7 +1,6 @@
 import { createHash } from "node:crypto";
 import { formatHostPort } from "../../base/address.js";
 import { sortedByKey } from "../../base/compare-texts.js";
-import type { PoolConfig } from "../config/config.js";
 import type { Pool, ServedServer, Server } from "../model.js";
 import { type Manner, plainly } from "../probe.js";
 import { readIp, readNodeName, readPort, readWeight } from "../values.js";
@@ -25,7 +24,7 @@ function isListed(server: Server): boolean {
 export function poolLines(pool: Pool, options: string): readonly string[] {
   const lines = pool.servers
     .filter(isListed)
-    .map((server) => serverLine(server, options === "" ? defaultOptions : options));
+    .map((one) => serverLine(one, options || defaultOptions));
   return lines.length === 0 ? [placeholderLine] : lines;
 }
 
@@ -34,50 +33,43 @@ function serverLine({ ip, port, weight, node }: Server, options: string): string
   return `server ${formatHostPort(ip, port)}${weightWord} ${options}; # ${node}`;
 }
 
-/** The lines of each pool, by its name. */
-export function linesByPool(
-  pools: readonly Pool[],
-  configs: readonly PoolConfig[],
-): ReadonlyMap<string, readonly string[]> {
-  const options = new Map(configs.map(({ name, serverOptions }) => [name, serverOptions]));
-  return new Map(pools.map((pool) => [pool.name, poolLines(pool, options.get(pool.name) ?? "")]));
-}
-
 /** 12 hex digits that change when a line does: what the generation location answers. */
 export function generationOf(lines: ReadonlyMap<string, readonly string[]>): string {
-  const text = JSON.stringify(sortedByKey(lines));
+  return shortHash(JSON.stringify(sortedByKey(lines)));
+}
+
+export function shortHash(text: string): string {
   return createHash("sha256").update(text).digest("hex").slice(0, 12);
 }
 
-/** What of a server line concerns us; undefined if it is none, or down, or has no address of a member. */
-function parseLine(
-  text: string,
-): Pick<ServedServer, "ip" | "port" | "weight" | "node"> | undefined {
-  const [, host = "", port = "", rest = "", comment = ""] =
-    /^\s*server\s+(\[[0-9a-fA-F:.]+\]|[0-9.]+):(\d{1,5})(\s[^;#]*)?;\s*(?:#\s*(\S+)\s*)?$/.exec(
-      text,
-    ) ?? [];
-  const ip = readIp(host.replace(/^\[|\]$/g, ""));
-  const number = readPort(port);
-  const words = rest.trim().split(/\s+/);
-  const weight = readWeight(
-    words.find((word) => word.startsWith("weight="))?.slice("weight=".length) ?? "1",
-  );
-  if (ip.fault !== undefined || number.fault !== undefined || weight.fault !== undefined) {
+/** A server as nginx serves it, which calls it by its address; undefined if a value is none of a member. */
+export function servedServer(
+  pool: string,
+  values: Readonly<Record<string, unknown>>,
+): ServedServer | undefined {
+  const ip = readIp(String(values.ip));
+  const port = readPort(String(values.port));
+  const weight = readWeight(String(values.weight));
+  if (ip.fault !== undefined || port.fault !== undefined || weight.fault !== undefined)
     return undefined;
-  }
-  if (words.includes("down")) return undefined;
-  const node = readNodeName(comment).fault === undefined ? comment : undefined;
-  return { ip: ip.value, port: number.value, weight: weight.value, node };
+  const named = readNodeName(String(values.node));
+  const node = named.fault === undefined ? named.value : undefined;
+  const name = formatHostPort(ip.value, port.value);
+  const server = { pool, name, ip: ip.value, port: port.value, weight: weight.value, node };
+  return { ...server, state: "ready", up: true, inUse: 0 };
 }
 
-/** The servers of a pool's lines as nginx serves them: without a name of their own, they have their address. */
+const memberLine =
+  /^\s*server\s+(\[[0-9a-fA-F:.]+\]|[0-9.]+):(\d{1,5})(\s[^;#]*)?;\s*(?:#\s*(\S+)\s*)?$/;
+
+/** The servers of a pool's lines that are not down. */
 export function parseLines(pool: string, lines: readonly string[]): readonly ServedServer[] {
   return lines.flatMap((line) => {
-    const server = parseLine(line);
-    if (server === undefined) return [];
-    const name = formatHostPort(server.ip, server.port);
-    return [{ pool, name, ...server, state: "ready" as const, up: true, inUse: 0 }];
+    const [, host = "", port, rest = "", node = ""] = memberLine.exec(line) ?? [];
+    const words = rest.trim().split(/\s+/);
+    if (words.includes("down")) return [];
+    const weight = words.find((word) => word.startsWith("weight="))?.slice("weight=".length) ?? "1";
+    return servedServer(pool, { ip: host.replace(/^\[|\]$/g, ""), port, weight, node }) ?? [];
   });
 }
 
@@ -91,9 +83,7 @@ interface UpstreamServer {
 }
 
 /** The `upstream` blocks of a text, those of its owner included. */
-export function upstreamsOf(
-  text: string,
-): readonly { readonly name: string; readonly servers: readonly UpstreamServer[] }[] {
+export function upstreamsOf(text: string): readonly { name: string; servers: UpstreamServer[] }[] {
   const upstreams: { name: string; servers: UpstreamServer[] }[] = [];
   let servers: UpstreamServer[] | undefined;
   for (const [index, line] of text.split("\n").entries()) {
@@ -143,6 +133,17 @@ function upstreamOf(text: string, pool: string): string {
   return [...before.matchAll(/^[ \t]*upstream\s+([^\s{;]+)/gm)].at(-1)?.[1] ?? pool;
 }
 
-export function escaped(text: string): string {
+function escaped(text: string): string {
   return text.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&");
+}
+
+/** The lines of the block `upstream POOL` of a text that a template made. */
+export function upstreamLines(text: string, pool: string): readonly string[] {
+  const lines = text.split("\n").map((line) => line.trim());
+  const begin = lines.findIndex((line) =>
+    new RegExp(`^upstream\\s+${escaped(pool)}\\s*\\{`).test(line),
+  );
+  if (begin < 0) return [];
+  const length = lines.slice(begin).findIndex((line) => line.startsWith("}"));
+  return lines.slice(begin + 1, length < 0 ? undefined : begin + length);
 }

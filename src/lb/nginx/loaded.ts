@@ -1,8 +1,9 @@
 import { formatHostPort } from "../../base/address.js";
+import { isObject } from "../../base/json-object.js";
 import type { ServedServer } from "../model.js";
 import type { Notes } from "../proxy.js";
-import { readIp, readNodeName, readPort, readWeight } from "../values.js";
-import type { Worker } from "./installation.js";
+import { serving, type Worker } from "./installation.js";
+import { servedServer } from "./lines.js";
 
 /** What some workers have loaded. */
 export interface Loaded {
@@ -31,9 +32,7 @@ export class LoadedByWorkers {
   constructor(notes: Notes) {
     this.#notes = notes;
     const kept = notes.read(key);
-    const object: { current?: unknown; earlier?: unknown } =
-      typeof kept === "object" && kept !== null ? kept : {};
-    const { current, earlier } = object;
+    const { current, earlier } = isObject(kept) ? kept : {};
     this.#current = readLoaded(current);
     this.#earlier = (Array.isArray(earlier) ? earlier : []).flatMap((one) => readLoaded(one) ?? []);
   }
@@ -43,10 +42,8 @@ export class LoadedByWorkers {
    * is enough, and others that were started since (in place of one that crashed) have the same.
    */
   of(workers: readonly Worker[]): Loaded | undefined {
-    const serving = workers.filter(({ finishes }) => !finishes);
-    return serving.some(({ id }) => this.#current?.workers.includes(id))
-      ? this.#current
-      : undefined;
+    const isNoted = serving(workers).some(({ id }) => this.#current?.workers.includes(id));
+    return isNoted ? this.#current : undefined;
   }
 
   /** What was noted last, also if other workers serve now. */
@@ -56,7 +53,7 @@ export class LoadedByWorkers {
 
   /** Notes what the workers that serve have loaded. */
   note(loaded: Loaded): void {
-    if (this.#current !== undefined && !sameWorkers(this.#current, loaded)) {
+    if (this.#current !== undefined && this.#current.workers.join() !== loaded.workers.join()) {
       this.#earlier = [...this.#earlier, this.#current].slice(-maxEarlier);
     }
     this.#current = loaded;
@@ -67,7 +64,7 @@ export class LoadedByWorkers {
    * The servers that only workers have that finish: each may still have something under way there.
    * nginx does not tell how much, so they count as one for each worker.
    */
-  lingering(workers: readonly Worker[], serving: readonly ServedServer[]): readonly ServedServer[] {
+  lingering(workers: readonly Worker[], served: readonly ServedServer[]): readonly ServedServer[] {
     const finishing = new Set(workers.filter(({ finishes }) => finishes).map(({ id }) => id));
     const earlier = this.#earlier.filter((one) => one.workers.some((id) => finishing.has(id)));
     if (earlier.length < this.#earlier.length) {
@@ -75,7 +72,7 @@ export class LoadedByWorkers {
       this.#write();
     }
     const found = new Map<string, ServedServer>();
-    const known = new Set(serving.map(identity));
+    const known = new Set(served.map(identity));
     for (const { servers, workers: ids } of earlier) {
       const inUse = ids.filter((id) => finishing.has(id)).length;
       for (const server of servers.filter((one) => !known.has(identity(one)))) {
@@ -91,18 +88,13 @@ export class LoadedByWorkers {
   }
 }
 
-function sameWorkers(one: Loaded, other: Loaded): boolean {
-  return one.workers.join() === other.workers.join();
-}
-
 function identity({ pool, node, ip, port }: ServedServer): string {
   return `${pool} ${node ?? ""} ${formatHostPort(ip, port)}`;
 }
 
 /** Notes may be of another version, or damaged: what cannot be read is as good as lost. */
 function readLoaded(value: unknown): Loaded | undefined {
-  if (typeof value !== "object" || value === null) return undefined;
-  const { generation, workers, servers } = value as Record<keyof Loaded, unknown>;
+  const { generation, workers, servers } = isObject(value) ? value : {};
   if (!Array.isArray(workers) || !Array.isArray(servers)) return undefined;
   return {
     generation: typeof generation === "string" ? generation : undefined,
@@ -111,24 +103,6 @@ function readLoaded(value: unknown): Loaded | undefined {
   };
 }
 
-function readServed(value: unknown): ServedServer | undefined {
-  if (typeof value !== "object" || value === null) return undefined;
-  const { pool, node, ip, port, weight } = value as Record<keyof ServedServer, unknown>;
-  const address = readIp(String(ip));
-  const number = readPort(String(port));
-  const share = readWeight(String(weight));
-  if (typeof pool !== "string" || address.fault !== undefined) return undefined;
-  if (number.fault !== undefined || share.fault !== undefined) return undefined;
-  const name = readNodeName(String(node));
-  return {
-    pool,
-    name: formatHostPort(address.value, number.value),
-    node: name.fault === undefined && node !== undefined ? name.value : undefined,
-    ip: address.value,
-    port: number.value,
-    weight: share.value,
-    state: "ready",
-    up: true,
-    inUse: 0,
-  };
+function readServed(one: unknown): ServedServer | undefined {
+  return isObject(one) && typeof one.pool === "string" ? servedServer(one.pool, one) : undefined;
 }

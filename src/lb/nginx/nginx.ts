@@ -1,15 +1,21 @@
-import { createHash } from "node:crypto";
 import { stat } from "node:fs/promises";
 import { bareUrl } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
 import type { Instant, Millis } from "../../base/units.js";
+import { asFault, unlessFault } from "../../system/faults.js";
 import { startedAt } from "../../system/processes.js";
 import type { BalancerConfig, NginxConfig } from "../config/config.js";
 import { KnownText } from "../file/known-text.js";
 import { findBlocks, markersOf, replaceBlocks, withBlocksOf } from "../file/marker.js";
 import { renderTemplate } from "../file/template.js";
-import type { Desired, ProxyObservation, ProxyPlan, ServedServer } from "../model.js";
-import { byPoolAndName } from "../model.js";
+import {
+  byPoolAndName,
+  type Desired,
+  type Pool,
+  type ProxyObservation,
+  type ProxyPlan,
+  type ServedServer,
+} from "../model.js";
 import type { Manner } from "../probe.js";
 import type { Proxy, ProxyDeps } from "../proxy.js";
 import { SoughtProcess } from "../sought-process.js";
@@ -21,8 +27,16 @@ import {
   type NginxProcesses,
   type NginxStart,
   nginxProcesses,
+  serving,
 } from "./installation.js";
-import { escaped, generationOf, linesByPool, mannerIn, parseLines } from "./lines.js";
+import {
+  generationOf,
+  mannerIn,
+  parseLines,
+  poolLines,
+  shortHash,
+  upstreamLines,
+} from "./lines.js";
 import { type Loaded, LoadedByWorkers } from "./loaded.js";
 import { confirmGeneration, reloadNginx } from "./reload.js";
 
@@ -93,9 +107,8 @@ class Nginx implements Proxy {
       this.#found.set(observation, loaded);
       return observation;
     } catch (error) {
-      if (!(error instanceof OperatorError)) throw error;
-      const at = this.#deps.now();
-      return { at, trouble: error.message, process: "", servers: [], lingering: 0 };
+      const trouble = asFault(error).message;
+      return { at: this.#deps.now(), trouble, process: "", servers: [], lingering: 0 };
     }
   }
 
@@ -107,7 +120,9 @@ class Nginx implements Proxy {
 
   async render(current: string | undefined, desired: Desired): Promise<string> {
     const { file, template, pools } = this.#config;
-    const lines = linesByPool(desired.pools, pools);
+    const optionsOf = ({ name }: Pool) =>
+      pools.find((one) => one.name === name)?.serverOptions ?? "";
+    const lines = new Map(desired.pools.map((one) => [one.name, poolLines(one, optionsOf(one))]));
     if (template !== undefined) {
       const generation = generationOf(lines);
       return renderTemplate({ template, desired, lines, generation });
@@ -132,22 +147,15 @@ class Nginx implements Proxy {
 
   withPartsOf(text: string, other: string): string {
     const { file, template } = this.#config;
-    const optional = [generationBlock];
-    return template === undefined
-      ? withBlocksOf(text, other, this.#pools, { file, optional })
-      : other;
+    if (template !== undefined) return other;
+    return withBlocksOf(text, other, this.#pools, { file, optional: [generationBlock] });
   }
 
   shape(text: string): string {
     if (this.#config.template !== undefined) return text;
     const blocks = new Map([...this.#pools, generationBlock].map((name) => [name, []] as const));
-    try {
-      return replaceBlocks(text, blocks, { optional: [generationBlock] });
-    } catch (error) {
-      if (!(error instanceof OperatorError)) throw error;
-      // Without its markers it is of a shape of its own.
-      return text;
-    }
+    // Without its markers it is of a shape of its own.
+    return unlessFault(() => replaceBlocks(text, blocks, { optional: [generationBlock] })) ?? text;
   }
 
   async check(staged: string, text: string): Promise<void> {
@@ -163,12 +171,8 @@ class Nginx implements Proxy {
         const workers = inUse === 1 ? "an old worker" : `${inUse} old workers`;
         return `${pool}/${node ?? name}: ${workers} may have requests under way`;
       });
-    return {
-      steps: [],
-      reload: this.#reasonToReload(text, observed),
-      waits,
-      lookAgain: waits.length === 0 ? undefined : lookAgain,
-    };
+    const reload = this.#reasonToReload(text, observed);
+    return { steps: [], reload, waits, lookAgain: waits.length === 0 ? undefined : lookAgain };
   }
 
   async perform(): Promise<void> {
@@ -211,9 +215,7 @@ class Nginx implements Proxy {
 
   /** What tells apart what this text makes nginx serve; of a text with markers only what is ours. */
   #generation(text: string): string {
-    if (this.#config.template !== undefined) {
-      return createHash("sha256").update(text).digest("hex").slice(0, 12);
-    }
+    if (this.#config.template !== undefined) return shortHash(text);
     return generationOf(this.#linesOf(text));
   }
 
@@ -225,18 +227,14 @@ class Nginx implements Proxy {
   #servers(text: string): readonly ServedServer[] {
     // A template may have written the markers as well.
     const isMarked = this.#config.template === undefined || text.includes("# gossipd begin ");
-    if (isMarked) {
-      const blocks = findBlocks(text, this.#pools, { file: this.#config.file });
-      return blocks.flatMap(({ name, lines }) => parseLines(name, lines));
-    }
+    if (isMarked) return [...this.#linesOf(text)].flatMap(([pool, own]) => parseLines(pool, own));
     return this.#pools.flatMap((pool) => parseLines(pool, upstreamLines(text, pool)));
   }
 
   #note(processes: NginxProcesses, text: string): Loaded {
-    const serving = processes.workers.filter(({ finishes }) => !finishes);
     const loaded = {
       generation: this.#generation(text),
-      workers: serving.map(({ id }) => id),
+      workers: serving(processes.workers).map(({ id }) => id),
       servers: this.#servers(text),
     };
     this.#loaded.note(loaded);
@@ -245,8 +243,7 @@ class Nginx implements Proxy {
 
   /** What workers have loaded that another program started: the file, if it was not changed since. */
   async #lookedUp(processes: NginxProcesses, text: string): Promise<Found> {
-    const serving = processes.workers.filter(({ finishes }) => !finishes);
-    const starts = await Promise.all(serving.map(({ pid }) => startedAt(pid)));
+    const starts = await Promise.all(serving(processes.workers).map(({ pid }) => startedAt(pid)));
     const first = Math.min(...starts.map((start) => start ?? 0));
     // Not the time of the content: that of a file that was moved to its place is older.
     const { ctimeMs } = await stat(this.#config.file).catch(() => ({ ctimeMs: Number.NaN }));
@@ -254,7 +251,7 @@ class Nginx implements Proxy {
     // seconds. That matters if the file has other servers than were loaded before.
     const isAsBefore = this.#loaded.last?.generation === this.#generation(text);
     const slack = clockSlack + (isAsBefore ? 0 : this.#config.reloadTimeout);
-    if (serving.length > 0 && first > ctimeMs + slack) return this.#note(processes, text);
+    if (starts.length > 0 && first > ctimeMs + slack) return this.#note(processes, text);
     const servers = this.#loaded.last?.servers ?? this.#servers(text);
     const isOutdated = first > 0 && ctimeMs > first + clockSlack;
     return { generation: undefined, workers: [], servers, isOutdated };
@@ -287,21 +284,9 @@ async function readText(file: KnownText): Promise<string> {
   return (await file.read())?.text ?? "";
 }
 
-/** The lines of the block `upstream POOL` of a text that a template made. */
-function upstreamLines(text: string, pool: string): readonly string[] {
-  const lines = text.split("\n").map((line) => line.trim());
-  const begin = lines.findIndex((line) =>
-    new RegExp(`^upstream\\s+${escaped(pool)}\\s*\\{`).test(line),
-  );
-  if (begin < 0) return [];
-  const length = lines.slice(begin).findIndex((line) => line.startsWith("}"));
-  return lines.slice(begin + 1, length < 0 ? undefined : begin + length);
-}
-
 /** Another text after each restart and reload, also of another program; not for a worker that crashed. */
 function nameOf({ master, workers }: NginxProcesses, loaded: Loaded): string {
-  const serving = workers.filter(({ finishes }) => !finishes).map(({ id }) => id);
-  const ids = loaded.workers.length > 0 ? loaded.workers : serving.sort();
-  const hash = createHash("sha256").update([master.id, ...ids].join());
-  return `${master.pid}-${hash.digest("hex").slice(0, 12)}`;
+  const present = serving(workers).map(({ id }) => id);
+  const ids = loaded.workers.length > 0 ? loaded.workers : present.sort();
+  return `${master.pid}-${shortHash([master.id, ...ids].join())}`;
 }

@@ -4,10 +4,10 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { bareUrl } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
-import { codeOf, diskError } from "../file/disk.js";
+import { diskError, ignoreMissing } from "../file/disk.js";
 import { FileRefused } from "../proxy.js";
 import { oneLine, quoted } from "../values.js";
-import { type NginxProcesses, nginxProcesses, type Worker } from "./installation.js";
+import { type NginxProcesses, nginxProcesses, serving } from "./installation.js";
 
 /** How often the processes are looked at. */
 const lookEvery: Millis = 20;
@@ -37,97 +37,69 @@ export async function reloadNginx(
   limit: Millis,
 ): Promise<NginxProcesses> {
   const { pid, id } = before.master;
-  const log = await LogTail.open(errorLog);
+  const emergencies = await watchLog(errorLog);
   try {
     process.kill(pid, "SIGHUP");
   } catch (error) {
     throw diskError(`cannot tell nginx (process ${pid}) to reload`, error);
   }
+  const said = async () => complaintOf(await emergencies());
   const old = new Set(before.workers.map((worker) => worker.id));
   const end = performance.now() + limit;
   for (;;) {
     await sleep(lookEvery);
     const now = await nginxProcesses(pid);
     if (now === undefined || now.master.id !== id) {
-      throw new OperatorError(`nginx ended when it was told to reload${await log.said()}`);
+      throw new OperatorError(`nginx ended when it was told to reload${await said()}`);
     }
-    if (replaced(old, now.workers)) return now;
-    if (await log.refused()) {
-      throw new FileRefused(`nginx did not load the file and goes on as before${await log.said()}`);
+    const workers = serving(now.workers);
+    if (workers.length > 0 && workers.every((worker) => !old.has(worker.id))) return now;
+    const lines = await emergencies();
+    // nginx tries a bind again for some seconds.
+    if (lines.some((line) => !/ bind\(\) to .* failed /.test(line))) {
+      throw new FileRefused(`nginx did not load the file and goes on as before${await said()}`);
     }
     if (performance.now() > end) {
       throw new OperatorError(
-        `nginx started no new workers within ${limit} ms and goes on as before${await log.said()}`,
+        `nginx started no new workers within ${limit} ms and goes on as before${await said()}`,
       );
     }
   }
 }
 
-function replaced(old: ReadonlySet<string>, workers: readonly Worker[]): boolean {
-  const serving = workers.filter(({ finishes }) => !finishes);
-  return serving.length > 0 && serving.every(({ id }) => !old.has(id));
+/** Gives a function that reads the emergencies that nginx logs from now on; none if the log cannot be read. */
+async function watchLog(path: string | undefined): Promise<() => Promise<readonly string[]>> {
+  if (path === undefined) return async () => [];
+  try {
+    // It may come into being with the reload.
+    const file = await open(path, "r").catch(ignoreMissing);
+    const stats = await file?.stat().finally(() => file.close());
+    return () => emergenciesIn(path, stats?.size ?? 0).catch(() => []);
+  } catch {
+    return async () => [];
+  }
 }
 
-/** What is written to nginx's log from now on, if it can be read. */
-class LogTail {
-  readonly #path: string | undefined;
-  readonly #start: number;
-
-  private constructor(path: string | undefined, start: number) {
-    this.#path = path;
-    this.#start = start;
+async function emergenciesIn(path: string, start: number): Promise<readonly string[]> {
+  const file = await open(path, "r");
+  try {
+    const { size } = await file.stat();
+    // It was rotated, or cut.
+    const position = size < start ? 0 : start;
+    const buffer = Buffer.alloc(Math.min(logBytes, size - position));
+    const { bytesRead } = await file.read({ buffer, position });
+    const lines = buffer.toString("utf8", 0, bytesRead).split("\n");
+    return lines.filter((line) => line.includes("[emerg]"));
+  } finally {
+    await file.close();
   }
+}
 
-  static async open(path: string | undefined): Promise<LogTail> {
-    if (path === undefined) return new LogTail(undefined, 0);
-    try {
-      const file = await open(path, "r");
-      const { size } = await file.stat();
-      await file.close();
-      return new LogTail(path, size);
-    } catch (error) {
-      // It may come into being with the reload; what may not be read is not.
-      return new LogTail(codeOf(error) === "ENOENT" ? path : undefined, 0);
-    }
-  }
-
-  /** Whether it gave up. A bind is tried again for some seconds. */
-  async refused(): Promise<boolean> {
-    const lines = await this.#emergencies();
-    return lines.some((line) => !/ bind\(\) to .* failed /.test(line));
-  }
-
-  /** Its first and its last complaint, for the end of a sentence. */
-  async said(): Promise<string> {
-    const lines = (await this.#emergencies()).map((line) =>
-      line.replace(/^.*?\[emerg\] (\d+#\d+: )?/, ""),
-    );
-    if (lines.length === 0) return "; its error log says why, or nothing does";
-    const words = [...new Set([lines[0], lines.at(-1)])].join(" | ");
-    return `: ${oneLine(words, 400)}`;
-  }
-
-  async #emergencies(): Promise<readonly string[]> {
-    if (this.#path === undefined) return [];
-    try {
-      const file = await open(this.#path, "r");
-      try {
-        const { size } = await file.stat();
-        // It was rotated, or cut.
-        const start = size < this.#start ? 0 : this.#start;
-        const { buffer, bytesRead } = await file.read({
-          buffer: Buffer.alloc(Math.min(logBytes, size - start)),
-          position: start,
-        });
-        const lines = buffer.toString("utf8", 0, bytesRead).split("\n");
-        return lines.filter((line) => line.includes("[emerg]"));
-      } finally {
-        await file.close();
-      }
-    } catch {
-      return [];
-    }
-  }
+/** The first and the last emergency, for the end of a sentence. */
+function complaintOf(emergencies: readonly string[]): string {
+  const lines = emergencies.map((line) => line.replace(/^.*?\[emerg\] (\d+#\d+: )?/, ""));
+  if (lines.length === 0) return "; its error log says why, or nothing does";
+  return `: ${oneLine([...new Set([lines[0], lines.at(-1)])].join(" | "), 400)}`;
 }
 
 /**
@@ -136,7 +108,6 @@ class LogTail {
  */
 export async function confirmGeneration(url: string, text: string, limit: Millis): Promise<void> {
   const end = performance.now() + limit;
-  let last = "nothing";
   for (let inRow = 0; inRow < enough; ) {
     const answer = await askGeneration(url).catch((error: unknown) => error);
     if (typeof answer === "string" && isOf(text, answer)) {
@@ -144,7 +115,7 @@ export async function confirmGeneration(url: string, text: string, limit: Millis
       continue;
     }
     inRow = 0;
-    last = answer instanceof Error ? oneLine(answer.message) : quoted(String(answer));
+    const last = answer instanceof Error ? oneLine(answer.message) : quoted(String(answer));
     if (performance.now() > end) {
       throw new OperatorError(
         `nginx loaded the file, but ${bareUrl(url)} answers ${last}, which is not the generation of the file`,
