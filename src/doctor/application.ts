@@ -136,7 +136,7 @@ function examineChecks(state: ApplicationState, findings: Findings): Found {
   });
 }
 
-/** Of a command nothing is told: others hear of it, and it may hold a password. */
+/** A command is not shown: other members hear of it, and it may hold a password. */
 function written({ kind, target }: ApplicationCheck): string {
   return kind === "exec" ? "-check-exec" : `-check-${kind} ${target}`;
 }

@@ -26,7 +26,7 @@ import { examineVirtualIp } from "./shared-address.js";
 
 export interface BalancersQuestion {
   readonly config: LbConfig;
-  /** Of those who keep the balancers. */
+  /** The PATH of the process that keeps the balancers. */
   readonly path: string;
   /** undefined: no agent was there to be asked. */
   readonly view: View | undefined;

@@ -56,7 +56,7 @@ async function examineMembers(question: ClusterQuestion): Promise<Found> {
   });
 }
 
-/** Members that are taken for failed: whether they are. */
+/** Whether the members that count as failed really are. */
 async function examineFailed({ members, peers }: ClusterQuestion): Promise<Found> {
   const failed = members.filter(({ status }) => status === "failed");
   const findings = new Findings("members", "other members");

@@ -4,7 +4,7 @@ import type { Found } from "./finding.js";
 import type { HandlerSetup } from "./handlers.js";
 import type { SeedDeps } from "./seeds.js";
 
-/** What is to be looked at, and as whom. */
+/** What the operator asks doctor to look at. */
 export interface Examination {
   readonly plan: PlannedAgent;
   readonly env: Environment;

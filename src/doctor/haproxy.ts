@@ -200,7 +200,7 @@ function heldBy({ name, pid, port }: Holder): string {
   return `port ${port} is held by ${name}, process ${pid}`;
 }
 
-/** Who has the ports of its `bind` lines; undefined where the system does not tell. */
+/** The processes that have the ports of its `bind` lines; undefined where the system does not tell. */
 async function holdersOf({ binds }: ConfigText): Promise<readonly Holder[] | undefined> {
   const ports = new Set(binds.flatMap(bindAddresses).map(({ port }) => port));
   const listeners = await readListeners();
@@ -208,7 +208,7 @@ async function holdersOf({ binds }: ConfigText): Promise<readonly Holder[] | und
   const own = listeners.filter(({ port }) => ports.has(port));
   const owners = await Promise.all(own.map(ownerOf));
   const seen = own.flatMap(({ port }, index) => (owners[index] ? { ...owners[index], port } : []));
-  // Of processes of others the system may tell nothing.
+  // The system may tell nothing of other users' processes.
   return own.length > 0 && seen.length === 0 ? undefined : seen;
 }
 

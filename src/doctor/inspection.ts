@@ -2,14 +2,14 @@ import type { HaproxyConfig, NginxConfig } from "../lb/config/config.js";
 import type { ConfigServer } from "../lb/haproxy/config-servers.js";
 import type { Found } from "./finding.js";
 
-/** A proxy whose file gossipd, a handler or nobody keeps. */
+/** A proxy whose file gossipd, a handler or the operator keeps. */
 export interface ProxyQuestion {
   readonly file: string;
   /** What is known beside the file; the rest is as the proxy was started. */
   readonly proxy: { readonly kind: "haproxy" | "nginx" } & Partial<
     Omit<HaproxyConfig, "kind"> & Omit<NginxConfig, "kind">
   >;
-  /** Of those who run its checker. */
+  /** The PATH in which its checker is looked for. */
   readonly path: string;
   readonly checkTimeout: number;
   /** Names of pools whose markers the file needs; none: what keeps the file needs none. */

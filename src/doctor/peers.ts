@@ -26,7 +26,7 @@ export type ReachAnswers = ReadonlyMap<string, TimedAnswer>;
 /** How long members have to try our address and to answer. */
 const patience = 3_000;
 
-/** An answer has room for a few faults: so often is asked for the next. */
+/** An answer has room for a few faults: doctor asks this often for more. */
 const mostRounds = 8;
 
 /** Asks other members, through the agent, what can be told only from where they are. */
@@ -64,7 +64,7 @@ export class Peers {
     return [...answers.values()].flatMap(parseStatusAnswers);
   }
 
-  /** Those that confirm nothing. */
+  /** The members that do not acknowledge a ping. */
   async silent(names: readonly string[]): Promise<readonly string[]> {
     const heard = new Set<string>();
     const ping = { name: "_serf_ping", timeout: patience, awaited: names };

@@ -34,7 +34,7 @@ interface Scene extends Examination, CommandPlace {
   readonly variables: Environment;
 }
 
-/** The load balancer that gossipd keeps, and the proxies that handlers or nobody keep. */
+/** The load balancer that gossipd keeps, and the proxies that handlers or the operator keep. */
 export function* proxyParts(scene: Scene): Generator<ExaminedPart> {
   const lbFile = scene.contact?.setup?.lbFile ?? null;
   const deps = serverDeps(scene);
@@ -112,7 +112,7 @@ function filesOfHandlers({ variables, folder, handlers }: Scene): readonly strin
 /** The path of a proxy's configuration file, as scripts write it. */
 const namedConfig = /\/[\w./-]*(?:haproxy|nginx)[\w./-]*\.(?:cfg|conf)\b/g;
 
-/** A proxy that a handler keeps, or that nobody does. */
+/** A proxy that a handler or the operator keeps. */
 async function examineKeptFile(
   file: string,
   scene: Scene,

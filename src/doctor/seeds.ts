@@ -10,7 +10,7 @@ export interface SeedDeps {
   readonly encrypted: boolean;
 }
 
-/** Whether those whom an agent is told to join are there, and would have it. */
+/** Whether the members that an agent is to join are there, and would accept it. */
 export async function examineSeeds(seeds: readonly string[], deps: SeedDeps): Promise<Found> {
   const some = [...new Set(seeds)].slice(0, 16);
   const findings = (await Promise.all(some.map((seed) => examineSeed(seed, deps)))).flat();

@@ -14,7 +14,7 @@ export interface ListeningSocket {
 
 export type PortListening = "yes" | "loopback" | "no" | "unknown";
 
-/** More ports than that nobody reads. */
+/** A longer list of ports would not help the operator. */
 const maxOthers = 16;
 
 /** What listens on this machine, as the network namespace of a process shows it; undefined where that cannot be told. */
@@ -80,7 +80,7 @@ export interface Owner {
   readonly name: string;
 }
 
-/** Whose a socket is; undefined if that is not for us to see. */
+/** The process that has a socket; undefined if that is not for us to see. */
 export async function ownerOf({ inode }: ListeningSocket): Promise<Owner | undefined> {
   const pids = await readdir("/proc").catch((): string[] => []);
   for (const pid of pids.map(Number).filter(Number.isSafeInteger)) {

@@ -25,7 +25,7 @@ export function isAllowed(path: string, mode: number): boolean {
 
 export function isExecutable(path: string): boolean {
   if (kindOfPath(path) !== "file" || !isAllowed(path, constants.X_OK)) return false;
-  // To root everything is allowed, but not to run a file that nobody may.
+  // Root may do everything, except run a file that has no execute bit.
   return (statSync(path).mode & 0o111) !== 0;
 }
 

@@ -1,7 +1,7 @@
 import { constants } from "node:os";
 import { maskOf } from "./processes.js";
 
-/** Signals all processes of a group; false if none of it is left whom we may signal. */
+/** Signals all processes of a group; false if none is left that the agent may signal. */
 export function signalGroup(group: number, signal: NodeJS.Signals | 0): boolean {
   return signalProcess(-group, signal);
 }

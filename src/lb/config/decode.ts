@@ -115,7 +115,7 @@ export function keyNames<T>(shape: Shape<T>): string[] {
   return Object.entries<ConfigKey<unknown>>(shape).map(([field, key]) => keyName(field, key));
 }
 
-/** Reads what `shape` describes from an object; gives heed to no other key. */
+/** Reads what `shape` describes from an object; ignores all other keys. */
 export function readShape<T>(shape: Shape<T>, object: JsonObject, place: ConfigPlace): Decoded<T> {
   const fields: Record<string, unknown> = {};
   for (const [field, key] of Object.entries<ConfigKey<unknown>>(shape)) {

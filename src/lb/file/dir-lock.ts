@@ -16,7 +16,7 @@ export class StateInUseError extends OperatorError {
   }
 }
 
-/** Others who take the lock at the same time as we do; each of them ends a try. */
+/** Each other process that takes the lock at the same time ends one try. */
 const maxTries = 100;
 
 /** Each lock of this process has a draft of its own. */
@@ -26,14 +26,14 @@ let drafts = 0;
  * Holds a folder for one process. The lock of a process that is gone is taken over, also if another one
  * has its number by now.
  *
- * The owner is whom the file `lock-N` with the highest N names. To take the lock is to make the next
+ * The file `lock-N` with the highest N names the owner. To take the lock is to make the next
  * one; only then are the earlier ones removed, so no process can remove one that is newer than it knows.
  *
  * Gives the function that releases it. Throws {@link StateInUseError} if a process that runs has it.
  */
 export async function lockFolder(folder: string): Promise<() => Promise<void>> {
   drafts += 1;
-  // It gets its name with its content: an empty lock would look like that of nobody.
+  // It gets its name with its content: an empty lock would look free.
   const draft = join(folder, `.lock-${process.pid}-${drafts}`);
   const started = (await startOf(process.pid)) ?? "";
   await writeFile(draft, JSON.stringify({ pid: process.pid, started }), { mode: 0o600 });
@@ -89,7 +89,7 @@ async function runs(pid: number, started: unknown): Promise<boolean> {
   }
 }
 
-/** When a process began: of which boot, and how long after it. undefined if it is gone, or nobody tells. */
+/** When a process began: of which boot, and how long after it. undefined if it is gone, or the system does not tell. */
 async function startOf(pid: number): Promise<string | undefined> {
   const entry = await entryOf(pid);
   const boot = await readFile("/proc/sys/kernel/random/boot_id", "utf8").catch(() => "");

@@ -119,7 +119,7 @@ export class StateDir {
     return notes;
   }
 
-  /** Waits until all is written, and gives the folder free. */
+  /** Waits until all is written, and releases the folder. */
   async close(): Promise<void> {
     for (const writing of this.#writing.values()) await writing;
     await this.#unlock?.();

@@ -24,7 +24,7 @@ interface ReloadPaths {
   readonly now: () => Instant;
 }
 
-/** How often it is looked whether a reload is through. */
+/** How often the driver checks whether a reload is through. */
 const pollInterval: Millis = 20;
 
 /** How long a master may be away before it counts as gone. */
@@ -33,7 +33,7 @@ const masterGrace: Millis = 500;
 /** A master that loads a file gives no answer: one question must not take all of the time. */
 const questionTimeout: Millis = 500;
 
-/** How soon it is looked again whether something has ended that no command can hasten. */
+/** How soon the balancer checks again whether something has ended that no command can hasten. */
 const lookAgain: Millis = 250;
 
 /**

@@ -58,7 +58,7 @@ export class RunningHaproxy {
     );
   }
 
-  /** What to do about it that there is no runtime socket. */
+  /** What to do if there is no runtime socket. */
   get noSocket(): string {
     return `there is no way to ask HAProxy what it serves: add "stats socket PATH mode 600 level admin" to the section global of ${this.#file}, or give "socket" or "master_socket"`;
   }

@@ -36,7 +36,7 @@ export interface Slot {
   readonly wish: Wish;
   readonly ip: string;
   readonly port: number;
-  /** Whom it concerns, for people. */
+  /** The member or address that it concerns, for messages. */
   readonly who: string;
 }
 
@@ -145,7 +145,7 @@ function additionOf(backend: string, line: ServerLine, defaults: string): readon
   return commands;
 }
 
-/** Of a weight in the defaults nothing must be left: the line's own comes after it, and counts. */
+/** A weight in the defaults does not count: the line's own comes after it. */
 function optionWords({ options }: ServerLine, defaults: string): readonly string[] {
   return `${defaults} ${options}`.split(/\s+/).filter((word) => word !== "");
 }
