@@ -36,7 +36,8 @@ export interface View {
  * way end in peace, then it is out. `out`: it gets none from now on, and its sessions are ended, so
  * that they can be tried elsewhere.
  */
-export type Admission = "ready" | "drain" | "out";
+export type Admission = (typeof admissions)[number];
+export const admissions = ["ready", "drain", "out"] as const;
 
 /** Why a server is admitted as it is; told to people, by `lb status` and in the log. */
 export type Cause =
@@ -179,4 +180,14 @@ export interface ProxyPlan {
 /** The order of servers in an observation. */
 export function byPoolAndName(one: ServedServer, other: ServedServer): number {
   return compareTexts(one.pool, other.pool) || compareTexts(one.name, other.name);
+}
+
+/** What makes a server of a pool the same one; none of its parts can contain the blank. */
+export function serverKey({ node, ip, port }: Pick<ServedServer, "node" | "ip" | "port">): string {
+  return `${node} ${ip} ${port}`;
+}
+
+/** Whether `one` gets less than `other`. */
+export function getsLess(one: Server, other: Server): boolean {
+  return admissions.indexOf(one.admission) > admissions.indexOf(other.admission);
 }

@@ -3,8 +3,8 @@ import { describe, expect, test } from "vitest";
 import { intBelow, type Random, SeededRandom } from "../../src/base/random.js";
 import type { BalancerConfig, PoolConfig } from "../../src/lb/config/config.js";
 import type { LbMember, Server } from "../../src/lb/model.js";
+import { mostSuspects } from "../../src/lb/policy/admissions.js";
 import type { Decision } from "../../src/lb/policy/decision.js";
-import { mostSuspects } from "../../src/lb/policy/suspicion.js";
 import { eligible, Group, plannedKinds, type Step } from "./support/histories.js";
 import {
   Bench,

@@ -1,8 +1,9 @@
 import { compareTexts } from "../../base/compare-texts.js";
-import { isObject, numberIn } from "../../base/json-object.js";
+import { numberIn } from "../../base/json-object.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { DampingConfig } from "../config/config.js";
 import type { DampedMember } from "./decision.js";
+import { objectsIn } from "./memory.js";
 
 interface Penalty {
   readonly value: number;
@@ -34,26 +35,19 @@ export class Damping {
     if (config === undefined) return;
     const before = this.#penalties.get(node);
     const value = Math.min(config.ceiling, this.#worth(now, before) + 1);
-    const held = before?.until !== undefined && now < before.until;
+    const held = this.until(now, node) !== undefined;
     const until =
       held || value >= config.suppress ? now + this.#fallTime(value, config.reuse) : undefined;
     this.#penalties.delete(node);
     this.#penalties.set(node, { value, at: now, until });
-    if (this.#penalties.size <= maxMembers) return;
-    for (const oldest of this.#penalties.keys()) {
-      this.#penalties.delete(oldest);
-      break;
-    }
+    const [oldest = node] = this.#penalties.keys();
+    if (this.#penalties.size > maxMembers) this.#penalties.delete(oldest);
   }
 
   /** Until when a member is held out; undefined: it is not. */
   until(now: Instant, node: string): Instant | undefined {
     const until = this.#penalties.get(node)?.until;
     return until !== undefined && now < until ? until : undefined;
-  }
-
-  penalty(now: Instant, node: string): number {
-    return this.#worth(now, this.#penalties.get(node));
   }
 
   /** True if it had a penalty. */
@@ -81,12 +75,12 @@ export class Damping {
     }));
   }
 
-  /** Takes what {@link memory} gave; whatever is no such thing is left out. */
+  /** Takes what {@link memory} gave, and leaves out what it cannot read. */
   restore(now: Instant, elapsed: Millis, remembered: unknown): void {
     const config = this.#config;
-    if (config === undefined || !Array.isArray(remembered)) return;
-    for (const item of remembered.slice(0, maxMembers)) {
-      if (!isObject(item) || typeof item.node !== "string") continue;
+    if (config === undefined) return;
+    for (const item of objectsIn(remembered, maxMembers)) {
+      if (typeof item.node !== "string") continue;
       const value = numberIn(item.penalty, 0, config.ceiling);
       const left = numberIn(item.left, 0, this.#fallTime(config.ceiling, config.reuse));
       if (value === undefined || left === undefined) continue;

@@ -1,23 +1,23 @@
-import type { Instant, Millis } from "../../base/units.js";
+import type { Instant } from "../../base/units.js";
 import type { GuardConfig } from "../config/config.js";
 
 /**
- * The most servers that a pool had within a window of time, without those that went as planned: a pool
- * that was scaled down lost nothing.
+ * How many servers failures must leave of a pool: a share of the most that it had within the guard's window. Servers
+ * that went as planned do not count, since a pool that was scaled down lost nothing.
  */
-export class RecentMaximum {
-  readonly #window: Millis;
+export class Floor {
+  readonly #guard: GuardConfig;
   #current: number;
   /** Planned departures so far; counts are kept with it added, so that each departure lowers all of them. */
   #departed = 0;
   /**
-   * Earlier counts, and until when each was true; strictly falling, since a later and greater count
+   * Earlier counts, and until when each is in the window; strictly falling, since a later and greater count
    * hides the earlier. So at most as many as there were servers at once.
    */
-  readonly #earlier: { readonly count: number; readonly until: Instant }[] = [];
+  #earlier: { readonly count: number; readonly until: Instant }[] = [];
 
-  constructor(window: Millis, current: number) {
-    this.#window = window;
+  constructor(guard: GuardConfig, current: number) {
+    this.#guard = guard;
     this.#current = current;
   }
 
@@ -27,12 +27,8 @@ export class RecentMaximum {
     const previous = this.#current;
     if (count === previous) return;
     this.#current = count;
-    while (true) {
-      const last = this.#earlier.at(-1);
-      if (last === undefined || last.count > previous) break;
-      this.#earlier.pop();
-    }
-    this.#earlier.push({ count: previous, until: now });
+    this.#earlier = this.#earlier.filter((one) => one.count > previous && one.until > now);
+    this.#earlier.push({ count: previous, until: now + this.#guard.window });
   }
 
   /** One of those that were counted has gone as planned. */
@@ -40,17 +36,16 @@ export class RecentMaximum {
     this.#departed += 1;
   }
 
-  at(now: Instant): number {
-    this.#expire(now);
-    const most = Math.max(this.#current, this.#earlier[0]?.count ?? 0);
-    return Math.max(0, most - this.#departed);
+  /** `counted`: the pool has so many now, although that was not observed yet. */
+  at(now: Instant, counted = 0): number {
+    const { keepShare, minServers } = this.#guard;
+    const most = Math.max(this.#current, this.#peak(now)?.count ?? 0) - this.#departed;
+    return Math.max(1, minServers, Math.ceil(keepShare * Math.max(most, counted) - 1e-9));
   }
 
   /** When {@link at} may change by itself; undefined: never. */
   nextChange(now: Instant): Instant | undefined {
-    this.#expire(now);
-    const first = this.#earlier[0];
-    return first === undefined ? undefined : first.until + this.#window;
+    return this.#peak(now)?.until;
   }
 
   /** Nothing counts that was before. */
@@ -59,16 +54,7 @@ export class RecentMaximum {
     this.#current = servers + this.#departed;
   }
 
-  #expire(now: Instant): void {
-    while (true) {
-      const first = this.#earlier[0];
-      if (first === undefined || first.until + this.#window > now) break;
-      this.#earlier.shift();
-    }
+  #peak(now: Instant) {
+    return this.#earlier.find(({ until }) => until > now);
   }
-}
-
-/** How many servers failures, and what is like them, must leave of a pool that had `maximum`. */
-export function leastServers(guard: GuardConfig, maximum: number): number {
-  return Math.max(1, guard.minServers, Math.ceil(guard.keepShare * maximum - 1e-9));
 }

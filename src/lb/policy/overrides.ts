@@ -1,8 +1,10 @@
 import { OperatorError } from "../../base/errors.js";
-import { isObject, numberIn } from "../../base/json-object.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { Admission } from "../model.js";
-import { readNodeName } from "../values.js";
+import { admissions } from "../model.js";
+import { oneLine, readNodeName } from "../values.js";
+import type { PolicyOrder } from "./decision.js";
+import { objectsIn, readSpan } from "./memory.js";
 
 interface Override {
   readonly admission: Admission;
@@ -10,7 +12,7 @@ interface Override {
   readonly until: Instant | undefined;
 }
 
-/** More are refused: who needs them wants another configuration. */
+/** More are refused: an operator who needs them wants another configuration. */
 const maxOverrides = 256;
 
 /** What the operator said of single members, whatever they say themselves. */
@@ -18,7 +20,14 @@ export class Overrides {
   /** At most {@link maxOverrides}. */
   readonly #byNode = new Map<string, Override>();
 
-  set(now: Instant, node: string, admission: Admission, until: Instant | undefined): void {
+  /** Sets or takes back an override, and says so in one line. Throws OperatorError. */
+  order(now: Instant, { admission, node, until }: PolicyOrder & { kind: "override" }): string {
+    if (admission === "none") {
+      const done = this.#byNode.delete(node)
+        ? "the override is taken back"
+        : "there is no override";
+      return `${oneLine(node)}: ${done}`;
+    }
     const { fault } = readNodeName(node);
     if (fault !== undefined) throw new OperatorError(`override: ${fault}`);
     this.expire(now);
@@ -26,11 +35,8 @@ export class Overrides {
       throw new OperatorError(`there are ${maxOverrides} overrides already; take one back first`);
     }
     this.#byNode.set(node, { admission, until });
-  }
-
-  /** True if there was one. */
-  remove(node: string): boolean {
-    return this.#byNode.delete(node);
+    const end = until === undefined ? "until it is taken back" : `for ${until - now} ms`;
+    return `${node}: ${admission}, ${end}`;
   }
 
   of(node: string): Admission | undefined {
@@ -54,14 +60,12 @@ export class Overrides {
     );
   }
 
-  /** Takes what {@link memory} gave; whatever is no such thing is left out. */
+  /** Takes what {@link memory} gave, and leaves out what it cannot read. */
   restore(now: Instant, elapsed: Millis, remembered: unknown): void {
-    if (!Array.isArray(remembered)) return;
-    for (const item of remembered.slice(0, maxOverrides)) {
-      if (!isObject(item)) continue;
+    for (const item of objectsIn(remembered, maxOverrides)) {
       const node = readNodeName(String(item.node));
-      const admission = (["ready", "drain", "out"] as const).find((one) => one === item.admission);
-      const left = numberIn(item.left, 0, Number.MAX_SAFE_INTEGER);
+      const admission = admissions.find((one) => one === item.admission);
+      const left = readSpan(item.left);
       if (node.fault !== undefined || admission === undefined) continue;
       if (item.left !== undefined && left === undefined) continue;
       const until = left === undefined ? undefined : now + left - elapsed;

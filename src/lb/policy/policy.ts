@@ -1,23 +1,19 @@
 import { compareTexts } from "../../base/compare-texts.js";
-import { assert, OperatorError } from "../../base/errors.js";
+import { OperatorError } from "../../base/errors.js";
 import { isObject } from "../../base/json-object.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { BalancerConfig, PoolConfig } from "../config/config.js";
 import type { Hold, MemberRefusal, Pool, Server, View } from "../model.js";
+import { getsLess } from "../model.js";
 import { hashOf } from "../text-hash.js";
 import { oneLine } from "../values.js";
-import { Candidates, rosterOf } from "./backends.js";
+import { addressOf, Candidates, rosterOf } from "./backends.js";
 import { Damping } from "./damping.js";
-import {
-  type Decision,
-  keyOfQuestion,
-  type PolicyOrder,
-  type ProbeAnswers,
-  type ProbeQuestion,
-} from "./decision.js";
+import type { Decision, PolicyOrder, ProbeAnswers, ProbeQuestion } from "./decision.js";
 import { ExclusivePool } from "./exclusive.js";
+import { hold, type Look, type PoolPolicy } from "./look.js";
 import { Overrides } from "./overrides.js";
-import type { Look, PoolDecision, PoolPolicy } from "./pool-decision.js";
+import { PoolEntries } from "./pool-entries.js";
 import { SharedPool } from "./shared-pool.js";
 import { Tenancy } from "./tenancy.js";
 import { type SettleConfig, WarmUp } from "./warm-up.js";
@@ -40,8 +36,8 @@ export class Policy {
   readonly #tenancy = new Tenancy();
   readonly #remembered: Readonly<Record<string, unknown>> | undefined;
   readonly #elapsed: Millis;
-  /** By name, in the order of the configuration; empty before the first decision. */
-  readonly #pools = new Map<string, PoolPolicy>();
+  /** In the order of the configuration; empty before the first decision. */
+  readonly #pools = new Map<PoolConfig, PoolPolicy>();
   /** The names of those that a member has served. */
   readonly #served = new Set<string>();
   /** Of the last decision or order, and of the first. */
@@ -78,27 +74,36 @@ export class Policy {
     const holds: Hold[] = [];
     const questions = new Map<string, ProbeQuestion>();
     const deadlines = [this.#warmUp.deadline, this.#overrides.expire(now), this.#tenancy.deadline];
-    const lost = new Set<string>();
-    for (const config of this.#config.pools) {
-      const candidates = Candidates.of(config, roster);
-      const decision = frozen
-        ? this.#tryOut(config, this.#look(this.#start, view, probes, candidates, endedAt))
-        : this.#poolOf(config).decide(this.#look(now, view, probes, candidates, endedAt));
-      if (!frozen && decision.serves) this.#served.add(config.name);
-      pools.push({
-        name: config.name,
-        servers: onePerAddress(decision.servers),
-        ...(!this.#served.has(config.name) && { awaited: true }),
-      });
-      refused.push(...candidates.refused);
-      holds.push(...decision.holds, ...warmUpHold(config, frozen, decision));
-      for (const one of decision.questions) {
-        questions.set(keyOfQuestion(one), one);
-      }
-      deadlines.push(...decision.deadlines);
-      for (const node of decision.lost) lost.add(node);
+    const flapped = new Set<string>();
+    const { settleLimit } = this.#settle;
+    for (const [config, pool] of this.#pools) {
+      const { name } = config;
+      const look: Look = {
+        isolated: view.health.isolated,
+        awareness: view.health.awareness,
+        pool: config,
+        guard: this.#config.guard,
+        settleLimit,
+        now,
+        candidates: Candidates.of(config, roster),
+        probes,
+        damping: this.#damping,
+        overrides: this.#overrides,
+        heardBy: (endedAt ?? Number.POSITIVE_INFINITY) + settleLimit,
+        servers: new Map(),
+        holds: [],
+        questions,
+        deadlines,
+        flapped,
+      };
+      if (frozen) this.#tryOut(pool, look);
+      else if (pool.decide(look)) this.#served.add(name);
+      const servers = onePerAddress(look.servers.values());
+      pools.push({ name, servers, ...(!this.#served.has(name) && { awaited: true }) });
+      refused.push(...look.candidates.refused);
+      holds.push(...look.holds);
     }
-    for (const node of [...lost].sort(compareTexts)) this.#damping.lose(now, node);
+    for (const node of [...flapped].sort(compareTexts)) this.#damping.lose(now, node);
     const ahead = deadlines.filter((at) => at !== undefined).filter((at) => at > now);
     const deadline = Math.min(...ahead);
     return {
@@ -120,14 +125,14 @@ export class Policy {
           ? `${oneLine(order.node)}: the penalty is forgiven`
           : `${oneLine(order.node)}: there is no penalty`;
       case "override":
-        return this.#override(now, order);
+        return this.#overrides.order(now, order);
     }
   }
 
   /** What to give to the next process as `remembered`: JSON, with times relative to the last decision. */
   memory(): unknown {
     if (this.#pools.size === 0) return this.#remembered;
-    const pools = Array.from(this.#pools, ([name, pool]) => [name, pool.memory(this.#now)]);
+    const pools = Array.from(this.#pools, ([{ name }, pool]) => [name, pool.memory(this.#now)]);
     return {
       version: memoryVersion,
       served: [...this.#served],
@@ -151,113 +156,56 @@ export class Policy {
       if (hadServers || (Array.isArray(served) && served.includes(pool.name))) {
         this.#served.add(pool.name);
       }
-      this.#pools.set(pool.name, this.#build(pool, now, this.#elapsed, remembered));
+      this.#pools.set(pool, this.#build(pool, now - this.#elapsed, remembered));
     }
-  }
-
-  #poolOf(config: PoolConfig): PoolPolicy {
-    const pool = this.#pools.get(config.name);
-    assert(pool !== undefined, "a pool is built before it decides");
-    return pool;
   }
 
   /**
    * Before there is a view a pool decides on trial, for people to see: nothing of it is remembered, and
    * no time passes for it.
    */
-  #tryOut(config: PoolConfig, look: Look): PoolDecision {
-    const trial = this.#build(config, look.now, 0, this.#poolOf(config).memory(look.now));
-    const decision = trial.decide(look);
-    const holds = decision.holds.map((hold) => ({ ...hold, until: undefined }));
-    return { ...decision, holds, deadlines: [], lost: [] };
+  #tryOut(pool: PoolPolicy, look: Look): void {
+    const now = this.#start;
+    const trial: Look = { ...look, now, holds: [], deadlines: [], flapped: new Set() };
+    this.#build(look.pool, now, pool.memory(now)).decide(trial);
+    look.holds.push(...trial.holds.map((one) => ({ ...one, until: undefined })));
+    const reason = "nothing is written before the agent has joined and the members stand still";
+    if (!look.holds.some(({ kind }) => kind === "warm-up")) hold(look, "warm-up", [], reason);
   }
 
-  #build(pool: PoolConfig, now: Instant, elapsed: Millis, remembered: unknown): PoolPolicy {
-    const { guard } = this.#config;
-    if (pool.exclusive !== undefined) {
-      const { noPrimary } = pool.exclusive;
-      return new ExclusivePool({ pool, guard, noPrimary }, now, elapsed, remembered);
-    }
-    const { settleLimit } = this.#settle;
-    return new SharedPool({ pool, guard, settleLimit }, now, elapsed, remembered);
-  }
-
-  #look(
-    now: Instant,
-    view: View,
-    probes: ProbeAnswers,
-    candidates: Candidates,
-    settledAt: Instant | undefined,
-  ): Look {
-    const { awareness, isolated } = view.health;
-    const heardBy =
-      settledAt === undefined ? Number.POSITIVE_INFINITY : settledAt + this.#settle.settleLimit;
-    return {
-      now,
-      candidates,
-      isolated,
-      awareness,
-      probes,
-      damping: this.#damping,
-      override: (node) => this.#overrides.of(node),
-      heardBy,
-    };
+  #build(pool: PoolConfig, then: Instant, remembered: unknown): PoolPolicy {
+    if (pool.exclusive !== undefined) return new ExclusivePool(pool, then, remembered);
+    return new SharedPool(new PoolEntries(pool, this.#config.guard, then, remembered));
   }
 
   #accept(now: Instant, only: string | undefined): string {
-    if (only !== undefined && !this.#pools.has(only)) {
-      const known = [...this.#pools.keys()].join(", ");
+    const names = this.#config.pools.map(({ name }) => name);
+    if (only !== undefined && !names.includes(only)) {
+      const known = names.join(", ");
       throw new OperatorError(`there is no pool ${oneLine(only, 40)}; there are: ${known}`);
     }
-    const done = [...this.#pools].flatMap(([name, pool]) => {
+    const done = [...this.#pools].flatMap(([{ name }, pool]) => {
       const nodes = only === undefined || only === name ? pool.accept(now) : [];
       return nodes.length === 0 ? [] : [`${name}: ${nodes.length} let go (${nodes.join(", ")})`];
     });
     return done.length === 0 ? "nothing is held" : oneLine(done.join("; "), 500);
   }
-
-  #override(now: Instant, order: Extract<PolicyOrder, { kind: "override" }>): string {
-    const { admission, node, until } = order;
-    if (admission === "none") {
-      return this.#overrides.remove(node)
-        ? `${oneLine(node)}: the override is taken back`
-        : `${oneLine(node)}: there is no override`;
-    }
-    this.#overrides.set(now, node, admission, until);
-    const end = until === undefined ? "until it is taken back" : `for ${until - now} ms`;
-    return `${node}: ${admission}, ${end}`;
-  }
-}
-
-function warmUpHold(
-  { name }: PoolConfig,
-  frozen: boolean,
-  { holds }: PoolDecision,
-): readonly Hold[] {
-  if (!frozen || holds.some(({ kind }) => kind === "warm-up")) return [];
-  const reason = "nothing is written before the agent has joined and the members stand still";
-  return [{ pool: name, kind: "warm-up", nodes: [], reason, until: undefined }];
 }
 
 /**
- * Sorted, and one server per address: of several dead ones it is open who was there last, and what is
+ * Sorted, and one server per address: of several dead ones it is open which was there last, and what is
  * done to one is done to all.
  */
-function onePerAddress(servers: readonly Server[]): readonly Server[] {
+function onePerAddress(servers: Iterable<Server>): readonly Server[] {
   const sorted = [...servers].sort(compareServers);
   const best = new Map<string, Server>();
   for (const server of sorted) {
-    const address = `${server.ip} ${server.port}`;
+    const address = addressOf(server);
     const before = best.get(address);
-    if (before === undefined || rank(server) < rank(before)) best.set(address, server);
+    if (before === undefined || getsLess(before, server)) best.set(address, server);
   }
-  return best.size === sorted.length
-    ? sorted
-    : sorted.filter((one) => best.get(`${one.ip} ${one.port}`) === one);
-}
-
-function rank({ admission }: Server): number {
-  return ["ready", "drain", "out"].indexOf(admission);
+  if (best.size === sorted.length) return sorted;
+  return sorted.filter((one) => best.get(addressOf(one)) === one);
 }
 
 function compareServers(one: Server, other: Server): number {

@@ -1,22 +1,25 @@
-import { isObject, numberIn } from "../../base/json-object.js";
+import { compareTexts } from "../../base/compare-texts.js";
+import { isObject } from "../../base/json-object.js";
 import type { Instant, Millis } from "../../base/units.js";
-import type { PoolConfig } from "../config/config.js";
-import { readIp, readNodeName, readPort, readWeight, templateTags } from "../values.js";
-import { type Candidate, type Endpoint, keyOf, type Wish } from "./backends.js";
-import { RecentMaximum } from "./guard.js";
-import { type Look, lingerFor } from "./pool-decision.js";
+import type { GuardConfig, PoolConfig } from "../config/config.js";
+import type { Candidate, Endpoint } from "./backends.js";
+import { Floor } from "./guard.js";
+import { type Look, lingerFor, wishUnder } from "./look.js";
+import { endpointMemory, objectsIn, readEndpoint, readSpan } from "./memory.js";
+
+const lossReasons = ["failed", "vanished", "refused", "left"] as const;
 
 /**
- * A server that is gone, and not as planned. `vanished`: nobody knows of its member; `refused`: its
+ * A server that is gone, and not as planned. `vanished`: the group does not know its member; `refused`: its
  * values are wrong now; `left`: the last one, that left and is kept all the same.
  */
-export interface ServerLoss {
-  reason: "failed" | "vanished" | "refused" | "left";
+interface ServerLoss {
+  reason: (typeof lossReasons)[number];
   readonly at: Instant;
   /** `fresh`: not judged yet. `held`: served all the same. `released`: it is out. */
   phase: "fresh" | "held" | "released";
   releasedAt: Instant;
-  /** Our own probe found its service silent since: its address is nobody's. */
+  /** Our own probe found its service silent since: its address is free. */
   silent: boolean;
   /** Something else answered there: that is not to be doubted again. */
   orphaned: boolean;
@@ -28,7 +31,6 @@ export interface ServerLoss {
 
 /** A server that the pool has, or had a moment ago. */
 export interface PoolEntry {
-  readonly key: string;
   endpoint: Endpoint;
   /** It was ever in the pool; false if its member was failed already when we first heard of it. */
   served: boolean;
@@ -38,7 +40,7 @@ export interface PoolEntry {
   admitted: boolean;
   /** What told its service from others when it was admitted; undefined: nothing. */
   mark: string | undefined;
-  /** It was told of to the proxy, or may have been. */
+  /** The proxy knows it, or may. */
   listed: boolean;
   /** Since when its first answer is waited for. */
   askedSince: Instant | undefined;
@@ -51,58 +53,60 @@ export interface PoolEntry {
   loss: ServerLoss | undefined;
 }
 
+export type Lost = PoolEntry & { readonly loss: ServerLoss };
+
 /** Losses so close together are one incident: what is held, is held as it was before the first. */
 export const incidentTime: Millis = 60_000;
-
-/** What {@link PoolEntries.follow} found besides. */
-export interface Departures {
-  /** Those that are about to leave the pool as planned, sorted by key. */
-  readonly leavers: readonly PoolEntry[];
-}
 
 /**
  * The servers of a pool over time. At most so many as there are candidates, and as many again that are
  * held or were lost a moment ago.
  */
 export class PoolEntries {
-  readonly recent: RecentMaximum;
-  readonly #pool: PoolConfig;
+  readonly floor: Floor;
+  /** The keys that the last decision listed, servers that drain included. */
+  listed: ReadonlySet<string> = new Set();
   readonly #window: Millis;
   readonly #byKey = new Map<string, PoolEntry>();
-  /** Whom the last decision listed, those who drain included. */
-  #listed: ReadonlySet<string> = new Set();
 
-  constructor(pool: PoolConfig, window: Millis, restored: readonly PoolEntry[]) {
-    this.#pool = pool;
-    this.#window = window;
-    for (const entry of restored) this.#byKey.set(entry.key, entry);
-    const counted = restored.filter(({ loss }) => loss?.phase !== "released");
-    this.recent = new RecentMaximum(window, counted.length);
+  /** Takes what {@link memory} gave at `then`, and leaves out what it cannot read. */
+  constructor(pool: PoolConfig, guard: GuardConfig, then: Instant, remembered: unknown) {
+    this.#window = guard.window;
+    for (const item of objectsIn(remembered, 2 * pool.maxServers)) {
+      const endpoint = readEndpoint(item);
+      if (endpoint === undefined) continue;
+      const entry = this.#add(pool, endpoint, readLoss(item.loss, then));
+      entry.heard = false;
+      entry.listed = true;
+      if (item.admitted === true) entry.admitted = true;
+      if (typeof item.mark === "string") entry.mark = item.mark;
+    }
+    const counted = this.all().filter(({ loss }) => loss?.phase !== "released");
+    this.floor = new Floor(guard, counted.length);
   }
 
-  all(): Iterable<PoolEntry> {
-    return this.#byKey.values();
+  all(): PoolEntry[] {
+    return [...this.#byKey.values()];
   }
 
-  /** `servers` is what was decided. */
-  noteListed(servers: readonly Endpoint[]): void {
-    this.#listed = new Set(servers.map(keyOf));
+  /** Servers that are served although lost. */
+  held(): Lost[] {
+    return this.all().filter((entry): entry is Lost => entry.loss?.phase === "held");
   }
 
-  /** Brings the entries up to date with the members, and finds who is lost. */
-  follow(look: Look): Departures {
+  /** Brings the entries up to date with the members. Returns those that are about to leave as planned. */
+  follow(look: Look): readonly PoolEntry[] {
     const leavers: PoolEntry[] = [];
     for (const entry of this.#byKey.values()) {
-      const candidate = look.candidates.byKey.get(entry.key);
+      const candidate = look.candidates.byKey.get(entry.endpoint.key);
       if (candidate === undefined) this.#miss(entry, look, leavers);
       else this.#meet(entry, candidate, look, leavers);
     }
     for (const [key, candidate] of look.candidates.byKey) {
-      if (!this.#byKey.has(key)) this.#add(key, candidate, look);
+      if (!this.#byKey.has(key)) this.#welcome(candidate, look);
     }
     this.#forget(look);
-    leavers.sort((one, other) => (one.key < other.key ? -1 : 1));
-    return { leavers };
+    return leavers;
   }
 
   /** It goes as planned: nothing was lost. */
@@ -110,16 +114,15 @@ export class PoolEntries {
     const { loss, served } = entry;
     const counts =
       loss?.phase !== "released" || (!loss.final && loss.releasedAt + this.#window > now);
-    if (served && counts) this.recent.depart();
-    this.#byKey.delete(entry.key);
+    if (served && counts) this.floor.depart();
+    this.#byKey.delete(entry.endpoint.key);
   }
 
   memory(now: Instant): unknown {
-    return [...this.#byKey.values()]
+    return this.all()
       .filter(({ served }) => served)
       .map(({ endpoint, admitted, loss, mark }) => {
-        const { node, ip, port, weight, tags } = endpoint;
-        const kept = { node, ip, port, weight, tags: Object.fromEntries(tags), admitted, mark };
+        const kept = { ...endpointMemory(endpoint), admitted, mark };
         if (loss === undefined) return kept;
         const { reason, phase, silent, orphaned, final } = loss;
         const lost = { reason, phase, confirmed: silent, orphaned, final };
@@ -132,14 +135,14 @@ export class PoolEntries {
 
   #meet(entry: PoolEntry, candidate: Candidate, look: Look, leavers: PoolEntry[]): void {
     entry.heard = true;
-    entry.forced = look.override(entry.endpoint.node) === "ready";
+    entry.forced = look.overrides.of(entry.endpoint.node) === "ready";
     switch (wishUnder(look, candidate)) {
       case "ready":
         entry.endpoint = candidate;
         entry.served = true;
         if (!candidate.suspected) entry.silent = false;
         // A server that was out proves itself again; one that was held never stopped serving.
-        if (entry.loss?.phase === "released") entry.admitted = this.#pool.probe === undefined;
+        if (entry.loss?.phase === "released") entry.admitted = look.pool.probe === undefined;
         entry.loss = undefined;
         return;
       case "failed":
@@ -198,36 +201,42 @@ export class PoolEntries {
       }
       return;
     }
-    // The group forgets who failed long ago: that is the end of it.
+    // The group forgets a member that failed long ago: that is the end of it.
     if (loss?.reason === "failed") this.depart(look.now, entry);
     else lose(entry, look.now, "vanished");
   }
 
-  #add(key: string, candidate: Candidate, look: Look): void {
+  #welcome(candidate: Candidate, look: Look): void {
     const wish = wishUnder(look, candidate);
     if (wish !== "ready" && wish !== "failed") return;
-    const dead = wish === "failed";
-    this.#byKey.set(key, {
-      key,
-      endpoint: candidate,
-      served: !dead,
+    const entry = this.#add(look.pool, candidate, undefined);
+    entry.forced = look.overrides.of(candidate.node) === "ready";
+    if (wish === "ready") return;
+    entry.served = false;
+    entry.loss = { ...newLoss("failed", look.now), phase: "released", final: true, counted: true };
+  }
+
+  #add({ probe }: PoolConfig, endpoint: Endpoint, loss: ServerLoss | undefined): PoolEntry {
+    const entry = {
+      endpoint,
+      served: true,
       heard: true,
-      admitted: this.#pool.probe === undefined,
+      admitted: probe === undefined,
       mark: undefined,
-      listed: this.#listed.has(key),
+      listed: this.listed.has(endpoint.key),
       askedSince: undefined,
       suspended: false,
       silent: false,
-      forced: look.override(candidate.node) === "ready",
-      loss: dead
-        ? { ...newLoss("failed", look.now), phase: "released", final: true, counted: true }
-        : undefined,
-    });
+      forced: false,
+      loss,
+    };
+    this.#byKey.set(endpoint.key, entry);
+    return entry;
   }
 
   #forget(look: Look): void {
-    const retention = Math.max(incidentTime, lingerFor(this.#pool.drainLimit));
-    for (const { key, loss } of this.#byKey.values()) {
+    const retention = Math.max(incidentTime, lingerFor(look.pool));
+    for (const [key, { loss }] of this.#byKey) {
       if (loss?.phase !== "released" || look.now < loss.releasedAt + retention) continue;
       // Remembered for as long as it is among the members, or it would be listed as out once more.
       if (!look.candidates.byKey.has(key)) this.#byKey.delete(key);
@@ -235,16 +244,12 @@ export class PoolEntries {
   }
 }
 
-/** What a member wants, under what the operator wants of it. */
-export function wishUnder(look: Look, { node, wish }: Candidate): Wish {
-  switch (look.override(node)) {
-    case undefined:
-      return wish;
-    case "ready":
-      return "ready";
-    default:
-      return wish === "failed" ? "failed" : "draining";
-  }
+export const isLost = (entry: PoolEntry): entry is Lost => entry.loss !== undefined;
+
+export const endpointOf = ({ endpoint }: PoolEntry): Endpoint => endpoint;
+
+export function inKeyOrder(one: PoolEntry, other: PoolEntry): number {
+  return compareTexts(one.endpoint.key, other.endpoint.key);
 }
 
 export function release(loss: ServerLoss, now: Instant, final: boolean): void {
@@ -271,65 +276,11 @@ function lose(entry: PoolEntry, now: Instant, reason: ServerLoss["reason"]): voi
   else if (entry.loss.reason !== "left" || reason === "failed") entry.loss.reason = reason;
 }
 
-/** Takes what {@link PoolEntries.memory} gave; whatever is no such thing is left out. */
-export function restoreEntries(
-  pool: PoolConfig,
-  now: Instant,
-  elapsed: Millis,
-  remembered: unknown,
-): readonly PoolEntry[] {
-  if (!Array.isArray(remembered)) return [];
-  const entries = new Map<string, PoolEntry>();
-  for (const item of remembered.slice(0, 2 * pool.maxServers)) {
-    if (!isObject(item)) continue;
-    const endpoint = readEndpoint(item);
-    if (endpoint === undefined) continue;
-    const key = keyOf(endpoint);
-    entries.set(key, {
-      key,
-      endpoint,
-      served: true,
-      heard: false,
-      admitted: item.admitted === true || pool.probe === undefined,
-      mark: typeof item.mark === "string" ? item.mark : undefined,
-      listed: true,
-      askedSince: undefined,
-      suspended: false,
-      silent: false,
-      forced: false,
-      loss: readLoss(item.loss, now - elapsed),
-    });
-  }
-  return [...entries.values()];
-}
-
-/** A server as it was remembered; undefined if it is none. Checked as what comes from the network is. */
-export function readEndpoint(item: unknown): Endpoint | undefined {
-  if (!isObject(item)) return undefined;
-  const node = readNodeName(String(item.node));
-  const ip = readIp(String(item.ip));
-  const port = readPort(String(item.port));
-  const weight = readWeight(String(item.weight));
-  if (node.fault !== undefined || ip.fault !== undefined) return undefined;
-  if (port.fault !== undefined || weight.fault !== undefined) return undefined;
-  const tags = isObject(item.tags) ? Object.entries(item.tags) : [];
-  const texts = tags.filter((pair): pair is [string, string] => typeof pair[1] === "string");
-  return {
-    node: node.value,
-    ip: ip.value,
-    port: port.value,
-    weight: weight.value,
-    tags: templateTags(new Map(texts)),
-  };
-}
-
 function readLoss(item: unknown, then: Instant): ServerLoss | undefined {
   if (!isObject(item)) return undefined;
-  const reason = (["failed", "vanished", "refused", "left"] as const).find(
-    (known) => known === item.reason,
-  );
-  const ago = numberIn(item.ago, 0, Number.MAX_SAFE_INTEGER);
-  const releasedAgo = numberIn(item.releasedAgo, 0, Number.MAX_SAFE_INTEGER);
+  const reason = lossReasons.find((known) => known === item.reason);
+  const ago = readSpan(item.ago);
+  const releasedAgo = readSpan(item.releasedAgo);
   if (reason === undefined || ago === undefined || releasedAgo === undefined) return undefined;
   return {
     reason,

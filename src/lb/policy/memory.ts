@@ -1,0 +1,34 @@
+import { isObject, numberIn } from "../../base/json-object.js";
+import type { Millis } from "../../base/units.js";
+import { serverKey } from "../model.js";
+import { readIp, readNodeName, readPort, readWeight, templateTags } from "../values.js";
+import type { Endpoint } from "./backends.js";
+
+// The pieces of what a policy leaves to the next process. They are checked as what comes from the network is.
+
+/** The objects among the first `most` items of a list; none if it is no list. */
+export function objectsIn(remembered: unknown, most: number) {
+  return Array.isArray(remembered) ? remembered.slice(0, most).filter(isObject) : [];
+}
+
+export function readSpan(remembered: unknown): Millis | undefined {
+  return numberIn(remembered, 0, Number.MAX_SAFE_INTEGER);
+}
+
+export function endpointMemory({ node, ip, port, weight, tags }: Endpoint) {
+  return { node, ip, port, weight, tags: Object.fromEntries(tags) };
+}
+
+export function readEndpoint(item: unknown): Endpoint | undefined {
+  if (!isObject(item)) return undefined;
+  const node = readNodeName(String(item.node));
+  const ip = readIp(String(item.ip));
+  const port = readPort(String(item.port));
+  const weight = readWeight(String(item.weight));
+  if (node.fault !== undefined || ip.fault !== undefined) return undefined;
+  if (port.fault !== undefined || weight.fault !== undefined) return undefined;
+  const tags = isObject(item.tags) ? Object.entries(item.tags) : [];
+  const texts = tags.filter((pair): pair is [string, string] => typeof pair[1] === "string");
+  const server = { node: node.value, ip: ip.value, port: port.value, weight: weight.value };
+  return { key: serverKey(server), ...server, tags: templateTags(new Map(texts)) };
+}
