@@ -1,11 +1,10 @@
 import type { Log } from "../base/log.js";
 import type { Instant, Millis } from "../base/units.js";
 import type { Applied } from "../observe/deed.js";
-import type { BalancerConfig, VirtualIpConfig } from "./config/config.js";
+import type { BalancerConfig } from "./config/config.js";
 import type { Desired, ProxyObservation, ProxyPlan } from "./model.js";
 import type { PolicyOrder, ProbeQuestion } from "./policy/decision.js";
 import type { Proxy, ProxyDeps } from "./proxy.js";
-import type { MovingAddress } from "./vip/interface-address.js";
 
 /** All that the load balancer's part needs of the process around it. */
 export interface LbHost {
@@ -22,8 +21,6 @@ export interface LbHost {
    * Without it there is no such address.
    */
   readonly claim?: (text: string) => void;
-  /** Instead of the machine's own interfaces, for tests. */
-  readonly address?: (config: VirtualIpConfig) => MovingAddress;
   /** Instead of {@link openProxy}, for tests. */
   readonly proxies?: (config: BalancerConfig, deps: ProxyDeps) => Proxy;
   /** Instead of real probes, for tests: whether the service answers. */
@@ -37,7 +34,7 @@ export type BalancerOrder = (PolicyOrder | { readonly kind: "pause" | "resume" |
   readonly balancer?: string;
 };
 
-/** `prefer`: this node should hold the shared address; undefined: nobody is preferred any more. */
+/** `prefer`: this node should hold the shared address; undefined: none is preferred any more. */
 export type LbOrder =
   | BalancerOrder
   | { readonly kind: "prefer"; readonly node: string | undefined; readonly balancer?: string };

@@ -1,41 +1,33 @@
 import { join } from "node:path";
 import { OperatorError, reasonOf } from "../base/errors.js";
+import { lateModule } from "../base/late-module.js";
 import { balancerTag, isTakenOut } from "../base/member-state.js";
 import type { Instant, Millis } from "../base/units.js";
-import type { Applied } from "../observe/deed.js";
-import type { BalancerConfig, LbConfig, VirtualIpConfig } from "./config/config.js";
+import type { BalancerConfig, LbConfig } from "./config/config.js";
 import { ConfigStore } from "./file/config-store.js";
 import { StateInUseError } from "./file/dir-lock.js";
 import { StateDir } from "./file/state-dir.js";
 import { handsOf, ReloadTurns } from "./hands.js";
 import type { DrainAnswer, LbHost, LbOrder, Preview } from "./host.js";
-import { Balancer, type Own, type Shared } from "./machine/balancer.js";
+import { Balancer } from "./machine/balancer.js";
+import type { Own } from "./machine/rounds.js";
 import type { LbMember, View } from "./model.js";
-import { probeService } from "./probe.js";
-import { openProxy } from "./proxies.js";
-import type { ProxyDeps } from "./proxy.js";
+import type { Proxy, ProxyDeps } from "./proxy.js";
 import { Audit } from "./report/audit.js";
 import { statusFileIn } from "./report/read-status.js";
 import type { BalancerStatus, LbStatus } from "./report/status.js";
 import { StatusFile } from "./report/status-file.js";
 import { canServe, TrackFile, trackValue } from "./report/track-file.js";
 import { InterfaceAddress } from "./vip/interface-address.js";
-import { type Move, VirtualIp } from "./vip/virtual-ip.js";
-
-/** What {@link LoadBalancer.once} came to. */
-export interface OnceResult {
-  /** Every balancer is in step with the view. */
-  readonly ok: boolean;
-  readonly balancers: readonly BalancerStatus[];
-}
+import { VirtualIp } from "./vip/virtual-ip.js";
 
 /** How long others go before, for each balancer whose name sorts before; see {@link turnOf}. */
 const staggerStep: Millis = 500;
 
-/** How often it is looked whether the state folder is free. */
+/** How often a start looks whether the state folder is free. */
 const folderLook: Millis = 50;
 
-/** Further ones share the turns, so that nobody waits too long. */
+/** Further ones share the turns, so that none waits too long. */
 const maxTurns = 4;
 
 /** Keeps the proxies of one configuration in step with the cluster. */
@@ -44,11 +36,11 @@ export class LoadBalancer {
   readonly #host: LbHost;
   readonly #folder: StateDir;
   readonly #audit: Audit;
-  readonly #statusFile: StatusFile;
+  readonly #statusFile: StatusFile | undefined;
   readonly #balancers: readonly Balancer[];
   readonly #trackFile: TrackFile | undefined;
   readonly #virtualIp: VirtualIp | undefined;
-  /** Who should hold the shared address. */
+  /** The member that should hold the shared address. */
   #preferred: string | undefined;
   #view: View | undefined;
 
@@ -57,53 +49,26 @@ export class LoadBalancer {
     host: LbHost,
     purpose: "keep" | "look",
     folder: StateDir,
-    opened: readonly { readonly config: BalancerConfig; readonly own: Own }[],
-    statusFile: (status: () => LbStatus) => StatusFile,
+    opened: ReadonlyMap<BalancerConfig, Own>,
   ) {
     this.#config = config;
     this.#host = host;
     this.#folder = folder;
     this.#audit = new Audit(join(folder.path, "audit.jsonl"), host.log);
-    this.#statusFile = statusFile(() => this.status());
-    const { trackFile } = config;
+    const { settleTime, stateDir, trackFile, virtualIp } = config;
     if (trackFile !== undefined) this.#trackFile = new TrackFile(trackFile, host.log);
-    const shared: Shared = {
-      config,
+    const shared = { config, host, purpose, audit: this.#audit, changed: () => this.#changed() };
+    this.#balancers = Array.from(opened, ([one, own]) => new Balancer(one, shared, own));
+    if (purpose === "look") return;
+    this.#statusFile = new StatusFile(statusFileIn(stateDir), host, () => this.status());
+    if (virtualIp === undefined || host.claim === undefined) return;
+    this.#virtualIp = new VirtualIp({
+      config: { ...virtualIp, settleTime },
+      address: new InterfaceAddress(virtualIp, host.log),
       host,
-      purpose,
-      audit: this.#audit,
-      changed: () => {
-        this.#statusFile.touch();
-        this.#track();
-        this.#virtualIp?.reconsider();
-      },
-    };
-    this.#balancers = opened.map((one) => new Balancer(one.config, shared, one.own));
-    if (purpose === "keep") this.#virtualIp = this.#openVirtualIp();
-  }
-
-  #openVirtualIp(): VirtualIp | undefined {
-    const { settleTime, virtualIp } = this.#config;
-    const { claim, probe = probeService, noteRound } = this.#host;
-    const { log } = this.#host;
-    if (virtualIp === undefined || claim === undefined) return undefined;
-    const note = (move: Move): void => noteRound?.(appliedBy(virtualIp, move));
-    return new VirtualIp(
-      virtualIp,
-      this.#host.address?.(virtualIp) ?? new InterfaceAddress(virtualIp, log),
-      {
-        log,
-        now: () => this.#host.now(),
-        wallClock: () => this.#host.wallClock(),
-        after: (delay, run) => this.#host.after(delay, run),
-        claim,
-        probe,
-        note,
-      },
-      settleTime,
-      () => canServe(this.#balancers.map((balancer) => balancer.status())),
-      () => this.#statusFile.touch(),
-    );
+      isFit: () => canServe(this.#statuses()),
+      changed: () => this.#statusFile?.touch(),
+    });
   }
 
   /**
@@ -124,28 +89,18 @@ export class LoadBalancer {
       ? await takeFolder(stateDir, host, host.now() + patience)
       : StateDir.look(stateDir, host.log);
     try {
-      const opened = [];
-      const reloads = new ReloadTurns(host);
-      for (const balancer of config.balancers) {
-        const own = await openOwn(balancer, host, folder, keeps ? reloads : undefined);
-        opened.push({ config: balancer, own });
-      }
-      const path = keeps ? statusFileIn(stateDir) : undefined;
-      return new LoadBalancer(
-        config,
-        host,
-        purpose,
-        folder,
-        opened,
-        (status) => new StatusFile(path, host, status),
-      );
+      const opened = new Map<BalancerConfig, Own>();
+      const reloads = keeps ? new ReloadTurns(host) : undefined;
+      for (const one of config.balancers)
+        opened.set(one, await openOwn(one, host, folder, reloads));
+      return new LoadBalancer(config, host, purpose, folder, opened);
     } catch (error) {
       await folder.close();
       throw error;
     }
   }
 
-  /** Of those that change anything: nobody has to wait for the others. */
+  /** Of those that change anything: no member has to wait for the others. */
   get names(): readonly string[] {
     const working = this.#config.balancers.filter(({ dryRun }) => !dryRun);
     return working.map(({ name }) => name);
@@ -170,13 +125,13 @@ export class LoadBalancer {
 
   /**
    * Brings everything in step with one view, without warm-up; resolves then, when a balancer failed, or
-   * at the limit.
+   * at the limit. `ok`: every balancer is in step.
    */
-  async once(view: View, limit: Millis): Promise<OnceResult> {
+  async once(view: View, limit: Millis): Promise<{ ok: boolean } & Pick<LbStatus, "balancers">> {
     this.#view = view;
     const until = this.#host.now() + limit;
     await Promise.all(this.#balancers.map((balancer) => balancer.once(view, until)));
-    await this.#statusFile.write();
+    await this.#statusFile?.write();
     const { balancers } = this.status();
     const ok = balancers.every(
       (one) => one.ok && (one.dryRun || (one.applied !== null && one.applied === one.version)),
@@ -241,28 +196,31 @@ export class LoadBalancer {
     return node === this.#view?.self ? "takes the address" : `leaves the address to ${node}`;
   }
 
+  #changed(): void {
+    this.#statusFile?.touch();
+    this.#track();
+    this.#virtualIp?.reconsider();
+  }
+
   #track(): void {
     if (this.#trackFile === undefined) return;
     const isPreferred = this.#preferred !== undefined && this.#preferred === this.#view?.self;
-    // Called by the balancers while they are made as well.
-    const balancers = this.#balancers?.map((balancer) => balancer.status()) ?? [];
-    this.#trackFile.set(trackValue(balancers, isPreferred, this.#isUnwilling()));
+    const own = this.#view?.members.find(({ name }) => name === this.#view?.self);
+    this.#trackFile.set(trackValue(this.#statuses(), isPreferred, own && isTakenOut(own.tags)));
   }
 
-  /** The operator, or an end that is near, wants no requests here. */
-  #isUnwilling(): boolean {
-    const own = this.#view?.members.find(({ name }) => name === this.#view?.self);
-    return own !== undefined && isTakenOut(own.tags);
+  #statuses(): readonly BalancerStatus[] {
+    return this.#balancers.map((balancer) => balancer.status());
   }
 
   status(): LbStatus {
     return {
       at: this.#host.wallClock(),
-      keeper: this.#statusFile.keeper(),
+      keeper: this.#statusFile?.keeper() ?? null,
       self: this.#view?.self ?? "",
       joined: this.#view?.joined ?? false,
       virtualIp: this.#virtualIp?.status() ?? null,
-      balancers: this.#balancers.map((balancer) => balancer.status()),
+      balancers: this.#statuses(),
     };
   }
 
@@ -270,16 +228,14 @@ export class LoadBalancer {
   async stop(): Promise<void> {
     this.#virtualIp?.stop();
     await Promise.all(this.#balancers.map((balancer) => balancer.stop()));
-    await this.#statusFile.stop();
+    await this.#statusFile?.stop();
     await this.#audit.written();
     try {
       await this.#folder.close();
     } catch (error) {
-      // A disk that is full keeps nobody from ending: the lock of a process that is gone is none.
-      this.#host.log.warn(
-        { folder: this.#folder.path, error: reasonOf(error) },
-        "lock not released",
-      );
+      // A full disk does not keep the process from ending: the lock of a process that is gone is none.
+      const fields = { folder: this.#folder.path, error: reasonOf(error) };
+      this.#host.log.warn(fields, "lock not released");
     }
   }
 }
@@ -316,21 +272,6 @@ async function openOwn(
   return { proxy, notes, carryOut: handsOf(config, proxy, keeping, host) };
 }
 
-/** A move of the address as `gossipd why` and the live page show what balancers do. */
-function appliedBy({ address }: VirtualIpConfig, { what, reason, other }: Move): Applied {
-  const nodes = other === undefined ? [] : [other];
-  return {
-    kind: "applied",
-    balancer: "virtual-ip",
-    way: what === "failed" ? "none" : "runtime",
-    took: 0,
-    cause: `${address} ${what}: ${reason}`,
-    nodes,
-    count: nodes.length,
-    ...(what === "failed" && { failure: reason }),
-  };
-}
-
 /**
  * How many balancers reload before this one, when all want to at the same time: by the names of their
  * members and their own, which all of them know by the tag `balancer`. So not all are disturbed at once,
@@ -347,4 +288,22 @@ function turnOf(view: View, own: readonly string[], name: string): number {
 
 function namesOf(member: LbMember): readonly string[] {
   return (member.tags.get(balancerTag) ?? "").split(",").slice(0, maxTurns);
+}
+
+/** The proxy behind a balancer. Each kind is loaded when it is asked for. */
+export async function openProxy(config: BalancerConfig, deps: ProxyDeps): Promise<Proxy> {
+  switch (config.proxy.kind) {
+    case "haproxy": {
+      const { openHaproxy } = await lateModule(() => import("./haproxy/haproxy.js"));
+      return openHaproxy(config, deps);
+    }
+    case "nginx": {
+      const { openNginx } = await lateModule(() => import("./nginx/nginx.js"));
+      return openNginx(config, deps);
+    }
+    case "command": {
+      const { openCommand } = await lateModule(() => import("./command.js"));
+      return openCommand(config, deps);
+    }
+  }
 }

@@ -191,3 +191,9 @@ export function serverKey({ node, ip, port }: Pick<ServedServer, "node" | "ip" |
 export function getsLess(one: Server, other: Server): boolean {
   return admissions.indexOf(one.admission) > admissions.indexOf(other.admission);
 }
+
+/** The servers of a pool by {@link serverKey}; none if there is no such pool. */
+export function serversIn(desired: Desired, pool: string): Map<string, Server> {
+  const servers = desired.pools.find(({ name }) => name === pool)?.servers ?? [];
+  return new Map(servers.map((server) => [serverKey(server), server]));
+}

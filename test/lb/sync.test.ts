@@ -62,11 +62,11 @@ class Bench {
   }
 
   get sync() {
-    const { applied, holds } = this.#sync;
+    const { applied, file, steering } = this.#sync;
     return {
       applied,
-      holds,
-      rescue: () => this.#run(this.#sync.rescue()),
+      holds: file.allowed().holds,
+      rescue: () => this.#run(steering.rescue()),
       look: () => this.#run(this.#sync.look()),
     };
   }

@@ -23,7 +23,7 @@ test("a holder that dies is replaced within a second, before gossip is sure", as
   group.crash("lb1");
   expect(await group.until("the other has it", () => group.serves)).toBeLessThan(1_000);
   expect(group.holders).toBe("lb2");
-  expect(group.machine("lb2").moves.at(-1)?.other).toBe("lb1");
+  expect(group.machine("lb2").moves.at(-1)?.nodes).toEqual(["lb1"]);
 });
 
 test("a holder whose proxy dies is replaced as soon, and does not take it back", async () => {

@@ -1,47 +1,77 @@
-import { type Instant, longestTimer, type Millis } from "../../base/units.js";
+import { type TimerCallback, TimerQueue, type Timers } from "../../base/timers.js";
+import { type Instant, longestTimer } from "../../base/units.js";
+import type { LbHost } from "../host.js";
 
-/** What is to be done when, and the one timer for all of it. */
-export class Agenda<Item extends string> {
-  readonly #host: { now(): Instant; after(delay: Millis, run: () => void): () => void };
-  readonly #wake: () => void;
-  /** At most one instant for each item. */
-  readonly #due = new Map<Item, Instant>();
+/** Later than any instant. */
+export const never: Instant = Number.POSITIVE_INFINITY;
+
+type AgendaHost = Pick<LbHost, "after" | "now">;
+
+/** Something that a balancer does again and again, and that knows itself when. */
+interface Duty {
+  due(now: Instant): Instant;
+  run(now: Instant): void;
+}
+
+/** The one timer of a balancer, and all that waits for it. */
+export class Agenda implements Timers {
+  isStopped = false;
+  readonly #host: AgendaHost;
+  readonly #timers = new TimerQueue();
+  readonly #duties: Duty[] = [];
+  /** At most one per call from outside. */
+  readonly #waits = new Set<{ isOver(): boolean; goOn(): void }>();
   #takeOff: () => void = () => {};
 
-  /** `wake` is called when something that was {@link arm}ed for is due. */
-  constructor(
-    host: { now(): Instant; after(delay: Millis, run: () => void): () => void },
-    wake: () => void,
-  ) {
+  constructor(host: AgendaHost) {
     this.#host = host;
-    this.#wake = wake;
   }
 
-  /** undefined: it is not to be done any more. */
-  put(item: Item, at: Instant | undefined): void {
-    if (at === undefined) this.#due.delete(item);
-    else this.#due.set(item, at);
+  /** Duties that are due together run in the order in which they were added. */
+  add(duty: Duty): void {
+    this.#duties.push(duty);
   }
 
-  at(item: Item): Instant | undefined {
-    return this.#due.get(item);
+  at(when: Instant, run: TimerCallback): void {
+    this.#timers.at(when, run);
+    this.arm();
   }
 
-  isDue(item: Item, now: Instant): boolean {
-    return (this.#due.get(item) ?? Number.POSITIVE_INFINITY) <= now;
+  /** Resolves when an input leaves `isSo` true, at the latest at `end`. */
+  until(end: Instant, isSo: () => boolean): Promise<void> {
+    return new Promise((goOn) => {
+      this.#waits.add({ isOver: () => this.#host.now() >= end || isSo(), goOn });
+      this.at(end, () => {});
+    });
   }
 
-  /** Sets the timer for the first of these items, or for `other` if that is earlier. */
-  arm(items: readonly Item[], other?: Instant): void {
+  /** Ends every input: callers whose wait is over go on, and the timer is set for what is due first. */
+  arm(): void {
+    for (const wait of this.#waits) {
+      if (!wait.isOver()) continue;
+      this.#waits.delete(wait);
+      wait.goOn();
+    }
     this.#takeOff();
+    if (this.isStopped) return;
     const now = this.#host.now();
-    const due = items.map((item) => this.#due.get(item) ?? Number.POSITIVE_INFINITY);
-    const first = Math.min(...due, other ?? Number.POSITIVE_INFINITY);
-    const delay = Math.min(Math.max(0, first - now), longestTimer);
-    this.#takeOff = this.#host.after(delay, this.#wake);
+    const due = this.#duties.map((duty) => duty.due(now));
+    const delay = Math.min(...due, this.#timers.deadline() ?? never) - now;
+    this.#takeOff = this.#host.after(Math.min(Math.max(0, delay), longestTimer), () =>
+      this.#wake(),
+    );
   }
 
   stop(): void {
+    this.isStopped = true;
     this.#takeOff();
+  }
+
+  #wake(): void {
+    if (this.isStopped) return;
+    const now = this.#host.now();
+    this.#timers.runDue(now);
+    for (const duty of this.#duties) if (duty.due(now) <= now) duty.run(now);
+    this.arm();
   }
 }

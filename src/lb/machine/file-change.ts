@@ -3,6 +3,7 @@ import { type Instant, type Millis, seconds } from "../../base/units.js";
 import type { Desired, ProxyObservation } from "../model.js";
 import { hashOf } from "../text-hash.js";
 import type { Round, SyncParts } from "./round.js";
+import { noteTaken, takingOver } from "./takeover.js";
 import { ask, type Work } from "./work.js";
 
 /** A text that could not be loaded is not tried again for so long, if nothing else changes. */
@@ -11,49 +12,38 @@ const rejectedFor: Millis = seconds(60);
 /** So many shapes of texts are known to be right; the oldest is forgotten first. */
 const maxShapes = 20;
 
-interface Rejected {
-  readonly hash: string;
-  readonly until: Instant;
-  readonly reason: string;
-}
-
 /** The half of a round that is about the file: checked, replaced, put back, and what is known of it. */
 export class FileChange {
+  /** As it was read or written last. */
+  text: string | undefined;
+  /** The version that it was written for. */
+  version: string | undefined;
+  isChecking = false;
   readonly #parts: SyncParts;
   readonly #shapes = new Set<string>();
-  #text: string | undefined;
   /** A hash of what we wrote, or found and left as it was. */
   #own: string | undefined;
-  #version: string | undefined;
   /** A hash of what the proxy was seen to serve. */
   #confirmed: string | undefined;
-  #rejected: Rejected | undefined;
+  #rejected:
+    | { readonly hash: string; readonly until: Instant; readonly reason: string }
+    | undefined;
   #refusals = 0;
-  #isChecking = false;
 
   constructor(parts: SyncParts) {
     this.#parts = parts;
     this.#own = textOf(parts.notes.read("own"));
-    this.#version = textOf(parts.notes.read("written"));
-  }
-
-  /** As it was read or written last. */
-  get text(): string | undefined {
-    return this.#text;
-  }
-
-  /** The version that it was written for. */
-  get version(): string | undefined {
-    return this.#version;
-  }
-
-  get isChecking(): boolean {
-    return this.#isChecking;
+    this.version = textOf(parts.notes.read("written"));
   }
 
   /** The file was seen to be served as it is. */
   get isConfirmed(): boolean {
     return this.#own === this.#confirmed;
+  }
+
+  /** A desired state, by default the newest, as far as the file lets us. */
+  allowed(desired = this.#parts.desired()): Desired {
+    return takingOver(desired, this.text, this.#parts.proxy, this.#parts.notes);
   }
 
   forgive(): void {
@@ -62,19 +52,20 @@ export class FileChange {
   }
 
   *read(): Work<void> {
-    this.#text = yield* ask("read");
+    this.text = yield* ask("read");
   }
 
   /** Has `text` on the disk, checked; nothing to do if it is there. Throws, and then it is not. */
   *put(round: Round, desired: Desired, text: string): Work<void> {
-    if (text !== this.#text) {
+    if (text !== this.text) {
       yield* this.#prepare(text);
       yield* this.#keepEdited();
       yield* ask("write");
       round.noteWritten(this.#parts.config.file);
-      this.#text = text;
+      this.text = text;
     }
     this.#remember(text, desired.version);
+    noteTaken(desired, this.#parts.notes);
   }
 
   /** A text that another program wrote is not loaded unseen, and none that the proxy refused a moment ago. */
@@ -90,9 +81,9 @@ export class FileChange {
     const staged = yield* ask("stage", text);
     const shape = this.#shapeOf(text);
     if (this.#shapes.has(shape)) return;
-    this.#isChecking = true;
+    this.isChecking = true;
     try {
-      yield* ask("check", staged, text, this.#text);
+      yield* ask("check", staged, text, this.text);
     } catch (error) {
       this.#parts.counters.refusals += 1;
       const [first, longest] = this.#parts.config.governor.retry;
@@ -101,7 +92,7 @@ export class FileChange {
       yield* ask("discard");
       throw error;
     } finally {
-      this.#isChecking = false;
+      this.isChecking = false;
     }
     this.#refusals = 0;
     this.#shapes.add(shape);
@@ -128,7 +119,7 @@ export class FileChange {
   /** A template makes the whole file: what an operator wrote there by hand would be gone. */
   *#keepEdited(): Work<void> {
     const { config, host } = this.#parts;
-    const text = this.#text;
+    const text = this.text;
     if (config.template === undefined || text === undefined || hashOf(text) === this.#own) return;
     try {
       const copy = yield* ask("keep", text);
@@ -151,9 +142,9 @@ export class FileChange {
    */
   *accept(process: string): Work<void> {
     const { notes } = this.#parts;
-    if (this.#text === undefined || notes.read("process") === process) return;
+    if (this.text === undefined || notes.read("process") === process) return;
     notes.write("process", process);
-    const hash = hashOf(this.#text);
+    const hash = hashOf(this.text);
     if (this.#rejected?.hash === hash) this.#rejected = undefined;
     yield* this.#keepGood(hash);
   }
@@ -181,7 +172,7 @@ export class FileChange {
    */
   *restore(): Work<boolean> {
     const { isWhole, text } = yield* ask("restore");
-    this.#text = text;
+    this.text = text;
     this.#remember(text, undefined);
     return isWhole;
   }
@@ -193,15 +184,15 @@ export class FileChange {
     isSettled: boolean,
   ): Work<string | undefined> {
     const { config, host } = this.#parts;
-    const text = this.#text;
-    if (this.#own === undefined || (text !== undefined && hashOf(text) === this.#own))
-      return undefined;
+    const text = this.text;
+    if (this.#own === undefined) return undefined;
     if (text === undefined) return "the file is gone";
+    if (hashOf(text) === this.#own) return undefined;
     if (config.template === undefined) {
       if (!isSettled) return undefined;
       if ((yield* this.#rendered(text, desired, observed)) === text) {
         host.log.info({ file: config.file }, "lines that are not ours were changed in the file");
-        this.#remember(text, this.#version);
+        this.#remember(text, this.version);
         return undefined;
       }
     }
@@ -219,7 +210,7 @@ export class FileChange {
 
   #remember(text: string, version: string | undefined): void {
     this.#own = hashOf(text);
-    this.#version = version;
+    this.version = version;
     this.#parts.notes.write("own", this.#own);
     this.#parts.notes.write("written", version ?? null);
   }

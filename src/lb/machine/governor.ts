@@ -10,16 +10,18 @@ const windowGaps = 5;
 /** How often old workers are looked at while a reload waits for them. */
 const lingeringLook: Millis = 500;
 
-/** Whether a reload may begin. */
-export type ReloadVerdict =
-  | { readonly go: true }
-  | {
-      readonly go: false;
-      /** Ask again then. */
-      readonly at: Instant;
-      /** One line, for people. */
-      readonly because: string;
-    };
+/** Changes within the window of a storm are counted in so many sums. */
+const maxBuckets = 50;
+
+const longAgo: Instant = Number.NEGATIVE_INFINITY;
+
+/** Until when a reload has to wait, and why, in one line for people. */
+export interface Delay {
+  readonly at: Instant;
+  readonly because: string;
+}
+
+type ReloadVerdict = { readonly go: true } | ({ readonly go: false } & Delay);
 
 /**
  * Decides when changes become rounds, and when a round may reload; pure, time is an argument.
@@ -35,11 +37,11 @@ export class Governor {
   /** Changes that no round has taken yet; `atOnce`: the first came after a quiet time. */
   #waiting: { first: Instant; last: Instant; atOnce: boolean } | undefined;
   #isRunning = false;
-  #ended: Instant = Number.NEGATIVE_INFINITY;
+  #ended: Instant = longAgo;
   #failures = 0;
   #retryAt: Instant | undefined;
   /** When reloads began: the last two. */
-  #reloads: readonly Instant[] = [];
+  #reloads: readonly [Instant, Instant] = [longAgo, longAgo];
   #reloadFailures = 0;
   #wantedSince: Instant | undefined;
   /** At most {@link maxBuckets}, none older than the window. */
@@ -107,7 +109,7 @@ export class Governor {
 
   /** A reload begins. */
   reloading(now: Instant): void {
-    this.#reloads = [...this.#reloads.slice(-1), now];
+    this.#reloads = [this.#reloads[1], now];
     this.#wantedSince = undefined;
   }
 
@@ -128,22 +130,17 @@ export class Governor {
     return Math.min(last + quiet, first + maxDelay);
   }
 
-  #spacedAt(now: Instant): { at: Instant; because: string } {
+  #spacedAt(now: Instant): Delay {
     const { reloadGap, retry } = this.#config;
-    const [before, last] =
-      this.#reloads.length === 2 ? this.#reloads : [undefined, this.#reloads[0]];
-    const never = Number.NEGATIVE_INFINITY;
+    const [before, last] = this.#reloads;
     const stretched = reloadGap * (1 + this.#jitter) * 2 ** this.#reloadFailures;
     const gap = Math.max(reloadGap, Math.min(stretched, Math.max(retry[1], reloadGap * 1.2)));
-    const afterLast = (last ?? never) + gap;
+    const afterLast = last + gap;
     const isStorm = this.#changesSince(now - this.#window) > stormChanges;
-    const afterBoth = isStorm ? (before ?? never) + this.#window : never;
+    const afterBoth = isStorm ? before + this.#window : longAgo;
     if (afterBoth > afterLast) return { at: afterBoth, because: "many changes at once" };
-    const because =
-      this.#reloadFailures > 0
-        ? "gap between reloads, longer since one failed"
-        : "gap between reloads";
-    return { at: afterLast, because };
+    const longer = this.#reloadFailures > 0 ? ", longer since one failed" : "";
+    return { at: afterLast, because: `gap between reloads${longer}` };
   }
 
   get #window(): Millis {
@@ -164,8 +161,6 @@ export class Governor {
     return this.#storm.reduce((sum, { at, count }) => (at >= start ? sum + count : sum), 0);
   }
 }
-
-const maxBuckets = 50;
 
 /** 0 to 0.2, always the same for a name (FNV-1a). */
 function jitterOf(name: string): number {

@@ -17,7 +17,7 @@ const retry: readonly [Millis, Millis] = [250, seconds(1)];
 /** An answer from before the question came up counts if it is not older. */
 const freshFor: Millis = 500;
 
-/** An answer that nobody asks for any more is forgotten then. */
+/** An answer that the policy no longer asks for is forgotten then. */
 const keptFor: Millis = seconds(10);
 
 /** So many probes run at once, the others wait. */
@@ -39,11 +39,13 @@ interface Service {
   next: Instant;
 }
 
+const unasked = { mark: "", isAsked: false, isRunning: false, failures: 0 };
+
 export interface ProberParts {
   now(): Instant;
   readonly timers: Timers;
   readonly carryOut: CarryOut;
-  /** Called after an answer that is another one than before. */
+  /** Called after an answer that differs from the one before. */
   readonly onChange: () => void;
 }
 
@@ -90,14 +92,7 @@ export class ServiceProber implements ProbeAnswers {
     let service = this.#services.get(key);
     if (service === undefined) {
       if (this.#services.size >= maxServices) return;
-      const state = {
-        answer: "unknown",
-        mark: "",
-        isAsked: false,
-        isRunning: false,
-        failures: 0,
-      } as const;
-      service = { question, ...state, at: now, next: now };
+      service = { ...unasked, question, answer: "unknown", at: now, next: now };
       this.#services.set(key, service);
     }
     if (service.isAsked) return;
@@ -132,7 +127,7 @@ export class ServiceProber implements ProbeAnswers {
     this.#running -= 1;
     service.isRunning = false;
     service.at = now();
-    // Those that nobody asks for any more take no turn.
+    // Those that the policy no longer asks for take no turn.
     while (this.#running < maxRunning && this.#waiting.length > 0) {
       const next = this.#waiting.shift();
       if (next !== undefined) this.#begin(next);
@@ -144,9 +139,10 @@ export class ServiceProber implements ProbeAnswers {
     const pause = answers ? refresh : Math.min(longest, first * 2 ** service.failures);
     service.failures = answers ? 0 : Math.min(service.failures + 1, 20);
     service.next = service.at + pause;
+    // First, since a new timer ends the input.
+    if (service.answer !== before) onChange();
     timers.at(service.next, (then) => {
       if (then >= service.next) this.#begin(service);
     });
-    if (service.answer !== before) onChange();
   }
 }

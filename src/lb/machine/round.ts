@@ -1,11 +1,10 @@
-import type { Instant, Millis } from "../../base/units.js";
+import type { Millis } from "../../base/units.js";
 import type { BalancerConfig } from "../config/config.js";
 import type { LbHost } from "../host.js";
-import type { Desired, Step } from "../model.js";
+import type { Desired, ProxyPlan, Step } from "../model.js";
 import type { Notes, Proxy } from "../proxy.js";
-import { maxSummary } from "../report/audit.js";
-import type { BalancerCounters } from "../report/status.js";
-import type { Governor } from "./governor.js";
+import type { BalancerCounters, LastRound } from "../report/status.js";
+import type { Delay, Governor } from "./governor.js";
 import type { Task } from "./work.js";
 
 /** What the rounds of one balancer work with. */
@@ -28,27 +27,17 @@ export type RoundResult =
   /** There is no view yet. */
   | { readonly kind: "frozen" }
   /** The proxy serves what it should; {@link waits} need nothing but time. */
-  | {
-      readonly kind: "confirmed";
-      readonly waits: readonly string[];
-      readonly lookAgain: Millis | undefined;
-    }
+  | ({ readonly kind: "confirmed" } & Pick<ProxyPlan, "waits" | "lookAgain">)
   /** Something has to be done later: a reload that may not begin yet. */
-  | {
-      readonly kind: "waiting";
-      readonly what: string;
-      readonly because: string;
-      readonly at: Instant;
-    }
+  | ({ readonly kind: "waiting"; readonly what: string } & Delay)
   /** Nothing may be done: what would be. */
   | { readonly kind: "dry run"; readonly what: readonly string[] }
   | { readonly kind: "failed"; readonly reason: string };
 
-/** How a proxy was changed: the heaviest of what was done. */
-export type Way = "none" | "runtime" | "reload";
-
 /** Plain counters, read on demand. */
-export type Counters = { -readonly [Name in keyof BalancerCounters]: number };
+type Counters = { -readonly [Name in keyof BalancerCounters]: number };
+
+const maxSummary = 20;
 
 /** What one round does, for status, log and audit. */
 export class Round {
@@ -60,7 +49,8 @@ export class Round {
   took: Millis = 0;
   version = "";
   wrote = false;
-  way: Way = "none";
+  /** The heaviest of what was done to the proxy. */
+  way: LastRound["way"] = "none";
   rollback: string | undefined;
 
   constructor(cause: string) {

@@ -2,7 +2,7 @@ import type { DrainAnswer } from "../host.js";
 import type { ProxyObservation } from "../model.js";
 
 /**
- * Remembers which nodes old workers may still serve, so that nobody stops under their last requests.
+ * Remembers which nodes old workers may still serve, so that no node stops under their last requests.
  *
  * A reload starts a new process; the old one goes on with its connections by its own old idea of the
  * pool, and does not say which servers it uses.
@@ -12,8 +12,8 @@ export class ServiceRecord {
   /** At most as many as the pools had servers since the last time without old workers. */
   readonly #oldOnes = new Set<string>();
 
-  note(observed: ProxyObservation): void {
-    if (observed.trouble !== undefined) return;
+  note(observed: ProxyObservation | undefined): void {
+    if (observed === undefined || observed.trouble !== undefined) return;
     if (this.#last !== undefined && this.#last.process !== observed.process) {
       for (const { node, state, inUse } of this.#last.servers) {
         if (node !== undefined && (state !== "maint" || inUse > 0)) this.#oldOnes.add(node);

@@ -1,35 +1,26 @@
 import { appendFile, rename, stat } from "node:fs/promises";
 import { reasonOf } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
-import type { Millis } from "../../base/units.js";
+import type { Round } from "../machine/round.js";
 
 /** A bigger one becomes `audit.jsonl.1`, the one before that is gone: two such files at most. */
 const rotateBytes = 1_000_000;
 
 /** One apply, or one try. */
-export interface AuditEntry {
+export interface AuditEntry
+  extends Pick<Round, "cause" | "version" | "summary" | "way" | "wrote" | "durations"> {
   readonly time: string;
   readonly balancer: string;
-  readonly cause: string;
-  readonly version: string;
-  /** What was done, in the words of the steps; at most {@link maxSummary} of them. */
-  readonly summary: readonly string[];
-  readonly way: "none" | "runtime" | "reload";
-  readonly wrote: boolean;
-  /** Milliseconds by phase. */
-  readonly durations: Readonly<Record<string, Millis>>;
   readonly result: "confirmed" | "waiting" | "failed";
   readonly error?: string;
   /** What became of the roll-back, if there was one. */
   readonly rollback?: string;
 }
 
-export const maxSummary = 20;
-
 /** While the disk hangs; more are lost. */
 const maxWaiting = 100;
 
-/** What was done to the proxies, a line of JSON each, for those who ask later. */
+/** What was done to the proxies, a line of JSON each, for an operator who asks later. */
 export class Audit {
   readonly #path: string;
   readonly #log: Log;
@@ -60,7 +51,8 @@ export class Audit {
       const lines = this.#waiting.join("");
       this.#waiting = [];
       try {
-        await this.#rotate();
+        const { size } = await stat(this.#path).catch(() => ({ size: 0 }));
+        if (size > rotateBytes) await rename(this.#path, `${this.#path}.1`);
         await appendFile(this.#path, lines, { mode: 0o600 });
         this.#isComplaining = false;
       } catch (error) {
@@ -69,13 +61,5 @@ export class Audit {
         this.#isComplaining = true;
       }
     }
-  }
-
-  async #rotate(): Promise<void> {
-    const size = await stat(this.#path).then(
-      (found) => found.size,
-      () => 0,
-    );
-    if (size > rotateBytes) await rename(this.#path, `${this.#path}.1`);
   }
 }

@@ -1,16 +1,16 @@
+import { compareTexts } from "../../base/compare-texts.js";
 import type { Instant } from "../../base/units.js";
 import { type Applied, maxNamed } from "../../observe/deed.js";
-import type { BalancerConfig } from "../config/config.js";
 import type { LbHost } from "../host.js";
-import type { Counters, Round, RoundResult } from "../machine/round.js";
+import type { Round, RoundResult, SyncParts } from "../machine/round.js";
 import type { Sync } from "../machine/sync.js";
-import type { Desired, MemberRefusal } from "../model.js";
+import type { ProxyObservation } from "../model.js";
 import type { Decision } from "../policy/decision.js";
 import type { Audit } from "./audit.js";
-import { PoolTable, ServedNodes } from "./pool-status.js";
+import { PoolTable } from "./pool-status.js";
 import { RefusalLog } from "./refusal-log.js";
 import type { BalancerCondition, BalancerStatus, LastRound, NextAction } from "./status.js";
-import { unservedIn, unservedText, waitOf } from "./unserved.js";
+import { unservedIn, unservedText, waitingIn } from "./unserved.js";
 
 /** Characters of a cause or a failure in the chronicle; the log and the status have all of it. */
 const maxWords = 250;
@@ -20,127 +20,130 @@ const mostWaits = 100;
 
 /** What the balancer knows besides, for its status. */
 export interface Situation {
-  readonly decision: Decision | undefined;
   readonly isPaused: boolean;
   readonly isRunning: boolean;
   /** When the governor wants the next round. */
   readonly nextRound: Instant | undefined;
   /** When what is under way is looked at again. */
-  readonly lookAt: Instant | undefined;
-  readonly reconcileAt: Instant | undefined;
+  readonly lookAt: Instant;
+  readonly reconcileAt: Instant;
+}
+
+interface ReportParts extends Pick<SyncParts, "config" | "counters"> {
+  readonly host: LbHost;
+  readonly audit: Pick<Audit, "add">;
+  readonly sync: Sync;
 }
 
 /** Remembers how rounds ended and tells it: in the log, in the audit, and as the status. */
 export class BalancerReport {
-  readonly #config: BalancerConfig;
-  readonly #host: LbHost;
-  readonly #audit: Pick<Audit, "add">;
-  readonly #counters: Counters;
-  readonly #sync: Sync;
+  /** What the last round came to. */
+  result: RoundResult | undefined;
+  readonly #parts: ReportParts;
   readonly #table = new PoolTable();
   readonly #refusals = new RefusalLog();
   readonly #waits = new RefusalLog();
-  readonly #served = new ServedNodes();
-  #condition: BalancerCondition = "warming up";
+  #decision: Decision | undefined;
+  /** What each node got when the chronicle was told last; as many as the proxy has servers. */
+  #shares: ReadonlyMap<string, string> = new Map();
+  /** When a round last ended in another condition than the one before it. */
   #since: string;
-  #result: RoundResult | undefined;
   #last: LastRound | undefined;
   #appliedAt: string | undefined;
   /** The holds that the log was told of, by pool and kind. */
   #held: ReadonlySet<string> = new Set();
 
-  constructor(
-    config: BalancerConfig,
-    host: LbHost,
-    audit: Pick<Audit, "add">,
-    counters: Counters,
-    sync: Sync,
-  ) {
-    this.#config = config;
-    this.#host = host;
-    this.#audit = audit;
-    this.#counters = counters;
-    this.#sync = sync;
-    this.#since = host.wallClock();
-  }
-
-  /** What the last round came to. */
-  get result(): RoundResult | undefined {
-    return this.#result;
-  }
-
-  begin(): void {
-    if (this.#condition !== "warming up") this.#enter("working");
+  constructor(parts: ReportParts) {
+    this.#parts = parts;
+    this.#since = parts.host.wallClock();
   }
 
   end(round: Round, result: RoundResult): void {
-    const before = this.#result;
-    this.#result = result;
-    this.#enter(conditionOf(result));
-    if (result.kind === "confirmed" && (round.didSomething || this.#appliedAt === undefined)) {
-      this.#appliedAt = this.#host.wallClock();
-    }
+    const { audit, config, host } = this.#parts;
+    const { cause, didSomething, durations, rollback, summary, version, way, wrote } = round;
+    const at = host.wallClock();
+    if (conditionOf(result) !== conditionOf(this.result)) this.#since = at;
+    this.result = result;
+    if (result.kind === "confirmed" && (didSomething || !this.#appliedAt)) this.#appliedAt = at;
     const error = result.kind === "failed" ? result.reason : null;
-    const isNew = error !== (before?.kind === "failed" ? before.reason : null);
-    this.#remember(round, result, error);
+    const isNew = error !== (this.#last?.error ?? null);
+    this.#last = {
+      at,
+      cause,
+      result: resultWord(round, result),
+      way,
+      tookMillis: round.took,
+      error,
+      failedAt: error === null ? (this.#last?.failedAt ?? null) : at,
+      lastError: error ?? this.#last?.lastError ?? null,
+    };
     this.#tellHolds();
     this.#log(round, error, isNew);
     if (result.kind === "frozen" || result.kind === "dry run") return;
-    if (!round.didSomething && !isNew) return;
-    this.#write(round, result, error);
-    this.#host.noteRound?.(this.#applied(round, error));
+    if (!didSomething && !isNew) return;
+    const deeds = { cause, version, summary, way, wrote, durations, result: result.kind };
+    const faults = {
+      ...(error !== null && { error }),
+      ...(rollback !== undefined && { rollback }),
+    };
+    audit.add({ time: at, balancer: config.name, ...deeds, ...faults });
+    host.noteRound?.(this.#applied(round, error));
   }
 
   /** Tells what keeps the pools from being what the members say, when it begins. */
-  decided(after: Desired): void {
-    const { log } = this.#host;
-    const balancer = this.#config.name;
+  decided(decision: Decision): void {
+    const { log } = this.#parts.host;
+    const balancer = this.#parts.config.name;
+    this.#decision = decision;
     this.#tellHolds();
-    const now = this.#host.now();
-    for (const { pool, node, reason } of this.#refusals.take(now, after.refused)) {
+    const now = this.#parts.host.now();
+    for (const { pool, node, reason } of this.#refusals.take(now, decision.desired.refused)) {
       log.warn({ balancer, pool, member: node, reason }, "member is refused");
     }
-    for (const { pool, node, reason } of this.#waits.take(now, waitingIn(after))) {
+    for (const { pool, node, reason } of this.#waits.take(now, waitingIn(decision.desired))) {
       log.info({ balancer, pool, member: node, reason }, "member waits to be served");
     }
   }
 
   #tellHolds(): void {
-    const { holds } = this.#sync;
+    const { holds } = this.#parts.sync.file.allowed();
     for (const { pool, kind, nodes, reason } of holds) {
       if (this.#held.has(`${pool} ${kind}`)) continue;
-      const fields = { balancer: this.#config.name, pool, kind, nodes, reason };
-      this.#host.log.warn(fields, "pool is held");
+      const fields = { balancer: this.#parts.config.name, pool, kind, nodes, reason };
+      this.#parts.host.log.warn(fields, "pool is held");
     }
     this.#held = new Set(holds.map(({ pool, kind }) => `${pool} ${kind}`));
   }
 
   status(situation: Situation): BalancerStatus {
-    const { decision } = situation;
-    const observed = this.#sync.observed;
+    const { config, counters, host, sync } = this.#parts;
+    const decision = this.#decision;
+    const { observed } = sync.steering;
     const desired = decision?.desired;
-    const result = this.#result;
+    const result = this.result;
     const trouble = observed?.trouble;
     const reason = result?.kind === "failed" ? result.reason : (trouble ?? null);
-    const pools = this.#table.pools(this.#host.wallClock(), desired, this.#sync.text, observed);
+    const pools = this.#table.pools(host.wallClock(), desired, sync.file.text, observed);
     const unserved = unservedIn(pools);
-    const { holds } = this.#sync;
+    const { holds } = sync.file.allowed();
     const refused = desired?.refused ?? [];
     const isWhole = unserved.length + holds.length + refused.length === 0;
-    const condition = this.#condition === "in step" && !isWhole ? "waiting" : this.#condition;
+    let condition = conditionOf(result);
+    if (situation.isRunning && condition !== "warming up") condition = "working";
+    if (condition === "in step" && !isWhole) condition = "waiting";
     return {
-      name: this.#config.name,
-      kind: this.#config.proxy.kind,
-      file: this.#config.file,
-      dryRun: this.#config.dryRun,
+      name: config.name,
+      kind: config.proxy.kind,
+      file: config.file,
+      dryRun: config.dryRun,
       condition: situation.isPaused ? "paused" : condition,
       since: this.#since,
       ok: reason === null,
       reason,
       version: desired === undefined || desired.frozen ? null : desired.version,
-      applied: this.#sync.applied ?? null,
+      applied: sync.applied ?? null,
       appliedAt: this.#appliedAt ?? null,
-      written: this.#sync.written ?? null,
+      written: sync.file.version ?? null,
       last: this.#last ?? null,
       next: this.#next(situation),
       waits: [
@@ -153,78 +156,28 @@ export class BalancerReport {
       damped: (decision?.damped ?? []).map((one) => ({ ...one, until: this.#clock(one.until) })),
       process: observed === undefined || trouble !== undefined ? null : observed.process,
       lingering: observed?.lingering ?? 0,
-      counters: { ...this.#counters },
-    };
-  }
-
-  #enter(condition: BalancerCondition): void {
-    if (condition === this.#condition) return;
-    // A round that changes nothing does not change since when it is in step, or not.
-    const returns = this.#condition === "working" && condition === this.#settled;
-    if (condition !== "working") {
-      if (!returns) this.#since = this.#host.wallClock();
-      this.#settled = condition;
-    }
-    this.#condition = condition;
-  }
-
-  /** The condition before a round. */
-  #settled: BalancerCondition = "warming up";
-
-  #remember(round: Round, result: RoundResult, error: string | null): void {
-    const at = this.#host.wallClock();
-    this.#last = {
-      at,
-      cause: round.cause,
-      result: resultWord(round, result),
-      way: round.way,
-      tookMillis: round.took,
-      error,
-      failedAt: error === null ? (this.#last?.failedAt ?? null) : at,
-      lastError: error ?? this.#last?.lastError ?? null,
+      counters: { ...counters },
     };
   }
 
   #log(round: Round, error: string | null, isNew: boolean): void {
-    const { log } = this.#host;
+    const { log } = this.#parts.host;
     const { version, cause, way, summary } = round;
-    const fields = { balancer: this.#config.name, version, cause };
+    const fields = { balancer: this.#parts.config.name, version, cause };
     if (error !== null && isNew) log.error({ ...fields, error }, "balancer is not in step");
     else if (error === null && isNew) log.info(fields, "balancer recovered");
     if (error !== null || !round.didSomething) return;
-    const tookMillis = this.#last?.tookMillis;
-    log.info({ ...fields, way, summary, tookMillis }, "balancer applied a change");
-  }
-
-  #write(
-    round: Round,
-    result: Extract<RoundResult, { kind: "confirmed" | "waiting" | "failed" }>,
-    error: string | null,
-  ): void {
-    const { cause, version, summary, way, wrote, durations, rollback } = round;
-    this.#audit.add({
-      time: this.#host.wallClock(),
-      balancer: this.#config.name,
-      cause,
-      version,
-      summary,
-      way,
-      wrote,
-      durations,
-      result: result.kind,
-      ...(error === null ? {} : { error }),
-      ...(rollback === undefined ? {} : { rollback }),
-    });
+    log.info({ ...fields, way, summary, tookMillis: round.took }, "balancer applied a change");
   }
 
   #applied(round: Round, error: string | null): Applied {
-    const { applied, observed } = this.#sync;
-    const nodes = this.#served.take(observed);
+    const { applied, steering } = this.#parts.sync;
+    const nodes = this.#takeChanged(steering.observed);
     // A server that failed was taken out before the round.
     const way = round.way === "none" && nodes.length > 0 ? "runtime" : round.way;
     return {
       kind: "applied",
-      balancer: this.#config.name,
+      balancer: this.#parts.config.name,
       way,
       took: round.took,
       cause: round.cause.slice(0, maxWords),
@@ -235,8 +188,22 @@ export class BalancerReport {
     };
   }
 
+  /** The nodes whose share has changed since the last call, sorted. None while the proxy cannot be asked. */
+  #takeChanged(observed: ProxyObservation | undefined): readonly string[] {
+    if (observed === undefined || observed.trouble !== undefined) return [];
+    const before = this.#shares;
+    const now = new Map<string, string>();
+    for (const { ip, node, pool, port, state, weight } of observed.servers) {
+      if (node === undefined || state === "maint") continue;
+      now.set(node, `${now.get(node) ?? ""}${JSON.stringify([pool, ip, port, state, weight])}`);
+    }
+    this.#shares = now;
+    const nodes = new Set([...before.keys(), ...now.keys()]);
+    return [...nodes].filter((node) => before.get(node) !== now.get(node)).sort(compareTexts);
+  }
+
   #next(situation: Situation): NextAction | null {
-    const result = this.#result;
+    const result = this.result;
     const { isPaused, isRunning, nextRound, lookAt, reconcileAt } = situation;
     if (isPaused) return { what: "nothing", waitsFor: "gossipd lb resume", at: null };
     if (isRunning) return { what: "the end of the round", waitsFor: "the proxy", at: null };
@@ -263,45 +230,19 @@ export class BalancerReport {
 
   #clock(at: Instant | undefined): string | null {
     if (at === undefined || !Number.isFinite(at)) return null;
-    const wall = new Date(Date.parse(this.#host.wallClock()) + at - this.#host.now());
+    const wall = new Date(Date.parse(this.#parts.host.wallClock()) + at - this.#parts.host.now());
     return Number.isNaN(wall.getTime()) ? null : wall.toISOString();
   }
 }
 
-/** The members that match and are not served, as far as that is decided. */
-function waitingIn({ frozen, pools }: Desired): readonly MemberRefusal[] {
-  if (frozen) return [];
-  return pools.flatMap(({ name: pool, servers }) =>
-    servers.flatMap((server) => {
-      const wait = server.admission === "ready" ? undefined : waitOf(server);
-      return wait === undefined ? [] : [{ pool, node: server.node, reason: wait.reason }];
-    }),
-  );
+function conditionOf(result: RoundResult | undefined): BalancerCondition {
+  if (result === undefined || result.kind === "frozen") return "warming up";
+  if (result.kind === "failed" || result.kind === "waiting") return result.kind;
+  const open = result.kind === "confirmed" ? result.waits : result.what;
+  return open.length > 0 ? "waiting" : "in step";
 }
 
-function conditionOf(result: RoundResult): BalancerCondition {
-  switch (result.kind) {
-    case "frozen":
-      return "warming up";
-    case "confirmed":
-      return result.waits.length > 0 ? "waiting" : "in step";
-    case "dry run":
-      return result.what.length > 0 ? "waiting" : "in step";
-    case "waiting":
-    case "failed":
-      return result.kind;
-  }
-}
-
-function resultWord(round: Round, result: RoundResult): LastRound["result"] {
-  switch (result.kind) {
-    case "failed":
-    case "waiting":
-      return result.kind;
-    case "confirmed":
-      return round.didSomething ? "confirmed" : "nothing to do";
-    case "frozen":
-    case "dry run":
-      return "nothing to do";
-  }
+function resultWord({ didSomething }: Round, { kind }: RoundResult): LastRound["result"] {
+  if (kind === "failed" || kind === "waiting") return kind;
+  return kind === "confirmed" && didSomething ? kind : "nothing to do";
 }

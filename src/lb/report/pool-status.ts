@@ -1,112 +1,72 @@
-import { compareTexts } from "../../base/compare-texts.js";
-import { keyOf } from "../machine/desired-difference.js";
 import type { Desired, ProxyObservation, ServedServer, Server } from "../model.js";
+import { serverKey } from "../model.js";
 import type { PoolStatus, ServerStatus } from "./status.js";
+
+/** Since when each server of a table is as its signature says. */
+type Ages = Map<string, { readonly signature: string; readonly since: string }>;
 
 /** Puts what is wanted, written and served side by side, and remembers since when it is so. */
 export class PoolTable {
-  /** One entry per server of the table. */
-  #since = new Map<string, { readonly signature: string; readonly at: string }>();
-  #last: { readonly question: readonly unknown[]; readonly table: readonly PoolStatus[] } = {
-    question: [],
-    table: [],
-  };
-  #addressesOf: { readonly text: string; readonly addresses: ReadonlySet<string> } | undefined;
+  #table: readonly PoolStatus[] = [];
+  #ages: Ages = new Map();
+  /** What the table was made of. */
+  #desired: Desired | undefined;
+  #text: string | undefined;
+  #observed: ProxyObservation | undefined;
+  #addresses: ReadonlySet<string> = new Set();
 
   /** `at`: the wall clock now. */
-  pools(
-    at: string,
-    desired: Desired | undefined,
-    text: string | undefined,
-    observed: ProxyObservation | undefined,
-  ): readonly PoolStatus[] {
-    const question = [desired, text, observed];
-    if (question.some((one, index) => one !== this.#last.question[index])) {
-      this.#last = { question, table: this.#tableOf(at, desired, text, observed) };
+  pools(at: string, desired?: Desired, text?: string, observed?: ProxyObservation) {
+    if (text !== this.#text) this.#addresses = addressesIn(text ?? "");
+    else if (desired === this.#desired && observed === this.#observed) return this.#table;
+    this.#desired = desired;
+    this.#text = text;
+    this.#observed = observed;
+    const before = this.#ages;
+    this.#ages = new Map();
+    const pools = new Map<string, { wanted: readonly Server[]; served: ServedServer[] }>();
+    for (const { name, servers } of desired?.pools ?? [])
+      pools.set(name, { wanted: servers, served: [] });
+    for (const server of observed?.servers ?? []) {
+      if (!pools.has(server.pool)) pools.set(server.pool, { wanted: [], served: [] });
+      pools.get(server.pool)?.served.push(server);
     }
-    return this.#last.table;
-  }
-
-  #tableOf(
-    at: string,
-    desired: Desired | undefined,
-    text: string | undefined,
-    observed: ProxyObservation | undefined,
-  ): readonly PoolStatus[] {
-    const since = new Map<string, { readonly signature: string; readonly at: string }>();
-    const addresses = this.#addresses(text ?? "");
-    const served = byPool(observed);
-    const wanted = desired?.pools.map(({ name, servers }) => ({ name, servers })) ?? [];
-    const unknown = [...served.keys()].filter((name) => !wanted.some((pool) => pool.name === name));
-    const pools = [...wanted, ...unknown.map((name) => ({ name, servers: [] }))];
-    const table = pools.map(({ name, servers }) => {
-      const found = served.get(name) ?? [];
-      const rows = rowsOf(name, servers, found).map(({ key, want, has }): ServerStatus => {
-        const { node, ip, port } = want ?? { node: "", ip: "", port: 0, ...has };
-        const row = {
-          node: node ?? "",
-          ip,
-          port,
-          weight: want?.weight ?? has?.weight ?? 0,
-          desired: want ? { admission: want.admission, cause: want.cause } : null,
-          inFile: addresses.has(`${ip} ${port}`),
-          served: has ? servedOf(has) : null,
-        };
+    this.#table = Array.from(pools, ([name, { wanted, served }]) => {
+      const servers = Array.from(paired(wanted, served), ([key, { server, want, has }]) => {
         const signature = `${want?.admission} ${want?.cause} ${want?.weight} ${has?.name} ${has?.state} ${has?.weight}`;
-        const before = this.#since.get(key);
-        const entry = before?.signature === signature ? before : { signature, at };
-        since.set(key, entry);
-        return { ...row, since: entry.at };
+        const age = before.get(`${name} ${key}`);
+        const since = age?.signature === signature ? age.since : at;
+        this.#ages.set(`${name} ${key}`, { signature, since });
+        const { node = "", ip, port, weight } = server;
+        const desired = want ? { admission: want.admission, cause: want.cause } : null;
+        const inFile = this.#addresses.has(`${ip} ${port}`);
+        const served = has ? servedOf(has) : null;
+        return { node, ip, port, weight, desired, inFile, served, since };
       });
-      const free = found.filter(({ node }) => node === undefined).length;
-      return { name, servers: rows, free };
+      return { name, servers, free: served.filter(({ node }) => node === undefined).length };
     });
-    this.#since = since;
-    return table;
-  }
-
-  #addresses(text: string): ReadonlySet<string> {
-    if (this.#addressesOf?.text !== text) {
-      this.#addressesOf = { text, addresses: addressesIn(text) };
-    }
-    return this.#addressesOf.addresses;
+    return this.#table;
   }
 }
 
-function byPool(observed: ProxyObservation | undefined): ReadonlyMap<string, ServedServer[]> {
-  const pools = new Map<string, ServedServer[]>();
-  for (const server of observed?.servers ?? []) {
-    const pool = pools.get(server.pool);
-    if (pool === undefined) pools.set(server.pool, [server]);
-    else pool.push(server);
-  }
-  return pools;
-}
-
-interface Row {
-  readonly key: string;
+interface Pair {
+  /** The first of the two that there is. */
+  readonly server: Server | ServedServer;
   readonly want: Server | undefined;
-  readonly has: ServedServer | undefined;
+  readonly has?: ServedServer;
 }
 
-function rowsOf(
-  pool: string,
-  wanted: readonly Server[],
-  served: readonly ServedServer[],
-): readonly Row[] {
-  const left = new Map<string, ServedServer>();
-  for (const server of served) {
-    const { node, ip, port } = server;
-    if (node !== undefined) left.set(keyOf(pool, { node, ip, port }), server);
+/** By key; servers that are not wanted come last. */
+function paired(wanted: readonly Server[], served: readonly ServedServer[]): Map<string, Pair> {
+  const pairs = new Map<string, Pair>();
+  for (const want of wanted) pairs.set(serverKey(want), { server: want, want });
+  for (const has of served) {
+    if (has.node === undefined) continue;
+    const key = serverKey(has);
+    const want = pairs.get(key)?.want;
+    pairs.set(key, { server: want ?? has, want, has });
   }
-  const rows = wanted.map((want): Row => {
-    const key = keyOf(pool, want);
-    const has = left.get(key);
-    left.delete(key);
-    return { key, want, has };
-  });
-  const strays = [...left].map(([key, has]): Row => ({ key, want: undefined, has }));
-  return [...rows, ...strays];
+  return pairs;
 }
 
 function servedOf(server: ServedServer): NonNullable<ServerStatus["served"]> {
@@ -123,31 +83,4 @@ function addressesIn(text: string): ReadonlySet<string> {
     found.add(`${six ?? four} ${port}`);
   }
   return found;
-}
-
-/** Of which nodes what a proxy serves has changed, from one time that this is asked for to the next. */
-export class ServedNodes {
-  /** As it was told last, by node; as many as the proxy has servers. */
-  #told: ReadonlyMap<string, string> = new Map();
-
-  /** Sorted; they count as told then. None while the proxy cannot be asked. */
-  take(observed: ProxyObservation | undefined): readonly string[] {
-    if (observed === undefined || observed.trouble !== undefined) return [];
-    const before = this.#told;
-    const now = served(observed);
-    this.#told = now;
-    const nodes = new Set([...before.keys(), ...now.keys()]);
-    return [...nodes].filter((node) => before.get(node) !== now.get(node)).sort(compareTexts);
-  }
-}
-
-/** What each node gets: how much in which pool, or only the rest of what it had. */
-function served({ servers }: ProxyObservation): ReadonlyMap<string, string> {
-  const shares = new Map<string, string>();
-  for (const { ip, node, pool, port, state, weight } of servers) {
-    if (node === undefined || state === "maint") continue;
-    const share = JSON.stringify([pool, ip, port, state, weight]);
-    shares.set(node, `${shares.get(node) ?? ""}${share}`);
-  }
-  return shares;
 }

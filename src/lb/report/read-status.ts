@@ -89,11 +89,5 @@ export function processRuns(pid: number): boolean {
 
 /** Whether a balancer is what its members say, or on its way there without anything in the way. */
 export function isWell({ ok, condition, holds }: BalancerStatus): boolean {
-  return (
-    ok &&
-    holds.length === 0 &&
-    condition !== "paused" &&
-    condition !== "failed" &&
-    condition !== "warming up"
-  );
+  return ok && holds.length === 0 && !["paused", "failed", "warming up"].includes(condition);
 }

@@ -12,53 +12,50 @@ const renewal: Millis = seconds(10);
 
 /** The status as a file for its owner and for root: written on each change. */
 export class StatusFile {
-  readonly #path: string | undefined;
+  readonly #path: string;
   readonly #host: LbHost;
   readonly #status: () => LbStatus;
   #writtenAt: Instant = Number.NEGATIVE_INFINITY;
+  #due: Instant | undefined;
   #takeOff: (() => void) | undefined;
   #writing: Promise<void> = Promise.resolve();
   #keeps = true;
   #isComplaining = false;
 
-  /** Without a path nothing is written. */
-  constructor(path: string | undefined, host: LbHost, status: () => LbStatus) {
+  constructor(path: string, host: LbHost, status: () => LbStatus) {
     this.#path = path;
     this.#host = host;
     this.#status = status;
   }
 
-  /** Who renews the file; null after the end. */
+  /** The process that renews the file; null after the end. */
   keeper(): LbStatus["keeper"] {
-    if (this.#path === undefined || !this.#keeps) return null;
+    if (!this.#keeps) return null;
     const renewedBy = new Date(Date.parse(this.#host.wallClock()) + 3 * renewal);
     return { pid: process.pid, renewedBy: renewedBy.toISOString() };
   }
 
-  /** The status is another one now. */
+  /** The status has changed. */
   touch(): void {
-    if (this.#path === undefined || !this.#keeps) return;
+    if (!this.#keeps) return;
     const sinceLast = this.#host.now() - this.#writtenAt;
     this.#writeIn(Math.max(0, writeGap - sinceLast));
   }
 
   /** Writes now. Never throws: that it failed is said once, until it works again. */
   async write(): Promise<void> {
-    if (this.#path === undefined) return;
     this.#due = undefined;
     this.#writtenAt = this.#host.now();
     this.#writing = this.#writing.then(() => this.#replace());
     await this.#writing;
   }
 
-  /** Nobody renews the file from now on, and it says so. */
+  /** No process renews the file from now on, and it says so. */
   async stop(): Promise<void> {
     this.#keeps = false;
     this.#takeOff?.();
     await this.write();
   }
-
-  #due: Instant | undefined;
 
   #writeIn(delay: Millis): void {
     const at = this.#host.now() + delay;
@@ -74,7 +71,6 @@ export class StatusFile {
 
   async #replace(): Promise<void> {
     const path = this.#path;
-    if (path === undefined) return;
     const temporary = `${path}.tmp`;
     try {
       await writeFile(temporary, `${JSON.stringify(this.#status())}\n`, { mode: 0o600 });

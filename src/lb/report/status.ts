@@ -1,4 +1,5 @@
-import type { Admission, Cause, Hold } from "../model.js";
+import type { Admission, Cause, Hold, MemberRefusal, ServedServer } from "../model.js";
+import type { Stand } from "../vip/claim.js";
 
 /**
  * All that a load balancer's part knows of itself: for `lb status`, and as JSON in `status.json`.
@@ -10,7 +11,7 @@ export interface LbStatus {
   readonly at: string;
   /**
    * Who keeps it right: a process that writes it anew until then even if nothing changes. null: a single
-   * pass wrote it, and nobody renews it.
+   * pass wrote it, and no process renews it.
    */
   readonly keeper: { readonly pid: number; readonly renewedBy: string } | null;
   /** The name of the own member; empty if unknown. */
@@ -33,16 +34,8 @@ export interface VirtualIpStatus {
    * `holds`: it is here. `yields`: it is here, and another is to take it. `ready`, `held` (lost lately,
    * comes last), `unfit`: it is not here. `waiting`: the members are not known yet.
    */
-  readonly state:
-    | "holds"
-    | "yields"
-    | "ready"
-    | "held"
-    | "unfit"
-    | "taking"
-    | "dropping"
-    | "waiting";
-  /** The member that has it; null: nobody says so. */
+  readonly state: Stand | "taking" | "dropping" | "waiting";
+  /** The member that has it; null: no member says so. */
   readonly holder: string | null;
   /** Others that say that they have it as well. */
   readonly rivals: readonly string[];
@@ -101,11 +94,7 @@ export interface BalancerStatus {
   readonly waits: readonly string[];
   readonly pools: readonly PoolStatus[];
   readonly holds: readonly HoldStatus[];
-  readonly refused: readonly {
-    readonly pool: string;
-    readonly node: string;
-    readonly reason: string;
-  }[];
+  readonly refused: readonly MemberRefusal[];
   readonly damped: readonly DampedStatus[];
   /** The process that serves now; null if the proxy cannot be asked. */
   readonly process: string | null;
@@ -140,7 +129,7 @@ export interface NextAction {
 
 export interface PoolStatus {
   readonly name: string;
-  /** Sorted by node, ip and port; what is served and belongs to nobody comes last. */
+  /** Sorted by node, ip and port; what is served and belongs to no member comes last. */
   readonly servers: readonly ServerStatus[];
   /** Slots without a server. */
   readonly free: number;
@@ -155,14 +144,7 @@ export interface ServerStatus {
   readonly desired: { readonly admission: Admission; readonly cause: Cause } | null;
   /** Whether its address is in the file that was read last. */
   readonly inFile: boolean;
-  readonly served: {
-    /** What the proxy calls it. */
-    readonly name: string;
-    readonly state: "ready" | "drain" | "maint";
-    readonly weight: number;
-    readonly up: boolean;
-    readonly inUse: number;
-  } | null;
+  readonly served: Pick<ServedServer, "name" | "state" | "weight" | "up" | "inUse"> | null;
   /** When what is wanted or served of it changed last. */
   readonly since: string;
 }

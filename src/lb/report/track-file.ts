@@ -50,12 +50,8 @@ export class TrackFile {
       // In place: a file that is replaced is gone for a moment to those who watch it.
       rewriteFile(this.#path, Buffer.from(`${value}\n`));
     } catch (error) {
-      if (!this.#isComplaining) {
-        this.#log.error(
-          { file: this.#path, reason: reasonOf(error) },
-          "track file cannot be written",
-        );
-      }
+      const fields = { file: this.#path, reason: reasonOf(error) };
+      if (!this.#isComplaining) this.#log.error(fields, "track file cannot be written");
       this.#isComplaining = true;
       return;
     }

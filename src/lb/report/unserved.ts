@@ -1,25 +1,17 @@
 import { formatHostPort } from "../../base/address.js";
-import type { Cause } from "../model.js";
+import type { Desired, MemberRefusal, Server } from "../model.js";
 import type { PoolStatus } from "./status.js";
 
-/** A member that matches a pool and gets no requests, although nobody took it out. */
-export interface Unserved {
-  readonly pool: string;
-  readonly node: string;
-  /** One line: what it waits for. */
-  readonly reason: string;
+/** A member that matches a pool and gets no requests, although it was not taken out. */
+export interface Unserved extends MemberRefusal {
   /** What an operator can do about it. */
   readonly remedy: string;
 }
 
 /** Why such a server waits; undefined if it does not: it serves, was taken out on purpose, is gone, or the status tells of it as damped. */
-export function waitOf(server: {
-  readonly node: string;
-  readonly ip: string;
-  readonly port: number;
-  readonly cause: Cause;
-}): Pick<Unserved, "reason" | "remedy"> | undefined {
-  const { cause, ip, node, port } = server;
+function waitOf(server: Omit<Server, "tags" | "weight">) {
+  const { admission, cause, ip, node, port } = server;
+  if (admission === "ready") return undefined;
   const address = formatHostPort(ip, port);
   switch (cause) {
     case "pending":
@@ -48,7 +40,7 @@ export function unservedIn(pools: readonly PoolStatus[]): readonly Unserved[] {
     servers.flatMap(({ desired, ip, node, port, served }): readonly Unserved[] => {
       if (desired === null) return [];
       const { admission, cause } = desired;
-      const wait = admission === "ready" ? undefined : waitOf({ node, ip, port, cause });
+      const wait = waitOf({ node, ip, port, admission, cause });
       if (wait !== undefined) return [{ pool, node, ...wait }];
       if (admission !== "ready" || served?.state !== "ready" || served.up) return [];
       const reason = `the proxy's own checks fail at ${formatHostPort(ip, port)}`;
@@ -60,4 +52,15 @@ export function unservedIn(pools: readonly PoolStatus[]): readonly Unserved[] {
 /** As a line of the status. */
 export function unservedText({ node, reason, remedy }: Unserved): string {
   return `${node}: ${reason} (${remedy})`;
+}
+
+/** The members that match and are not served, as far as that is decided. */
+export function waitingIn({ frozen, pools }: Desired): readonly MemberRefusal[] {
+  if (frozen) return [];
+  return pools.flatMap(({ name: pool, servers }) =>
+    servers.flatMap((server) => {
+      const wait = waitOf(server);
+      return wait === undefined ? [] : [{ pool, node: server.node, reason: wait.reason }];
+    }),
+  );
 }

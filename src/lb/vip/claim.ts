@@ -5,7 +5,7 @@ export const claimTag = "vip";
 
 /**
  * `holds`: it has the address. `yields`: it has it, and would be glad to be rid of it. `ready`: it would
- * take it. `held`: it lost it lately, and takes it only if nobody else can. `unfit`: it cannot take it.
+ * take it. `held`: it lost it lately, and takes it only if no other can. `unfit`: it cannot take it.
  */
 const stands = ["holds", "yields", "ready", "held", "unfit"] as const;
 
@@ -16,11 +16,11 @@ export interface Claim {
   /** Without its prefix; several pairs of balancers may have one each. */
   readonly address: string;
   readonly stand: Stand;
-  /** Of who has the address, or had it: each that takes it adds one to the highest it knows. */
+  /** Of the member that has the address, or had it: each that takes it adds one to the highest it knows. */
   readonly term: number;
 }
 
-/** A member can write what it likes: a higher term would leave nobody else a higher one. */
+/** A member can write what it likes: a higher term would leave no higher one for the others. */
 const highestTerm = 2 ** 40;
 
 export function formatClaim({ address, stand, term }: Claim): string {

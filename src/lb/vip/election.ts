@@ -1,8 +1,9 @@
 import { stateOf, stateTag } from "../../base/member-state.js";
 import { type Instant, type Millis, minutes, seconds } from "../../base/units.js";
 import type { LbMember, View } from "../model.js";
+import type { VirtualIpStatus } from "../report/status.js";
 import { type Claim, claimTag, compareClaims, isHolding, parseClaim, termAfter } from "./claim.js";
-import { Electorate } from "./electorate.js";
+import { Electorate, isDoubted } from "./electorate.js";
 
 /** So many checks in a row have to fail: one may be lost with a packet. */
 const fall = 2;
@@ -27,6 +28,8 @@ const preferenceTime: Millis = seconds(30);
 /** After the address could not be put on the interface. */
 const failurePause: Millis = seconds(10);
 
+const cutOff = "fewer than half of the members are seen from here";
+
 /** What a node knows when it decides. */
 export interface ElectionInput {
   readonly view: View;
@@ -40,17 +43,11 @@ export interface ElectionInput {
   readonly holderSilence: number;
 }
 
-/** What is to be done; `reason` is for people, one line. */
-export type ElectionVerdict =
-  | { readonly kind: "take"; readonly term: number; readonly reason: string }
-  | { readonly kind: "drop"; readonly reason: string }
-  | { readonly kind: "hold"; readonly claim: Claim; readonly reason: string }
-  | {
-      readonly kind: "stand by";
-      /** undefined: too early to say anything to others. */
-      readonly claim: Claim | undefined;
-      readonly reason: string;
-    };
+/** How this node stands to the address; `taking` and `dropping` are still to be done. */
+export interface ElectionVerdict extends Pick<VirtualIpStatus, "state" | "reason"> {
+  /** Of our claim. */
+  readonly term: number;
+}
 
 export interface ElectionConfig {
   /** Without its prefix. */
@@ -62,15 +59,10 @@ export interface ElectionConfig {
 }
 
 /** A member and what it claims. */
-interface Claimant {
-  readonly name: string;
-  readonly member: LbMember;
-  readonly claim: Claim;
-  readonly term: number;
-}
+type Claimant = LbMember & Claim;
 
 /**
- * Who of the balancers has the address that moves.
+ * Which balancer has the address that moves.
  *
  * The member that has it keeps it while it can. Gossip says who that is and who comes next; the address itself
  * says whether it still serves, so that a false suspicion moves nothing, and a dead holder is replaced
@@ -79,8 +71,10 @@ interface Claimant {
  * rather than none.
  */
 export class Election {
+  /** The other member that has the address; undefined: none says so. */
+  holder: Claimant | undefined;
+  readonly electorate = new Electorate();
   readonly #config: ElectionConfig;
-  readonly #electorate = new Electorate();
   /** Since when the members are known. */
   #joinedAt: Instant | undefined;
   /** Of our own last claim. */
@@ -95,21 +89,9 @@ export class Election {
   #supersededSince: Instant | undefined;
   /** Since when it is for us, or for one before us, to take the address. */
   #openSince: Instant | undefined;
-  #isCutOff = false;
-  #holder: Claimant | undefined;
 
   constructor(config: ElectionConfig) {
     this.#config = config;
-  }
-
-  /** Who has the address, as far as is known; undefined: nobody says so. */
-  get holder(): { readonly name: string; readonly ip: string; readonly term: number } | undefined {
-    const holder = this.#holder;
-    return holder && { name: holder.name, ip: holder.member.ip, term: holder.term };
-  }
-
-  get isCutOff(): boolean {
-    return this.#isCutOff;
   }
 
   /** An operator wants the address here, or somewhere else. Good for one move. */
@@ -133,14 +115,13 @@ export class Election {
 
   decide(now: Instant, situation: ElectionInput): ElectionVerdict {
     const { view } = situation;
-    this.#isCutOff = this.#electorate.look(now, view);
+    this.electorate.look(now, view);
     this.#losses = this.#losses.filter((at) => now - at < lossMemory);
-    const claimants = this.#claimants(view);
-    const others = claimants.filter(({ name }) => name !== view.self);
-    this.#holder = others.filter(isPresentHolder).sort(compareClaims)[0];
+    const others = otherClaimants(view, this.#config.address);
+    this.holder = others.filter(isPresentHolder).sort(compareClaims)[0];
     if (view.joined) this.#joinedAt ??= now;
     // What is known of others is old until they have been heard again.
-    if (this.#isCutOff && this.#joinedAt !== undefined) this.#joinedAt = now;
+    if (this.electorate.isCutOff && this.#joinedAt !== undefined) this.#joinedAt = now;
     return situation.hasAddress
       ? this.#keep(now, situation, others)
       : this.#standBy(now, situation, others);
@@ -150,33 +131,21 @@ export class Election {
     const { self } = situation.view;
     this.#openSince = undefined;
     this.#adopt(situation.view, others);
-    if (this.#isCutOff) {
-      return this.#lose(now, "fewer than half of the members are seen from here");
-    }
-    const rival = this.#holder;
+    if (this.electorate.isCutOff) return this.#lose(now, cutOff);
+    const rival = this.holder;
     const isNewer =
       rival !== undefined &&
-      !rival.member.suspected &&
+      !rival.suspected &&
       compareClaims(rival, { name: self, term: this.#term }) < 0;
-    if (!isNewer) this.#supersededSince = undefined;
-    else {
-      this.#supersededSince ??= now;
-      const reason = `${rival.name} has it by a newer claim`;
-      if (now - this.#supersededSince >= overlap) {
-        this.#supersededSince = undefined;
-        return this.#isGladToLose(now, situation)
-          ? { kind: "drop", reason }
-          : this.#lose(now, reason);
-      }
-      return this.#held("holds", `${reason}, what is under way here ends`);
-    }
-    this.#holder = undefined;
+    if (isNewer) return this.#giveWay(now, situation, `${rival.name} has it by a newer claim`);
+    this.#supersededSince = undefined;
+    this.holder = undefined;
     const unwilling = reasonToYield(situation);
-    if (unwilling === undefined) return this.#held("holds", "well");
+    if (unwilling === undefined) return this.#verdict("holds", "well");
     const isOther = others.some(mayTake);
     return isOther
-      ? this.#held("yields", `${unwilling}, another is to take it`)
-      : this.#held("holds", `${unwilling}, but nobody else can take it`);
+      ? this.#verdict("yields", `${unwilling}, another is to take it`)
+      : this.#verdict("holds", `${unwilling}, but nobody else can take it`);
   }
 
   /** The address was here before us: our own earlier run had it, or the operator put it there by hand. */
@@ -185,55 +154,54 @@ export class Election {
     const own = parseClaim(members.find(({ name }) => name === self)?.tags.get(claimTag));
     const isOwn = own?.address === this.#config.address && own.term > 0;
     // Not a newer claim than that of another: that one has it by right.
-    const isFree = this.#holder === undefined;
+    const isFree = this.holder === undefined;
     if (isOwn) this.#term = own.term;
     else if (isFree) this.#term = termAfter(others.map(({ term }) => term));
   }
 
-  #isGladToLose(now: Instant, situation: ElectionInput): boolean {
+  #giveWay(now: Instant, situation: ElectionInput, reason: string): ElectionVerdict {
+    this.#supersededSince ??= now;
+    const isEarly = now - this.#supersededSince < overlap;
+    if (isEarly) return this.#verdict("holds", `${reason}, what is under way here ends`);
+    this.#supersededSince = undefined;
     const isAsked = now < this.#partingUntil;
-    return isAsked || this.#term === 0 || reasonToYield(situation) !== undefined;
+    const isGlad = isAsked || this.#term === 0 || reasonToYield(situation) !== undefined;
+    return isGlad ? this.#verdict("dropping", reason) : this.#lose(now, reason);
   }
 
   #lose(now: Instant, reason: string): ElectionVerdict {
     this.#losses.push(now);
-    return { kind: "drop", reason };
-  }
-
-  #held(stand: "holds" | "yields", reason: string): ElectionVerdict {
-    const { address } = this.#config;
-    return { kind: "hold", claim: { address, stand, term: this.#term }, reason };
+    return this.#verdict("dropping", reason);
   }
 
   #standBy(now: Instant, situation: ElectionInput, others: readonly Claimant[]): ElectionVerdict {
     this.#supersededSince = undefined;
     const unsettled = "waits to know the members";
-    if (this.#joinedAt === undefined) {
-      return { kind: "stand by", claim: undefined, reason: unsettled };
-    }
+    if (this.#joinedAt === undefined) return this.#verdict("waiting", unsettled);
     const unfit = this.#reasonNotToTake(now, situation);
-    if (unfit !== undefined) return this.#waits("unfit", unfit);
+    if (unfit !== undefined) return this.#verdict("unfit", unfit);
     // Others have to know of us as well, or two take it that begin together.
-    if (now - this.#joinedAt < this.#config.settleTime) return this.#waits("ready", unsettled);
+    if (now - this.#joinedAt < this.#config.settleTime) return this.#verdict("ready", unsettled);
     const term = termAfter([this.#term, ...others.map((one) => one.term)]);
-    if (now < this.#preferredUntil) return { kind: "take", term, reason: "it was asked for here" };
+    if (now < this.#preferredUntil)
+      return { state: "taking", term, reason: "it was asked for here" };
     const heldUntil = this.#heldUntil();
     const stand = now < heldUntil ? "held" : "ready";
     const open = this.#opening(situation, others, stand);
     if (open.reason === undefined) {
       this.#openSince = undefined;
-      return this.#waits(stand, open.instead);
+      return this.#verdict(stand, open.instead);
     }
     this.#openSince ??= now;
     const rank = this.#rank(situation.view.self, stand, others);
     if (now - this.#openSince < rank * perRank) {
-      return this.#waits(stand, `${open.reason}, and others come before`);
+      return this.#verdict(stand, `${open.reason}, and others come before`);
     }
-    return { kind: "take", term, reason: open.reason };
+    return { state: "taking", term, reason: open.reason };
   }
 
   #reasonNotToTake(now: Instant, situation: ElectionInput): string | undefined {
-    if (this.#isCutOff) return "fewer than half of the members are seen from here";
+    if (this.electorate.isCutOff) return cutOff;
     if (now < this.#failedUntil) return "the address could not be put on the interface";
     return reasonToYield(situation);
   }
@@ -251,68 +219,60 @@ export class Election {
     others: readonly Claimant[],
     stand: "ready" | "held",
   ): { readonly reason: string } | { readonly reason: undefined; readonly instead: string } {
-    const holder = this.#holder;
+    const holder = this.holder;
     const no = (instead: string) => ({ reason: undefined, instead });
     const isSilent = silence !== undefined && silence >= fall;
     if (holder === undefined) {
       // Its last holder says that it let go: nothing is to be waited for.
       const last = others.toSorted(compareClaims)[0];
-      if (last !== undefined && last.term > this.#term && last.member.status === "alive") {
+      if (last !== undefined && last.term > this.#term && last.status === "alive") {
         return { reason: `${last.name} has let it go` };
       }
       return isSilent
         ? { reason: "nobody has it" }
         : no(silence === 0 ? "it answers, but no member has it" : "asks whether it answers");
     }
-    const { name, member, claim } = holder;
-    if (claim.stand === "yields") return { reason: `${name} wants to be rid of it` };
+    const { name, status, suspected } = holder;
+    if (holder.stand === "yields") return { reason: `${name} wants to be rid of it` };
     if (!isSilent) {
-      if (!isDoubted(member)) return no(`${name} has it`);
-      return no(`${name} is ${member.suspected ? "suspected" : member.status}, but it answers`);
+      if (!isDoubted(holder)) return no(`${name} has it`);
+      return no(`${name} is ${suspected ? "suspected" : status}, but it answers`);
     }
-    if (isDoubted(member)) return { reason: `${name} is gone` };
+    if (isDoubted(holder)) return { reason: `${name} is gone` };
     if (holderSilence < fall) return no(`${name} has it, though it does not answer from here`);
     // If it is only from here that it cannot be reached, it moves to and fro, ever more slowly.
     if (stand === "held") return no(`${name} does not answer, but it was lost here just now`);
     return { reason: `${name} does not answer` };
   }
 
-  /** How many come before us. Those who lost it lately come last. */
+  /** How many come before us. Members that lost it lately come last. */
   #rank(self: string, stand: "ready" | "held", others: readonly Claimant[]): number {
-    const holder = this.#holder?.name;
-    return others.filter(({ name, claim, member }) => {
-      if (name === holder || !mayTake({ claim, member })) return false;
-      if (claim.stand !== stand) return claim.stand === "ready";
-      return name < self;
+    return others.filter((other) => {
+      if (!mayTake(other)) return false;
+      return other.stand === stand ? other.name < self : other.stand === "ready";
     }).length;
   }
 
-  #waits(stand: "ready" | "held" | "unfit", reason: string): ElectionVerdict {
-    const { address } = this.#config;
-    return { kind: "stand by", claim: { address, stand, term: this.#term }, reason };
-  }
-
-  #claimants({ members }: View): readonly Claimant[] {
-    return members.flatMap((member) => {
-      const claim = parseClaim(member.tags.get(claimTag));
-      if (claim?.address !== this.#config.address) return [];
-      return [{ name: member.name, member, claim, term: claim.term }];
-    });
+  #verdict(state: ElectionVerdict["state"], reason: string): ElectionVerdict {
+    return { state, reason, term: this.#term };
   }
 }
 
-/** Who left with the address still on its interface has taken its agent away, not the address. */
-function isPresentHolder({ claim, member }: Claimant): boolean {
-  return isHolding(claim.stand) && member.status !== "left" && member.status !== "none";
+/** The members that say how they stand to `address`, but for our own. */
+export function otherClaimants({ members, self }: View, address: string): readonly Claimant[] {
+  return members.flatMap((member) => {
+    const claim = parseClaim(member.tags.get(claimTag));
+    return claim?.address === address && member.name !== self ? [{ ...member, ...claim }] : [];
+  });
 }
 
-function isDoubted({ status, suspected }: LbMember): boolean {
-  return suspected || status !== "alive";
+/** A member that left with the address still on its interface has taken its agent away, not the address. */
+function isPresentHolder({ stand, status }: Claimant): boolean {
+  return isHolding(stand) && status !== "left" && status !== "none";
 }
 
-function mayTake({ claim, member }: Pick<Claimant, "claim" | "member">): boolean {
-  const isEligible = claim.stand === "ready" || claim.stand === "held";
-  return isEligible && !isDoubted(member);
+function mayTake(claimant: Claimant): boolean {
+  return (claimant.stand === "ready" || claimant.stand === "held") && !isDoubted(claimant);
 }
 
 /** Why this node should not have the address; undefined if it may. */

@@ -23,10 +23,10 @@ export interface MovingAddress {
 /** How long `ip` and `arping` may take. */
 const limit: Millis = seconds(3);
 
-/** Neighbours asked after in one announcement: most addresses of a network are nobody's. */
+/** Neighbours asked after in one announcement: most addresses of a network are free. */
 const questions = 3;
 
-/** A port where nobody listens: that of `discard`. */
+/** A port where nothing listens: that of `discard`. */
 const nowhere = 9;
 
 let lastRead: ReturnType<typeof networkInterfaces> = {};
@@ -94,11 +94,9 @@ export class InterfaceAddress implements MovingAddress {
     const result = await runProgram(argv, { timeout: limit });
     if (this.isHere() === (what === "add")) return;
     const failure = programFailure(argv, { timeout: limit }, result) ?? "it had no effect";
-    const remedy = result.missing
-      ? "; install iproute2"
-      : /not permitted/i.test(result.output)
-        ? "; the agent needs the capability NET_ADMIN"
-        : "";
+    let remedy = "";
+    if (/not permitted/i.test(result.output)) remedy = "; the agent needs the capability NET_ADMIN";
+    if (result.missing) remedy = "; install iproute2";
     throw new OperatorError(`${this.#ip} could not be ${what}ed: ${failure}${remedy}`);
   }
 

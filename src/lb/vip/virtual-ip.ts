@@ -1,46 +1,32 @@
 import { OperatorError, reasonOf } from "../../base/errors.js";
-import type { Log } from "../../base/log.js";
-import type { Instant, Millis } from "../../base/units.js";
-import { ipOf, type VirtualIpConfig } from "../config/config.js";
+import type { Millis } from "../../base/units.js";
+import { ipOf, type LbConfig, type VirtualIpConfig } from "../config/config.js";
+import type { LbHost } from "../host.js";
 import type { View } from "../model.js";
-import type { ProbeQuestion } from "../policy/decision.js";
+import { probeService } from "../probe.js";
 import type { VirtualIpStatus } from "../report/status.js";
-import { type Claim, claimTag, formatClaim, isHolding, parseClaim } from "./claim.js";
-import { Election, type ElectionVerdict } from "./election.js";
+import { formatClaim, isHolding, type Stand } from "./claim.js";
+import { Election, type ElectionVerdict, otherClaimants } from "./election.js";
 import type { MovingAddress } from "./interface-address.js";
 
 /** After it was taken the address is announced again: a packet may be lost, a neighbour may be deaf for 1 s. */
 const repeats: readonly Millis[] = [250, 500, 750, 1_050, 1_300, 2_500, 5_000];
 
-export interface VirtualIpHost {
-  readonly log: Log;
-  now(): Instant;
-  wallClock(): string;
-  after(delay: Millis, run: () => void): () => void;
-  /** Tells the cluster what we claim, in our tag {@link claimTag}. */
-  claim(text: string): void;
-  probe(question: ProbeQuestion): Promise<boolean>;
-  /** A move of the address, or that it failed. */
-  readonly note?: (move: Move) => void;
-}
-
-/** What {@link VirtualIpHost.note} is told. */
-export interface Move {
-  readonly what: "taken" | "dropped" | "failed";
-  readonly reason: string;
-  /** Who had it, or has it now. */
-  readonly other: string | undefined;
+export interface VirtualIpParts {
+  readonly config: VirtualIpConfig & Pick<LbConfig, "settleTime">;
+  readonly address: MovingAddress;
+  readonly host: LbHost;
+  /** Whether the proxies of this node can be asked. */
+  readonly isFit: () => boolean;
+  /** The status has changed. */
+  readonly changed: () => void;
 }
 
 /** Keeps the address that moves between balancers where the {@link Election} wants it. */
 export class VirtualIp {
-  readonly #config: VirtualIpConfig;
+  readonly #parts: VirtualIpParts;
   readonly #ip: string;
-  readonly #host: VirtualIpHost;
-  readonly #address: MovingAddress;
   readonly #election: Election;
-  readonly #isFit: () => boolean;
-  readonly #changed: () => void;
   #view: View | undefined;
   #verdict: ElectionVerdict | undefined;
   #trouble: string | undefined;
@@ -57,97 +43,82 @@ export class VirtualIp {
   #cancelTick: () => void = () => {};
   #cancelRepeats: (() => void)[] = [];
 
-  constructor(
-    config: VirtualIpConfig,
-    address: MovingAddress,
-    host: VirtualIpHost,
-    settleTime: Millis,
-    isFit: () => boolean,
-    changed: () => void,
-  ) {
-    this.#config = config;
-    this.#address = address;
-    this.#host = host;
-    this.#isFit = isFit;
-    this.#changed = changed;
-    this.#ip = ipOf(config);
-    const { holdDown } = config;
-    this.#election = new Election({ address: this.#ip, settleTime, holdDown });
-    this.#since = host.wallClock();
+  constructor(parts: VirtualIpParts) {
+    this.#parts = parts;
+    this.#ip = ipOf(parts.config);
+    this.#election = new Election({ ...parts.config, address: this.#ip });
+    this.#since = parts.host.wallClock();
     this.#tick();
   }
 
   /** What there is to know of the cluster now. */
   update(view: View): void {
-    const before = this.#view;
+    const before = this.#parts.address.isHere() ? this.#otherHolders().length : 0;
     this.#view = view;
-    if (before !== undefined && this.#isLetGo(before, view)) void this.#address.announce();
+    // Another has let go of it: a machine that asked for it meanwhile may have heard the wrong one.
+    if (before > 0 && this.#otherHolders().length < before) void this.#parts.address.announce();
     this.reconsider();
   }
 
   /** Something of what counts may have changed: the members, or the proxies. */
   reconsider(): void {
     if (this.#isStopped || this.#isActing || this.#view === undefined) return;
-    const verdict = this.#election.decide(this.#host.now(), {
+    const verdict = this.#election.decide(this.#parts.host.now(), {
       view: this.#view,
-      isFit: this.#isFit(),
-      hasAddress: this.#address.isHere(),
+      isFit: this.#parts.isFit(),
+      hasAddress: this.#parts.address.isHere(),
       silence: this.#silence,
       holderSilence: this.#holderSilence,
     });
-    this.#see(verdict);
-    switch (verdict.kind) {
-      case "take":
-        void this.#take(verdict);
-        return;
-      case "drop":
-        void this.#drop(verdict.reason);
-        return;
-      case "hold":
-      case "stand by":
-        if (verdict.claim !== undefined) this.#claim(verdict.claim);
-    }
+    const { state, reason, term } = verdict;
+    const isAnother = state !== (this.#verdict?.state ?? "waiting");
+    const isNews = isAnother || reason !== this.#verdict?.reason;
+    this.#verdict = verdict;
+    if (isAnother) this.#since = this.#parts.host.wallClock();
+    if (isNews) this.#parts.changed();
+    if (state === "taking") void this.#take(verdict);
+    else if (state === "dropping") void this.#drop(reason);
+    else if (state !== "waiting") this.#claim(state, term);
   }
 
-  /** Says in one line what follows from the wish of an operator; undefined: nobody is preferred. */
+  /** Says in one line what follows from the wish of an operator; undefined: no member is preferred. */
   prefer(node: string | undefined): string {
     const self = this.#view?.self;
     const isHere = node !== undefined && node === self;
-    this.#election.prefer(this.#host.now(), isHere);
+    this.#election.prefer(this.#parts.host.now(), isHere);
     if (node === undefined) return `nobody is preferred as the holder of ${this.#ip}`;
     if (!isHere) return `leaves ${this.#ip} to ${node}`;
-    if (this.#address.isHere()) return `has ${this.#ip} already`;
+    if (this.#parts.address.isHere()) return `has ${this.#ip} already`;
     this.reconsider();
-    const { kind, reason } = this.#verdict ?? { kind: "stand by", reason: "waits" };
-    if (kind === "take") return `takes ${this.#ip}`;
+    const { state, reason = "waits" } = this.#verdict ?? {};
+    if (state === "taking") return `takes ${this.#ip}`;
     throw new OperatorError(`${this.#ip} cannot be taken here: ${reason}`);
   }
 
   /** Whether requests still reach `node` by the address, and this node is taking it, or about to. */
   isToTakeFrom(node: string): boolean {
-    const state = stateOf(this.#verdict);
-    const isAble = ["ready", "held", "taking", "holds"].includes(state);
-    if (!isAble || node === this.#view?.self) return false;
-    const member = this.#view?.members.find(({ name }) => name === node);
-    const claim = parseClaim(member?.tags.get(claimTag));
-    return claim?.address === this.#ip && isHolding(claim.stand) && member?.status !== "failed";
+    const isAble = ["ready", "held", "taking", "holds"].includes(this.#verdict?.state ?? "");
+    const other = this.#others().find(({ name }) => name === node);
+    return isAble && other !== undefined && isHolding(other.stand) && other.status !== "failed";
   }
 
   status(): VirtualIpStatus {
-    const verdict = this.#verdict;
-    const isHere = verdict?.kind === "hold" || verdict?.kind === "drop";
-    const holder = isHere ? this.#view?.self : this.#election.holder?.name;
+    const { state = "waiting", reason = "no view of the cluster yet", term } = this.#verdict ?? {};
+    const holds = state === "holds" || state === "yields";
+    const other = this.#election.holder;
+    const own = { name: this.#view?.self, term: holds ? term : undefined };
+    const holder = holds || state === "dropping" ? own : other;
     return {
-      address: this.#config.address,
-      interface: this.#address.interface ?? null,
-      state: stateOf(verdict),
-      holder: holder ?? null,
-      rivals: this.#rivals(),
-      term: isHere ? verdictTerm(verdict) : (this.#election.holder?.term ?? null),
+      address: this.#parts.config.address,
+      interface: this.#parts.address.interface ?? null,
+      state,
+      holder: holder?.name ?? null,
+      rivals: this.#otherHolders().filter((name) => holds || name !== other?.name),
+      term: holder?.term ?? null,
       since: this.#since,
-      reason: verdict?.reason ?? "no view of the cluster yet",
+      reason,
       trouble: this.#trouble ?? null,
-      cutOff: this.#election.isCutOff,
+      cutOff: this.#election.electorate.isCutOff,
       moves: this.#moves,
     };
   }
@@ -160,7 +131,7 @@ export class VirtualIp {
   }
 
   #tick(): void {
-    this.#cancelTick = this.#host.after(this.#config.checkInterval, () => {
+    this.#cancelTick = this.#parts.host.after(this.#parts.config.checkInterval, () => {
       if (this.#isStopped) return;
       this.#tick();
       void this.#check();
@@ -169,7 +140,7 @@ export class VirtualIp {
 
   async #check(): Promise<void> {
     if (this.#isAsking || this.#view === undefined) return;
-    if (this.#address.isHere()) {
+    if (this.#parts.address.isHere()) {
       this.#silence = undefined;
       this.#holderSilence = 0;
     } else await this.#ask();
@@ -177,9 +148,10 @@ export class VirtualIp {
   }
 
   async #ask(): Promise<void> {
-    const { checkPath: path, checkTimeout: timeout, port } = this.#config;
+    const { checkPath: path, checkTimeout: timeout, port } = this.#parts.config;
+    const { probe = probeService } = this.#parts.host;
     const ask = (ip: string) =>
-      this.#host.probe({ ip, port, probe: { path, timeout, tries: 1 } }).catch(() => false);
+      probe({ ip, port, probe: { path, timeout, tries: 1 } }).catch(() => false);
     const holder = this.#election.holder?.ip;
     if (holder !== this.#asked) this.#holderSilence = 0;
     this.#asked = holder;
@@ -193,21 +165,21 @@ export class VirtualIp {
     this.#holderSilence = holderAnswers ? 0 : this.#holderSilence + 1;
   }
 
-  async #take({ term, reason }: ElectionVerdict & { kind: "take" }): Promise<void> {
-    const { log } = this.#host;
+  async #take({ term, reason }: ElectionVerdict): Promise<void> {
+    const { log } = this.#parts.host;
     const from = this.#election.holder?.name;
     this.#isActing = true;
     try {
-      await this.#address.add();
+      await this.#parts.address.add();
       this.#election.took(term);
       this.#trouble = undefined;
-      this.#claim({ address: this.#ip, stand: "holds", term });
-      this.#note({ what: "taken", reason, other: from });
+      this.#claim("holds", term);
+      this.#note("taken", reason, from);
       log.warn({ address: this.#ip, term, from, reason }, "address taken");
       this.#announce();
     } catch (thrown) {
       this.#fail(thrown);
-      this.#election.failed(this.#host.now());
+      this.#election.failed(this.#parts.host.now());
     } finally {
       this.#isActing = false;
     }
@@ -215,13 +187,13 @@ export class VirtualIp {
   }
 
   #announce(): void {
+    const { address, host } = this.#parts;
     for (const cancel of this.#cancelRepeats) cancel();
-    void this.#address.announce();
-    this.#cancelRepeats = repeats.map((delay) =>
-      this.#host.after(delay, () => {
-        if (this.#address.isHere()) void this.#address.announce();
-      }),
-    );
+    void address.announce();
+    const again = (): void => {
+      if (address.isHere()) void address.announce();
+    };
+    this.#cancelRepeats = repeats.map((delay) => host.after(delay, again));
   }
 
   async #drop(reason: string): Promise<void> {
@@ -229,85 +201,58 @@ export class VirtualIp {
     this.#isActing = true;
     for (const cancel of this.#cancelRepeats) cancel();
     try {
-      await this.#address.remove();
+      await this.#parts.address.remove();
       this.#trouble = undefined;
       this.#silence = undefined;
-      this.#note({ what: "dropped", reason, other });
-      this.#host.log.warn({ address: this.#ip, to: other, reason }, "address dropped");
+      this.#note("dropped", reason, other);
+      this.#parts.host.log.warn({ address: this.#ip, to: other, reason }, "address dropped");
     } catch (thrown) {
       this.#fail(thrown);
     } finally {
       this.#isActing = false;
     }
     // What cannot be removed is tried again with the next check.
-    if (!this.#address.isHere()) this.reconsider();
+    if (!this.#parts.address.isHere()) this.reconsider();
   }
 
   #fail(thrown: unknown): void {
     const reason = reasonOf(thrown);
     if (reason === this.#trouble) return;
     this.#trouble = reason;
-    this.#note({ what: "failed", reason, other: undefined });
-    this.#host.log.error({ address: this.#ip, reason }, "address not moved");
+    this.#note("failed", reason);
+    this.#parts.host.log.error({ address: this.#ip, reason }, "address not moved");
   }
 
-  #note(move: Move): void {
-    if (move.what !== "failed") this.#moves += 1;
-    this.#host.note?.(move);
-  }
-
-  #claim(claim: Claim): void {
-    const text = formatClaim(claim);
-    if (text === this.#claimed) return;
-    this.#claimed = text;
-    this.#host.claim(text);
-  }
-
-  #see(verdict: ElectionVerdict): void {
-    const before = stateOf(this.#verdict);
-    const isNews = before !== stateOf(verdict) || this.#verdict?.reason !== verdict.reason;
-    this.#verdict = verdict;
-    if (before !== stateOf(verdict)) this.#since = this.#host.wallClock();
-    if (isNews) this.#changed();
-  }
-
-  /** Another has let go of it: a machine that asked for it meanwhile may have heard the wrong one. */
-  #isLetGo(before: View, now: View): boolean {
-    const held = (view: View): string[] => this.#holdersIn(view);
-    return this.#address.isHere() && held(before).length > held(now).length;
-  }
-
-  #holdersIn({ members, self }: View): string[] {
-    return members.flatMap(({ name, status, tags }) => {
-      const claim = name === self ? undefined : parseClaim(tags.get(claimTag));
-      const holds = claim?.address === this.#ip && isHolding(claim.stand) && status === "alive";
-      return holds ? [name] : [];
+  /** Tells `gossipd why` and the live page of a move. `other` had the address, or has it now. */
+  #note(what: "taken" | "dropped" | "failed", reason: string, other?: string): void {
+    if (what !== "failed") this.#moves += 1;
+    const nodes = other === undefined ? [] : [other];
+    this.#parts.host.noteRound?.({
+      kind: "applied",
+      balancer: "virtual-ip",
+      way: what === "failed" ? "none" : "runtime",
+      took: 0,
+      cause: `${this.#parts.config.address} ${what}: ${reason}`,
+      nodes,
+      count: nodes.length,
+      ...(what === "failed" && { failure: reason }),
     });
   }
 
-  /** Others than the holder who say that they have it. */
-  #rivals(): readonly string[] {
-    const all = this.#view === undefined ? [] : this.#holdersIn(this.#view);
-    const holder = this.#verdict?.kind === "hold" ? undefined : this.#election.holder?.name;
-    return all.filter((name) => name !== holder);
+  #claim(stand: Stand, term: number): void {
+    const text = formatClaim({ address: this.#ip, stand, term });
+    if (text === this.#claimed) return;
+    this.#claimed = text;
+    this.#parts.host.claim?.(text);
   }
-}
 
-function stateOf(verdict: ElectionVerdict | undefined): VirtualIpStatus["state"] {
-  switch (verdict?.kind) {
-    case undefined:
-      return "waiting";
-    case "take":
-      return "taking";
-    case "drop":
-      return "dropping";
-    case "hold":
-      return verdict.claim.stand;
-    case "stand by":
-      return verdict.claim?.stand ?? "waiting";
+  #others() {
+    return this.#view === undefined ? [] : otherClaimants(this.#view, this.#ip);
   }
-}
 
-function verdictTerm(verdict: ElectionVerdict | undefined): number | null {
-  return verdict?.kind === "hold" ? verdict.claim.term : null;
+  /** The other living members that say that they have it. */
+  #otherHolders(): readonly string[] {
+    const alive = this.#others().filter(({ status }) => status === "alive");
+    return alive.filter(({ stand }) => isHolding(stand)).map(({ name }) => name);
+  }
 }

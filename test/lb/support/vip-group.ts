@@ -2,7 +2,8 @@ import type { Millis } from "../../../src/base/units.js";
 import type { VirtualIpConfig } from "../../../src/lb/config/config.js";
 import type { LbMember, View } from "../../../src/lb/model.js";
 import type { MovingAddress } from "../../../src/lb/vip/interface-address.js";
-import { type Move, VirtualIp } from "../../../src/lb/vip/virtual-ip.js";
+import { VirtualIp } from "../../../src/lb/vip/virtual-ip.js";
+import type { Applied } from "../../../src/observe/deed.js";
 import { VirtualHost } from "./virtual-host.js";
 
 const shared = "192.0.2.100";
@@ -36,7 +37,7 @@ class Machine {
   refuses: string | undefined;
   tags = new Map<string, string>();
   virtualIp: VirtualIp | undefined;
-  readonly moves: Move[] = [];
+  readonly moves: Applied[] = [];
   /** What it thinks of others that it cannot reach: since when. */
   readonly missed = new Map<string, number>();
   /** What it knows of others' tags. */
@@ -97,10 +98,10 @@ export class VipGroup {
     const machine = this.machine(name);
     machine.virtualIp?.stop();
     const { host } = this;
-    machine.virtualIp = new VirtualIp(
-      config,
-      this.#addressOf(machine),
-      {
+    machine.virtualIp = new VirtualIp({
+      config: { ...config, settleTime: 1_000 },
+      address: this.#addressOf(machine),
+      host: {
         log: host.log,
         now: () => host.now(),
         wallClock: () => host.wallClock(),
@@ -111,12 +112,11 @@ export class VipGroup {
           await host.sleep(answers ? 2 : config.checkTimeout);
           return answers;
         },
-        note: (move) => machine.moves.push(move),
+        noteRound: (move) => machine.moves.push(move),
       },
-      1_000,
-      () => machine.proxyAnswers,
-      () => {},
-    );
+      isFit: () => machine.proxyAnswers,
+      changed: () => {},
+    });
     this.#show(machine);
   }
 

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { servesDead } from "../../src/lb/machine/desired-difference.js";
+import { servesDead } from "../../src/lb/machine/reloader.js";
 import type { Admission, Desired, ProxyObservation, ServedServer } from "../../src/lb/model.js";
 
 const desired = (admission: Admission): Desired =>

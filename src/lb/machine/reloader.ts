@@ -1,0 +1,115 @@
+import { reasonOf } from "../../base/errors.js";
+import { type Millis, seconds } from "../../base/units.js";
+import type { Desired, ProxyObservation } from "../model.js";
+import { FileRefused, ProxyBusy } from "../proxy.js";
+import { reasonLine } from "../values.js";
+import type { FileChange } from "./file-change.js";
+import type { Delay } from "./governor.js";
+import type { Round, SyncParts } from "./round.js";
+import type { Seen, Steering } from "./steering.js";
+import { ask, type Work } from "./work.js";
+
+/** A proxy that loads a file already is told again after this. */
+const busyPause: Millis = seconds(1);
+
+/** Has the proxy load its file when the governor allows it, and puts back a file that the proxy refuses. */
+export class Reloader {
+  isReloading = false;
+  readonly #parts: SyncParts;
+  readonly #file: FileChange;
+  readonly #steering: Steering;
+  /** What a failed roll-back still owes. */
+  #owes: "restore" | "reload" | undefined;
+
+  constructor(parts: SyncParts, file: FileChange, steering: Steering) {
+    this.#parts = parts;
+    this.#file = file;
+    this.#steering = steering;
+  }
+
+  /** Has the file loaded, if that may be now; otherwise says when, and what is waited for. */
+  *reload(round: Round, seen: Seen, reason: string, text: string): Work<Delay | undefined> {
+    const { goal, observed, plan } = seen;
+    const { config, counters, governor, host, stagger } = this.#parts;
+    const isUrgent = servesDead(goal, observed);
+    const verdict = governor.mayReload(host.now(), observed.lingering, stagger(), isUrgent);
+    if (!verdict.go) {
+      this.#steering.lookAfter(plan);
+      return { at: verdict.at, because: verdict.because };
+    }
+    yield* this.#file.ensureChecked(text);
+    round.noteReload(reason);
+    host.log.info({ balancer: config.name, reason }, "proxy is reloaded");
+    try {
+      yield* this.#load(goal, text);
+      counters.reloads += 1;
+      return undefined;
+    } catch (error) {
+      if (error instanceof ProxyBusy) return { at: host.now() + busyPause, because: error.message };
+      counters.reloadFailures += 1;
+      // That it was not reached, or not seen to load it, says nothing of the file.
+      if (error instanceof FileRefused) yield* this.#rollBack(round, goal, text, reasonOf(error));
+      throw error;
+    }
+  }
+
+  *#load(desired: Desired, text: string): Work<void> {
+    const { governor, host } = this.#parts;
+    this.isReloading = true;
+    governor.reloading(host.now());
+    try {
+      yield* ask("reload", desired, text);
+      governor.reloaded(true);
+    } catch (error) {
+      governor.reloaded(error instanceof ProxyBusy);
+      throw error;
+    } finally {
+      this.#steering.process = undefined;
+      this.isReloading = false;
+    }
+  }
+
+  /**
+   * A proxy that waits for a good file may end at any moment, so it gets one at once: if it was our part that it
+   * refuses. What others wrote is theirs to mend.
+   */
+  *#rollBack(round: Round, goal: Desired, text: string, reason: string): Work<void> {
+    const { counters, host, config } = this.#parts;
+    this.#file.reject(text, reason);
+    this.#owes = "restore";
+    try {
+      yield* this.payDebts(goal);
+      if (this.#file.text === text) return;
+      counters.rollbacks += 1;
+      round.rollback = "restored and loaded";
+      host.log.error({ balancer: config.name, reason }, "reload failed, our part is rolled back");
+    } catch (error) {
+      round.rollback = reasonLine(error);
+      host.log.error({ balancer: config.name, error: round.rollback }, "roll-back failed");
+    }
+  }
+
+  /** Ends a roll-back, if one is open. */
+  *payDebts(desired: Desired): Work<void> {
+    if (this.#owes === "restore") {
+      this.#owes = (yield* this.#file.restore()) ? "reload" : undefined;
+    }
+    const text = this.#file.text;
+    if (this.#owes !== "reload" || text === undefined) return;
+    yield* this.#load(desired, text);
+    this.#owes = undefined;
+  }
+}
+
+/** Whether the proxy gives requests to a server that is to be out at once. */
+export function servesDead(desired: Desired, { servers }: ProxyObservation): boolean {
+  return desired.pools.some(({ name, servers: wanted }) =>
+    wanted.some(
+      ({ admission, ip, port }) =>
+        admission === "out" &&
+        servers.some(
+          (one) => one.state === "ready" && one.pool === name && one.ip === ip && one.port === port,
+        ),
+    ),
+  );
+}

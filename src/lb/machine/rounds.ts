@@ -1,0 +1,250 @@
+import type { Instant, Millis } from "../../base/units.js";
+import type { BalancerConfig, LbConfig } from "../config/config.js";
+import type { LbHost } from "../host.js";
+import { type Desired, getsLess, serverKey, serversIn } from "../model.js";
+import type { Decision } from "../policy/decision.js";
+import type { Audit } from "../report/audit.js";
+import { BalancerReport } from "../report/balancer-report.js";
+import type { BalancerStatus } from "../report/status.js";
+import { type Agenda, never } from "./agenda.js";
+import { Governor } from "./governor.js";
+import { noCounts, Round, type RoundResult, rounded, type SyncParts } from "./round.js";
+import { ServiceRecord } from "./service-record.js";
+import { Sync } from "./sync.js";
+import { begin, type CarryOut, type Work } from "./work.js";
+
+/** A proxy's own wish to be looked at again is not followed faster. */
+const shortestLook: Millis = 20;
+
+/** ... and this is how often what is under way is looked at if the proxy has no wish. */
+const usualLook: Millis = 500;
+
+/** What a balancer shares with the others of its process. */
+export interface Shared {
+  readonly config: LbConfig;
+  readonly host: Pick<LbHost, "after" | "log" | "noteRound" | "now" | "wallClock">;
+  /** Only to look: nothing is done by itself. */
+  readonly purpose: "keep" | "look";
+  readonly audit: Pick<Audit, "add">;
+  /** The balancer's status has changed. */
+  readonly changed: () => void;
+}
+
+/** What a balancer alone has. */
+export interface Own extends Pick<SyncParts, "proxy" | "notes"> {
+  readonly carryOut: CarryOut;
+}
+
+/** What goes on beside each other, each at most once. */
+type Job = "round" | "rescue" | "watch";
+
+/** When a balancer goes to its proxy: for a round, for a rescue beside it, and for a look between two rounds. */
+export class Rounds {
+  readonly sync: Sync;
+  readonly record = new ServiceRecord();
+  readonly running = new Set<Job>();
+  /** Without a version before the first decision. */
+  desired: Desired = { pools: [], version: "", refused: [], holds: [], frozen: true };
+  /** How long other balancers go before with reloads. */
+  stagger: Millis = 0;
+  isPaused: boolean;
+  readonly #shared: Shared;
+  readonly #carryOut: CarryOut;
+  readonly #agenda: Agenda;
+  readonly #governor: Governor;
+  readonly #report: BalancerReport;
+  readonly #ended: () => void;
+  /** Of the round that the governor has next. */
+  #cause = "start";
+  #isRescueWanted = false;
+  /** When to look at what is under way, */
+  #lookAt = never;
+  /** whether all is as it was left, */
+  #watchAt: Instant;
+  /** and when to have a round although nothing calls for one. */
+  #reconcileAt: Instant;
+
+  /** `ended` is called after each round. */
+  constructor(config: BalancerConfig, shared: Shared, own: Own, agenda: Agenda, ended: () => void) {
+    const { audit, host, purpose } = shared;
+    this.#shared = shared;
+    this.#carryOut = own.carryOut;
+    this.#agenda = agenda;
+    this.#ended = ended;
+    this.#governor = new Governor(config.governor, config.name);
+    const parts = { ...own, config, host, governor: this.#governor, counters: noCounts() };
+    this.sync = new Sync({ ...parts, desired: () => this.desired, stagger: () => this.stagger });
+    this.#report = new BalancerReport({ ...parts, audit, sync: this.sync });
+    this.isPaused = purpose === "look";
+    this.#watchAt = this.isPaused ? never : host.now();
+    this.#reconcileAt = this.#watchAt;
+    agenda.add({ due: (now) => this.#due(now), run: (now) => this.#beginDue(now) });
+  }
+
+  /** What the last round came to. */
+  get result(): RoundResult | undefined {
+    return this.#report.result;
+  }
+
+  /** Takes a decision. A server that is to get less does not wait for the round. */
+  want(now: Instant, decision: Decision, cause: string): void {
+    const before = this.desired;
+    this.desired = decision.desired;
+    this.#report.decided(decision);
+    if (workOf(before) === workOf(this.desired)) return;
+    const { servers, lessens } = difference(before, this.desired);
+    this.#governor.changed(now, servers);
+    this.#cause = cause;
+    if (lessens && !this.desired.frozen) this.#rescue();
+  }
+
+  /** Asks the governor for a round. */
+  hasten(cause: string): void {
+    this.#cause = cause;
+    this.#governor.changed(this.#shared.host.now(), 0);
+    this.#agenda.arm();
+  }
+
+  /** Begins a round, unless one is under way. */
+  pass(cause = this.#cause): void {
+    if (this.running.has("round")) return;
+    const { config, host } = this.#shared;
+    const round = new Round(cause);
+    const began = host.now();
+    this.#governor.begin();
+    // If the checker takes long, drains go on beside it.
+    this.#lookAt = began + usualLook;
+    const carryOut: CarryOut = (task, done) => {
+      const start = host.now();
+      this.#carryOut(task, (outcome) => {
+        round.noteSpent(task.do, host.now() - start);
+        done(outcome);
+      });
+    };
+    const end = (result: RoundResult): void => {
+      const now = host.now();
+      round.took = rounded(now - began);
+      this.#governor.end(now, result.kind !== "failed");
+      this.#reconcileAt = now + config.interval;
+      this.#watchAt = now + config.watchInterval;
+      this.#lookAt = this.#nextLook(now, result);
+      this.#report.end(round, result);
+      this.#ended();
+      this.#shared.changed();
+    };
+    this.#start("round", this.sync.pass(round), end, carryOut);
+  }
+
+  status(): BalancerStatus {
+    return this.#report.status({
+      isPaused: this.isPaused,
+      isRunning: this.running.has("round"),
+      nextRound: this.#governor.next(this.#shared.host.now()),
+      lookAt: this.#lookAt,
+      reconcileAt: this.#reconcileAt,
+    });
+  }
+
+  #due(now: Instant): Instant {
+    if (this.running.has("round")) return this.#lookAt;
+    if (this.isPaused) return this.#watchAt;
+    const round = this.#governor.next(now) ?? never;
+    return Math.min(round, this.#lookAt, this.#reconcileAt, this.#watchAt);
+  }
+
+  /** What is most urgent of all that is due. */
+  #beginDue(now: Instant): void {
+    const isDue = (at = never): boolean => !this.isPaused && at <= now;
+    const last = this.result?.kind;
+    if (this.running.has("round")) {
+      this.#lookAt = now + usualLook;
+      if (this.sync.isBusy) this.#rescue();
+    } else if (isDue(this.#governor.next(now))) this.pass();
+    else if (isDue(this.#lookAt) && last === "failed") {
+      // The next try comes later and later; what is under way does not wait for it.
+      this.#lookAt = never;
+      this.#rescue();
+    } else if (isDue(this.#lookAt)) {
+      this.pass(last === "waiting" ? this.#cause : "something was under way");
+    } else if (isDue(this.#reconcileAt)) {
+      this.pass(this.desired.version === "" ? "start" : "steady look");
+    } else this.#watch(now);
+  }
+
+  /** At most one at a time; what comes meanwhile makes one more. */
+  #rescue(): void {
+    if (this.isPaused || this.#agenda.isStopped) return;
+    this.#isRescueWanted = this.running.has("rescue");
+    if (this.#isRescueWanted) return;
+    this.#start("rescue", this.sync.steering.rescue(), () => {
+      if (this.#isRescueWanted) this.#rescue();
+      else if (this.running.has("round")) this.#lookAt = this.#soon() ?? this.#lookAt;
+      else if (this.result?.kind === "failed") this.#lookAt = this.#soon() ?? never;
+    });
+  }
+
+  /** Looks whether all is as it was left, and asks for a round if not. */
+  #watch(now: Instant): void {
+    this.#watchAt = now + this.#shared.config.watchInterval;
+    if (this.running.has("watch")) return;
+    const before = this.sync.steering.observed;
+    this.#start("watch", this.sync.look(), (drift) => {
+      const { observed } = this.sync.steering;
+      const isBack = before?.trouble !== undefined && observed?.trouble === undefined;
+      if (isBack) this.hasten("the proxy answers again");
+      else if (drift !== undefined && this.result?.kind !== "failed")
+        this.hasten(`drift: ${drift}`);
+      if (drift !== undefined || observed !== before) this.#shared.changed();
+    });
+  }
+
+  #start<T>(job: Job, work: Work<T>, end: (result: T) => void, carryOut = this.#carryOut): void {
+    this.running.add(job);
+    begin(work, carryOut, (result) => {
+      this.running.delete(job);
+      this.record.note(this.sync.steering.observed);
+      end(result);
+      this.#agenda.arm();
+    });
+  }
+
+  /** When to look at what no round could end. */
+  #soon(): Instant | undefined {
+    const { lookAgain } = this.sync.steering;
+    if (lookAgain === undefined) return undefined;
+    return this.#shared.host.now() + Math.max(shortestLook, lookAgain);
+  }
+
+  #nextLook(now: Instant, result: RoundResult): Instant {
+    const soon = this.#soon() ?? never;
+    if (result.kind === "waiting") return Math.min(result.at, soon);
+    if (result.kind === "failed") return soon;
+    if (result.kind !== "confirmed") return never;
+    if (result.lookAgain === undefined && result.waits.length === 0) return never;
+    return now + Math.max(shortestLook, result.lookAgain ?? usualLook);
+  }
+}
+
+/** The same for two desired states if the second leaves nothing to do that the first did not. */
+function workOf({ frozen, pools, version }: Desired): string {
+  return [version, frozen, ...pools.map(({ awaited }) => awaited)].join();
+}
+
+/** How many servers differ between two desired states, and whether one of them gets less than before. */
+function difference(before: Desired, after: Desired) {
+  let servers = 0;
+  let lessens = false;
+  for (const pool of after.pools) {
+    const old = serversIn(before, pool.name);
+    for (const server of pool.servers) {
+      const key = serverKey(server);
+      const was = old.get(key);
+      old.delete(key);
+      if (was?.weight !== server.weight || was.admission !== server.admission) servers += 1;
+      if (was !== undefined && getsLess(server, was)) lessens = true;
+    }
+    servers += old.size;
+    if (old.size > 0) lessens = true;
+  }
+  return { servers, lessens };
+}
