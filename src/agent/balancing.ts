@@ -1,14 +1,11 @@
 import { join } from "node:path";
 import { OperatorError, reasonOf } from "../base/errors.js";
 import { lateModule } from "../base/late-module.js";
-import type { Log } from "../base/log.js";
 import { balancerTag } from "../base/member-state.js";
-import { type Bytes, type Instant, type Millis, seconds } from "../base/units.js";
+import { type Bytes, type Millis, seconds } from "../base/units.js";
 import type { LbConfig } from "../lb/config/config.js";
 import type { LbHost } from "../lb/host.js";
 import type { LoadBalancer } from "../lb/load-balancer.js";
-import type { View } from "../lb/model.js";
-import type { answerQuestion, parseOrder } from "../lb/questions.js";
 import type { LbStatus } from "../lb/report/status.js";
 import type { Serf } from "../serf/serf.js";
 import { LbMembers } from "./lb-members.js";
@@ -24,26 +21,19 @@ const openLimit: Millis = seconds(3);
 /** How long our end waits for a round that is under way; what is cut off is repaired at the next start. */
 const stopLimit: Millis = seconds(5);
 
-export interface BalancingParts {
-  /** Of the component `agent.lb`. */
-  readonly log: Log;
-  readonly now: () => Instant;
+export interface BalancingParts extends Pick<LbHost, "log" | "now" | "noteRound" | "proxies"> {
   readonly schedule: typeof schedule;
   readonly serf: Pick<Serf, "health" | "local" | "members" | "suspects">;
   /** False while the members that we see are not all there is. */
   readonly isJoined: () => boolean;
   readonly tags: Pick<TagKeeper, "cover">;
-  readonly noteRound?: NonNullable<LbHost["noteRound"]>;
-  /** Instead of real ones, for tests. */
-  readonly proxies?: NonNullable<LbHost["proxies"]>;
 }
 
 /** What is loaded and open while there is something to balance. */
 interface Open {
   readonly config: LbConfig;
   readonly loadBalancer: LoadBalancer;
-  readonly answer: typeof answerQuestion;
-  readonly parseOrder: typeof parseOrder;
+  readonly questions: typeof import("../lb/questions.js");
 }
 
 /**
@@ -111,21 +101,15 @@ export class Balancing {
 
   /** The answer to a query about load balancing; undefined if it is for others. */
   answer(name: string, payload: Bytes): string | undefined {
-    if (this.#open === undefined || this.#stopped !== undefined) return undefined;
-    // A member that asks has often just changed something.
-    if (this.#isDirty) this.#show();
-    const { answer, loadBalancer } = this.#open;
-    return answer(loadBalancer, name, payload, this.#parts.now());
+    const open = this.#upToDate();
+    return open?.questions.answerQuestion(open.loadBalancer, name, payload, this.#parts.now());
   }
 
   /** Carries out an order, which is a text of JSON; says in one line what was done. Throws OperatorError. */
   order(text: string): string {
-    if (this.#open === undefined || this.#stopped !== undefined) {
-      throw new OperatorError("no load balancer is kept here");
-    }
-    if (this.#isDirty) this.#show();
-    const { loadBalancer, parseOrder } = this.#open;
-    return loadBalancer.order(parseOrder(text, this.#parts.now()));
+    const open = this.#upToDate();
+    if (open === undefined) throw new OperatorError("no load balancer is kept here");
+    return open.loadBalancer.order(open.questions.parseOrder(text, this.#parts.now()));
   }
 
   /** Whether a balancer of ours sends requests to our own member. */
@@ -160,6 +144,13 @@ export class Balancing {
     return this.#stopped;
   }
 
+  /** A member that asks has often just changed something. undefined: nothing is balanced. */
+  #upToDate(): Open | undefined {
+    if (this.#open === undefined || this.#stopped !== undefined) return undefined;
+    if (this.#isDirty) this.#show();
+    return this.#open;
+  }
+
   async #close(): Promise<void> {
     this.#cancelTick();
     // A change of the configuration that is under way may open another load balancer.
@@ -171,24 +162,15 @@ export class Balancing {
 
   async #opened(config: LbConfig): Promise<Open> {
     const { LoadBalancer } = await lateModule(() => import("../lb/load-balancer.js"));
-    const { answerQuestion: answer, parseOrder } = await lateModule(
-      () => import("../lb/questions.js"),
-    );
-    const loadBalancer = await LoadBalancer.open(config, this.#host(), "keep", openLimit);
-    return { config, loadBalancer, answer, parseOrder };
-  }
-
-  #host(): LbHost {
-    const { log, noteRound, now, proxies, schedule } = this.#parts;
-    return {
-      log,
-      now,
+    const questions = await lateModule(() => import("../lb/questions.js"));
+    const host: LbHost = {
+      ...this.#parts,
       wallClock: () => new Date().toISOString(),
-      after: schedule,
+      after: this.#parts.schedule,
       claim: (text) => this.#claim(text),
-      ...(noteRound !== undefined && { noteRound }),
-      ...(proxies !== undefined && { proxies }),
     };
+    const loadBalancer = await LoadBalancer.open(config, host, "keep", openLimit);
+    return { config, loadBalancer, questions };
   }
 
   async #replace(config: LbConfig | undefined): Promise<void> {
@@ -228,12 +210,10 @@ export class Balancing {
   #announce(): void {
     const { log, tags } = this.#parts;
     if (!this.#isRunning || this.#stopped !== undefined) return;
-    // Nobody has to wait for one that only says what it would do.
+    // No member has to wait for one that only says what it would do.
     tags.cover(new Map([[balancerTag, this.names.join(",")]])).catch((thrown: unknown) => {
-      log.warn(
-        { reason: reasonOf(thrown) },
-        "tag balancer cannot be set, drains do not wait for us",
-      );
+      const reason = reasonOf(thrown);
+      log.warn({ reason }, "tag balancer cannot be set, drains do not wait for us");
     });
   }
 
@@ -260,18 +240,12 @@ export class Balancing {
     this.#isDirty = false;
     if (this.#open === undefined || !this.#isRunning || this.#stopped !== undefined) return;
     this.#toldHealth = this.#health();
-    this.#open.loadBalancer.update(this.#view(this.#open));
-  }
-
-  /**
-   * A member that knows nobody else may be told later whom to join: what was served before its start
-   * stays till then, unless it serves itself.
-   */
-  #view({ loadBalancer }: Open): View {
+    const { loadBalancer } = this.#open;
     const { isJoined, now, serf } = this.#parts;
     const members = this.#members.all();
-    const isMeant = members.length > 1 || loadBalancer.mayServeItself;
-    const health = serf.health(now());
-    return { self: serf.local.name, members, health, joined: isMeant && isJoined() };
+    // A member that is alone may be told later which to join: what was served before its start stays till then,
+    // unless it serves itself.
+    const joined = (members.length > 1 || loadBalancer.mayServeItself) && isJoined();
+    loadBalancer.update({ self: serf.local.name, members, health: serf.health(now()), joined });
   }
 }

@@ -1,16 +1,13 @@
 import { balancerTag } from "../base/member-state.js";
 import { type Instant, type Millis, seconds } from "../base/units.js";
 import type { DrainAnswer } from "./host.js";
+import type { LbMember } from "./model.js";
 import { parseDrainAnswers } from "./questions.js";
 
 /** What a node waits for: that it gets no requests any more, or that it gets some again. */
 export type Wanted = "out" | "serving";
 
-/** What a member says that runs balancers. */
-interface BalancerMember {
-  readonly name: string;
-  readonly tags: ReadonlyMap<string, string>;
-}
+type BalancerMember = Pick<LbMember, "name" | "tags">;
 
 /** One balancer and what it said last of the node. */
 export interface Acknowledgement {
@@ -25,7 +22,7 @@ export interface Acknowledgement {
   readonly done: boolean;
 }
 
-/** The cluster as the one sees it who asks. */
+/** The cluster as the asking member sees it. */
 export interface BalancerGroup {
   now(): Instant;
   /** Resolves after `delay`. */
@@ -46,13 +43,8 @@ export interface BalancerGroup {
 
 /** The query `lb-drained` of {@link BalancerGroup.ask}. It names no balancer: that could be too long. */
 export function drainQuestion(node: string, awaited: readonly string[], timeout: Millis) {
-  return {
-    name: "lb-drained",
-    payload: node,
-    filterTags: new Map([[balancerTag, "."]]),
-    timeout,
-    awaited,
-  };
+  const filterTags = new Map([[balancerTag, "."]]);
+  return { name: "lb-drained", payload: node, filterTags, timeout, awaited };
 }
 
 /** Between two queries; longer each time, since all members pass each of them on. */
@@ -82,11 +74,15 @@ export async function untilAcknowledged(
   onNews: (state: readonly Acknowledgement[]) => void = () => {},
 ): Promise<readonly Acknowledgement[]> {
   const begun = group.now();
-  const answers = new Answers(node, wanted);
+  let members: Members = new Map();
+  const pendingAt = (now: Instant): readonly string[] => {
+    const missing = acknowledgements(members, wanted, now).filter(({ done }) => !done);
+    return [...new Set(missing.map(({ member }) => member))];
+  };
   let pause = shortestPause;
   let told = "[]";
   const tell = (): readonly Acknowledgement[] => {
-    const state = answers.state(group.now());
+    const state = acknowledgements(members, wanted, group.now());
     const text = JSON.stringify(state);
     if (text !== told) onNews(state);
     told = text;
@@ -94,88 +90,57 @@ export async function untilAcknowledged(
   };
   for (;;) {
     const asked = group.now();
-    answers.setMembers(await group.balancers());
-    const pending = answers.pending(asked);
+    members = renewed(members, await group.balancers());
+    const pending = pendingAt(asked);
     const left = begun + limit - asked;
     if (pending.length === 0 || left <= 0) return tell();
     await group.ask(node, pending, Math.min(answerTime, left), (from, payload) => {
-      answers.take(group.now(), from, parseDrainAnswers(payload));
+      const member = members.get(from);
+      const answers = parseDrainAnswers(payload).filter((answer) => answer.node === node);
+      if (member && answers.length > 0) member.said = dated(answers, member.said, group.now());
       tell();
     });
     const now = group.now();
-    if (answers.pending(now).length === 0) return tell();
+    if (pendingAt(now).length === 0) return tell();
     await group.pause(Math.max(0, Math.min(asked + pause, begun + limit) - now));
     pause = Math.min(longestPause, pause * 1.5);
   }
 }
 
-/** What one balancer said, and since when it says it. */
-interface Said extends DrainAnswer {
-  readonly since: Instant;
+/** What each balancer of a member said in its last answer, and since when it says that. */
+type Said = ReadonlyMap<string, DrainAnswer & { readonly since: Instant }>;
+
+/** By name; `names` are the balancers in the member's tag. */
+type Members = Map<string, { readonly names: readonly string[]; said: Said }>;
+
+function renewed(before: Members, present: readonly BalancerMember[]): Members {
+  const members: Members = new Map();
+  for (const { name, tags } of present) {
+    const names = (tags.get(balancerTag) ?? "").split(",").filter((one) => one !== "");
+    if (names.length > 0) members.set(name, { names, said: before.get(name)?.said ?? new Map() });
+  }
+  return members;
 }
 
-/** What all balancers said so far. */
-class Answers {
-  readonly #node: string;
-  readonly #wanted: Wanted;
-  /** By member; of each what its tag names, and what was in its last answer. */
-  readonly #members = new Map<
-    string,
-    { readonly names: readonly string[]; said: ReadonlyMap<string, Said> }
-  >();
+function dated(answers: readonly DrainAnswer[], before: Said, now: Instant): Said {
+  const sinceOf = ({ balancer, state }: DrainAnswer): Instant => {
+    const last = before.get(balancer);
+    return last?.state === state ? last.since : now;
+  };
+  return new Map(answers.map((one) => [one.balancer, { ...one, since: sinceOf(one) }]));
+}
 
-  constructor(node: string, wanted: Wanted) {
-    this.#node = node;
-    this.#wanted = wanted;
-  }
-
-  setMembers(members: readonly BalancerMember[]): void {
-    const before = new Map(this.#members);
-    this.#members.clear();
-    for (const { name, tags } of members) {
-      const names = (tags.get(balancerTag) ?? "").split(",").filter((one) => one !== "");
-      if (names.length === 0) continue;
-      this.#members.set(name, { names, said: before.get(name)?.said ?? new Map() });
-    }
-  }
-
-  take(now: Instant, from: string, answers: readonly DrainAnswer[]): void {
-    const member = this.#members.get(from);
-    if (member === undefined) return;
-    const said = new Map<string, Said>();
-    for (const answer of answers) {
-      if (answer.node !== this.#node) continue;
-      const before = member.said.get(answer.balancer);
-      const since = before?.state === answer.state ? before.since : now;
-      said.set(answer.balancer, { ...answer, since });
-    }
-    if (said.size > 0) member.said = said;
-  }
-
-  pending(now: Instant): readonly string[] {
-    const missing = this.state(now).filter(({ done }) => !done);
-    return [...new Set(missing.map(({ member }) => member))];
-  }
-
-  state(now: Instant): readonly Acknowledgement[] {
-    const served = [...this.#members.values()].some(({ said }) =>
-      [...said.values()].some(({ state }) => state === "serving"),
-    );
-    return [...this.#members].flatMap(([member, { names, said }]) => {
-      // A script need not know how the tag calls it; what the tag leaves out does no balancing.
-      const isNamed = said.size === 0 || names.some((one) => said.has(one));
-      return (isNamed ? names : [...said.keys()]).map((balancer) => {
-        const answer = said.get(balancer);
-        const { state, inUse = 0 } = answer ?? {};
-        return { member, balancer, state, inUse, done: this.#isDone(now, answer, served) };
-      });
+function acknowledgements(members: Members, wanted: Wanted, now: Instant): Acknowledgement[] {
+  const answers = [...members.values()].flatMap(({ said }) => [...said.values()]);
+  const isServed = answers.some(({ state }) => state === "serving");
+  return [...members].flatMap(([member, { names, said }]) => {
+    // A script need not know how the tag calls it; what the tag leaves out does no balancing.
+    const isNamed = said.size === 0 || names.some((one) => said.has(one));
+    return (isNamed ? names : [...said.keys()]).map((balancer) => {
+      const { state, inUse = 0, since = now } = said.get(balancer) ?? {};
+      const isExcused = state === "unknown" || (state === "out" && isServed);
+      const done = state === wanted || (isExcused && now - since >= patience);
+      return { member, balancer, state, inUse, done };
     });
-  }
-
-  #isDone(now: Instant, answer: Said | undefined, served: boolean): boolean {
-    if (answer === undefined) return false;
-    if (answer.state === this.#wanted) return true;
-    if (now - answer.since < patience) return false;
-    return answer.state === "unknown" || (answer.state === "out" && served);
-  }
+  });
 }

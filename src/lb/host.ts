@@ -29,15 +29,14 @@ export interface LbHost {
   readonly checkpoint?: (name: string) => void;
 }
 
-/** What a balancer can be told. `balancer`: only that one; without it all. */
-export type BalancerOrder = (PolicyOrder | { readonly kind: "pause" | "resume" | "apply" }) & {
-  readonly balancer?: string;
-};
+/** What a balancer can be told. */
+export type BalancerOrder = PolicyOrder | { readonly kind: "pause" | "resume" | "apply" };
 
-/** `prefer`: this node should hold the shared address; undefined: none is preferred any more. */
-export type LbOrder =
-  | BalancerOrder
-  | { readonly kind: "prefer"; readonly node: string | undefined; readonly balancer?: string };
+/** This node should hold the shared address; undefined: none is preferred any more. */
+type Preference = { readonly kind: "prefer"; readonly node: string | undefined };
+
+/** `balancer`: only for that one; without it for all. */
+export type LbOrder = (BalancerOrder | Preference) & { readonly balancer?: string | undefined };
 
 /** What would be done for a view, and nothing of it is. */
 export interface Preview {

@@ -2,6 +2,8 @@ import { formatIp } from "../base/address.js";
 import type { Bytes } from "../base/units.js";
 import type { LbMember } from "./model.js";
 
+const statuses = ["alive", "leaving", "left", "failed"] as const;
+
 /** What the RPC tells of a member, as far as a load balancer needs it. */
 interface ReportedMember extends Pick<LbMember, "name" | "tags"> {
   readonly addr: Bytes;
@@ -12,11 +14,6 @@ interface ReportedMember extends Pick<LbMember, "name" | "tags"> {
 /** A member as the load balancer's part sees it. Over RPC nothing is known of suspicions. */
 export function lbMember({ name, addr, port, tags, status }: ReportedMember): LbMember {
   const ip = formatIp(addr);
-  return { name, ip, gossipPort: port, tags, status: statusOf(status), suspected: false };
-}
-
-const statuses = ["none", "alive", "leaving", "left", "failed"] as const;
-
-function statusOf(text: string): LbMember["status"] {
-  return statuses.find((status) => status === text) ?? "none";
+  const known = statuses.find((one) => one === status) ?? "none";
+  return { name, ip, gossipPort: port, tags, status: known, suspected: false };
 }

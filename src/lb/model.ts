@@ -22,12 +22,12 @@ export interface View {
   readonly members: readonly LbMember[];
   /** What the agent thinks of itself; over RPC always well. */
   readonly health: {
-    /** It hears nobody at all: what it thinks of others is worth nothing. */
+    /** It hears no other member: what it thinks of others is worth nothing. */
     readonly isolated: boolean;
     /** Lifeguard's local health, 0 (well) to 8: above 0 it is slow itself. */
     readonly awareness: number;
   };
-  /** It has joined whom it should join, or has nobody to join; a view before that is no view. */
+  /** It has joined the members it should join, or has none to join; a view before that is no view. */
   readonly joined: boolean;
 }
 

@@ -4,6 +4,7 @@ import { parseObject, present } from "../base/json-object.js";
 import type { Bytes, Instant } from "../base/units.js";
 import type { DrainAnswer, LbOrder } from "./host.js";
 import type { LoadBalancer } from "./load-balancer.js";
+import type { Admission } from "./model.js";
 import type { LbStatus, VirtualIpStatus } from "./report/status.js";
 
 /**
@@ -29,14 +30,16 @@ export interface StatusAnswer {
 }
 
 /** The address that moves between balancers in an answer to `lb-status`. */
-export interface AddressAnswer {
+interface AddressAnswer {
   /** With its prefix. */
   readonly address: string;
   readonly holds: boolean;
   readonly state: string;
-  /** As far as the member knows; empty: nobody. */
+  /** As far as the member knows; empty: none. */
   readonly holder: string;
 }
+
+type Asked = Pick<LoadBalancer, "drained" | "order" | "status">;
 
 /** What stands before the reason when an order could not be carried out. */
 export const orderFailure = "error: ";
@@ -47,7 +50,7 @@ export const orderFailure = "error: ";
  * The payload is a stranger's: what is wrong with it is said in the answer.
  */
 export function answerQuestion(
-  balancer: Pick<LoadBalancer, "drained" | "order" | "status">,
+  balancer: Asked,
   name: string,
   payload: Bytes,
   now: Instant,
@@ -66,16 +69,12 @@ export function answerQuestion(
 }
 
 /** The node that is still served goes first: if not all fit, it is the ones that are done with it that go. */
-const urgency = ["serving", "unknown", "draining", "out"];
+const urgency = ["serving", "unknown", "draining", "out"] as const;
 
 function drainedLines(answers: readonly DrainAnswer[]): string | undefined {
-  const sorted = answers.toSorted(
-    (one, other) => urgency.indexOf(one.state) - urgency.indexOf(other.state),
-  );
+  const sorted = urgency.flatMap((state) => answers.filter((one) => one.state === state));
   return fitting(
-    sorted.map(({ balancer, node, state, inUse }) =>
-      JSON.stringify({ balancer, node, state, inUse }),
-    ),
+    sorted.map(({ balancer, node, state, inUse }) => ({ balancer, node, state, inUse })),
   );
 }
 
@@ -86,14 +85,14 @@ function statusLines({ balancers, virtualIp }: LbStatus): string | undefined {
   const room = Math.floor(answerBytes / Math.max(1, shares)) - 200;
   const lines = sorted.map(({ name, version, applied, ok, holds, reason }) => {
     const line = { balancer: name, version, applied, ok, holds: holds.length };
-    return JSON.stringify({ ...line, reason: reason === null ? null : cut(reason, room) });
+    return { ...line, reason: reason && cut(reason, room) };
   });
   return fitting(virtualIp === null ? lines : [addressLine(virtualIp), ...lines]);
 }
 
-function addressLine({ address, holder, state }: VirtualIpStatus): string {
+function addressLine({ address, holder, state }: VirtualIpStatus): AddressAnswer {
   const holds = state === "holds" || state === "yields";
-  return JSON.stringify({ address, holds, state, holder: cut(holder ?? "", 130) });
+  return { address, holds, state, holder: cut(holder ?? "", 130) };
 }
 
 function cut(text: string, length: number): string {
@@ -102,20 +101,17 @@ function cut(text: string, length: number): string {
 }
 
 /** As many whole lines as an answer may have; undefined if there are none. */
-function fitting(lines: readonly string[]): string | undefined {
+function fitting(lines: readonly object[]): string | undefined {
   let text = "";
   for (const line of lines) {
-    if (Buffer.byteLength(text) + Buffer.byteLength(line) + 1 > answerBytes) break;
-    text += `${line}\n`;
+    const longer = `${text}${JSON.stringify(line)}\n`;
+    if (Buffer.byteLength(longer) > answerBytes) break;
+    text = longer;
   }
   return text === "" ? undefined : text;
 }
 
-function carryOut(
-  balancer: Pick<LoadBalancer, "order" | "status">,
-  text: string,
-  now: Instant,
-): string | undefined {
+function carryOut(balancer: Asked, text: string, now: Instant): string | undefined {
   try {
     const order = parseOrder(text, now);
     const { balancer: name } = order;
@@ -128,28 +124,19 @@ function carryOut(
   }
 }
 
-/** An order as it is sent: how long it holds is told as a length of time, since clocks differ. */
-export type SentOrder =
-  | { readonly kind: "pause" | "resume" | "apply"; readonly balancer?: string }
-  | { readonly kind: "accept"; readonly pool?: string; readonly balancer?: string }
-  | { readonly kind: "forgive"; readonly node: string; readonly balancer?: string }
-  | { readonly kind: "prefer"; readonly node?: string; readonly balancer?: string }
-  | {
-      readonly kind: "override";
-      readonly node: string;
-      readonly admission: "ready" | "drain" | "out" | "none";
-      /** In Go's form; until it is taken back if undefined. */
-      readonly for?: string;
-      readonly balancer?: string;
-    };
+/** An order as it is sent: `for` says in Go's form how long an override holds, since clocks differ. */
+export type SentOrder = LbOrder & { readonly until?: never; readonly for?: string };
+
+/** Whether an override can say this: an admission, or `none`, which takes it back. */
+export function isOverride(word: unknown): word is Admission | "none" {
+  return word === "ready" || word === "drain" || word === "out" || word === "none";
+}
 
 /** Reads a {@link SentOrder}. Throws OperatorError. */
 export function parseOrder(text: string, now: Instant): LbOrder {
   const value = parseObject(text);
   if (value === undefined) throw new OperatorError("an order is an object of JSON");
-  const order = orderOf(value, now);
-  const balancer = textOf(value, "balancer");
-  return balancer === undefined ? order : { ...order, balancer };
+  return { ...orderOf(value, now), balancer: textOf(value, "balancer") };
 }
 
 function orderOf(value: Readonly<Record<string, unknown>>, now: Instant): LbOrder {
@@ -159,22 +146,15 @@ function orderOf(value: Readonly<Record<string, unknown>>, now: Instant): LbOrde
     case "resume":
     case "apply":
       return { kind };
-    case "accept": {
-      const pool = textOf(value, "pool");
-      return pool === undefined ? { kind } : { kind, pool };
-    }
+    case "accept":
+      return { kind, pool: textOf(value, "pool") };
     case "forgive":
       return { kind, node: nodeOf(value) };
     case "prefer":
       return { kind, node: textOf(value, "node") };
     case "override": {
       const { admission } = value;
-      if (
-        admission !== "ready" &&
-        admission !== "drain" &&
-        admission !== "out" &&
-        admission !== "none"
-      ) {
+      if (!isOverride(admission)) {
         throw new OperatorError("admission must be ready, drain, out or none");
       }
       const order = { kind, node: nodeOf(value), admission } as const;
@@ -202,11 +182,9 @@ function textOf(value: Readonly<Record<string, unknown>>, key: string): string |
 
 /** What a member answered to `lb-drained`; lines that are none of that are passed over. */
 export function parseDrainAnswers(payload: Bytes): DrainAnswer[] {
-  return linesOf(payload).flatMap(({ balancer, node, state, inUse }) => {
-    if (typeof balancer !== "string" || typeof node !== "string") return [];
-    if (state !== "out" && state !== "draining" && state !== "serving" && state !== "unknown") {
-      return [];
-    }
+  return linesOf(payload).flatMap(({ balancer, node, state: word, inUse }) => {
+    const state = urgency.find((one) => one === word);
+    if (typeof balancer !== "string" || typeof node !== "string" || state === undefined) return [];
     return [{ balancer, node, state, inUse: Number.isSafeInteger(inUse) ? Number(inUse) : 0 }];
   });
 }

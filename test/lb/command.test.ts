@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import { openCommand } from "../../src/lb/command.js";
 import type { CommandConfig } from "../../src/lb/config/config.js";
-import { takingOver } from "../../src/lb/machine/takeover.js";
+import { takingOver } from "../../src/lb/machine/file-change.js";
 import type { Desired, Server } from "../../src/lb/model.js";
 import type { Notes, Proxy } from "../../src/lb/proxy.js";
 import { tempDir } from "../agent/temp-dir.js";

@@ -2,13 +2,10 @@ import { formatDuration } from "../../base/duration.js";
 import { seconds } from "../../base/units.js";
 import type { BalancerStatus } from "../../lb/report/status.js";
 import type { Command } from "../command.js";
-import { escapeControls, escapeWord } from "../output.js";
 import { rpcOptions, withAgent } from "../rpc-options.js";
-import { LineLog } from "./line-log.js";
-import { openBalancer } from "./open.js";
+import { lineLog, openBalancer, readView } from "./host.js";
 import { lbConfig, lbOption, orTrouble } from "./options.js";
-import { holdText, refusalText } from "./preview.js";
-import { readView } from "./view.js";
+import { withLeftovers } from "./preview.js";
 
 const defaultLimit = seconds(30);
 
@@ -31,61 +28,39 @@ export const applyCommand: Command = {
   epilogue: `Behind an agent of Serf's or ours:
 
   -event-handler 'member-join,member-leave,member-failed,member-update,member-reap=gossipd lb apply -q -lb /etc/gossipd/lb.json'`,
-  run: async (args, terminal) =>
-    await orTrouble(terminal, 1, async () => {
-      const config = await lbConfig(args, terminal);
-      const limit = args.duration("timeout") ?? defaultLimit;
-      const end = performance.now() + limit;
-      const isQuiet = args.switched("q") ?? false;
-      const log = new LineLog("warn", (line) => terminal.err(line));
-      const balancer = await openBalancer(config, log, "keep", limit);
-      try {
-        // Only now: while this one waited, another pass may have seen newer members.
-        const view = await withAgent(args, terminal, readView);
-        const { ok, balancers } = await balancer.once(view, Math.max(0, end - performance.now()));
-        for (const status of balancers) {
-          if (!status.ok) terminal.err(passText(status));
-          else if (!isQuiet) terminal.out(passText(status));
-        }
-        return ok ? 0 : 1;
-      } finally {
-        await balancer.stop();
+  run: orTrouble(1, async (args, terminal) => {
+    const config = await lbConfig(args, terminal);
+    const limit = args.duration("timeout") ?? defaultLimit;
+    const end = performance.now() + limit;
+    const isQuiet = args.switched("q") ?? false;
+    const log = lineLog("warn", (line) => terminal.err(line));
+    const balancer = await openBalancer(config, log, "keep", limit);
+    try {
+      // Only now: while this one waited, another pass may have seen newer members.
+      const view = await withAgent(args, terminal, readView);
+      const { ok, balancers } = await balancer.once(view, Math.max(0, end - performance.now()));
+      for (const status of balancers) {
+        if (!status.ok) terminal.err(passText(status));
+        else if (!isQuiet) terminal.out(passText(status));
       }
-    }),
+      return ok ? 0 : 1;
+    } finally {
+      await balancer.stop();
+    }
+  }),
+};
+
+const ways = {
+  none: "the proxy was left alone",
+  runtime: "by the runtime socket",
+  reload: "by a reload",
 };
 
 /** What a pass came to: a line, and one for each thing that is not as the members would have it. */
-function passText({
-  name,
-  condition,
-  reason,
-  last,
-  version,
-  waits,
-  holds,
-  refused,
-}: BalancerStatus): string {
-  const how =
-    last === null
-      ? condition
-      : `${last.result}, ${wayText(last.way)}, ${formatDuration(last.tookMillis)}`;
-  const lines = [
-    `${how}, version ${version ?? "unknown"}`,
-    ...(reason === null ? [] : [`failed: ${reason}`]),
-    ...waits.map((wait) => `waits: ${wait}`),
-    ...holds.map((hold) => `held: ${holdText(hold)}`),
-    ...refused.map((refusal) => `refused: ${refusalText(refusal)}`),
-  ];
-  return lines.map((line) => `${escapeWord(name)}: ${escapeControls(line)}\n`).join("");
-}
-
-function wayText(way: "none" | "runtime" | "reload"): string {
-  switch (way) {
-    case "none":
-      return "the proxy was left alone";
-    case "runtime":
-      return "by the runtime socket";
-    case "reload":
-      return "by a reload";
-  }
+function passText(status: BalancerStatus): string {
+  const { name, condition, reason, last, version } = status;
+  const how = last && `${last.result}, ${ways[last.way]}, ${formatDuration(last.tookMillis)}`;
+  const lines = [`${how ?? condition}, version ${version ?? "unknown"}`];
+  if (reason !== null) lines.push(`failed: ${reason}`);
+  return withLeftovers(name, lines, status);
 }

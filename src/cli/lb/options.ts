@@ -1,7 +1,7 @@
 import { OperatorError } from "../../base/errors.js";
 import type { LbConfig } from "../../lb/config/config.js";
 import { UsageError } from "../argv.js";
-import type { Arguments, OptionSpec, Terminal } from "../command.js";
+import type { Arguments, Command, OptionSpec, Terminal } from "../command.js";
 import { adviceFor } from "../no-agent.js";
 
 export const lbOption: OptionSpec = {
@@ -50,16 +50,14 @@ export async function lbConfig(
  * Runs `run`, and tells an OperatorError of it on stderr, away from what goes into a file or a pipe; the
  * exit code is `code` then.
  */
-export async function orTrouble(
-  terminal: Terminal,
-  code: number,
-  run: () => Promise<number>,
-): Promise<number> {
-  try {
-    return await run();
-  } catch (thrown) {
-    if (!(thrown instanceof OperatorError)) throw thrown;
-    terminal.err(`${thrown.message}\n${adviceFor(thrown)}`);
-    return code;
-  }
+export function orTrouble(code: number, run: Command["run"]): Command["run"] {
+  return async (args, terminal) => {
+    try {
+      return await run(args, terminal);
+    } catch (thrown) {
+      if (!(thrown instanceof OperatorError)) throw thrown;
+      terminal.err(`${thrown.message}\n${adviceFor(thrown)}`);
+      return code;
+    }
+  };
 }

@@ -1,21 +1,16 @@
 import { formatDuration } from "../../base/duration.js";
 import { OperatorError } from "../../base/errors.js";
-import { orderFailure, type SentOrder } from "../../lb/questions.js";
+import { escapeControls, escapeWord } from "../../base/escape-controls.js";
+import { isOverride, orderFailure, type SentOrder } from "../../lb/questions.js";
 import { UsageError } from "../argv.js";
-import type { Arguments, Command, OptionSpec, Subcommand, Terminal } from "../command.js";
-import { escapeControls, escapeWord } from "../output.js";
+import type { Arguments, Command, Subcommand, Terminal } from "../command.js";
 import { rpcOptions, withAgent } from "../rpc-options.js";
 import { balancerOption, orTrouble } from "./options.js";
 import { askBalancers, askOptions, nobodyAnswers } from "./questioning.js";
 
 /** One thing that balancers can be told to do. */
-interface Order {
-  readonly name: string;
+interface Order extends Omit<Command, "run"> {
   readonly summary: string;
-  readonly usage: string;
-  readonly about: string;
-  readonly options: readonly OptionSpec[];
-  readonly positionals?: Command["positionals"];
   /** Throws UsageError or OperatorError. */
   readonly read: (args: Arguments) => SentOrder;
 }
@@ -28,10 +23,7 @@ const orders: readonly Order[] = [
     about:
       "Tells balancers that a mass loss is real: the servers that are held after many failures at once are taken out.",
     options: [{ flag: "pool", kind: "text", placeholder: "NAME", help: "Only in this pool." }],
-    read: (args) => {
-      const pool = args.text("pool");
-      return pool === undefined ? { kind: "accept" } : { kind: "accept", pool };
-    },
+    read: (args) => ({ kind: "accept", pool: args.text("pool") }),
   },
   {
     name: "forgive",
@@ -63,12 +55,7 @@ const orders: readonly Order[] = [
       if (node === undefined || args.positionals.length !== 2) {
         throw new UsageError("Say which member, and ready, drain, out or none.");
       }
-      if (
-        admission !== "ready" &&
-        admission !== "drain" &&
-        admission !== "out" &&
-        admission !== "none"
-      ) {
+      if (!isOverride(admission)) {
         throw new UsageError(`There is no state ${admission}, but ready, drain, out and none.`);
       }
       if (length !== undefined && length <= 0) throw new OperatorError("-for must be above 0");
@@ -86,7 +73,7 @@ const orders: readonly Order[] = [
     positionals: "member",
     read: (args) => {
       const node = onlyMember(args);
-      return node === "none" ? { kind: "prefer" } : { kind: "prefer", node };
+      return { kind: "prefer", node: node === "none" ? undefined : node };
     },
   },
   {
@@ -109,17 +96,15 @@ const orders: readonly Order[] = [
 
 /** Each asks the cluster, so that no balancer needs a port of its own for orders. */
 export const orderSubcommands: readonly Subcommand[] = orders.map((order) => {
-  const { name, summary, usage, about, options, positionals, read } = order;
+  const { name, summary, about, options, read, ...rest } = order;
   const command: Command = {
+    ...rest,
     name: `lb ${name}`,
-    usage,
     about: `${about} All balancers of the cluster are told unless -node or -balancer says which. The exit code is 1 if none answers or one refuses.`,
     options: [...options, balancerOption, ...askOptions, ...rpcOptions],
-    ...(positionals === undefined ? {} : { positionals }),
     run: async (args, terminal) => {
-      const balancer = args.text("balancer");
-      const sent = read(args);
-      return await send(args, terminal, balancer === undefined ? sent : { ...sent, balancer });
+      const sent = { ...read(args), balancer: args.text("balancer") };
+      return await orTrouble(1, () => send(args, terminal, sent))(args, terminal);
     },
   };
   return { name, summary, command };
@@ -132,22 +117,20 @@ function onlyMember({ positionals: [node, ...others] }: Arguments): string {
 
 /** Tells the balancers and prints what each of them says. */
 async function send(args: Arguments, terminal: Terminal, order: SentOrder): Promise<number> {
-  return await orTrouble(terminal, 1, async () => {
-    const { answers, silent } = await withAgent(args, terminal, (agent) =>
-      askBalancers(agent, args, "lb-order", JSON.stringify(order)),
-    );
-    let code = 0;
-    for (const { from, payload } of answers) {
-      const text = new TextDecoder().decode(payload);
-      if (text.startsWith(orderFailure)) code = 1;
-      terminal.out(`${escapeWord(from)}: ${escapeControls(text.trimEnd())}\n`);
-    }
-    if (answers.length === 0) throw nobodyAnswers;
-    // Those who do not have the balancer that was named are silent by right.
-    if (order.balancer === undefined) {
-      for (const member of silent) terminal.out(`${escapeWord(member)} did not answer\n`);
-      if (silent.length > 0) code = 1;
-    }
-    return code;
-  });
+  const { answers, silent } = await withAgent(args, terminal, (agent) =>
+    askBalancers(agent, args, "lb-order", JSON.stringify(order)),
+  );
+  let code = 0;
+  for (const [from, payload] of answers) {
+    const text = new TextDecoder().decode(payload);
+    if (text.startsWith(orderFailure)) code = 1;
+    terminal.out(`${escapeWord(from)}: ${escapeControls(text.trimEnd())}\n`);
+  }
+  if (answers.length === 0) throw nobodyAnswers;
+  // Members that do not have the balancer that was named are silent by right.
+  if (order.balancer === undefined) {
+    for (const member of silent) terminal.out(`${escapeWord(member)} did not answer\n`);
+    if (silent.length > 0) code = 1;
+  }
+  return code;
 }

@@ -1,16 +1,15 @@
 import { OperatorError } from "../../base/errors.js";
+import { escapeControls, escapeWord } from "../../base/escape-controls.js";
 import type { Preview } from "../../lb/host.js";
-import type { Hold, MemberRefusal } from "../../lb/model.js";
+import type { Hold } from "../../lb/model.js";
 import { statusOf } from "../../lb/report/read-status.js";
+import type { BalancerStatus } from "../../lb/report/status.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { UsageError } from "../argv.js";
 import type { Arguments, Command, Terminal } from "../command.js";
-import { escapeControls, escapeWord } from "../output.js";
 import { rpcOptions, withAgent } from "../rpc-options.js";
-import { LineLog } from "./line-log.js";
-import { openBalancer } from "./open.js";
+import { lineLog, openBalancer, readView } from "./host.js";
 import { balancerOption, lbConfig, lbFile, lbOption, noBalancer, orTrouble } from "./options.js";
-import { readView } from "./view.js";
 
 export const renderCommand: Command = {
   name: "lb render",
@@ -18,13 +17,12 @@ export const renderCommand: Command = {
   about:
     "Prints what the proxy's configuration file should hold for the members that the agent knows. Nothing is written. With several balancers say which.",
   options: [lbOption, balancerOption, ...rpcOptions],
-  run: async (args, terminal) =>
-    await orTrouble(terminal, 1, async () => {
-      const [preview, ...others] = await previews(args, terminal);
-      if (others.length > 0) throw new UsageError("Which balancer? Give -balancer NAME.");
-      terminal.out(preview?.after ?? "");
-      return 0;
-    }),
+  run: orTrouble(1, async (args, terminal) => {
+    const [preview, ...others] = await previews(args, terminal);
+    if (others.length > 0) throw new UsageError("Which balancer? Give -balancer NAME.");
+    terminal.out(preview?.after ?? "");
+    return 0;
+  }),
 };
 
 export const diffCommand: Command = {
@@ -33,20 +31,19 @@ export const diffCommand: Command = {
   about:
     "Shows what a pass would change, and changes nothing: the configuration file as a unified diff, then what the proxy would be told, which members are refused and which are held. The exit code is 0 if there is nothing to do, 1 if there is, and 2 if that cannot be told.",
   options: [lbOption, balancerOption, ...rpcOptions],
-  run: async (args, terminal) =>
-    await orTrouble(terminal, 2, async () => {
-      const all = await previews(args, terminal);
-      for (const preview of all) terminal.out(await previewText(preview));
-      const isUnknown = all.some(({ observation }) => observation.trouble !== undefined);
-      if (all.some(differs)) return 1;
-      return isUnknown ? 2 : 0;
-    }),
+  run: orTrouble(2, async (args, terminal) => {
+    const all = await previews(args, terminal);
+    for (const preview of all) terminal.out(await previewText(preview));
+    const isUnknown = all.some(({ observation }) => observation.trouble !== undefined);
+    if (all.some(differs)) return 1;
+    return isUnknown ? 2 : 0;
+  }),
 };
 
 async function previews(args: Arguments, terminal: Terminal): Promise<readonly Preview[]> {
   const file = lbFile(args, terminal) ?? (await withAgent(args, terminal, ownFile));
   const config = await lbConfig(args, terminal, file);
-  const log = new LineLog("warn", (line) => terminal.err(line));
+  const log = lineLog("warn", (line) => terminal.err(line));
   const view = await withAgent(args, terminal, readView);
   const balancer = await openBalancer(config, log, "look");
   try {
@@ -76,18 +73,15 @@ async function previewText(preview: Preview): Promise<string> {
     ...(observation.trouble === undefined ? [] : [`proxy: ${observation.trouble}`]),
     ...plan.steps.map(({ words, urgent }) => `step: ${words}${urgent ? " (before the file)" : ""}`),
     ...(plan.reload === undefined ? [] : [`reload: ${plan.reload}`]),
-    ...plan.waits.map((wait) => `waits: ${wait}`),
-    ...desired.holds.map((hold) => `held: ${holdText(hold)}`),
-    ...desired.refused.map((refusal) => `refused: ${refusalText(refusal)}`),
   ];
-  const said = lines.map((line) => `${escapeWord(balancer)}: ${escapeControls(line)}\n`).join("");
+  const said = withLeftovers(balancer, lines, { ...desired, waits: plan.waits });
   return `${await fileDifference(preview)}${said}`;
 }
 
 /** Empty if there is none. */
 async function fileDifference({ file, before, after }: Preview): Promise<string> {
   if (before === after) return "";
-  // Nobody else needs it.
+  // No other command needs it.
   const { createTwoFilesPatch, FILE_HEADERS_ONLY } = await import("diff");
   const old = before === undefined ? "/dev/null" : file;
   return createTwoFilesPatch(old, file, before ?? "", after, "now", "wanted", {
@@ -95,11 +89,20 @@ async function fileDifference({ file, before, after }: Preview): Promise<string>
   });
 }
 
-export function holdText({ pool, kind, nodes, reason }: Omit<Hold, "until">): string {
-  const whom = nodes.length === 0 ? "" : ` (${nodes.join(", ")})`;
-  return `${pool}: ${kind}${whom}: ${reason}`;
+/** What a pass leaves other than the members would have it. */
+interface Leftovers extends Pick<BalancerStatus, "waits" | "refused"> {
+  readonly holds: readonly Omit<Hold, "until">[];
 }
 
-export function refusalText({ pool, node, reason }: MemberRefusal): string {
-  return `${pool}: ${node}: ${reason}`;
+/** The lines of a pass and one for each thing that it leaves, all under the balancer's name. */
+export function withLeftovers(name: string, first: readonly string[], left: Leftovers): string {
+  const lines = [...first, ...left.waits.map((wait) => `waits: ${wait}`)];
+  for (const { pool, kind, nodes, reason } of left.holds) {
+    const whom = nodes.length === 0 ? "" : ` (${nodes.join(", ")})`;
+    lines.push(`held: ${pool}: ${kind}${whom}: ${reason}`);
+  }
+  lines.push(
+    ...left.refused.map(({ pool, node, reason }) => `refused: ${pool}: ${node}: ${reason}`),
+  );
+  return lines.map((line) => `${escapeWord(name)}: ${escapeControls(line)}\n`).join("");
 }

@@ -1,4 +1,4 @@
-import { compareTexts } from "../../base/compare-texts.js";
+import { compareTexts, sortedByKey } from "../../base/compare-texts.js";
 import { OperatorError } from "../../base/errors.js";
 import { balancerTag } from "../../base/member-state.js";
 import type { Bytes } from "../../base/units.js";
@@ -28,8 +28,8 @@ export const askOptions: readonly OptionSpec[] = [
 /** What members said to a query. */
 export interface Answers {
   /** By name. */
-  readonly answers: readonly { readonly from: string; readonly payload: Bytes }[];
-  /** Who has the tag `balancer`, was asked, and said nothing. */
+  readonly answers: readonly [from: string, payload: Bytes][];
+  /** Members that have the tag `balancer`, were asked, and said nothing. */
   readonly silent: readonly string[];
 }
 
@@ -42,13 +42,10 @@ export async function askBalancers(
 ): Promise<Answers> {
   const nodes = args.texts("node");
   const members = await introduce("Error retrieving members", () => agent.members());
-  const known = members.flatMap((member) =>
-    member.status === "alive" &&
-    member.tags.has(balancerTag) &&
-    (nodes.length === 0 || nodes.includes(member.name))
-      ? [member.name]
-      : [],
-  );
+  const known = members
+    .filter(({ status, tags }) => status === "alive" && tags.has(balancerTag))
+    .map((member) => member.name)
+    .filter((node) => nodes.length === 0 || nodes.includes(node));
   const answers = await introduce("Error sending query", () =>
     collectAnswers(agent, {
       name,
@@ -59,12 +56,8 @@ export async function askBalancers(
       awaited: known.length === 0 ? undefined : known,
     }),
   );
-  return {
-    answers: [...answers]
-      .map(([from, payload]) => ({ from, payload }))
-      .sort((one, other) => compareTexts(one.from, other.from)),
-    silent: known.filter((one) => !answers.has(one)).sort(compareTexts),
-  };
+  const silent = known.filter((one) => !answers.has(one)).sort(compareTexts);
+  return { answers: sortedByKey(answers), silent };
 }
 
 export const nobodyAnswers = new OperatorError(

@@ -1,16 +1,18 @@
 import { formatHostPort } from "../../base/address.js";
 import { formatDuration } from "../../base/duration.js";
+import { escapeControls } from "../../base/escape-controls.js";
 import { firstOf } from "../../base/phrases.js";
 import { isWell } from "../../lb/report/read-status.js";
 import type {
   BalancerStatus,
+  LastRound,
   LbStatus,
+  NextAction,
   PoolStatus,
   ServerStatus,
   VirtualIpStatus,
 } from "../../lb/report/status.js";
 import { type Column, tableLines } from "../live/table.js";
-import { escapeControls } from "../output.js";
 import { troubleFirst } from "../top/order.js";
 
 /**
@@ -27,20 +29,8 @@ export function statusText(status: LbStatus, now: string, width: number): string
   return [...(virtualIp ? [virtualIpText(virtualIp, now)] : []), ...balancers].join("\n");
 }
 
-function virtualIpText(
-  {
-    address,
-    interface: name,
-    state,
-    holder,
-    rivals,
-    term,
-    since,
-    reason,
-    trouble,
-  }: VirtualIpStatus,
-  now: string,
-): string {
+function virtualIpText(status: VirtualIpStatus, now: string): string {
+  const { address, interface: name, state, holder, rivals, term, since, reason, trouble } = status;
   const number = term === null ? "" : `, term ${term}`;
   const lines = [
     `address ${address} on ${name ?? "no interface"}: ${state} for ${span(since, now)}`,
@@ -59,9 +49,9 @@ function balancerText(balancer: BalancerStatus, now: string, width: number): str
     ...fact("problem", reason),
     ...fact("version", versionText(balancer, now)),
     `  file      ${file}`,
-    ...fact("last", last === null ? null : lastText(last, now)),
+    ...fact("last", last && lastText(last, now)),
     ...fact("error", last !== null && reason === null ? earlierError(last, now) : null),
-    ...fact("next", next === null ? null : nextText(next, now)),
+    ...fact("next", next && nextText(next, now)),
     ...waits.map((wait) => `  waits     ${wait}`),
     ...balancer.holds.map(
       ({ pool, kind: why, nodes, reason: text, until }) =>
@@ -96,18 +86,18 @@ function versionText(
   return `${version} wanted, ${written ?? "none"} in the file, ${applied ?? "none"} served wholly`;
 }
 
-function lastText(last: NonNullable<BalancerStatus["last"]>, now: string): string {
+function lastText(last: LastRound, now: string): string {
   const way = last.way === "none" ? "" : ` by ${last.way}`;
   const took = formatDuration(last.tookMillis);
   return `${last.cause}: ${last.result}${way} in ${took}, ${span(last.at, now)} ago`;
 }
 
-function earlierError(last: NonNullable<BalancerStatus["last"]>, now: string): string | null {
+function earlierError(last: LastRound, now: string): string | null {
   if (last.lastError === null || last.failedAt === null) return null;
   return `${last.lastError}, ${span(last.failedAt, now)} ago`;
 }
 
-function nextText(next: NonNullable<BalancerStatus["next"]>, now: string): string {
+function nextText(next: NextAction, now: string): string {
   const when = next.at === null ? "" : `, in ${span(now, next.at)}`;
   return `${next.what}${when}, waits for ${next.waitsFor}`;
 }

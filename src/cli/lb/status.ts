@@ -1,10 +1,6 @@
 import { compareTexts } from "../../base/compare-texts.js";
-import {
-  type AddressAnswer,
-  parseAddressAnswer,
-  parseStatusAnswers,
-  type StatusAnswer,
-} from "../../lb/questions.js";
+import { escapeControls, escapeWord } from "../../base/escape-controls.js";
+import { parseAddressAnswer, parseStatusAnswers, type StatusAnswer } from "../../lb/questions.js";
 import {
   ageOf,
   isWell,
@@ -16,14 +12,7 @@ import {
 } from "../../lb/report/read-status.js";
 import type { LbStatus } from "../../lb/report/status.js";
 import type { Arguments, Command, Terminal } from "../command.js";
-import {
-  escapeControls,
-  escapeWord,
-  formatOption,
-  layOut,
-  outputFormat,
-  toJson,
-} from "../output.js";
+import { formatOption, layOut, outputFormat, toJson } from "../output.js";
 import { askAgent, rpcOptions, withAgent } from "../rpc-options.js";
 import { lbConfig, lbFile, lbOption, noBalancer, orTrouble } from "./options.js";
 import { type Answers, askBalancers, askOptions, nobodyAnswers } from "./questioning.js";
@@ -45,10 +34,9 @@ export const statusCommand: Command = {
     ...askOptions,
     ...rpcOptions,
   ],
-  run: async (args, terminal) =>
-    await orTrouble(terminal, 2, () =>
-      args.switched("all") === true ? statusOfAll(args, terminal) : statusHere(args, terminal),
-    ),
+  run: orTrouble(2, (args, terminal) =>
+    args.switched("all") === true ? statusOfAll(args, terminal) : statusHere(args, terminal),
+  ),
 };
 
 async function statusHere(args: Arguments, terminal: Terminal): Promise<number> {
@@ -68,7 +56,7 @@ async function statusHere(args: Arguments, terminal: Terminal): Promise<number> 
   return status.balancers.every(isWell) ? 0 : 1;
 }
 
-/** Says so if a single pass wrote it, or who kept it has ended. */
+/** Says so if a single pass wrote it, or the process that kept it has ended. */
 function keptBy({ at, keeper }: LbStatus, now: Date): string {
   if (keeper !== null) return "";
   return `Nobody keeps this in step between passes; the last was ${ageOf(at, now)} ago.`;
@@ -95,24 +83,19 @@ async function statusOfAll(args: Arguments, terminal: Terminal): Promise<number>
   const asked = await withAgent(args, terminal, (agent) =>
     askBalancers(agent, args, "lb-status", ""),
   );
-  const rows = asked.answers.flatMap(({ from, payload }) =>
+  const rows = asked.answers.flatMap(([from, payload]) =>
     parseStatusAnswers(payload).map((answer): Row => ({ member: from, ...answer })),
   );
   if (rows.length === 0) throw nobodyAnswers;
   const groups = groupsOf(rows);
-  const addresses = addressesOf(
-    asked.answers.flatMap(({ from, payload }) => {
-      const answer = parseAddressAnswer(payload);
-      return answer === undefined ? [] : [{ member: from, ...answer }];
-    }),
-  );
+  const addresses = addressesOf(asked);
   const isWhole =
     asked.silent.length === 0 &&
     groups.every(({ agrees }) => agrees) &&
     addresses.every(({ holders }) => holders.length === 1);
   if (format === "json") {
     terminal.out(`${toJson({ balancers: rows, silent: asked.silent, groups, addresses })}\n`);
-  } else terminal.out(`${textOfAll(rows, groups, asked)}${textOfAddresses(addresses)}`);
+  } else terminal.out(`${textOfAll(rows, groups, asked)}${addresses.map(addressText).join("")}`);
   return isWhole && rows.every(({ ok, holds }) => ok && holds === 0) ? 0 : 1;
 }
 
@@ -148,12 +131,16 @@ function groupsOf(rows: readonly Row[]): Group[] {
 /** An address that moves between balancers, and how each of those stands to it. */
 interface SharedAddress {
   readonly address: string;
-  /** Those who say that they have it; one is right. */
+  /** The members that say that they have it; one is right. */
   readonly holders: readonly string[];
   readonly others: readonly { readonly member: string; readonly state: string }[];
 }
 
-function addressesOf(answers: readonly (AddressAnswer & { member: string })[]): SharedAddress[] {
+function addressesOf(asked: Answers): SharedAddress[] {
+  const answers = asked.answers.flatMap(([member, payload]) => {
+    const answer = parseAddressAnswer(payload);
+    return answer === undefined ? [] : [{ member, ...answer }];
+  });
   const all = [...new Set(answers.map(({ address }) => address))].sort(compareTexts);
   return all.map((address) => {
     const own = answers.filter((one) => one.address === address);
@@ -163,16 +150,10 @@ function addressesOf(answers: readonly (AddressAnswer & { member: string })[]): 
   });
 }
 
-function textOfAddresses(addresses: readonly SharedAddress[]): string {
-  return addresses
-    .map(({ address, holders, others }) => {
-      const by = holders.length === 0 ? "nobody" : holders.map(escapeWord).join(" and ");
-      const rest = others.map(
-        ({ member, state }) => `, ${escapeWord(member)} is ${escapeWord(state)}`,
-      );
-      return `${escapeWord(address)}: held by ${by}${rest.join("")}\n`;
-    })
-    .join("");
+function addressText({ address, holders, others }: SharedAddress): string {
+  const by = holders.length === 0 ? "nobody" : holders.map(escapeWord).join(" and ");
+  const rest = others.map(({ member, state }) => `, ${escapeWord(member)} is ${escapeWord(state)}`);
+  return `${escapeWord(address)}: held by ${by}${rest.join("")}\n`;
 }
 
 function textOfAll(rows: readonly Row[], groups: readonly Group[], { silent }: Answers): string {

@@ -2,8 +2,7 @@ import { OperatorError } from "../../base/errors.js";
 import { seconds } from "../../base/units.js";
 import type { Arguments, Command, Terminal } from "../command.js";
 import { connectAgent, rpcOptions } from "../rpc-options.js";
-import { LineLog, type LogLevel, logLevels } from "./line-log.js";
-import { openBalancer, processClock } from "./open.js";
+import { type LogLevel, lineLog, logLevels, openBalancer, processClock } from "./host.js";
 import { lbConfig, lbOption, orTrouble } from "./options.js";
 import { Sidecar } from "./sidecar.js";
 
@@ -34,34 +33,24 @@ export const watchCommand: Command = {
     },
     ...rpcOptions,
   ],
-  run: async (args, terminal) => await orTrouble(terminal, 1, () => watch(args, terminal)),
+  run: orTrouble(1, watch),
 };
 
 async function watch(args: Arguments, terminal: Terminal): Promise<number> {
   const config = await lbConfig(args, terminal);
-  const log = new LineLog(levelOf(args), (line) => terminal.out(line));
+  const log = lineLog(levelOf(args), (line) => terminal.out(line));
   const poll = args.duration("poll") ?? defaultPoll;
   if (poll < 50) throw new OperatorError("-poll must be 50ms or more");
   terminal.outliveReaders?.();
-  const stopped = ended(terminal);
-  let claimed = "";
-  let tell = (_claim: string): void => {};
-  const claim = (text: string): void => {
-    claimed = text;
-    tell(text);
-  };
-  const balancer = await openBalancer(config, log, "keep", startLimit, { claim });
-  const sidecar = new Sidecar({
-    connect: () => connectAgent(args, terminal),
-    balancer,
-    settleTime: config.settleTime,
-    settleLimit: config.settleLimit,
-    poll,
-    claim: () => claimed,
-    log,
-    ...processClock,
+  const stopped = new Promise<void>((resolve) => {
+    terminal.onInterrupt(resolve);
+    terminal.onTerminate?.(resolve);
   });
-  tell = (text) => void sidecar.tell(text);
+  // A balancer claims nothing before the sidecar has shown it the members.
+  const claim = (text: string): void => void sidecar.claim(text);
+  const balancer = await openBalancer(config, log, "keep", startLimit, { claim });
+  const connect = () => connectAgent(args, terminal);
+  const sidecar = new Sidecar({ ...config, ...processClock, balancer, connect, log, poll });
   try {
     await sidecar.run(stopped);
   } finally {
@@ -75,12 +64,4 @@ function levelOf(args: Arguments): LogLevel {
   const level = logLevels.find((one) => one === given.toLowerCase());
   if (level === undefined) throw new OperatorError(`Unknown log level: ${given}`);
   return level;
-}
-
-/** Resolves when the user interrupts or the process is to end. */
-function ended(terminal: Terminal): Promise<void> {
-  return new Promise((resolve) => {
-    terminal.onInterrupt(resolve);
-    terminal.onTerminate?.(resolve);
-  });
 }

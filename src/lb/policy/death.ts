@@ -58,7 +58,7 @@ function noteTrace(look: Look, entry: Lost, held: readonly Lost[]): void {
   const { loss } = entry;
   if (!isProbed(look, entry)) return;
   if (look.isolated) {
-    // An agent that hears nobody reaches nobody either: that says nothing of them.
+    // An agent that hears no member reaches no service either: that says nothing of them.
     loss.silent = false;
     return;
   }

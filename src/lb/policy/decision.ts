@@ -27,7 +27,7 @@ export interface ProbeQuestion {
   readonly ip: string;
   readonly port: number;
   readonly probe: ProbeConfig;
-  /** Only a connection that is refused is a no: nobody listens there. */
+  /** Only a connection that is refused is a no: nothing listens there. */
   readonly refusal?: boolean;
 }
 
@@ -46,7 +46,7 @@ export function keyOfQuestion({ ip, port, probe, refusal }: ProbeQuestion): stri
 
 /** What an operator asks of the policy. */
 export type PolicyOrder =
-  | { readonly kind: "accept"; readonly pool?: string }
+  | { readonly kind: "accept"; readonly pool?: string | undefined }
   | { readonly kind: "forgive"; readonly node: string }
   | {
       readonly kind: "override";

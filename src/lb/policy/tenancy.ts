@@ -14,11 +14,11 @@ interface Evicted {
 }
 
 /**
- * Who lives at the addresses of the group. There is room for one member at each, so that of two the one that
+ * Which member lives at the addresses of the group. There is room for one member at each, so that of two the one that
  * came first is dead, although the group may need some seconds to find out.
  */
 export class Tenancy {
-  /** Who was alone at an address last; at most as many as there are members. */
+  /** The member that was alone at an address last; at most as many as there are members. */
   #tenants: ReadonlyMap<string, string> = new Map();
   /** By name; at most as many as there are members. */
   readonly #evicted = new Map<string, Evicted>();
@@ -26,7 +26,7 @@ export class Tenancy {
   /** Looks at the members as they are now; gives the names of those whose address is another's. */
   look(now: Instant, { members, self }: View): ReadonlySet<string> {
     const present = new Map(members.map((member) => [member.name, member]));
-    // Where we are ourselves nobody takes our place.
+    // No member takes our own place.
     present.delete(self);
     for (const [name, evicted] of this.#evicted) {
       const member = present.get(name);
@@ -50,7 +50,7 @@ export class Tenancy {
     return ends.length === 0 ? undefined : Math.min(...ends.map(({ until }) => until));
   }
 
-  /** Who is at each address; the others there are evicted. */
+  /** The member at each address; the others there are evicted. */
   #settle(now: Instant, members: Iterable<LbMember>): ReadonlyMap<string, string> {
     const tenants = new Map<string, string>();
     for (const member of members) {
@@ -71,8 +71,10 @@ export class Tenancy {
   }
 
   #inOrder(address: string, one: string, other: string): readonly [later: string, former: string] {
-    const rank = (name: string): number =>
-      this.#evicted.has(name) ? 2 : this.#tenants.get(address) === name ? 1 : 0;
+    const rank = (name: string): number => {
+      if (this.#evicted.has(name)) return 2;
+      return this.#tenants.get(address) === name ? 1 : 0;
+    };
     const isLater = rank(one) - rank(other) || (one < other ? -1 : 1);
     return isLater < 0 ? [one, other] : [other, one];
   }

@@ -1,0 +1,88 @@
+import { OperatorError } from "../../base/errors.js";
+import { escapeControls } from "../../base/escape-controls.js";
+import type { Fields, Log } from "../../base/log.js";
+import { longestTimer, type Millis } from "../../base/units.js";
+import type { LbConfig } from "../../lb/config/config.js";
+import type { LbHost } from "../../lb/host.js";
+import { lbMember } from "../../lb/lb-member.js";
+import type { LoadBalancer } from "../../lb/load-balancer.js";
+import type { View } from "../../lb/model.js";
+import type { Stats } from "../../rpc/api.js";
+import type { RpcClient } from "../../rpc/client.js";
+
+// What a command gives the balancer that it runs: clocks, a log, and the members by an agent's RPC.
+
+/** The clocks and timers of this process. */
+export const processClock: Pick<LbHost, "after" | "now" | "wallClock"> = {
+  now: () => performance.now(),
+  wallClock: () => new Date().toISOString(),
+  after: (delay, run) => {
+    const timer = setTimeout(run, Math.min(Math.max(0, delay), longestTimer));
+    return () => clearTimeout(timer);
+  },
+};
+
+/** As {@link LoadBalancer.open}; its code is loaded only now. */
+export async function openBalancer(
+  config: LbConfig,
+  log: Log,
+  purpose: "keep" | "look",
+  patience: Millis = 0,
+  more: Pick<LbHost, "claim"> = {},
+): Promise<LoadBalancer> {
+  const { LoadBalancer } = await import("../../lb/load-balancer.js");
+  return await LoadBalancer.open(config, { log, ...processClock, ...more }, purpose, patience);
+}
+
+/** The cluster as an agent shows it now. The agent counts as one that has joined. */
+export async function readView(agent: RpcClient): Promise<View> {
+  const [members, stats] = await Promise.all([agent.members(), agent.stats()]);
+  return {
+    self: selfOf(stats),
+    members: members.map(lbMember),
+    health: { isolated: false, awareness: 0 },
+    joined: true,
+  };
+}
+
+/** What the agent calls itself; Serf's and ours say it in the same place. */
+export function selfOf(stats: Stats): string {
+  const name = stats.get("agent")?.get("name");
+  if (name === undefined) throw new OperatorError("the agent does not say what its name is");
+  return name;
+}
+
+export const logLevels = ["trace", "debug", "info", "warn", "err"] as const;
+
+export type LogLevel = (typeof logLevels)[number];
+
+/** The form of an agent's log: `2024/01/31 12:00:00 [INFO] lb: message key=value`, local time. */
+export function lineLog(least: LogLevel, write: (line: string) => void): Log {
+  const at = (level: LogLevel) => (fields: Fields, message: string) => {
+    if (logLevels.indexOf(level) < logLevels.indexOf(least)) return;
+    let line = `${timeOf(new Date())} [${level.toUpperCase()}] lb: ${message}`;
+    for (const [key, value] of Object.entries(fields)) {
+      if (value !== undefined) line += ` ${key}=${textOf(value)}`;
+    }
+    write(`${escapeControls(line)}\n`);
+  };
+  return {
+    trace: at("trace"),
+    debug: at("debug"),
+    info: at("info"),
+    warn: at("warn"),
+    error: at("err"),
+  };
+}
+
+function timeOf(date: Date): string {
+  const two = (value: number): string => String(value).padStart(2, "0");
+  const day = [date.getFullYear(), two(date.getMonth() + 1), two(date.getDate())].join("/");
+  return `${day} ${[date.getHours(), date.getMinutes(), date.getSeconds()].map(two).join(":")}`;
+}
+
+function textOf(value: unknown): string {
+  if (value instanceof Error) return JSON.stringify(value.message);
+  if (typeof value === "string") return /^[^\s"=]+$/.test(value) ? value : JSON.stringify(value);
+  return typeof value === "object" ? JSON.stringify(value) : String(value);
+}
