@@ -1,6 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
 import type { LbMember } from "../../src/lb/model.js";
+import { viewOf, webs } from "./support/policy.js";
 import { servingBalancer, settleTime, VirtualBalancer } from "./support/virtual-balancer.js";
 
 /** What virtual time a change may take that waits for nothing: views are put together for 5 ms. */
@@ -379,6 +380,21 @@ describe("a single pass", () => {
     const took = await world.host.until("the end", () => isOver);
     expect(took).toBeLessThan(100);
     expect(world.proxy.ready).toEqual(["web1"]);
+  });
+
+  test.for(["once", "preview"] as const)("%s heeds services that answer at once", async (how) => {
+    const [pool] = sampleBalancerPools();
+    const probe = { path: undefined, timeout: 200, tries: 1 };
+    const world = await servingBalancer(["web1"], { pools: [{ ...pool, probe }] });
+    const view = viewOf(webs(2));
+    let text: string | undefined;
+    const pass = async (): Promise<void> => {
+      if (how === "once") await world.balancer.once(view, world.host.now() + 30_000);
+      text = how === "once" ? world.file.text : (await world.balancer.preview(view)).after;
+    };
+    void pass();
+    await world.host.until("the end", () => text !== undefined);
+    expect(text).toContain("web2 10.0.0.2 80 100 ready");
   });
 
   test("ends at once when it failed", async () => {

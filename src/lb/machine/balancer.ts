@@ -111,14 +111,14 @@ export class Balancer {
       const { desired, result, running, sync } = this.#rounds;
       if (result === undefined || result === before || running.has("round")) return false;
       if (result.kind !== "confirmed") return result.kind === "failed" || result.kind === "dry run";
-      return result.waits.length === 0 && !this.#prober.isOpen && sync.applied === desired.version;
+      return result.waits.length === 0 && this.#isDecided && sync.applied === desired.version;
     });
   }
 
   /** What would be done for `view`; nothing is. Rejects with OperatorError when the file cannot be rendered. */
   async preview(view: View): Promise<Preview> {
     this.#takeAtOnce(view);
-    await this.#agenda.until(this.#shared.host.now() + previewPatience, () => !this.#prober.isOpen);
+    await this.#agenda.until(this.#shared.host.now() + previewPatience, () => this.#isDecided);
     return await new Promise((resolve, reject) => {
       begin(this.#rounds.sync.preview(), this.#own.carryOut, resolve, reject);
     });
@@ -133,6 +133,11 @@ export class Balancer {
 
   status(): BalancerStatus {
     return this.#rounds.status();
+  }
+
+  /** Every probe has its answer, and the last decision knew all of them. */
+  get #isDecided(): boolean {
+    return !this.#prober.isOpen && this.#putOff === undefined;
   }
 
   /** Without the warm-up: the caller knows that the view is whole. */
