@@ -425,6 +425,19 @@ describe("a server that is dead is taken out at once", () => {
     expect(bench.proxy.ready).toEqual(["web1"]);
   });
 
+  test("and the round that follows does not ask the proxy for that again", async () => {
+    const bench = await settledBench();
+    await bench.pass(grown);
+    bench.proxy.taking.set("perform", 20);
+    bench.proxy.calls.length = 0;
+    bench.wanted = dead;
+    void bench.sync.rescue();
+    expect(await bench.pass()).toMatchObject({ kind: "confirmed" });
+    expect(bench.proxy.ready).toEqual(["web1"]);
+    const { calls } = bench.proxy;
+    expect(calls.slice(0, calls.indexOf("render"))).toEqual(["observe", "observe", "perform"]);
+  });
+
   test("before the file is written, and although the file cannot be", async () => {
     const bench = await settledBench();
     await bench.pass(grown);

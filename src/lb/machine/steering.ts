@@ -29,7 +29,7 @@ export interface Seen {
  * Asks the running proxy what it serves, and changes that.
  *
  * Two things run beside each other: rounds, one at a time, and rescues, which take dead servers out. Both change the
- * proxy by {@link step} alone, in turns, from an observation made in that turn and never past the newest desired state:
+ * proxy step by step, in turns, from an observation made in that turn and never past the newest desired state:
  * so neither undoes what the other did.
  */
 export class Steering {
@@ -59,16 +59,22 @@ export class Steering {
   /**
    * Takes out at once what must get no requests any more, by the socket, whatever a round is doing;
    * while one waits for the checker, or after one that failed, everything that needs no other file.
-   * Never throws.
+   * `isDone`: another rescue has done it, also one that is still under way now. Never throws.
    */
-  *rescue(round?: Round): Work<void> {
-    const { config, host } = this.#parts;
-    if (config.dryRun || this.#file.text === undefined || this.#file.allowed().frozen) return;
+  *rescue(round?: Round, isDone = () => false): Work<void> {
+    if (isDone() || this.#parts.config.dryRun) return;
+    if (this.#file.text === undefined || this.#file.allowed().frozen) return;
     this.lookAgain = undefined;
+    yield* this.#turn.take(this.#rescueNow(round, isDone));
+  }
+
+  *#rescueNow(round: Round | undefined, isDone: () => boolean): Work<void> {
+    if (isDone()) return;
+    const { config, host } = this.#parts;
     const isDoable = ({ urgent }: Step): boolean =>
       urgent || this.#file.isChecking || this.hasFailed;
     try {
-      const { goal, plan, steps } = yield* this.step(isDoable, round);
+      const { goal, plan, steps } = yield* this.#stepNow(isDoable, round);
       this.lookAfter({ ...plan, steps });
       this.rescued = goal.version;
     } catch (error) {
@@ -79,14 +85,12 @@ export class Steering {
     }
   }
 
-  /**
-   * One step: look what the proxy serves, plan for the file as it is, and do what may be done now. `planned` is
-   * what a round set out for; without it the newest desired state counts.
-   */
-  *step(isDoable: (step: Step) => boolean, round?: Round, planned?: Desired): Work<Seen> {
-    return yield* this.#turn.take(this.#stepNow(isDoable, round, planned));
+  /** One step of a round towards `planned`, which it set out for. */
+  *step(round: Round, planned: Desired): Work<Seen> {
+    return yield* this.#turn.take(this.#stepNow(() => true, round, planned));
   }
 
+  /** Looks what the proxy serves, plans for the file as it is, and does what may be done now. */
   *#stepNow(isDoable: (step: Step) => boolean, round?: Round, planned?: Desired): Work<Seen> {
     const observed = yield* this.observe();
     if (observed.trouble !== undefined) throw new OperatorError(observed.trouble);

@@ -119,8 +119,9 @@ export class Sync {
       this.#hasDrifted = false;
       return { kind: "confirmed", waits: [], lookAgain: undefined };
     }
-    const isRescued = steering.rescued === desired.version && observed.process === steering.process;
-    if (!isRescued) yield* steering.rescue();
+    const isRescued = (): boolean =>
+      steering.rescued === desired.version && observed.process === steering.process;
+    yield* steering.rescue(undefined, isRescued);
     const text = yield* ask("render", file.text, desired, observed);
     if (this.#parts.config.dryRun) return this.#wouldDo(desired, text, observed);
     yield* file.put(round, desired, text);
@@ -139,7 +140,7 @@ export class Sync {
   *#apply(round: Round, desired: Desired, text: string): Work<RoundResult> {
     const planned = new Map<string, number>();
     for (let look = 0; look < maxLooks; look += 1) {
-      const seen = yield* this.steering.step(() => true, round, desired);
+      const seen = yield* this.steering.step(round, desired);
       const { goal, observed, plan } = seen;
       this.steering.process = observed.process;
       if (plan.steps.length === 0 && plan.reload === undefined) {
