@@ -1,7 +1,7 @@
 import { formatAddress, formatIp } from "../base/address.js";
 import { sortedByKey } from "../base/compare-texts.js";
 import type { Bytes } from "../base/units.js";
-import type { Member, SerfEvent } from "../serf/events.js";
+import type { Member, QueryEvent, SerfEvent, UserEvent } from "../serf/events.js";
 import type { Environment } from "../system/process-group.js";
 import { encodeText } from "../wire/text.js";
 
@@ -52,28 +52,14 @@ export function handlerEnvironment(
   self: Member,
   inherited: Environment,
 ): Environment {
-  const own: [string, string][] = sortedTags(self).map(([tag, value]) => [tagVariable(tag), value]);
-  own.push(
-    ["SERF_EVENT", event.kind],
-    ["SERF_SELF_NAME", self.name],
-    ["SERF_SELF_ROLE", self.tags.get("role") ?? ""],
-  );
-  switch (event.kind) {
-    case "user":
-      own.push(
-        ["SERF_USER_EVENT", event.name.slice(0, nameLength)],
-        ["SERF_USER_LTIME", String(event.ltime)],
-      );
-      break;
-    case "query":
-      own.push(
-        ["SERF_QUERY_NAME", event.name.slice(0, nameLength)],
-        ["SERF_QUERY_LTIME", String(event.ltime)],
-      );
-      break;
-    default:
-      own.push(...memberPorts(event));
-  }
+  const tags = sortedByKey(self.tags).map(([tag, value]) => [tagVariable(tag), value] as const);
+  const own = Object.entries({
+    ...Object.fromEntries(tags),
+    SERF_EVENT: event.kind,
+    SERF_SELF_NAME: self.name,
+    SERF_SELF_ROLE: self.tags.get("role") ?? "",
+    ...("members" in event ? memberPorts(event.members) : messageVariables(event)),
+  });
   const values = own.map(([name, value]) => [name, value.replaceAll("\0", "\ufffd")] as const);
   return { ...inherited, ...Object.fromEntries(values) };
 }
@@ -104,7 +90,7 @@ function membersAsJson(members: readonly Member[]): string {
     port: member.address.port,
     addr: formatAddress(member.address),
     status: member.status,
-    tags: Object.fromEntries(sortedTags(member)),
+    tags: Object.fromEntries(sortedByKey(member.tags)),
   }));
   return `${JSON.stringify({ members: list })}\n`;
 }
@@ -112,7 +98,7 @@ function membersAsJson(members: readonly Member[]): string {
 /** NAME, IP, ROLE and TAGS with tabs between them, byte for byte as Serf, but with sorted tags. */
 function memberLine(member: Member): string {
   const role = member.tags.get("role") ?? "";
-  const tags = sortedTags(member).map(([tag, value]) => `${tag}=${value}`);
+  const tags = sortedByKey(member.tags).map(([tag, value]) => `${tag}=${value}`);
   const columns = [cleaned(member.name), formatIp(member.address.ip), cleaned(role)];
   return `${[...columns, cleaned(tags.join(","))].join("\t")}\n`;
 }
@@ -130,19 +116,24 @@ function endedLine(payload: Bytes): Bytes {
   return line;
 }
 
-function memberPorts(event: { readonly members: readonly Member[] }): [string, string][] {
+function messageVariables({ kind, ltime, name }: UserEvent | QueryEvent): Record<string, string> {
+  return kind === "user"
+    ? { SERF_USER_EVENT: name.slice(0, nameLength), SERF_USER_LTIME: String(ltime) }
+    : { SERF_QUERY_NAME: name.slice(0, nameLength), SERF_QUERY_LTIME: String(ltime) };
+}
+
+function memberPorts(members: readonly Member[]): Record<string, string> {
   const lines: string[] = [];
   let bytes = 0;
-  for (const member of event.members) {
+  for (const member of members) {
     const line = `${cleaned(member.name)}\t${formatAddress(member.address)}`;
     bytes += Buffer.byteLength(line) + 1;
     if (bytes > memberPortsBytes) break;
     lines.push(line);
   }
-  const ports: [string, string][] = [["SERF_MEMBER_PORTS", lines.join("\n")]];
-  const omitted = event.members.length - lines.length;
-  if (omitted > 0) ports.push(["SERF_MEMBER_PORTS_OMITTED", String(omitted)]);
-  return ports;
+  const ports = { SERF_MEMBER_PORTS: lines.join("\n") };
+  const omitted = members.length - lines.length;
+  return omitted > 0 ? { ...ports, SERF_MEMBER_PORTS_OMITTED: String(omitted) } : ports;
 }
 
 function tagVariable(tag: string): string {
@@ -155,8 +146,4 @@ function tagVariable(tag: string): string {
 function upperCase(character: string): string {
   const upper = character.toUpperCase();
   return Array.from(upper).length === 1 ? upper : character;
-}
-
-function sortedTags(member: Member): [string, string][] {
-  return sortedByKey(member.tags);
 }

@@ -8,20 +8,14 @@ import type { Environment } from "../system/process-group.js";
 /** How much of a script's output is kept, counted from its end. */
 const outputBytes = 8 * 1024;
 
-export interface RunLimits {
+export const runLimits = {
   /** When {@link RunOptions.onSlow} is called. */
-  readonly slowAfter: Millis;
-  /** How long a script may run before it is told to end (SIGTERM); 0 means as long as it likes. */
-  readonly timeout: Millis;
-  /** How long it then has to end by itself before it is ended (SIGKILL). */
-  readonly killGrace: Millis;
-}
-
-export const runLimits: RunLimits = {
   slowAfter: seconds(1),
+  /** How long a script may run before it is told to end (SIGTERM); 0 means as long as it likes. */
   timeout: minutes(1),
+  /** How long it then has to end by itself before it is ended (SIGKILL). */
   killGrace: seconds(5),
-};
+} as const;
 
 export interface RunOptions {
   /** A command line for /bin/sh. */
@@ -29,7 +23,9 @@ export interface RunOptions {
   /** What it reads, or the descriptor from which it does; that stays the caller's to close. */
   readonly stdin: Bytes | number;
   readonly environment: Environment;
-  readonly limits: RunLimits;
+  readonly limits: typeof runLimits;
+  /** The clock of the limits, by default the real one; returns what cancels the call. */
+  readonly schedule?: (delay: Millis, run: () => void) => () => void;
   readonly onSlow: () => void;
   /** The time is over and the script was told to end. */
   readonly onTimeout: () => void;
@@ -53,8 +49,8 @@ const pipeGrace: Millis = seconds(1);
 
 /**
  * The first shell does nothing but give its place to the second with stderr joined to stdout. One
- * pipe for both keeps what a script writes in the order in which it was written, as Serf does; of
- * two pipes nobody knows.
+ * pipe for both keeps what a script writes in the order in which it was written, as Serf does; two
+ * pipes have no order.
  */
 const joined = 'exec /bin/sh -c "$0" 2>&1';
 
@@ -65,19 +61,17 @@ const joined = 'exec /bin/sh -c "$0" 2>&1';
 export class ScriptRun {
   /** Never rejects. */
   readonly result: Promise<ScriptResult>;
-  readonly #killGrace: Millis;
+  readonly #options: RunOptions;
   readonly #tail = new OutputTail(outputBytes);
   readonly #child: Child;
-  readonly #timers: NodeJS.Timeout[] = [];
+  readonly #cancels: (() => void)[] = [];
   #isOver = false;
-  #isStopping = false;
-  #tellKilled: () => void = () => {};
-  readonly #killed = new Promise<void>((resolve) => {
-    this.#tellKilled = resolve;
-  });
+  /** Resolves at SIGKILL; undefined unless the run was told to end. */
+  #killed: Promise<void> | undefined;
 
-  constructor({ environment, limits, onExit, onSlow, onTimeout, script, stdin }: RunOptions) {
-    this.#killGrace = limits.killGrace;
+  constructor(options: RunOptions) {
+    const { environment, limits, onExit, onSlow, onTimeout, script, stdin } = options;
+    this.#options = options;
     this.#child = new Child(["/bin/sh", "-c", joined, script], {
       env: environment,
       stdin,
@@ -103,23 +97,24 @@ export class ScriptRun {
    * waits then. A process that left the group and holds the output open loses it. Calling it again
    * changes nothing.
    */
-  stop(killGrace = this.#killGrace): void {
-    if (this.#isOver || this.#isStopping) return;
-    this.#isStopping = true;
+  stop(killGrace = this.#options.limits.killGrace): void {
+    if (this.#isOver || this.#killed !== undefined) return;
     this.#child.signal("SIGTERM");
-    this.#after(killGrace, () => {
-      this.#child.signal("SIGKILL");
-      this.#tellKilled();
-      this.#after(pipeGrace, () => this.#child.closeOutput());
+    this.#killed = new Promise((resolve) => {
+      this.#after(killGrace, () => {
+        this.#child.signal("SIGKILL");
+        resolve();
+        this.#after(pipeGrace, () => this.#child.closeOutput());
+      });
     });
   }
 
   async #toTheEnd(): Promise<ScriptResult> {
     const { fault, signal, status } = await this.#child.ended;
-    if (this.#isStopping && this.#child.signal(0)) await this.#killed;
+    if (this.#killed !== undefined && this.#child.signal(0)) await this.#killed;
     this.#isOver = true;
-    for (const timer of this.#timers) clearTimeout(timer);
-    const told = this.#isStopping ? "told to end" : undefined;
+    for (const cancel of this.#cancels) cancel();
+    const told = this.#killed !== undefined ? "told to end" : undefined;
     return {
       output: this.#tail.bytes(),
       writtenBytes: this.#tail.total,
@@ -129,8 +124,13 @@ export class ScriptRun {
   }
 
   #after(delay: Millis, run: () => void): void {
-    this.#timers.push(setTimeout(run, Math.min(delay, longestTimer)));
+    this.#cancels.push((this.#options.schedule ?? realTimer)(delay, run));
   }
+}
+
+function realTimer(delay: Millis, run: () => void): () => void {
+  const timer = setTimeout(run, Math.min(delay, longestTimer));
+  return () => clearTimeout(timer);
 }
 
 function failureOf(code: number | null, signal: NodeJS.Signals | null): string | undefined {

@@ -11,19 +11,33 @@ import {
 } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { setImmediate } from "node:timers/promises";
 import { onTestFinished } from "vitest";
 import { systemCode } from "../../src/agent/disk/system-errors.js";
 import { EventHub, type EventHubOptions } from "../../src/agent/handlers/event-hub.js";
 import { parseHandler } from "../../src/agent/handlers/handler-spec.js";
+import { schedule } from "../../src/agent/timers.js";
+import { TimerQueue } from "../../src/base/timers.js";
+import type { Millis } from "../../src/base/units.js";
 import { until } from "../../src/kit/waiting.js";
 import { findProgram } from "../support/programs.js";
 import { keptLog, member } from "./handler-events.js";
 
-/** A hub with real scripts, in a folder of its own that they know as `$DIR`. */
+/**
+ * A hub with real scripts, in a folder of its own that they know as `$DIR`. Limits, graces and rests end only when
+ * the test lets their time pass, so that no script races with one.
+ */
 export function hubWith(handlers: readonly string[], options: Partial<EventHubOptions> = {}) {
   const dir = mkdtempSync(join(tmpdir(), "gossipd-handlers-"));
   const log = keptLog();
   const responses: string[] = [];
+  const timers = new TimerQueue();
+  let passed = 0;
+  const pass = async (time: Millis): Promise<void> => {
+    passed += time;
+    timers.runDue(passed);
+    await setImmediate();
+  };
   const hub = new EventHub({
     log,
     now: () => performance.now(),
@@ -32,12 +46,34 @@ export function hubWith(handlers: readonly string[], options: Partial<EventHubOp
     handlerTimeout: 60_000,
     members: () => [],
     environment: () => ({ PATH: process.env.PATH, DIR: dir }),
+    schedule: (delay, run) => {
+      // The wait for the end of a burst of changes is no limit.
+      if (delay < 1_000) return schedule(delay, run);
+      let isCancelled = false;
+      timers.at(passed + delay, () => {
+        if (!isCancelled) run();
+      });
+      return () => {
+        isCancelled = true;
+      };
+    },
     ...options,
-    limits: { stopGrace: 0, killGrace: 100, ...options.limits },
   });
   hub.setHandlers(handlers.flatMap(parseHandler));
+  const earlier = hub.journal.runs().length;
+  const results = (): string[] =>
+    hub.journal
+      .runs()
+      .slice(earlier)
+      .flatMap(({ end }) => end?.result ?? []);
+  const stop = async (): Promise<void> => {
+    const stopped = hub.stop();
+    await pass(3_000);
+    await pass(1_000);
+    await stopped;
+  };
   onTestFinished(async () => {
-    await hub.stop();
+    await stop();
     rmSync(dir, { recursive: true });
   });
   return {
@@ -45,6 +81,11 @@ export function hubWith(handlers: readonly string[], options: Partial<EventHubOp
     log,
     dir,
     responses,
+    pass,
+    /** Stops the hub and lets both its graces pass. */
+    stop,
+    /** Of the runs that have ended. */
+    results,
     /** What a script wrote to a file of the folder; empty if there is none. */
     written: (name: string): string => {
       const path = join(dir, name);
@@ -52,9 +93,9 @@ export function hubWith(handlers: readonly string[], options: Partial<EventHubOp
     },
     /** Waits until so many runs have ended. */
     runs: (count: number): Promise<unknown> =>
-      until(`${count} runs`, () => hub.counters.runs >= count, {
+      until(`${count} runs`, () => results().length >= count, {
         every: 5,
-        last: () => ({ counters: hub.counters, log: log.lines.slice(-5) }),
+        last: () => ({ results: results(), log: log.lines.slice(-5) }),
       }),
     lines: (level: string): string[] =>
       log.lines

@@ -1,6 +1,7 @@
 import { setImmediate } from "node:timers/promises";
-import { HandlerLane, RunSlots } from "../../src/agent/handlers/handler-lane.js";
+import { HandlerLane } from "../../src/agent/handlers/handler-lane.js";
 import { parseHandlerSpec } from "../../src/agent/handlers/handler-spec.js";
+import { RunSlots } from "../../src/agent/handlers/lane-context.js";
 import { intBelow, type Random } from "../../src/base/random.js";
 import { TimerQueue } from "../../src/base/timers.js";
 import type { Instant, Millis } from "../../src/base/units.js";
@@ -33,17 +34,19 @@ export class SlowScript {
       now: () => this.#now,
       slots: new RunSlots(1),
       schedule: (delay, run) => this.#schedule(delay, run),
-      giveUp: () => {
-        throw new Error("a script that fails now and then is never given up");
-      },
-      run: async (_script, event) => {
-        await new Promise<void>((resolve) => {
-          this.#schedule(intBelow(random, longest), resolve);
-        });
-        const isOk = intBelow(random, 100) >= failures;
-        if (isOk && event.kind !== "user" && event.kind !== "query") this.script.run(event);
-        runs += 1;
-        return { id: runs, isOk };
+      runner: {
+        giveUp: () => {
+          throw new Error("a script that fails now and then is never given up");
+        },
+        run: async (_script, event) => {
+          await new Promise<void>((resolve) => {
+            this.#schedule(intBelow(random, longest), resolve);
+          });
+          const isOk = intBelow(random, 100) >= failures;
+          if (isOk && "members" in event && event.kind !== "state") this.script.run(event);
+          runs += 1;
+          return { id: runs, isOk };
+        },
       },
     });
   }

@@ -1,32 +1,21 @@
 import { byName } from "../../base/compare-texts.js";
 import type { Instant } from "../../base/units.js";
-import type {
-  Member,
-  MemberEvent,
-  MemberEventKind,
-  QueryEvent,
-  SerfEvent,
-  UserEvent,
-} from "../../serf/events.js";
+import type { Member, MemberEvent, QueryEvent, SerfEvent, UserEvent } from "../../serf/events.js";
 
-export interface QueueLimits {
+export const queueLimits = {
   /** User events and queries that wait; Serf's own queues come to about 3,100. */
-  readonly messages: number;
-  /** Payload bytes of these together. */
-  readonly payloadBytes: number;
-  /** Members of which something is to be told. */
-  readonly members: number;
-}
-
-export const queueLimits: QueueLimits = {
   messages: 4_096,
+  /** Payload bytes of these together. */
   payloadBytes: 8 * 1024 * 1024,
+  /** Members of which something is to be told. */
   members: 65_536,
 };
 
+export type QueueCounts = Readonly<Pick<HandlerQueue, "dropped" | "expired" | "merged">>;
+
 /** One thing to tell of one member. */
-export interface QueuedChange {
-  readonly kind: MemberEventKind;
+interface QueuedChange {
+  readonly kind: MemberEvent["kind"];
   readonly member: Member;
   /** For updates: the member as the handler knows it. */
   readonly before?: Member | undefined;
@@ -58,10 +47,10 @@ export class HandlerQueue {
   /** Queries whose time was over before their turn came. */
   expired = 0;
   readonly #wants: (event: SerfEvent) => boolean;
-  readonly #limits: QueueLimits;
-  /** By member name, in the order of their places. At most {@link QueueLimits.members}. */
+  readonly #limits: typeof queueLimits;
+  /** By member name, in the order of their places. At most {@link queueLimits.members}. */
   readonly #changes = new Map<string, Waiting<readonly QueuedChange[]>>();
-  /** At most {@link QueueLimits.messages}. */
+  /** At most {@link queueLimits.messages}. */
   readonly #messages: Waiting<Message>[] = [];
   #payloadBytes = 0;
   #nextPlace = 0;

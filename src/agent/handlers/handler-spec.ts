@@ -1,5 +1,6 @@
 import { OperatorError } from "../../base/errors.js";
-import type { Member, SerfEvent } from "../../serf/events.js";
+import type { SerfEvent } from "../../serf/events.js";
+import type { JournalledHandler } from "../journal/run-record.js";
 
 /** Which events one filter lets pass. */
 export interface EventFilter {
@@ -31,23 +32,20 @@ export function parseHandlerSpec(text: string): HandlerSpec[] {
   if (split < 0) return [{ filter: everything, script }];
   const head = text.slice(0, split);
   const retries = head.startsWith(retryMark);
-  const filters = parseFilters(retries ? head.slice(retryMark.length) : head, (filter) => {
-    throw new OperatorError(
-      `Invalid event script: Event '${formatFilter(filter)}' invoking '${script}'`,
-    );
-  });
+  const filters = parseFilters(
+    retries ? head.slice(retryMark.length) : head,
+    (filter) => `Invalid event script: Event '${filter}' invoking '${script}'`,
+  );
   return filters.map((filter) => (retries ? { filter, script, retry: true } : { filter, script }));
 }
 
 /** The filters of an event stream. Throws OperatorError("Invalid event filter"). */
 export function parseStreamFilters(text: string): EventFilter[] {
-  return parseFilters(text, () => {
-    throw new OperatorError("Invalid event filter");
-  });
+  return parseFilters(text, () => "Invalid event filter");
 }
 
 /** `member-join`, `user`, `user:deploy`, `*`. */
-export function formatFilter(filter: { readonly kind: string; readonly name: string }): string {
+export function formatFilter(filter: EventFilter): string {
   return filter.name === "" ? filter.kind : `${filter.kind}:${filter.name}`;
 }
 
@@ -60,7 +58,7 @@ export function passes(filter: EventFilter, event: SerfEvent): boolean {
 
 const everything: EventFilter = { kind: "*", name: "" };
 
-const kinds: ReadonlySet<string> = new Set<EventFilter["kind"]>([
+const kinds: readonly EventFilter["kind"][] = [
   "*",
   "member-join",
   "member-leave",
@@ -69,32 +67,20 @@ const kinds: ReadonlySet<string> = new Set<EventFilter["kind"]>([
   "member-reap",
   "user",
   "query",
-]);
+];
 
-function parseFilters(
-  text: string,
-  refuse: (filter: { readonly kind: string; readonly name: string }) => never,
-): EventFilter[] {
+function parseFilters(text: string, refusalOf: (filter: string) => string): EventFilter[] {
   if (text === "") return [everything];
   return text.split(",").map((part) => {
-    const named = /^(user|query):(.*)$/s.exec(part);
-    const filter =
-      named === null
-        ? { kind: part, name: "" }
-        : { kind: named[1] as string, name: named[2] ?? "" };
-    return isEventFilter(filter) ? filter : refuse(filter);
+    const [, written = part, name = ""] = /^(user|query):(.*)$/s.exec(part) ?? [];
+    const kind = kinds.find((one) => one === written);
+    if (kind === undefined) throw new OperatorError(refusalOf(part));
+    return { kind, name };
   });
 }
 
-function isEventFilter(filter: {
-  readonly kind: string;
-  readonly name: string;
-}): filter is EventFilter {
-  return kinds.has(filter.kind);
-}
-
 /**
- * A handler that is told no events: whenever the list of those who are alive and match is another one,
+ * A handler that is told no events: whenever the list of living members that match changes,
  * it is told the whole of it. Nothing of the kind is in Serf.
  */
 export interface StateHandlerSpec {
@@ -109,6 +95,8 @@ export interface StateHandlerSpec {
 }
 
 const form = "state[+json][:TAG=VALUE{,TAG=VALUE}]=SCRIPT";
+const term = "[^=,]+=[^=,]*";
+const termsAndScript = new RegExp(`^(?::(${term}(?:,${term})*))?=(.*)$`, "s");
 
 /**
  * The handler of an `-event-handler` that begins with `state=`, `state:` or either with `+json`;
@@ -116,43 +104,15 @@ const form = "state[+json][:TAG=VALUE{,TAG=VALUE}]=SCRIPT";
  * which comes the script. Throws {@link OperatorError} if there is no script, or a tag without a value.
  */
 export function parseStateSpec(text: string): StateHandlerSpec | undefined {
-  const [head, format, mark] = /^state(\+json)?([:=])/.exec(text) ?? [];
+  const [head, format] = /^state(\+json)?(?=[:=])/.exec(text) ?? [];
   if (head === undefined) return undefined;
-  const json = format !== undefined;
-  const rest = text.slice(head.length);
-  if (mark === "=") {
-    if (rest.trim() === "") throw refused(text);
-    return { filter: head.slice(0, -1), tags: new Map(), json, script: rest };
+  const [, terms, script = ""] = termsAndScript.exec(text.slice(head.length)) ?? [];
+  const pairs = terms?.split(",").map((one) => one.split("=")) ?? [];
+  const tags = new Map(pairs.map(([tag = "", value = ""]) => [tag, value]));
+  if (script.trim() === "" || tags.size < pairs.length) {
+    throw new OperatorError(`Invalid event script: '${text}' is not of the form ${form}`);
   }
-  const tags = new Map<string, string>();
-  let at = 0;
-  for (;;) {
-    const [term, key, value, end] = /^([^=,]+)=([^=,]*)([=,])/.exec(rest.slice(at)) ?? [];
-    if (term === undefined || key === undefined || value === undefined) throw refused(text);
-    if (tags.has(key)) throw refused(text);
-    tags.set(key, value);
-    at += term.length;
-    if (end === "=") break;
-  }
-  const script = rest.slice(at);
-  if (script.trim() === "") throw refused(text);
-  return { filter: head + rest.slice(0, at - 1), tags, json, script };
-}
-
-/** The members that a handler is told of, in the order in which they were given. */
-export function stateOf(
-  { tags }: Pick<StateHandlerSpec, "tags">,
-  members: readonly Member[],
-): readonly Member[] {
-  return members.filter(
-    (member) =>
-      member.status === "alive" &&
-      [...tags].every(([key, value]) => member.tags.get(key) === value),
-  );
-}
-
-function refused(text: string): OperatorError {
-  return new OperatorError(`Invalid event script: '${text}' is not of the form ${form}`);
+  return { filter: text.slice(0, -script.length - 1), tags, json: format !== undefined, script };
 }
 
 /** A handler of events, or one of the state that they lead to. */
@@ -179,45 +139,35 @@ export function isEventSpec(spec: AnyHandlerSpec): spec is HandlerSpec {
 
 /** Under which `info` lists its script: `member-join:`, `user:deploy`, `state:role=web`, `retry:member-join:`. */
 export function handlerKey(spec: AnyHandlerSpec): string {
-  if (isStateSpec(spec)) return spec.tags.size === 0 ? `${spec.filter}:` : spec.filter;
-  const { filter } = spec;
-  const key = filter.name === "" ? `${filter.kind}:` : formatFilter(filter);
-  return spec.retry === true ? `retry:${key}` : key;
+  const isBare = isStateSpec(spec) ? spec.tags.size === 0 : spec.filter.name === "";
+  return isBare ? `${filterText(spec)}:` : filterText(spec);
 }
 
 /** A script as it is configured, with all its filters. */
-export interface ConfiguredScript {
-  readonly script: string;
-  readonly kind: "event" | "state";
-  readonly filters: readonly string[];
+export interface ConfiguredScript extends JournalledHandler {
   readonly retries: boolean;
-  /** It hears of joins, leaves and failures, so that it can know who is here. */
-  readonly hearsAll: boolean;
 }
 
 /** Each script once, in the order of the configuration; one that is told both events and lists is there twice. */
 export function configuredScripts(specs: readonly AnyHandlerSpec[]): readonly ConfiguredScript[] {
-  const groups = new Map<string, AnyHandlerSpec[]>();
-  for (const spec of specs) {
-    const key = `${isStateSpec(spec)} ${spec.script}`;
-    const group = groups.get(key);
-    if (group === undefined) groups.set(key, [spec]);
-    else group.push(spec);
-  }
-  return [...groups.values()].map(configuredScript);
+  return grouped(specs, (spec) => `${isStateSpec(spec)} ${spec.script}`).map((group) => ({
+    script: group[0].script,
+    kind: group.some(isStateSpec) ? "state" : "event",
+    filters: [...new Set(group.map(filterText))],
+    retries: group.some((spec) => isStateSpec(spec) || spec.retry === true),
+    hearsAll: hearsAll(group.filter(isEventSpec).map(({ filter }) => filter)),
+  }));
 }
 
-function configuredScript(specs: readonly AnyHandlerSpec[]): ConfiguredScript {
-  const { script } = specs[0] as AnyHandlerSpec;
-  const filters = [...new Set(specs.map(filterText))];
-  const kind = specs.some(isStateSpec) ? "state" : "event";
-  return {
-    script,
-    kind,
-    filters,
-    retries: specs.some((spec) => isStateSpec(spec) || spec.retry === true),
-    hearsAll: hearsAll(specs.filter(isEventSpec).map(({ filter }) => filter)),
-  };
+/** Handlers with the same key together, in the order of the configuration. */
+export function grouped<T>(specs: readonly T[], keyOf: (spec: T) => unknown): [T, ...T[]][] {
+  const groups = new Map<unknown, [T, ...T[]]>();
+  for (const spec of specs) {
+    const group = groups.get(keyOf(spec));
+    if (group === undefined) groups.set(keyOf(spec), [spec]);
+    else group.push(spec);
+  }
+  return [...groups.values()];
 }
 
 /** Whether all of a member's coming and going passes these filters. */

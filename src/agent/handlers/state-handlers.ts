@@ -1,28 +1,24 @@
 import { sameAddress } from "../../base/address.js";
 import { formatDuration } from "../../base/duration.js";
-import type { Log } from "../../base/log.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { Member } from "../../serf/events.js";
 import { sameTags } from "../../serf/tags.js";
-import type { RunOrigin } from "../journal/handler-journal.js";
-import type { Schedule } from "../timers.js";
-import type { LaneRun } from "./handler-lane.js";
-import { type StateHandlerSpec, stateOf } from "./handler-spec.js";
-import { type Resting, restAfter } from "./rest.js";
+import type { StateHandlerSpec } from "./handler-spec.js";
+import { type LaneContext, type Resting, restAfter } from "./lane-context.js";
+import type { HandlerHost } from "./script-runner.js";
 
-export interface StateParts {
-  /** Of the component `agent`. */
-  readonly log: Log;
-  readonly now: () => Instant;
-  /** All members that are remembered, sorted by name; undefined while they are not all there is. */
-  readonly members: () => readonly Member[] | undefined;
-  /** Runs the script to its end; undefined if it is too late for that. Never rejects. */
-  readonly run: (
-    spec: StateHandlerSpec,
-    members: readonly Member[],
-    origin: RunOrigin,
-  ) => Promise<LaneRun | undefined>;
-  readonly schedule: Schedule;
+/** One handler, and the list that its script knows. */
+interface StateLane {
+  readonly spec: StateHandlerSpec;
+  /** Clients that want it to run though it knows the list. */
+  readonly askers: ((run: number | undefined) => void)[];
+  /** It need not run for this list: it has succeeded with it, or has failed with it and rests. */
+  known?: readonly Member[] | undefined;
+  /** Since it succeeded: how often it has failed, with which list last, and how often in turn with that one. */
+  failed?: { times: number; list: readonly Member[]; tries: number } | undefined;
+  rest?: (Resting & { readonly cancel: () => void }) | undefined;
+  isWorking?: boolean;
+  isStopped?: boolean;
 }
 
 /** Changes come in bursts: nothing is begun before there was none for so long, */
@@ -35,51 +31,49 @@ const longestWait: Millis = 500;
  * no harm then, and a script that failed makes up for all that it missed.
  */
 export class StateHandlers {
-  readonly #parts: StateParts;
-  #lanes: readonly StateLane[] = [];
+  readonly #context: LaneContext;
+  readonly #members: HandlerHost["members"];
+  /** By filter and script. */
+  #lanes = new Map<string, StateLane>();
   /** Ends of the runs that are under way, by script: none runs twice at a time, whatever its filters. */
   readonly #turns = new Map<string, Promise<unknown>>();
   #dirtySince: Instant | undefined;
   #cancel: () => void = () => {};
   #stopped = false;
 
-  constructor(parts: StateParts) {
-    this.#parts = parts;
+  constructor(context: LaneContext, members: HandlerHost["members"]) {
+    this.#context = context;
+    this.#members = members;
   }
 
   /** Handlers that stay go on where they are; a new one is run for the list as it is. */
   replace(specs: readonly StateHandlerSpec[]): void {
-    const kept = new Set<StateLane>();
-    const lanes = new Map<string, StateLane>();
+    const before = this.#lanes;
+    this.#lanes = new Map();
     for (const spec of specs) {
-      const key = keyOf(spec);
-      const lane = this.#lanes.find((one) => keyOf(one.spec) === key) ?? this.#open(spec);
-      kept.add(lane);
-      lanes.set(key, lane);
+      const key = `${spec.filter}=${spec.script}`;
+      this.#lanes.set(key, before.get(key) ?? { spec, askers: [] });
     }
-    for (const lane of this.#lanes) if (!kept.has(lane)) lane.stop();
-    this.#lanes = [...lanes.values()];
+    for (const [key, lane] of before) if (!this.#lanes.has(key)) stopLane(lane);
     this.noteChange();
   }
 
   /** Something about the members has changed, or may have. Returns at once. */
   noteChange(): void {
-    if (this.#lanes.length === 0 || this.#stopped) return;
-    const now = this.#parts.now();
+    if (this.#lanes.size === 0 || this.#stopped) return;
+    const now = this.#context.now();
     this.#dirtySince ??= now;
     this.#cancel();
     const wait = Math.min(quiet, this.#dirtySince + longestWait - now);
-    this.#cancel = this.#parts.schedule(Math.max(0, wait), () => {
+    this.#cancel = this.#context.schedule(Math.max(0, wait), () => {
       this.#dirtySince = undefined;
-      for (const lane of this.#lanes) lane.look();
+      for (const lane of this.#lanes.values()) void this.#work(lane);
     });
   }
 
   /** When a handler runs again that has failed; undefined if none of them has. */
   restingOf(script: string): Resting | undefined {
-    return this.#lanes
-      .map((lane) => (lane.spec.script === script ? lane.resting : undefined))
-      .find(Boolean);
+    return this.#lanesOf(script).find(({ rest }) => rest !== undefined)?.rest;
   }
 
   /**
@@ -87,8 +81,8 @@ export class StateHandlers {
    * first new run when it has ended; with undefined if there is none.
    */
   async repeat(script: string): Promise<number | undefined> {
-    const lanes = this.#lanes.filter(({ spec }) => spec.script === script);
-    const [first] = await Promise.all(lanes.map((lane) => lane.repeat()));
+    if (this.#members() === undefined) return undefined;
+    const [first] = await Promise.all(this.#lanesOf(script).map((lane) => this.#askFor(lane)));
     return first;
   }
 
@@ -96,146 +90,90 @@ export class StateHandlers {
   stop(): void {
     this.#stopped = true;
     this.#cancel();
-    for (const lane of this.#lanes) lane.stop();
+    for (const lane of this.#lanes.values()) stopLane(lane);
   }
 
-  #open(spec: StateHandlerSpec): StateLane {
-    return new StateLane(spec, this.#parts, (step) => this.#inTurn(spec.script, step));
+  #lanesOf(script: string): StateLane[] {
+    return [...this.#lanes.values()].filter((one) => one.spec.script === script && !one.isStopped);
   }
 
-  async #inTurn(script: string, step: () => Promise<boolean>): Promise<boolean> {
-    const turn = (this.#turns.get(script) ?? Promise.resolve()).then(step);
-    this.#turns.set(script, turn);
-    const result = await turn;
-    if (this.#turns.get(script) === turn) this.#turns.delete(script);
-    return result;
-  }
-}
-
-/** One script and the list that it knows. */
-class StateLane {
-  readonly spec: StateHandlerSpec;
-  readonly #parts: StateParts;
-  readonly #inTurn: (step: () => Promise<boolean>) => Promise<boolean>;
-  /** With what the script succeeded, if it has not failed since. */
-  #told: readonly Member[] | undefined;
-  /** With what it failed, while it rests. */
-  #failed: readonly Member[] | undefined;
-  #working = false;
-  #stopped = false;
-  /** How often it has failed since it succeeded. */
-  #failures = 0;
-  /** The list with which it failed last, and how often in turn. */
-  #tried: { readonly state: readonly Member[]; readonly times: number } | undefined;
-  /** Those who want it to run though it knows the list. */
-  readonly #wanted: ((run: number | undefined) => void)[] = [];
-  #resting: Resting | undefined;
-  #cancelRest: () => void = () => {};
-
-  constructor(
-    spec: StateHandlerSpec,
-    parts: StateParts,
-    inTurn: (step: () => Promise<boolean>) => Promise<boolean>,
-  ) {
-    this.spec = spec;
-    this.#parts = parts;
-    this.#inTurn = inTurn;
+  #askFor(lane: StateLane): Promise<number | undefined> {
+    return new Promise((resolve) => {
+      lane.askers.push(resolve);
+      void this.#work(lane);
+    });
   }
 
   /** Runs the script until it knows the list as it is, or rests. */
-  look(): void {
-    if (!this.#working) void this.#work();
-  }
-
-  get resting(): Resting | undefined {
-    return this.#resting;
-  }
-
-  /** Runs the script for the list as it is; resolves with the id of the run, if there is one. */
-  repeat(): Promise<number | undefined> {
-    return new Promise((resolve) => {
-      if (this.#stopped || this.#parts.members() === undefined) {
-        resolve(undefined);
-        return;
-      }
-      this.#wanted.push(resolve);
-      this.look();
-    });
-  }
-
-  /** Begins no more runs; one that is under way goes on. */
-  stop(): void {
-    this.#stopped = true;
-    this.#endRest();
-    for (const done of this.#wanted.splice(0)) done(undefined);
-  }
-
-  async #work(): Promise<void> {
-    this.#working = true;
-    let ran = true;
-    while (ran) ran = await this.#inTurn(() => this.#step());
-    this.#working = false;
+  async #work(lane: StateLane): Promise<void> {
+    if (lane.isWorking) return;
+    lane.isWorking = true;
+    const { script } = lane.spec;
+    let hasRun = true;
     // A client may have asked for a run after the last look.
-    if (this.#wanted.length > 0 && !this.#stopped) this.look();
+    while (hasRun || lane.askers.length > 0) {
+      const turn = Promise.resolve(this.#turns.get(script)).then(() => this.#step(lane));
+      this.#turns.set(script, turn);
+      hasRun = await turn;
+      if (this.#turns.get(script) === turn) this.#turns.delete(script);
+    }
+    lane.isWorking = false;
   }
 
   /** True if there was something to tell, so that there may be again. */
-  async #step(): Promise<boolean> {
-    const members = this.#stopped ? undefined : this.#parts.members();
-    if (members === undefined) {
-      for (const done of this.#wanted.splice(0)) done(undefined);
+  async #step(lane: StateLane): Promise<boolean> {
+    const { runner, slots } = this.#context;
+    const { failed, spec } = lane;
+    const askers = lane.askers.splice(0);
+    const list = lane.isStopped ? undefined : this.#members()?.filter((one) => matches(spec, one));
+    if (list === undefined) {
+      for (const done of askers) done(undefined);
       return false;
     }
-    const state = stateOf(this.spec, members);
-    const wanted = this.#wanted.splice(0);
-    const isKnown = sameState(state, this.#told) || sameState(state, this.#failed);
-    if (isKnown && wanted.length === 0) return false;
-    this.#endRest();
-    this.#told = this.#failed = undefined;
-    const tries = sameState(state, this.#tried?.state) ? (this.#tried?.times ?? 0) : 0;
-    const cause = wanted.length > 0 ? "rerun" : tries > 0 ? "retry" : "event";
-    const ended = await this.#parts.run(this.spec, state, {
-      attempt: tries + 1,
-      cause,
-      again: true,
-    });
-    for (const done of wanted) done(ended?.id);
-    if (ended?.isOk === true) {
-      this.#told = state;
-      this.#tried = undefined;
-      this.#failures = 0;
-    } else {
-      this.#failed = state;
-      this.#failures += 1;
-      this.#tried = { state, times: tries + 1 };
-      this.#restAWhile(ended?.id ?? 0);
-    }
+    if (sameState(list, lane.known) && askers.length === 0) return false;
+    endRest(lane);
+    const attempt = failed !== undefined && sameState(list, failed.list) ? failed.tries + 1 : 1;
+    const unasked = attempt > 1 ? "retry" : "event";
+    const origin = { attempt, cause: askers.length > 0 ? "rerun" : unasked, again: true } as const;
+    const news = { kind: "state", members: list, json: spec.json } as const;
+    const ended = await slots.hold(() => runner.run(spec.script, news, origin));
+    for (const done of askers) done(ended?.id);
+    const times = (failed?.times ?? 0) + 1;
+    lane.known = list;
+    lane.failed = ended?.isOk ? undefined : { times, list, tries: attempt };
+    this.#restIfFailed(lane, ended?.id ?? 0);
     return true;
   }
 
-  #restAWhile(run: number): void {
-    if (this.#stopped) return;
-    const rest = restAfter(this.#failures);
-    const { log, now, schedule } = this.#parts;
-    const { filter, script } = this.spec;
+  #restIfFailed(lane: StateLane, run: number): void {
+    if (lane.failed === undefined || lane.isStopped) return;
+    const { log, now, schedule } = this.#context;
+    const { filter, script } = lane.spec;
+    const rest = restAfter(lane.failed.times);
     log.warn({ filter, script, rest: formatDuration(rest) }, "state handler failed, runs again");
-    const attempt = (this.#tried?.times ?? 0) + 1;
-    this.#resting = { script, run, attempt, until: now() + rest };
-    this.#cancelRest = schedule(rest, () => {
-      this.#failed = undefined;
-      this.#resting = undefined;
-      this.look();
+    const cancel = schedule(rest, () => {
+      lane.known = undefined;
+      lane.rest = undefined;
+      void this.#work(lane);
     });
-  }
-
-  #endRest(): void {
-    this.#cancelRest();
-    this.#resting = undefined;
+    lane.rest = { script, run, attempt: lane.failed.tries + 1, until: now() + rest, cancel };
   }
 }
 
-function keyOf({ filter, script }: StateHandlerSpec): string {
-  return `${filter}=${script}`;
+/** A run that is under way goes on. */
+function stopLane(lane: StateLane): void {
+  lane.isStopped = true;
+  endRest(lane);
+  for (const done of lane.askers.splice(0)) done(undefined);
+}
+
+function endRest(lane: StateLane): void {
+  lane.rest?.cancel();
+  lane.rest = undefined;
+}
+
+function matches(spec: StateHandlerSpec, { status, tags }: Member): boolean {
+  return status === "alive" && [...spec.tags].every(([tag, value]) => tags.get(tag) === value);
 }
 
 /** True if a script would be told the same. Members that did not change are the same objects. */

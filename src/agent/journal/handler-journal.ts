@@ -1,32 +1,30 @@
 import type { Log } from "../../base/log.js";
 import { programOf } from "../../base/shell-words.js";
-import type { Bytes, Instant, Millis } from "../../base/units.js";
+import type { Instant, Millis } from "../../base/units.js";
 import type { HandlerNews } from "../../handler/handler-input.js";
+import type { ScriptResult } from "../../handler/handler-runner.js";
 import type { WallTime } from "../../observe/chronicle.js";
 import { type HandlerRan, maxNamed } from "../../observe/deed.js";
-import {
-  type HandlerCounts,
-  keptOutputBytes,
-  type RunCause,
-  type RunTimes,
-  runTimeBounds,
-  type SeenMembers,
-} from "../../observe/handler-run.js";
+import { keptOutputBytes, runTimeBounds, type SeenMembers } from "../../observe/handler-run.js";
 import type { Member } from "../../serf/events.js";
 import { JournalFile, readJournal } from "./journal-file.js";
 import type { JournalLine } from "./journal-lines.js";
 import {
+  type HandlerName,
+  handlerOf,
   interruptedEnd,
+  isLoss,
+  isPresence,
+  type JournalledHandler,
   maxListed,
   maxLost,
   maxNames,
   maxPayloadBytes,
   type RunEnd,
+  type RunOrigin,
   type RunRecord,
-  RunShelf,
 } from "./run-record.js";
-import { SecretMask } from "./secret-mask.js";
-import { isLoss, isMemberEvent, newsName, SeenBook } from "./seen-members.js";
+import { withoutSecrets } from "./secret-mask.js";
 
 export interface JournalParts {
   /** Of the component `agent`. */
@@ -41,99 +39,88 @@ export interface JournalParts {
   readonly note?: (deed: HandlerRan) => void;
 }
 
-/** How a run came to be. */
-export interface RunOrigin {
-  readonly attempt: number;
-  readonly cause: RunCause;
-  /** True if it is repeated when it fails. */
-  readonly again: boolean;
-}
-
-/** What came of a script. */
-export interface RunOutcome {
-  readonly result: "ok" | "failed" | "timed out" | "stopped";
+interface RunOutcome extends ScriptResult {
+  readonly result: RunEnd["result"];
   readonly took: Millis;
-  readonly failure: string | undefined;
-  readonly exitStatus: number | null;
-  /** The end of what it wrote. */
-  readonly output: Uint8Array;
-  /** True if it wrote more. */
-  readonly isCut: boolean;
 }
 
-/** A script that is told events and lists of members is two handlers, each with runs of its own. */
-export interface HandlerName {
-  readonly script: string;
-  readonly kind: "event" | "state";
-}
-
-/** One script as it is configured. */
-export interface JournalledHandler extends HandlerName {
-  readonly filters: readonly string[];
-  /** It hears of joins, leaves and failures. */
-  readonly hearsAll: boolean;
-}
-
-interface Tally {
-  counts: HandlerCounts;
-  times: RunTimes;
+/** What a handler has done since the agent's start. */
+class Tally {
+  readonly counts = { runs: 0, failures: 0, timeouts: 0, retries: 0, givenUp: 0 };
+  readonly times = { sumMillis: 0, buckets: [...runTimeBounds, 0].fill(0) };
   lastSuccess: WallTime | undefined;
+
+  add({ cause }: RunOrigin, { result, took }: RunOutcome, at: WallTime): void {
+    const { counts, times } = this;
+    counts.runs += 1;
+    if (result === "ok") this.lastSuccess = at;
+    else counts.failures += 1;
+    if (result === "timed out") counts.timeouts += 1;
+    if (cause === "retry") counts.retries += 1;
+    const bucket = runTimeBounds.filter((bound) => took > bound).length;
+    times.sumMillis += took;
+    times.buckets[bucket] = (times.buckets[bucket] ?? 0) + 1;
+  }
 }
+
+/** Runs on record. With the longest outputs these are a megabyte; most scripts write nothing. */
+const maxRuns = 512;
+
+/** Members that a script is remembered to know; as many as may wait for one. */
+const maxPresent = 65_536;
 
 /** Every run of a handler on record, and what each handler has been told with success. */
 export class HandlerJournal {
+  /** Null if it is kept in memory alone. */
+  readonly path: string | null = null;
   readonly #parts: JournalParts;
-  readonly #mask: SecretMask;
-  readonly #shelf = new RunShelf();
-  readonly #seen = new SeenBook();
+  /** By id, in the order of their ids. At most {@link maxRuns}. */
+  readonly #runs = new Map<number, RunRecord>();
+  /** By script, the members that it believes to be here. Only of those that hear of both joins and losses. */
+  readonly #present = new Map<string, Set<string>>();
   /** By {@link keyOf}. Only of those that are configured. */
   readonly #tallies = new Map<string, Tally>();
   /** By {@link keyOf}. */
   #filters: ReadonlyMap<string, readonly string[]> = new Map();
   readonly #file: JournalFile | undefined;
   #nextId = 1;
-  #unfinished: readonly RunRecord[] = [];
+  #unfinished: RunRecord[] = [];
 
   /** Reads the file, if there is one. Throws OperatorError if it cannot be read and written. */
   constructor(parts: JournalParts) {
-    const { log, now, path, secrets = () => [] } = parts;
+    const { log, now, path } = parts;
     this.#parts = parts;
-    this.#mask = new SecretMask(secrets);
     if (path === undefined) return;
     const lines = readJournal(path, log);
     if (lines === undefined) return;
     this.#replay(lines);
     this.#file = new JournalFile({ path, log, now, lines: () => this.#lines() });
-    this.#file.open();
-  }
-
-  /** Null if it is kept in memory alone. */
-  get path(): string | null {
-    return this.#file === undefined ? null : (this.#parts.path ?? null);
+    this.path = path;
   }
 
   /** Oldest first. */
   runs(): readonly RunRecord[] {
-    return this.#shelf.all();
+    return [...this.#runs.values()];
   }
 
   run(id: number): RunRecord | undefined {
-    return this.#shelf.get(id);
+    return this.#runs.get(id);
   }
 
-  /** The last run that `isMeant`. */
-  last(isMeant: (record: RunRecord) => boolean): RunRecord | undefined {
-    return this.#shelf.last(isMeant);
+  runsOf({ kind, script }: HandlerName): readonly RunRecord[] {
+    const name = this.nameOf(script);
+    return this.runs().filter((run) => run.script === name && handlerOf(run).kind === kind);
   }
 
   /** How a script is called on record: without the agent's secrets, if there are any in it. */
   nameOf(script: string): string {
-    return this.#mask.apply(script);
+    return withoutSecrets(script, this.#parts.secrets?.() ?? []);
   }
 
-  /** What a script wrote, without the agent's secrets; `isCut`: there was more before. */
-  textOf(output: Bytes, isCut: boolean): string {
-    return this.#mask.apply(Buffer.from(output).toString("utf8"), isCut);
+  /** What a script wrote, without the agent's secrets. */
+  textOf({ output, writtenBytes }: ScriptResult): string {
+    const text = Buffer.from(output).toString("utf8");
+    return withoutSecrets(text, this.#parts.secrets?.() ?? [], writtenBytes > output.length);
   }
 
   /**
@@ -141,16 +128,18 @@ export class HandlerJournal {
    * repeated. Given once.
    */
   takeUnfinished(): readonly RunRecord[] {
-    const unfinished = this.#unfinished;
-    this.#unfinished = [];
-    return unfinished;
+    return this.#unfinished.splice(0);
   }
 
-  /** Replaces the handlers of which is told. */
+  /** Numbers and members of other handlers are forgotten; their runs stay. */
   setHandlers(handlers: readonly JournalledHandler[]): void {
     const named = handlers.map((one) => ({ ...one, script: this.nameOf(one.script) }));
     this.#filters = new Map(named.map((one) => [keyOf(one), one.filters]));
-    this.#seen.watch(named.flatMap(({ hearsAll, script }) => (hearsAll ? [script] : [])));
+    const watched = new Set(named.filter((one) => one.hearsAll).map(({ script }) => script));
+    for (const script of this.#present.keys()) {
+      if (!watched.has(script)) this.#present.delete(script);
+    }
+    for (const script of watched) this.#watch(script);
     for (const key of this.#tallies.keys()) {
       if (!this.#filters.has(key)) this.#tallies.delete(key);
     }
@@ -160,13 +149,13 @@ export class HandlerJournal {
   begin(script: string, told: HandlerNews, { again, attempt, cause }: RunOrigin): number {
     const name = this.nameOf(script);
     const members = "members" in told ? told.members : [];
-    // Of a list nobody needs all: it is told anew each time.
+    // A list is not kept whole: it is told anew each time.
     const named = told.kind === "state" ? members.slice(0, maxListed) : members;
-    const event = newsName(told);
+    const event = "name" in told ? `${told.kind}:${told.name}` : told.kind;
     const record: RunRecord = {
       id: this.#nextId++,
       script: name,
-      filters: this.#filters.get(keyOf({ script: name, kind: kindOf(event) })) ?? [],
+      filters: this.#filters.get(keyOf(handlerOf({ script: name, event }))) ?? [],
       event,
       names: named.map((member) => member.name),
       count: members.length,
@@ -174,116 +163,91 @@ export class HandlerJournal {
       attempt,
       cause,
       again,
-      lost: isMemberEvent(told) && isLoss(event) ? told.members.slice(0, maxLost) : [],
+      lost: isLoss(event) ? members.slice(0, maxLost) : [],
       message: told.kind === "user" && told.payload.length <= maxPayloadBytes ? told : undefined,
     };
-    this.#shelf.put(record);
+    this.#put(record);
     this.#file?.append(begunLine(record));
     return record.id;
   }
 
-  /** A run has ended. */
   end(id: number, outcome: RunOutcome): void {
-    const record = this.#shelf.get(id);
+    const record = this.#runs.get(id);
     if (record === undefined) return;
-    const { exitStatus, failure, result, took } = outcome;
-    const end: RunEnd = {
-      result,
-      took: Math.round(took),
-      failure: failure === undefined ? null : failure,
-      exitStatus,
-      output: this.#keptOutput(outcome),
-    };
-    if (result === "ok") this.#seen.note(record.script, record.event, record.names);
-    this.#shelf.put({ ...record, names: record.names.slice(0, maxNames), end });
+    const { count, event, names, script } = record;
+    const { exitStatus, failure, result } = outcome;
+    const took = Math.round(outcome.took);
+    const output = keptEnd(this.textOf(outcome));
+    const end = { result, took, failure: failure ?? null, exitStatus, output };
+    this.#putEnd(record, end);
     this.#file?.append({ kind: "ended", id, end });
-    this.#count(record, outcome);
-    this.#tell(record, end);
+    this.tallyOf(handlerOf(record)).add(record, outcome, this.#parts.wallClock());
+    const told = { script: programOf(script), event, nodes: names.slice(0, maxNamed), count };
+    this.#parts.note?.({ kind: "handler", run: id, ...told, took, failure });
   }
 
-  /** An event failed as often as it may be tried. */
-  giveUp(script: string): void {
-    const tally = this.#tallyOf({ script, kind: "event" });
-    tally.counts = { ...tally.counts, givenUp: tally.counts.givenUp + 1 };
-  }
-
-  counts(handler: HandlerName): HandlerCounts {
-    return this.#tallyOf(handler).counts;
-  }
-
-  times(handler: HandlerName): RunTimes {
-    return this.#tallyOf(handler).times;
+  /** It goes on counting. */
+  tallyOf({ kind, script }: HandlerName): Tally {
+    const key = keyOf({ kind, script: this.nameOf(script) });
+    const tally = this.#tallies.get(key) ?? new Tally();
+    this.#tallies.set(key, tally);
+    return tally;
   }
 
   /** Undefined if that is not on record. */
   lastSuccess(handler: HandlerName): WallTime | undefined {
-    const known = this.#tallyOf(handler).lastSuccess;
-    if (known !== undefined) return known;
-    const key = keyOf({ ...handler, script: this.nameOf(handler.script) });
-    return this.last((run) => run.end?.result === "ok" && keyOfRun(run) === key)?.startedAt;
+    const known = this.tallyOf(handler).lastSuccess;
+    return known ?? this.runsOf(handler).findLast(({ end }) => end?.result === "ok")?.startedAt;
   }
 
-  /** See {@link SeenBook.report}. */
-  seen(
-    script: string,
-    members: readonly Member[] | undefined,
-    isQuiet: boolean,
-  ): SeenMembers | null {
-    return this.#seen.report(this.nameOf(script), members, isQuiet);
+  /** Which members a script knows. `members`: all that it should know by now; undefined if that is open. */
+  seen(script: string, members: readonly Member[] | undefined): SeenMembers | null {
+    const present = this.#present.get(this.nameOf(script));
+    if (present === undefined) return null;
+    if (members === undefined) return { present: present.size, gone: [], unknown: [] };
+    const alive = new Set(members.filter((one) => one.status === "alive").map(({ name }) => name));
+    return {
+      present: present.size,
+      gone: [...present].filter((name) => !alive.has(name)).slice(0, maxNamed),
+      unknown: [...alive].filter((name) => !present.has(name)).slice(0, maxNamed),
+    };
   }
 
   close(): void {
     this.#file?.close();
   }
 
-  #keptOutput({ isCut, output }: RunOutcome): string {
-    const text = Buffer.from(this.textOf(output, isCut));
-    // Cut at the end of a character: one that lost its beginning would be an odd sign.
-    let start = Math.max(0, text.length - keptOutputBytes);
-    while (start > 0 && start < text.length && ((text[start] as number) & 0xc0) === 0x80)
-      start += 1;
-    return text.subarray(start).toString("utf8");
+  #watch(script: string): void {
+    if (!this.#present.has(script)) this.#present.set(script, new Set());
   }
 
-  #count({ cause, event, script }: RunRecord, { result, took }: RunOutcome): void {
-    const tally = this.#tallyOf({ script, kind: kindOf(event) });
-    const { failures, givenUp, retries, runs, timeouts } = tally.counts;
-    tally.counts = {
-      runs: runs + 1,
-      failures: failures + (result === "ok" ? 0 : 1),
-      timeouts: timeouts + (result === "timed out" ? 1 : 0),
-      retries: retries + (cause === "retry" ? 1 : 0),
-      givenUp,
-    };
-    const bucket = runTimeBounds.findIndex((bound) => took <= bound);
-    const index = bucket < 0 ? runTimeBounds.length : bucket;
-    tally.times = {
-      sumMillis: tally.times.sumMillis + took,
-      buckets: tally.times.buckets.map((count, at) => (at === index ? count + 1 : count)),
-    };
-    if (result === "ok") tally.lastSuccess = this.#parts.wallClock();
+  /**
+   * Adds a run, or replaces what was known of it. When there is no room, the oldest run of the script with most
+   * of them goes, so that one that is run every second leaves the others their past.
+   */
+  #put(record: RunRecord): void {
+    this.#runs.set(record.id, record);
+    if (this.#runs.size <= maxRuns) return;
+    const oldest = new Map<string, { id: number; count: number }>();
+    for (const { end, id, script } of this.#runs.values()) {
+      if (end === undefined) continue;
+      const known = oldest.get(script);
+      if (known === undefined) oldest.set(script, { id, count: 1 });
+      else known.count += 1;
+    }
+    const [most] = [...oldest.values()].sort((one, other) => other.count - one.count);
+    if (most !== undefined) this.#runs.delete(most.id);
   }
 
-  #tell({ count, event, id, names, script }: RunRecord, { failure, took }: RunEnd): void {
-    this.#parts.note?.({
-      kind: "handler",
-      run: id,
-      script: programOf(script),
-      event,
-      nodes: names.slice(0, maxNamed),
-      count,
-      took: took ?? 0,
-      failure: failure ?? undefined,
-    });
-  }
-
-  #tallyOf({ kind, script }: HandlerName): Tally {
-    const key = keyOf({ kind, script: this.nameOf(script) });
-    const known = this.#tallies.get(key);
-    if (known !== undefined) return known;
-    const tally: Tally = { counts: noCounts, times: noTimes, lastSuccess: undefined };
-    this.#tallies.set(key, tally);
-    return tally;
+  #putEnd(record: RunRecord, end: RunEnd): void {
+    const { event, names, script } = record;
+    this.#put({ ...record, names: names.slice(0, maxNames), end });
+    const present = this.#present.get(script);
+    if (present === undefined || end.result !== "ok") return;
+    for (const name of names) {
+      if (isLoss(event)) present.delete(name);
+      else if (isPresence(event) && present.size < maxPresent) present.add(name);
+    }
   }
 
   #replay(lines: readonly JournalLine[]): void {
@@ -293,38 +257,38 @@ export class HandlerJournal {
           this.#nextId = Math.max(this.#nextId, line.nextId);
           break;
         case "begun":
-          this.#shelf.put(line.run);
+          this.#put(line.run);
           this.#nextId = Math.max(this.#nextId, line.run.id + 1);
           break;
         case "ended":
           this.#replayEnd(line.id, line.end);
           break;
         case "seen":
-          this.#seen.restore(line.script, line.present);
+          this.#present.set(line.script, new Set(line.present.slice(0, maxPresent)));
       }
     }
-    for (const record of this.#shelf.all()) {
-      if (record.end === undefined) this.#shelf.put({ ...record, end: interruptedEnd });
+    for (const record of this.runs()) {
+      if (record.end === undefined) this.#put({ ...record, end: interruptedEnd });
     }
-    const lastOf = new Map(this.#shelf.all().map((record) => [keyOfRun(record), record]));
+    const lastOf = new Map(this.runs().map((record) => [keyOf(handlerOf(record)), record]));
     this.#unfinished = [...lastOf.values()]
       .filter(isUnfinished)
       .sort((one, other) => one.id - other.id);
   }
 
   #replayEnd(id: number, end: RunEnd): void {
-    const record = this.#shelf.get(id);
+    const record = this.#runs.get(id);
     if (record === undefined) return;
-    if (end.result === "ok") this.#seen.replay(record.script, record.event, record.names);
-    this.#shelf.put({ ...record, names: record.names.slice(0, maxNames), end });
+    if (end.result === "ok") this.#watch(record.script);
+    this.#putEnd(record, end);
   }
 
   *#lines(): Iterable<JournalLine> {
     yield { kind: "head", nextId: this.#nextId };
-    for (const [script, present] of this.#seen.entries()) {
+    for (const [script, present] of this.#present) {
       yield { kind: "seen", script, present: [...present] };
     }
-    for (const record of this.#shelf.all()) {
+    for (const record of this.runs()) {
       yield begunLine(record);
       if (record.end !== undefined) yield { kind: "ended", id: record.id, end: record.end };
     }
@@ -336,16 +300,13 @@ function keyOf({ kind, script }: HandlerName): string {
   return `${kind} ${script}`;
 }
 
-function keyOfRun({ event, script }: RunRecord): string {
-  return keyOf({ script, kind: kindOf(event) });
+function keptEnd(output: string): string {
+  const text = Buffer.from(output);
+  // Cut at the end of a character: one that lost its beginning would be an odd sign.
+  let start = Math.max(0, text.length - keptOutputBytes);
+  while (((text[start] ?? 0) & 0xc0) === 0x80) start += 1;
+  return text.subarray(start).toString("utf8");
 }
-
-function kindOf(event: string): HandlerName["kind"] {
-  return event === "state" ? "state" : "event";
-}
-
-const noCounts: HandlerCounts = { runs: 0, failures: 0, timeouts: 0, retries: 0, givenUp: 0 };
-const noTimes: RunTimes = { sumMillis: 0, buckets: [...runTimeBounds, 0].map(() => 0) };
 
 function begunLine({ end: _end, message: _message, ...run }: RunRecord): JournalLine {
   return { kind: "begun", run };

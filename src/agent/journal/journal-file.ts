@@ -44,13 +44,9 @@ export class JournalFile {
   /** When a write failed, after which the file lacks lines; undefined if it has all. */
   #failedAt: Instant | undefined;
 
-  /** Nothing is written before {@link open}. */
+  /** Writes the file anew. Throws {@link OperatorError} if that cannot be done. */
   constructor(parts: JournalFileParts) {
     this.#parts = parts;
-  }
-
-  /** Throws {@link OperatorError} if that cannot be done. */
-  open(): void {
     try {
       this.#rewrite();
     } catch (error) {

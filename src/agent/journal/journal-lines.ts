@@ -1,6 +1,6 @@
 import { formatIp, parseIp } from "../../base/address.js";
-import { isCount, parseObject } from "../../base/json-object.js";
-import type { RunCause, RunResult } from "../../observe/handler-run.js";
+import { isCount, isObject, parseObject } from "../../base/json-object.js";
+import type { RunCause } from "../../observe/handler-run.js";
 import type { Member } from "../../serf/events.js";
 import { maxLost, type RunEnd, type RunRecord } from "./run-record.js";
 
@@ -40,7 +40,10 @@ type Fields = Readonly<Record<string, unknown>>;
 /** Lines and fields may be added; what an older agent would take for something else gets the next number. */
 const version = 1;
 
-/** JSON with camelCase keys and ISO 8601 times, for those who read the file with other programs. */
+const causes: readonly RunCause[] = ["event", "retry", "rerun", "recovery"];
+const ends: readonly RunEnd["result"][] = ["ok", "failed", "timed out", "stopped", "interrupted"];
+
+/** JSON with camelCase keys and ISO 8601 times, for other programs that read the file. */
 function plain(line: JournalLine): object {
   switch (line.kind) {
     case "head":
@@ -65,39 +68,21 @@ function readHead({ gossipdHandlerJournal, nextId }: Fields): JournalLine | unde
 }
 
 function readBegun(fields: Fields): JournalLine | undefined {
-  const { again, attempt, cause, count, event, filters, lost = [], names, run, script } = fields;
+  const { again, attempt, count, event, filters, lost = [], names, run, script } = fields;
+  const cause = causes.find((one) => one === fields.cause);
   const startedAt = Date.parse(String(fields.startedAt));
   if (!isCount(run) || !isCount(attempt) || !isCount(count) || Number.isNaN(startedAt)) return;
-  if (typeof script !== "string" || typeof event !== "string" || !isCause(cause)) return;
+  if (typeof script !== "string" || typeof event !== "string" || cause === undefined) return;
   if (!isTexts(names) || !isTexts(filters) || !Array.isArray(lost)) return;
   const members = lost.slice(0, maxLost).flatMap((one) => readMember(one) ?? []);
-  return {
-    kind: "begun",
-    run: {
-      id: run,
-      script,
-      filters,
-      event,
-      names,
-      count,
-      startedAt,
-      attempt,
-      cause,
-      again: again === true,
-      lost: members,
-    },
-  };
+  const told = { id: run, script, filters, event, names, count, startedAt };
+  return { kind: "begun", run: { ...told, attempt, cause, again: again === true, lost: members } };
 }
 
-function readEnded({
-  ended,
-  exitStatus,
-  failure,
-  output,
-  result,
-  tookMillis,
-}: Fields): JournalLine | undefined {
-  if (!isCount(ended) || !isEnd(result) || typeof output !== "string") return;
+function readEnded(fields: Fields): JournalLine | undefined {
+  const { ended, exitStatus, failure, output, tookMillis } = fields;
+  const result = ends.find((one) => one === fields.result);
+  if (!isCount(ended) || result === undefined || typeof output !== "string") return;
   const end = {
     result,
     took: typeof tookMillis === "number" ? tookMillis : null,
@@ -119,8 +104,8 @@ function plainMember({ address, name, status, tags }: Member): object {
 }
 
 function readMember(value: unknown): Member | undefined {
-  if (typeof value !== "object" || value === null) return undefined;
-  const { ip, name, port, status, tags } = value as Fields;
+  if (!isObject(value)) return undefined;
+  const { ip, name, port, status, tags } = value;
   if (typeof name !== "string" || typeof ip !== "string" || !isCount(port)) return undefined;
   if (status !== "left" && status !== "failed") return undefined;
   if (typeof tags !== "object" || tags === null) return undefined;
@@ -140,21 +125,4 @@ const noVersions = {
 
 function isTexts(value: unknown): value is readonly string[] {
   return Array.isArray(value) && value.every((one) => typeof one === "string");
-}
-
-const causes: ReadonlySet<unknown> = new Set<RunCause>(["event", "retry", "rerun", "recovery"]);
-const ends: ReadonlySet<unknown> = new Set<RunResult>([
-  "ok",
-  "failed",
-  "timed out",
-  "stopped",
-  "interrupted",
-]);
-
-function isCause(value: unknown): value is RunCause {
-  return causes.has(value);
-}
-
-function isEnd(value: unknown): value is RunEnd["result"] {
-  return ends.has(value);
 }

@@ -1,15 +1,12 @@
 import { encodeBase64 } from "../../base/base64.js";
 import type { Log } from "../../base/log.js";
 import type { Chronicle } from "../../observe/chronicle.js";
-import type { HandlerState } from "../../observe/handler-run.js";
-import type { Member } from "../../serf/events.js";
-import type { TopicAnswers } from "../answers/insight.js";
 import type { Settings } from "../config/settings.js";
 import type { AgentFiles } from "../disk/agent-files.js";
-import type { EventHub } from "../handlers/event-hub.js";
 import { now } from "../net/driver.js";
 import { HandlerJournal } from "./handler-journal.js";
-import { HandlerTopics } from "./handler-topics.js";
+
+export { answerAboutHandlers } from "../handlers/handler-topics.js";
 
 export interface JournalSources {
   readonly log: Log;
@@ -24,7 +21,7 @@ export function openJournal({ chronicle, files, log, settings }: JournalSources)
   return new HandlerJournal({
     log,
     now,
-    wallClock,
+    wallClock: () => Date.now(),
     path: handlerJournal === "" ? undefined : handlerJournal,
     // Keys come and go while the agent runs.
     secrets: () => [
@@ -35,21 +32,4 @@ export function openJournal({ chronicle, files, log, settings }: JournalSources)
     ],
     note: (deed) => chronicle.note(deed),
   });
-}
-
-/**
- * Answers questions about the handlers of an agent; what comes back tells how they fare. `members`: all;
- * undefined while they are not all there is.
- */
-export function answerAboutHandlers(
-  topics: TopicAnswers,
-  parts: { readonly hub: EventHub; readonly members: () => readonly Member[] | undefined },
-): () => readonly HandlerState[] {
-  const handlers = new HandlerTopics({ ...parts, now, wallClock });
-  handlers.answerIn(topics);
-  return () => handlers.states();
-}
-
-function wallClock(): number {
-  return Date.now();
 }

@@ -2,7 +2,7 @@ import type { Millis } from "../../base/units.js";
 import type { WallTime } from "../../observe/chronicle.js";
 import { maxNamed } from "../../observe/deed.js";
 import type { HandlerRun, RunCause, RunResult } from "../../observe/handler-run.js";
-import type { Member, UserEvent } from "../../serf/events.js";
+import type { Member, MemberEvent, UserEvent } from "../../serf/events.js";
 
 /** Names that are kept of one run; a run for more can be run again for the first ones only. */
 export const maxNames = 1_024;
@@ -16,22 +16,39 @@ export const maxLost = 64;
 /** A longer payload is not kept to be told again; Serf's own limit for user events is 512 bytes. */
 export const maxPayloadBytes = 4_096;
 
+/** How a run came to be. */
+export interface RunOrigin {
+  readonly attempt: number;
+  readonly cause: RunCause;
+  /** True if it is repeated when it fails. */
+  readonly again: boolean;
+}
+
+/** A script that is told events and lists of members is two handlers, each with runs of its own. */
+export interface HandlerName {
+  readonly script: string;
+  readonly kind: "event" | "state";
+}
+
+/** One script as it is configured. */
+export interface JournalledHandler extends HandlerName {
+  readonly filters: readonly string[];
+  /** It hears of joins, leaves and failures. */
+  readonly hearsAll: boolean;
+}
+
 /** What the journal knows of one run. */
-export interface RunRecord {
+export interface RunRecord extends RunOrigin {
   readonly id: number;
   readonly script: string;
   readonly filters: readonly string[];
-  /** As {@link newsName} has it. */
+  /** `member-join`, `user:deploy`, `query:load`, `state`. */
   readonly event: string;
   /** At most {@link maxNames}. */
   readonly names: readonly string[];
   readonly count: number;
   readonly startedAt: WallTime;
-  readonly attempt: number;
-  readonly cause: RunCause;
-  /** True if it is repeated when it fails. */
-  readonly again: boolean;
-  /** For `member-leave`, `member-failed` and `member-reap`: who is gone may be forgotten. At most {@link maxLost}. */
+  /** For `member-leave`, `member-failed` and `member-reap`: members that are gone may be forgotten. At most {@link maxLost}. */
   readonly lost: readonly Member[];
   /** Kept in memory alone, for payloads are on no record. */
   readonly message?: UserEvent | undefined;
@@ -78,51 +95,43 @@ export function handlerRun(record: RunRecord): HandlerRun {
   };
 }
 
-/** Runs on record. With the longest outputs these are a megabyte; most scripts write nothing. */
-const maxRuns = 512;
+export function handlerOf({ event, script }: Pick<RunRecord, "event" | "script">): HandlerName {
+  return { script, kind: event === "state" ? "state" : "event" };
+}
 
 /**
- * The runs that are remembered. When there is no room, the oldest run of the script with most of them goes,
- * so that one that is run every second leaves the others their past.
+ * What a run was for, as it is now, or why a script cannot be told of it again. Of a join or an update the
+ * living members remain, with their data as it is; of a loss those that are not back. `all`: as they are now.
  */
-export class RunShelf {
-  readonly #capacity: number;
-  /** By id, in the order of their ids. At most {@link maxRuns}. */
-  readonly #runs = new Map<number, RunRecord>();
-
-  constructor(capacity = maxRuns) {
-    this.#capacity = capacity;
+export function onceMore(
+  { event: kind, lost, message, names }: RunRecord,
+  all: readonly Member[],
+): MemberEvent | UserEvent | { readonly refusal: string } {
+  if (isPresence(kind)) {
+    const wanted = new Set(names);
+    const members = all.filter(({ name, status }) => status === "alive" && wanted.has(name));
+    if (members.length === 0) return { refusal: "none of its members is alive any more" };
+    return { kind, members };
   }
-
-  /** Oldest first. */
-  all(): readonly RunRecord[] {
-    return [...this.#runs.values()];
+  if (isLoss(kind)) {
+    // A member that is forgotten is told of as it was.
+    const known = new Map([...lost, ...all].map((member) => [member.name, member]));
+    const named = names.flatMap((name) => known.get(name) ?? []);
+    const members = named.filter(({ status }) => status !== "alive");
+    return members.length === 0 ? { refusal: "all of its members are back" } : { kind, members };
   }
-
-  get(id: number): RunRecord | undefined {
-    return this.#runs.get(id);
+  if (kind.startsWith("query:")) {
+    return { refusal: "it was for a query, which nobody waits for any more" };
   }
+  return message ?? { refusal: "the payload of its event is not on record" };
+}
 
-  /** Adds a run, or replaces what was known of it. */
-  put(record: RunRecord): void {
-    this.#runs.set(record.id, record);
-    if (this.#runs.size > this.#capacity) this.#forgetOne();
-  }
+/** True if such an event tells that members are gone. */
+export function isLoss(event: string): event is "member-leave" | "member-failed" | "member-reap" {
+  return event === "member-leave" || event === "member-failed" || event === "member-reap";
+}
 
-  /** The last that `isMeant`. */
-  last(isMeant: (record: RunRecord) => boolean): RunRecord | undefined {
-    return this.all().findLast(isMeant);
-  }
-
-  #forgetOne(): void {
-    const oldest = new Map<string, { id: number; count: number }>();
-    for (const { end, id, script } of this.#runs.values()) {
-      if (end === undefined) continue;
-      const known = oldest.get(script);
-      if (known === undefined) oldest.set(script, { id, count: 1 });
-      else known.count += 1;
-    }
-    const [most] = [...oldest.values()].sort((one, other) => other.count - one.count);
-    if (most !== undefined) this.#runs.delete(most.id);
-  }
+/** True if such an event tells of members that are here. */
+export function isPresence(event: string): event is "member-join" | "member-update" {
+  return event === "member-join" || event === "member-update";
 }

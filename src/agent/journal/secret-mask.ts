@@ -7,27 +7,15 @@ const harmlessLength = 4;
 /**
  * Takes the agent's own keys and tokens out of what goes on record. A script does not inherit them, but it
  * may read the agent's files, and what it writes is kept.
+ * `isCut`: something before `text` was left out, and a secret may have begun there.
  */
-export class SecretMask {
-  readonly #secrets: () => readonly string[];
-
-  /** `secrets`: as they are when asked; empty ones count for nothing. */
-  constructor(secrets: () => readonly string[]) {
-    this.#secrets = secrets;
-  }
-
-  /** `isCut`: something before `text` was left out, and a secret may have begun there. */
-  apply(text: string, isCut = false): string {
-    // The longest first: one may be a part of another.
-    const secrets = this.#secrets()
-      .filter((secret) => secret !== "")
-      .sort((one, other) => other.length - one.length);
-    let masked = text;
-    for (const secret of secrets) masked = masked.replaceAll(secret, mask);
-    if (!isCut) return masked;
-    const rest = Math.max(0, ...secrets.map((secret) => tailAtStart(secret, masked)));
-    return rest < harmlessLength ? masked : mask + masked.slice(rest);
-  }
+export function withoutSecrets(text: string, known: readonly string[], isCut = false): string {
+  // The longest first: one may be a part of another.
+  const secrets = known.filter((one) => one !== "").sort((one, other) => other.length - one.length);
+  const clean = secrets.reduce((rest, secret) => rest.replaceAll(secret, mask), text);
+  if (!isCut) return clean;
+  const shown = Math.max(0, ...secrets.map((secret) => tailAtStart(secret, clean)));
+  return shown < harmlessLength ? clean : mask + clean.slice(shown);
 }
 
 /** How long an end of `secret` is with which `text` begins. */

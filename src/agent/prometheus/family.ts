@@ -6,7 +6,7 @@ import type { HandlerState } from "../../observe/handler-run.js";
 import type { LoopDelays } from "../../observe/member-info.js";
 import type { RpcCounters } from "../../rpc/host.js";
 import type { Serf } from "../../serf/serf.js";
-import type { HandlerCounters } from "../handlers/handlers.js";
+import type { QueueCounts } from "../handlers/handler-queue.js";
 import type { DnsFigures } from "../net/dns-server.js";
 
 /** One number of a family: the values of its labels, in their order. */
@@ -98,7 +98,7 @@ export interface MetricSource {
   readonly chronicle: Pick<Chronicle, "follow" | "followRoundTrips" | "since">;
   /** Datagrams that our own machine did not send. */
   readonly sendErrors: () => number;
-  readonly handlers: () => Pick<HandlerCounters, "dropped" | "expired" | "merged">;
+  readonly handlers: () => QueueCounts;
   /** In the order of the configuration. */
   readonly handlerStates: () => readonly HandlerState[];
   readonly rpc: { readonly counters: Readonly<RpcCounters>; readonly connections: number };

@@ -1,11 +1,8 @@
 import { describe, expect, test } from "vitest";
-import {
-  arrangeLanes,
-  HandlerLane,
-  type LaneRun,
-  RunSlots,
-} from "../../../src/agent/handlers/handler-lane.js";
+import { arrangeLanes, HandlerLane } from "../../../src/agent/handlers/handler-lane.js";
 import { formatFilter, parseHandlerSpec } from "../../../src/agent/handlers/handler-spec.js";
+import { RunSlots } from "../../../src/agent/handlers/lane-context.js";
+import type { EndedRun } from "../../../src/agent/handlers/script-runner.js";
 import type { SerfEvent } from "../../../src/serf/events.js";
 import { keptLog, member, memberEvent, query, userEvent } from "../handler-events.js";
 
@@ -50,24 +47,27 @@ function workshop({ slots = 16 } = {}) {
   const running = new Map<string, (isOk?: boolean) => void>();
   const rests = new Set<{ readonly until: number; readonly run: () => void }>();
   const givenUp: string[] = [];
-  const parts = {
-    log,
-    now: () => clock.now,
-    slots: new RunSlots(slots),
+  const runner = {
     run: (script: string, event: SerfEvent) => {
       expect(running.has(script), `${script} overlaps itself`).toBe(false);
       const about = "members" in event ? event.members.map(({ name }) => name).join() : event.name;
       started.push(`${script} ${event.kind} ${about}`);
-      return new Promise<LaneRun>((resolve) => {
+      return new Promise<EndedRun>((resolve) => {
         running.set(script, (isOk = true) => resolve({ id: started.length, isOk }));
       });
     },
+    giveUp: (script: string) => givenUp.push(script),
+  };
+  const parts = {
+    runner,
+    log,
+    now: () => clock.now,
+    slots: new RunSlots(slots),
     schedule: (delay: number, run: () => void) => {
       const rest = { until: clock.now + delay, run };
       rests.add(rest);
       return () => rests.delete(rest);
     },
-    giveUp: (script: string) => givenUp.push(script),
   };
   /** Lets the script end and what follows from it begin. */
   const end = async (script: string, isOk = true): Promise<void> => {

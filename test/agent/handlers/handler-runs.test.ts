@@ -1,6 +1,7 @@
-import { readdirSync, writeFileSync } from "node:fs";
+import { existsSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { describe, expect, test } from "vitest";
+import { describe, expect, onTestFinished, test } from "vitest";
+import { schedule } from "../../../src/agent/timers.js";
 import { OperatorError } from "../../../src/base/errors.js";
 import { until } from "../../../src/kit/waiting.js";
 import type { SerfEvent } from "../../../src/serf/events.js";
@@ -148,22 +149,38 @@ describe("how a run ends", () => {
   });
 
   test("a slow script is told of once", async () => {
-    const { hub, gate, lines, runs } = hubWith(["read _ <$DIR/gate"], {
-      limits: { slowAfter: 20 },
-    });
+    const script = "echo >$DIR/begun; read _ <$DIR/gate";
+    const { hub, gate, lines, pass, runs, written } = hubWith([script]);
     const open = gate("gate");
     hub.handle(userEvent("x"));
-    await until("the warning", () => lines("WARN").length > 0);
+    await until("the script began", () => written("begun") !== "");
+    await pass(999);
+    expect(lines("WARN")).toEqual([]);
+    await pass(1);
+    await pass(10_000);
     await open();
     await runs(1);
-    expect(lines("WARN")).toEqual(["Script 'read _ <$DIR/gate' slow, execution exceeding 0.02s"]);
+    expect(lines("WARN")).toEqual([`Script '${script}' slow, execution exceeding 1s`]);
   });
 });
 
+const gone = (pid: number) => until(`${pid} is gone`, () => isGone(pid), { every: 5 });
+
 describe("the time limit", () => {
-  /** Writes its own and a child's process id, then waits; both ignore SIGTERM if told so. */
-  const stubborn = (trap: string) =>
-    `${trap}\ncd $DIR || exit; sleep 60 & echo $$ $! >pids; mv pids pids.done; wait; wait`;
+  const [limit, killGrace, pipeGrace] = [60_000, 5_000, 1_000];
+  /** A child that writes its parent's and its own process id when it is ready for signals, then waits. */
+  const child = "sh -c 'echo $PPID $$ >$DIR/pids; exec sleep 600'";
+
+  /** Runs a script with such a child until its time is over. */
+  async function overdue(script: string) {
+    const stage = hubWith([`*=${script}`], { handlerTimeout: limit });
+    stage.hub.handle(query("load"));
+    await until("the child is ready", () => stage.written("pids").endsWith("\n"), { every: 5 });
+    await stage.pass(limit - 1);
+    expect(stage.lines("ERR")).toEqual([]);
+    await stage.pass(1);
+    return { ...stage, pids: stage.written("pids").split(" ").map(Number) as [number, number] };
+  }
 
   test.for([
     { what: "SIGTERM ends the whole group", trap: "", failure: "signal: terminated" },
@@ -174,72 +191,62 @@ describe("the time limit", () => {
       failure: "told to end",
     },
   ])("$what", async ({ trap, failure }) => {
-    const script = stubborn(trap);
-    const { hub, lines, runs, written } = hubWith([`query=${script}`, "user=echo"], {
-      handlerTimeout: 200,
-    });
-    hub.handle(query("load"));
+    const script = `${trap}\n${child} & wait; wait`;
+    const { hub, lines, pass, pids, runs } = await overdue(script);
+    expect(pids).toHaveLength(2);
+    if (failure !== "signal: killed") await Promise.all(pids.map(gone));
+    await pass(killGrace);
     await runs(1);
     expect(lines("ERR")).toEqual([
       expect.stringMatching(/^script exceeds its time limit, ending it/),
       `Error invoking script '${script}': ${failure}`,
     ]);
-    const pids = written("pids.done").trim().split(" ").map(Number);
-    expect(pids).toHaveLength(2);
-    for (const pid of pids) await until(`${pid} is gone`, () => isGone(pid), { every: 5 });
-    expect(hub.counters).toMatchObject({ runs: 1, failures: 1, timeouts: 1 });
+    await Promise.all(pids.map(gone));
+    const { counts } = hub.journal.tallyOf({ script, kind: "event" });
+    expect(counts).toMatchObject({ runs: 1, failures: 1, timeouts: 1 });
   });
 
   test("a background child in the group that outlives the script is ended before the next run", async () => {
-    const { hub, gate, runs, written } = hubWith(
-      [
-        [
-          "cd $DIR || exit; [ -e pid ] && exit 0",
-          "(trap '' TERM; while :; do sleep 0.02; done) >/dev/null 2>&1 &",
-          "echo $! >pid; read _ <never",
-        ].join("\n"),
-      ],
-      { handlerTimeout: 200 },
+    const { hub, pass, pids, results, runs } = await overdue(
+      `[ -e $DIR/pids ] && exit 0; (trap '' TERM; exec ${child}) >/dev/null 2>&1 & wait`,
     );
-    gate("never");
-    hub.handle(userEvent("one"));
-    hub.handle(userEvent("two"));
-    await runs(1);
-    expect(isGone(Number(written("pid")))).toBe(true);
+    hub.handle(userEvent("next"));
+    await until("the agent has seen the script end", () => !existsSync(`/proc/${pids[0]}`));
+    await pass(killGrace - 1);
+    expect([results(), isGone(pids[1])]).toEqual([[], false]);
+    await pass(1);
+    await gone(pids[1]);
     await runs(2);
+    expect(results()).toEqual(["timed out", "ok"]);
   });
 
   test("a process that left the group loses the output", async () => {
-    const { hub, lines, runs, written } = hubWith(
-      ["cd $DIR || exit; setsid sh -c 'echo $$ >pid; exec sleep 60' & wait"],
-      { handlerTimeout: 100, limits: { killGrace: 50 } },
-    );
-    hub.handle(userEvent("x"));
+    const { lines, pass, pids, runs } = await overdue(`setsid ${child} & wait`);
+    onTestFinished(() => void process.kill(pids[1]));
+    await pass(killGrace);
+    await pass(pipeGrace);
     await runs(1);
     expect(lines("ERR")).toHaveLength(2);
-    const pid = Number(written("pid"));
-    expect(isGone(pid)).toBe(false);
-    process.kill(pid);
+    expect(isGone(pids[1])).toBe(false);
   });
 
   test("may be longer than a timer of the system", async () => {
-    const { hub, lines, runs } = hubWith(["sleep 0.1"], { handlerTimeout: 2 ** 32 });
+    const { hub, lines, runs } = hubWith(["sleep 0.1"], { handlerTimeout: 2 ** 32, schedule });
     hub.handle(userEvent("x"));
     await runs(1);
     expect(lines("ERR")).toEqual([]);
   });
 
   test("0 is no limit", async () => {
-    const { hub, gate, lines, runs } = hubWith(["read _ <$DIR/gate"], {
-      handlerTimeout: 0,
-      limits: { slowAfter: 50 },
-    });
+    const script = "echo >$DIR/begun; read _ <$DIR/gate";
+    const { hub, gate, pass, results, runs, written } = hubWith([script], { handlerTimeout: 0 });
     const open = gate("gate");
     hub.handle(userEvent("x"));
-    await until("the script is slow", () => lines("WARN").length > 0);
+    await until("the script began", () => written("begun") !== "");
+    await pass(1_000 * limit);
     await open();
     await runs(1);
-    expect(hub.counters.failures).toBe(0);
+    expect(results()).toEqual(["ok"]);
   });
 });
 
@@ -302,7 +309,7 @@ describe("answers to queries", () => {
 });
 
 test("5,000 events while a script is blocked: streams are told at once, nothing is lost", async () => {
-  const { hub, dir, written } = hubWith([
+  const { hub, dir, results, written } = hubWith([
     'cd $DIR || exit; until [ -e open ]; do sleep 0.02; done; echo "$SERF_EVENT$SERF_USER_EVENT\n$SERF_MEMBER_PORTS" >>told',
   ]);
   const seen: SerfEvent[] = [];
@@ -329,7 +336,8 @@ test("5,000 events while a script is blocked: streams are told at once, nothing 
   }
   expect(Object.fromEntries(told)).toEqual(Object.fromEntries(truth));
   expect(written("told").match(/user-round-\d+/g)).toHaveLength(10);
-  expect(hub.counters).toMatchObject({ dropped: 0, expired: 0, failures: 0 });
+  expect(hub.counters).toMatchObject({ dropped: 0, expired: 0 });
+  expect(new Set(results())).toEqual(new Set(["ok"]));
   expect(hub.counters.merged).toBeGreaterThan(4_000);
 });
 
@@ -383,12 +391,9 @@ test("a reload touches no running script, keeps what waits for those that stay, 
 
 describe("stopping", () => {
   test("lets a script come to its end", async () => {
-    const { hub, gate, written, lines } = hubWith(
-      ["cd $DIR || exit; echo >begun; read _ <gate; echo >ended"],
-      {
-        limits: { stopGrace: 10_000 },
-      },
-    );
+    const { hub, gate, written, lines } = hubWith([
+      "cd $DIR || exit; echo >begun; read _ <gate; echo >ended",
+    ]);
     const open = gate("gate");
     hub.handle(userEvent("1"));
     hub.handle(userEvent("2"));
@@ -406,16 +411,20 @@ describe("stopping", () => {
     { what: "SIGTERM", trap: "echo cleaned >cleaned; exit 1", cleaned: "cleaned\n" },
     { what: "SIGKILL", trap: "", cleaned: "" },
   ])("ends what takes too long with $what", async ({ trap, cleaned }) => {
-    const { hub, written } = hubWith([
+    const { hub, pass, results, written } = hubWith([
       `cd $DIR || exit; trap '${trap}' TERM; echo $$ >new; mv new pid; while :; do sleep 0.02; done`,
     ]);
     hub.handle(userEvent("1"));
     const pid = Number(await until("the script began", () => written("pid") || undefined));
-    await hub.stop();
+    const stopped = hub.stop();
+    await pass(3_000);
+    if (trap !== "") await gone(pid);
+    await pass(1_000);
+    await stopped;
     expect(isGone(pid)).toBe(true);
     expect(written("cleaned")).toBe(cleaned);
     hub.handle(userEvent("2"));
-    expect(hub.counters.runs).toBe(1);
+    expect(results()).toEqual(["stopped"]);
   });
 
   test("leaves no file behind and is over at once when nothing runs", async () => {

@@ -1,5 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { parseStateSpec, type StateHandlerSpec } from "../../../src/agent/handlers/handler-spec.js";
+import { type LaneContext, RunSlots } from "../../../src/agent/handlers/lane-context.js";
 import { StateHandlers } from "../../../src/agent/handlers/state-handlers.js";
 import { TimerQueue } from "../../../src/base/timers.js";
 import type { Instant } from "../../../src/base/units.js";
@@ -55,10 +56,10 @@ function handlersOf(...texts: string[]) {
   let members: readonly Member[] | undefined = [];
   const runs: { text: string; end: (succeeded: boolean) => void; over: boolean }[] = [];
   const spec = (text: string) => parseStateSpec(text) as StateHandlerSpec;
-  const handlers = new StateHandlers({
+  const context: LaneContext = {
     log,
     now: () => now,
-    members: () => members,
+    slots: new RunSlots(16),
     schedule: (delay, run) => {
       let cancelled = false;
       timers.at(now + delay, () => {
@@ -68,19 +69,24 @@ function handlersOf(...texts: string[]) {
         cancelled = true;
       };
     },
-    run: ({ script }, state) =>
-      new Promise((resolve) => {
-        const run = {
-          text: `${script}: ${state.map(({ name }) => name).join(" ")}`,
-          over: false,
-          end: (succeeded: boolean) => {
-            run.over = true;
-            resolve({ id: runs.length, isOk: succeeded });
-          },
-        };
-        runs.push(run);
-      }),
-  });
+    runner: {
+      giveUp: () => expect.unreachable(),
+      run: (script, news) =>
+        new Promise((resolve) => {
+          const state = "members" in news ? news.members : [];
+          const run = {
+            text: `${script}: ${state.map(({ name }) => name).join(" ")}`,
+            over: false,
+            end: (succeeded: boolean) => {
+              run.over = true;
+              resolve({ id: runs.length, isOk: succeeded });
+            },
+          };
+          runs.push(run);
+        }),
+    },
+  };
+  const handlers = new StateHandlers(context, () => members);
   handlers.replace(texts.map(spec));
   /** Lets what a promise holds up come to its end. */
   const settle = () => new Promise((resolve) => setImmediate(resolve));
@@ -353,10 +359,12 @@ describe("a real script", () => {
   });
 
   test("that fails is run again, and what it said is in the log", async () => {
-    const { lines, runs, written } = hubWith(
+    const { lines, pass, runs, written } = hubWith(
       ["state=cd $DIR || exit; echo run >>runs; [ -e failed ] || { : >failed; exit 3; }"],
       { members: () => members },
     );
+    await runs(1);
+    await pass(1_000);
     await runs(2);
     expect(written("runs")).toBe("run\nrun\n");
     expect(lines("ERR")).toEqual([
@@ -365,13 +373,13 @@ describe("a real script", () => {
   });
 
   test("is ended with the agent", async () => {
-    const { hub, gate, runs, written } = hubWith(
+    const { gate, runs, stop, written } = hubWith(
       ["state=echo $$ >$DIR/pid; read _ <$DIR/gate; echo on >>$DIR/after"],
       { members: () => members },
     );
     gate("gate");
     await until("it runs", () => written("pid") !== "");
-    await hub.stop();
+    await stop();
     await runs(1);
     expect(written("after")).toBe("");
   });

@@ -56,14 +56,16 @@ test("a run is on record from its start to its end", () => {
       output: "no\n",
     },
   ]);
-  expect(journal.counts({ script: "a.sh", kind: "event" })).toEqual({
+  expect(journal.tallyOf({ script: "a.sh", kind: "event" }).counts).toEqual({
     runs: 1,
     failures: 1,
     timeouts: 0,
     retries: 0,
     givenUp: 0,
   });
-  expect(journal.times({ script: "a.sh", kind: "event" }).buckets.slice(0, 3)).toEqual([0, 1, 0]);
+  expect(journal.tallyOf({ script: "a.sh", kind: "event" }).times.buckets.slice(0, 3)).toEqual([
+    0, 1, 0,
+  ]);
   expect(deeds).toEqual([
     {
       kind: "handler",
@@ -116,8 +118,8 @@ test("a script that is told events and lists of members has numbers for each", (
     [100, "state:role=web"],
   ]);
   expect(journal.runs()[1]?.names).toHaveLength(64);
-  expect(journal.counts({ script: "a", kind: "event" }).runs).toBe(0);
-  expect(journal.counts({ script: "a", kind: "state" }).runs).toBe(1);
+  expect(journal.tallyOf({ script: "a", kind: "event" }).counts.runs).toBe(0);
+  expect(journal.tallyOf({ script: "a", kind: "state" }).counts.runs).toBe(1);
   expect(journal.lastSuccess({ script: "a", kind: "event" })).toBeUndefined();
   // The event that the agent did not see the end of is not hidden by the list.
   expect(journalWith({ path }).journal.takeUnfinished()).toMatchObject([{ id: 1 }]);
@@ -132,7 +134,7 @@ describe("secrets", () => {
     expect(runs()[0]).toMatchObject({ script: "curl -H ***", output: "key *** of ***\n" });
     const text = readFileSync(path, "utf8");
     for (const secret of ["k3y", "t0ken", "payl0ad"]) expect(text).not.toContain(secret);
-    expect(journal.counts({ script: "curl -H t0ken", kind: "event" }).failures).toBe(1);
+    expect(journal.tallyOf({ script: "curl -H t0ken", kind: "event" }).counts.failures).toBe(1);
   });
 });
 
@@ -150,7 +152,7 @@ describe("the file", () => {
     expect(second.runs()).toEqual(before);
     second.journal.setHandlers([all("a")]);
     expect(second.begin("a", joined("z"))).toBe(3);
-    expect(second.journal.seen("a", [member("x"), member("q")], true)).toEqual({
+    expect(second.journal.seen("a", [member("x"), member("q")])).toEqual({
       present: 2,
       gone: ["y"],
       unknown: ["q"],
@@ -218,7 +220,7 @@ describe("the file", () => {
     const next = journalWith({ path });
     next.journal.setHandlers([all("a")]);
     expect(next.runs()).toHaveLength(512);
-    expect(next.journal.seen("a", [], false)?.present).toBe(4);
+    expect(next.journal.seen("a", undefined)?.present).toBe(4);
     const [undone] = next.journal.takeUnfinished();
     expect(undone?.lost[0]).toMatchObject({ name: "n0", tags: new Map([["role", "web"]]) });
   });

@@ -26,7 +26,7 @@ export function journalWith(parts: Partial<JournalParts> = {}) {
         failure: result === "ok" ? undefined : "exit status 1",
         exitStatus: result === "ok" ? 0 : 1,
         output: Buffer.from(output),
-        isCut: false,
+        writtenBytes: Buffer.byteLength(output),
       }),
     runs: () => journal.runs().map(handlerRun),
     /** `script event nodes: result`, as short as a test reads it. */

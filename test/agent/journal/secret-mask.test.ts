@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { SecretMask } from "../../../src/agent/journal/secret-mask.js";
+import { withoutSecrets } from "../../../src/agent/journal/secret-mask.js";
 
 test.for([
   { text: "token is s3cret-token.", isCut: false, masked: "token is ***." },
@@ -18,6 +18,5 @@ test.for([
   { text: "en is harmless", isCut: true, masked: "en is harmless" },
   { text: "nothing", isCut: true, masked: "nothing" },
 ])("$text (cut: $isCut)", ({ isCut, masked, text }) => {
-  const mask = new SecretMask(() => ["s3cret", "", "s3cret-token"]);
-  expect(mask.apply(text, isCut)).toBe(masked);
+  expect(withoutSecrets(text, ["s3cret", "", "s3cret-token"], isCut)).toBe(masked);
 });

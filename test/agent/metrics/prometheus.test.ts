@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import type { HandlerCounters } from "../../../src/agent/handlers/handlers.js";
+import type { QueueCounts } from "../../../src/agent/handlers/handler-queue.js";
 import { seconds } from "../../../src/base/units.js";
 import { noCounts } from "../../../src/lb/machine/round.js";
 import type { BalancerStatus, LbStatus } from "../../../src/lb/report/status.js";
@@ -271,7 +271,7 @@ const handler: HandlerState = {
 };
 
 test("handlers are told one by one", async () => {
-  const handlers = (): Pick<HandlerCounters, "dropped" | "expired" | "merged"> => ({
+  const handlers = (): QueueCounts => ({
     dropped: 5,
     expired: 6,
     merged: 7,

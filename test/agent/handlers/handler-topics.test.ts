@@ -2,8 +2,8 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { TopicAnswers } from "../../../src/agent/answers/insight.js";
+import { answerAboutHandlers } from "../../../src/agent/handlers/handler-topics.js";
 import { HandlerJournal } from "../../../src/agent/journal/handler-journal.js";
-import { HandlerTopics } from "../../../src/agent/journal/handler-topics.js";
 import { until } from "../../../src/kit/waiting.js";
 import type { HandlerState } from "../../../src/observe/handler-run.js";
 import type { TopicName, Topics } from "../../../src/observe/topics.js";
@@ -12,31 +12,20 @@ import { keptLog, member, memberEvent, query, userEvent } from "../handler-event
 import { hubWith } from "../handler-scripts.js";
 import { tempDir } from "../temp-dir.js";
 
-/** A hub with real scripts whose rests are over at once, and what its clients can ask. */
+/** A hub with real scripts, and what its clients can ask. */
 function asked(
   handlers: readonly string[],
   { path, view = [] }: { readonly path?: string; readonly view?: readonly Member[] } = {},
 ) {
   let members: readonly Member[] | undefined = view;
   const now = (): number => performance.now();
-  const rests: { readonly delay: number; readonly run: () => void }[] = [];
   const journal = new HandlerJournal({ log: keptLog(), now, wallClock: () => Date.now(), path });
-  const stage = hubWith(handlers, {
-    journal,
-    members: () => members,
-    schedule: (delay, run) => {
-      const rest = { delay, run };
-      rests.push(rest);
-      return () => rests.splice(rests.indexOf(rest), 1);
-    },
-  });
+  const stage = hubWith(handlers, { journal, members: () => members });
   const topics = new TopicAnswers();
-  const parts = { hub: stage.hub, now, wallClock: () => Date.now(), members: () => members };
-  new HandlerTopics(parts).answerIn(topics);
+  answerAboutHandlers(topics, { hub: stage.hub, members: () => members });
   return {
     ...stage,
     journal,
-    rests,
     see: (...now: Member[]) => {
       members = now;
       stage.hub.noteChange();
@@ -44,8 +33,6 @@ function asked(
     seeNothing: () => {
       members = undefined;
     },
-    /** Ends the rest that is under way. */
-    endRest: () => rests.shift()?.run(),
     ask: async <Name extends TopicName>(
       topic: Name,
       ask: Topics[Name]["ask"],
@@ -214,16 +201,18 @@ describe("rerun", () => {
 
 describe("retry", () => {
   test("repeats a run until it succeeds, and says meanwhile when the next one is", async () => {
-    const { ask, endRest, hub, log, rests, runs } = asked([
+    const { ask, hub, log, pass, runs } = asked([
       "retry:member-join=cat >/dev/null; echo x >>$DIR/n; test $(wc -l <$DIR/n) = 3",
     ]);
     hub.handle(joined("x"));
-    await until("the first rest", () => rests.length === 1);
-    expect((await ask("handlers", {})).handlers[0]?.resting?.attempt).toBe(2);
-    endRest();
-    await until("the second rest", () => rests.length === 1);
-    expect(rests[0]?.delay).toBe(2_000);
-    endRest();
+    const state = async () => (await ask("handlers", {})).handlers[0];
+    await runs(1);
+    expect((await state())?.resting?.attempt).toBe(2);
+    await pass(1_000);
+    await runs(2);
+    await pass(1_999);
+    expect((await state())?.resting?.attempt).toBe(3);
+    await pass(1);
     await runs(3);
     const told = (await ask("handlers-log", {})).runs.map(({ attempt, cause, result }) => [
       attempt,
@@ -235,7 +224,7 @@ describe("retry", () => {
       [2, "retry", "failed"],
       [3, "retry", "ok"],
     ]);
-    expect(hub.counters).toMatchObject({ retries: 2, givenUp: 0, waiting: 0 });
+    expect(await state()).toMatchObject({ counts: { retries: 2, givenUp: 0 }, waiting: 0 });
     expect(log.lines.filter((line) => line.startsWith("WARN"))[0]).toContain(
       "handler failed, runs again",
     );
