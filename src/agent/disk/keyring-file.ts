@@ -1,12 +1,12 @@
 import { encodeBase64 } from "../../base/base64.js";
-import { OperatorError, reasonOf } from "../../base/errors.js";
+import { OperatorError } from "../../base/errors.js";
 import { parseFirstJson } from "../../base/json-value.js";
 import type { Bytes } from "../../base/units.js";
 import { readTextFile } from "../../files/read-text.js";
 import { Keyring } from "../../wire/keyring.js";
 import type { Settings } from "../config/settings.js";
 import { replaceFile } from "./replace-file.js";
-import { systemReason } from "./system-errors.js";
+import { askingSystem, naming } from "./system-errors.js";
 
 /**
  * The keys that the settings ask for, undefined without encryption.
@@ -35,12 +35,8 @@ export function loadKeyring(
  */
 export function saveKeyring(path: string, keys: readonly Bytes[]): void {
   const text = JSON.stringify(keys.map(encodeBase64), undefined, 2);
-  try {
-    replaceFile(path, text, "as before");
-  } catch (error) {
-    const reason = `open ${path}: ${systemReason(error)}`;
-    throw new OperatorError(`Failed to write keyring file: ${reason}`, { cause: error });
-  }
+  const failure = `Failed to write keyring file: open ${path}`;
+  askingSystem(failure, () => replaceFile(path, text, "as before"));
 }
 
 /** Refuses an `-encrypt` that is no key, before anything else happens. Throws {@link OperatorError}. */
@@ -53,25 +49,10 @@ function singleKey(text: string): Keyring {
 }
 
 function readKeys(path: string): readonly string[] {
-  let text: string;
-  try {
-    text = readTextFile(path);
-  } catch (error) {
-    throw new OperatorError(`open ${path}: ${systemReason(error)}`, { cause: error });
-  }
+  const text = askingSystem(`open ${path}`, () => readTextFile(path));
   const value = naming("Failed to decode keyring file", () => parseFirstJson(text));
   if (Array.isArray(value) && value.every((key) => typeof key === "string")) return value;
   throw new OperatorError("Failed to decode keyring file: expected a list of strings");
-}
-
-/** Runs `step`; its OperatorError gets `what` in front. */
-function naming<T>(what: string, step: () => T): T {
-  try {
-    return step();
-  } catch (error) {
-    if (!(error instanceof OperatorError)) throw error;
-    throw new OperatorError(`${what}: ${reasonOf(error)}`, { cause: error });
-  }
 }
 
 /**

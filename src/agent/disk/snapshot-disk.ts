@@ -16,6 +16,7 @@ import {
   statSync,
   writeSync,
 } from "node:fs";
+import { promisify } from "node:util";
 import { OperatorError } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 import type { Bytes } from "../../base/units.js";
@@ -29,71 +30,48 @@ export type Handle = number;
  * All that a snapshot file needs of the file system. Calls throw the system's errors; tests put a disk
  * in its place that fails when they want it to.
  */
-export interface SnapshotDisk {
-  /** What is at `path`, links followed. */
-  kindOf(path: string): "nothing" | "file" | "directory" | "other";
-  /** All of a file. Throws as well if that is more than `limit` bytes. */
-  read(path: string, limit: number): Bytes;
-  /** `path` without links. */
-  realPath(path: string): string;
-  /** Opens a file to write at its end; makes it with `mode` if there is none. */
-  open(path: string, mode: number): Handle;
-  /** Makes a file, in place of one that may be there. */
-  create(path: string, mode: number): Handle;
-  modeOf(path: string): number;
-  /** Writes at the end; returns how many of the bytes were written, at least one. */
-  write(file: Handle, bytes: Bytes): number;
-  truncate(file: Handle, length: number): void;
-  /** Returns when all that was written is safe from a loss of power. */
-  syncNow(file: Handle): void;
-  /** The same, without holding up anything else. */
-  sync(file: Handle): Promise<void>;
-  close(file: Handle): void;
-  rename(from: string, to: string): void;
-  /** Replaces the content of a file, where no other can take its place. */
-  rewrite(path: string, bytes: Bytes): void;
-  /** Gives the file at `from` a second name, or copies it; `to` must not exist. */
-  duplicate(from: string, to: string): void;
-  /** No error if there is nothing. */
-  remove(path: string): void;
-}
+export type SnapshotDisk = typeof systemDisk;
 
-export const systemDisk: SnapshotDisk = {
-  kindOf(path) {
+export const systemDisk = {
+  /** What is at `path`, links followed. */
+  kindOf(path: string): "nothing" | "file" | "directory" | "other" {
     const stats = statSync(path, { throwIfNoEntry: false });
     // A link that leads nowhere: opening it makes the file.
     if (stats === undefined) return "nothing";
     if (stats.isFile()) return "file";
     return stats.isDirectory() ? "directory" : "other";
   },
-  read(path, limit) {
+  /** All of a file. Throws as well if that is more than `limit` bytes. */
+  read(path: string, limit: number): Bytes {
     const { size } = statSync(path);
     if (size > limit) throw new OperatorError(`${size} bytes are too many for a snapshot`);
     return readFileSync(path);
   },
-  realPath: (path) => realpathSync(path),
-  open: (path, mode) => openSync(path, "a", mode),
-  create(path, mode) {
+  realPath: (path: string): string => realpathSync(path),
+  /** Opens a file to write at its end; makes it with `mode` if there is none. */
+  open: (path: string, mode: number): Handle => openSync(path, "a", mode),
+  /** Makes a file, in place of one that may be there. */
+  create(path: string, mode: number): Handle {
     rmSync(path, { force: true });
     const file = openSync(path, "ax", mode);
     // The mode of the file that it is to replace, whatever the umask.
     fchmodSync(file, mode);
     return file;
   },
-  modeOf: (path) => statSync(path).mode & 0o777,
-  write: (file, bytes) => writeSync(file, bytes),
-  truncate: (file, length) => ftruncateSync(file, length),
-  syncNow: (file) => fsyncSync(file),
-  sync: (file) =>
-    new Promise((resolve, reject) => {
-      fsync(file, (error) => (error === null ? resolve() : reject(error)));
-    }),
-  close: (file) => closeSync(file),
-  rename(from, to) {
-    renameSync(from, to);
-  },
-  rewrite: (path, bytes) => rewriteFile(path, bytes),
-  duplicate(from, to) {
+  modeOf: (path: string): number => statSync(path).mode & 0o777,
+  /** Writes at the end; returns how many of the bytes were written, at least one. */
+  write: (file: Handle, bytes: Bytes): number => writeSync(file, bytes),
+  truncate: (file: Handle, length: number): void => ftruncateSync(file, length),
+  /** Returns when all that was written is safe from a loss of power. */
+  syncNow: (file: Handle): void => fsyncSync(file),
+  /** The same, without holding up anything else. */
+  sync: (file: Handle): Promise<void> => promisify(fsync)(file),
+  close: (file: Handle): void => closeSync(file),
+  rename: (from: string, to: string): void => renameSync(from, to),
+  /** Replaces the content of a file, where no other can take its place. */
+  rewrite: (path: string, bytes: Bytes): void => rewriteFile(path, bytes),
+  /** Gives the file at `from` a second name, or copies it; `to` must not exist. */
+  duplicate(from: string, to: string): void {
     try {
       linkSync(from, to);
     } catch (error) {
@@ -101,7 +79,7 @@ export const systemDisk: SnapshotDisk = {
       copyFileSync(from, to, constants.COPYFILE_EXCL);
     }
   },
-  remove: (path) => rmSync(path, { force: true }),
+  remove: (path: string): void => rmSync(path, { force: true }),
 };
 
 /** Whether the disk takes what it is given; an operator reads of it when that changes, not at each try. */
@@ -109,18 +87,14 @@ export class DiskTrouble {
   readonly #log: Log;
   readonly #path: string;
   readonly #what: string;
-  #isOn = false;
+  /** True since an attempt failed, until one succeeds. */
+  isOn = false;
 
   /** `what` should have happened to the snapshot at `path`. */
   constructor(log: Log, path: string, what: "written" | "compacted") {
     this.#log = log;
     this.#path = path;
     this.#what = what;
-  }
-
-  /** True since an attempt failed, until one succeeds. */
-  get isOn(): boolean {
-    return this.#isOn;
   }
 
   /** False if the system refused; any other error is thrown on. */
@@ -131,13 +105,13 @@ export class DiskTrouble {
     } catch (error) {
       if (systemCode(error) === undefined) throw error;
       const reason = systemReason(error);
-      if (this.#isOn) this.#log.debug({ path, reason }, `snapshot is still not ${this.#what}`);
+      if (this.isOn) this.#log.debug({ path, reason }, `snapshot is still not ${this.#what}`);
       else this.#log.error({ path, reason }, `snapshot could not be ${this.#what}`);
-      this.#isOn = true;
+      this.isOn = true;
       return false;
     }
-    if (this.#isOn) this.#log.info({ path }, `snapshot is ${this.#what} again`);
-    this.#isOn = false;
+    if (this.isOn) this.#log.info({ path }, `snapshot is ${this.#what} again`);
+    this.isOn = false;
     return true;
   }
 }

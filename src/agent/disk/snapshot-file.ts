@@ -44,11 +44,11 @@ export interface OpenSnapshot {
   readonly path: string;
   /** Its permissions, which the next file gets as well. */
   readonly mode: number;
-  readonly file: Handle;
+  file: Handle;
   /** Up to here lines are whole; what follows is to be cut off. */
-  readonly length: number;
+  length: number;
   /** True if something follows that could not be cut off. */
-  readonly torn: boolean;
+  torn: boolean;
   /** What the lines add up to. */
   readonly tally: SnapshotTally;
 }
@@ -73,14 +73,9 @@ interface Compaction {
  */
 export class SnapshotFile {
   readonly #surroundings: SnapshotSurroundings;
-  readonly #path: string;
-  readonly #mode: number;
-  readonly #tally: SnapshotTally;
+  readonly #open: OpenSnapshot;
   readonly #writing: DiskTrouble;
   readonly #compacting: DiskTrouble;
-  #file: Handle;
-  #length: number;
-  #torn: boolean;
   /** At most {@link maxWaitingBytes}, if not for one line. */
   #waiting: Bytes[] = [];
   #waitingBytes = 0;
@@ -96,30 +91,27 @@ export class SnapshotFile {
   #hasLeft = false;
   #isClosed = false;
 
-  constructor(opened: OpenSnapshot, surroundings: SnapshotSurroundings) {
-    const { log } = surroundings;
-    const { path } = opened;
+  /** Takes `open` over. */
+  constructor(open: OpenSnapshot, surroundings: SnapshotSurroundings) {
     this.#surroundings = surroundings;
-    this.#path = path;
-    this.#mode = opened.mode;
-    this.#tally = opened.tally;
-    this.#writing = new DiskTrouble(log, path, "written");
-    this.#compacting = new DiskTrouble(log, path, "compacted");
-    this.#file = opened.file;
-    this.#length = opened.length;
-    this.#torn = opened.torn;
+    this.#open = open;
+    this.#writing = new DiskTrouble(surroundings.log, open.path, "written");
+    this.#compacting = new DiskTrouble(surroundings.log, open.path, "compacted");
   }
 
   /** Adds a record. A leave is safe on disk afterwards, the others are written within half a second. */
   append(record: SnapshotRecord): void {
     const line = formatRecord(record);
     if (line === undefined || this.#isClosed) return;
-    this.#tally.add(record);
+    this.#open.tally.add(record);
     const bytes = encodeText(line);
     this.#waiting.push(bytes);
     this.#waitingBytes += bytes.length;
     this.#compaction?.later.push(bytes);
-    if (this.#waitingBytes > maxWaitingBytes) this.#giveUpLines();
+    if (this.#waitingBytes > maxWaitingBytes) {
+      this.#dropWaiting();
+      this.#isBehind = true;
+    }
     if (record.kind === "leave") this.#leave();
     else this.#flushSoon();
   }
@@ -130,7 +122,7 @@ export class SnapshotFile {
     this.#cancelFlush?.();
     this.#writeForGood();
     await this.#compacted;
-    this.#surroundings.disk.close(this.#file);
+    this.#surroundings.disk.close(this.#open.file);
   }
 
   /** From now on nothing may hide that we left: the file is not written anew any more. */
@@ -141,10 +133,10 @@ export class SnapshotFile {
 
   #writeForGood(): void {
     const { disk } = this.#surroundings;
-    if (this.#isBehind) this.#compactThus(() => this.#rewrite());
+    if (this.#isBehind) this.#tryCompaction(() => this.#rewrite());
     this.#writing.attempt(() => {
       if (this.#hasLines()) this.#writeWaiting();
-      disk.syncNow(this.#file);
+      disk.syncNow(this.#open.file);
     });
   }
 
@@ -184,21 +176,21 @@ export class SnapshotFile {
     const bytes = Buffer.concat(this.#waiting);
     this.#cutOff();
     try {
-      writeAll(disk, this.#file, bytes);
+      writeAll(disk, this.#open.file, bytes);
     } catch (error) {
-      this.#torn = true;
+      this.#open.torn = true;
       this.#tryCutOff();
       throw error;
     }
-    this.#length += bytes.length;
+    this.#open.length += bytes.length;
     this.#dropWaiting();
   }
 
   /** The next line must not be glued to one that was not written to its end. */
   #cutOff(): void {
-    if (!this.#torn) return;
-    this.#surroundings.disk.truncate(this.#file, this.#length);
-    this.#torn = false;
+    if (!this.#open.torn) return;
+    this.#surroundings.disk.truncate(this.#open.file, this.#open.length);
+    this.#open.torn = false;
   }
 
   #tryCutOff(): void {
@@ -214,20 +206,15 @@ export class SnapshotFile {
     this.#waitingBytes = 0;
   }
 
-  #giveUpLines(): void {
-    this.#dropWaiting();
-    this.#isBehind = true;
-  }
-
   #isCompactionDue(): boolean {
     if (this.#isClosed || this.#hasLeft || this.#compaction !== undefined) return false;
-    const limit = Math.max(compactionBytes(this.#tally.alive.size), this.#compactAbove);
-    return this.#isBehind || this.#length > limit;
+    const limit = Math.max(compactionBytes(this.#open.tally.alive.size), this.#compactAbove);
+    return this.#isBehind || this.#open.length > limit;
   }
 
   /** Writes a new file; it takes the place of the old one as soon as it is safe on disk. */
   #compact(): void {
-    const isBegun = this.#compactThus(() => {
+    const isBegun = this.#tryCompaction(() => {
       const compaction = this.#writeNew();
       this.#compaction = compaction;
       this.#compacted = this.#surroundings.disk.sync(compaction.file).then(
@@ -240,7 +227,7 @@ export class SnapshotFile {
 
   #conclude(compaction: Compaction, error: unknown): void {
     this.#compaction = undefined;
-    const isDone = this.#compactThus(() => {
+    const isDone = this.#tryCompaction(() => {
       if (error !== undefined) this.#discard(compaction, error);
       if (this.#isClosed || this.#hasLeft) this.#discard(compaction, undefined);
       else this.#putInPlace(compaction);
@@ -249,7 +236,7 @@ export class SnapshotFile {
   }
 
   /** Where no new file can take the place of the old one, as if that is mounted by itself, `step` cannot be done. */
-  #compactThus(step: () => void): boolean {
+  #tryCompaction(step: () => void): boolean {
     return this.#compacting.attempt(() => {
       try {
         step();
@@ -264,14 +251,14 @@ export class SnapshotFile {
     const { disk, meter, now } = this.#surroundings;
     const begunAt = now();
     const bytes = this.#shortest();
-    disk.rewrite(this.#path, bytes);
+    disk.rewrite(this.#open.path, bytes);
     this.#beginAnew(bytes.length);
     meter?.sample("serf.snapshot.compact", now() - begunAt);
   }
 
   /** The old file stays, and may become twice as long before the next try. */
   #postpone(): void {
-    this.#compactAbove = 2 * this.#length;
+    this.#compactAbove = 2 * this.#open.length;
     if (this.#isBehind) this.#flushSoon();
   }
 
@@ -289,7 +276,7 @@ export class SnapshotFile {
   #writeNew(): Compaction {
     const { disk, now } = this.#surroundings;
     const begunAt = now();
-    const file = disk.create(compactPath(this.#path), this.#mode);
+    const file = disk.create(compactPath(this.#open.path), this.#open.mode);
     const compaction = { file, begunAt, length: 0, later: [] };
     try {
       compaction.length = writeAll(disk, file, this.#shortest());
@@ -304,25 +291,25 @@ export class SnapshotFile {
     try {
       const later = Buffer.concat(compaction.later);
       compaction.length += writeAll(disk, compaction.file, later);
-      disk.rename(compactPath(this.#path), this.#path);
+      disk.rename(compactPath(this.#open.path), this.#open.path);
     } catch (error) {
       this.#discard(compaction, error);
     }
-    const old = this.#file;
-    this.#file = compaction.file;
+    const old = this.#open.file;
+    this.#open.file = compaction.file;
     this.#beginAnew(compaction.length);
     disk.close(old);
     meter?.sample("serf.snapshot.compact", now() - compaction.begunAt);
   }
 
   #shortest(): Bytes {
-    return encodeText(compactSnapshot(this.#tally) + (this.#hasLeft ? "leave\n" : ""));
+    return encodeText(compactSnapshot(this.#open.tally) + (this.#hasLeft ? "leave\n" : ""));
   }
 
   /** The file says all that there is to say, in `length` bytes. */
   #beginAnew(length: number): void {
-    this.#length = length;
-    this.#torn = false;
+    this.#open.length = length;
+    this.#open.torn = false;
     this.#isBehind = false;
     this.#compactAbove = 0;
     this.#dropWaiting();
@@ -332,7 +319,7 @@ export class SnapshotFile {
   #discard({ file }: Compaction, error: unknown): void {
     const { disk } = this.#surroundings;
     disk.close(file);
-    disk.remove(compactPath(this.#path));
+    disk.remove(compactPath(this.#open.path));
     if (error !== undefined) throw error;
   }
 }

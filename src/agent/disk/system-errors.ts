@@ -1,5 +1,5 @@
 import { getSystemErrorName } from "node:util";
-import { reasonOf } from "../../base/errors.js";
+import { OperatorError, reasonOf } from "../../base/errors.js";
 import { systemText } from "../../base/system-texts.js";
 
 /** The cause of a system error without the call and its arguments, in Go's words if known. */
@@ -14,4 +14,34 @@ export function systemCode(thrown: unknown): string | undefined {
   const { code, errno } = thrown as { code?: unknown; errno?: unknown };
   if (typeof code === "string") return code;
   return typeof errno === "number" && errno < 0 ? getSystemErrorName(errno) : undefined;
+}
+
+/** An {@link OperatorError} with `what` in front; any other error as it is. */
+export function named(what: string, thrown: unknown): unknown {
+  if (!(thrown instanceof OperatorError)) return thrown;
+  return new OperatorError(`${what}: ${thrown.message}`, { cause: thrown });
+}
+
+/** Runs `step`; its {@link OperatorError} gets `what` in front. */
+export function naming<T>(what: string, step: () => T): T {
+  try {
+    return step();
+  } catch (error) {
+    throw named(what, error);
+  }
+}
+
+/** Runs `step`, which calls the system. Throws {@link OperatorError} with `what` before the system's reason. */
+export function askingSystem<T>(what: string, step: () => T): T {
+  try {
+    return step();
+  } catch (error) {
+    throw new OperatorError(`${what}: ${systemReason(error)}`, { cause: error });
+  }
+}
+
+/** Why the system, or we, refused something; any other error is thrown on. */
+export function reasonOfRefusal(error: unknown): string {
+  if (error instanceof OperatorError || systemCode(error) !== undefined) return systemReason(error);
+  throw error;
 }

@@ -1,29 +1,18 @@
 import { sortedByKey } from "../../base/compare-texts.js";
-import { OperatorError, reasonOf } from "../../base/errors.js";
+import { OperatorError } from "../../base/errors.js";
 import { parseFirstJson } from "../../base/json-value.js";
 import { readTextIfThere } from "../../files/read-text.js";
 import { replaceFile } from "./replace-file.js";
-import { systemReason } from "./system-errors.js";
+import { askingSystem, naming } from "./system-errors.js";
 
 /**
  * The tags kept in a file, undefined if there is none yet. Throws {@link OperatorError} if it cannot
  * be read or is not an object of strings.
  */
 export function readTagsFile(path: string): ReadonlyMap<string, string> | undefined {
-  let text: string | undefined;
-  try {
-    text = readTextIfThere(path);
-  } catch (error) {
-    const reason = `open ${path}: ${systemReason(error)}`;
-    throw new OperatorError(`Failed to read tags file: ${reason}`, { cause: error });
-  }
+  const text = askingSystem(`Failed to read tags file: open ${path}`, () => readTextIfThere(path));
   if (text === undefined) return undefined;
-  try {
-    return decodeTags(parseFirstJson(text));
-  } catch (error) {
-    if (!(error instanceof OperatorError)) throw error;
-    throw new OperatorError(`Failed to decode tags file: ${reasonOf(error)}`, { cause: error });
-  }
+  return naming("Failed to decode tags file", () => decodeTags(parseFirstJson(text)));
 }
 
 function decodeTags(value: unknown): ReadonlyMap<string, string> {
@@ -42,12 +31,6 @@ function decodeTags(value: unknown): ReadonlyMap<string, string> {
  * A crash leaves the old file or the new one. Throws {@link OperatorError}.
  */
 export function writeTagsFile(path: string, tags: ReadonlyMap<string, string>): void {
-  const sorted = sortedByKey(tags);
-  const text = JSON.stringify(Object.fromEntries(sorted), undefined, 2);
-  try {
-    replaceFile(path, text, "owner");
-  } catch (error) {
-    const reason = `open ${path}: ${systemReason(error)}`;
-    throw new OperatorError(`Failed to write tags file: ${reason}`, { cause: error });
-  }
+  const text = JSON.stringify(Object.fromEntries(sortedByKey(tags)), undefined, 2);
+  askingSystem(`Failed to write tags file: open ${path}`, () => replaceFile(path, text, "owner"));
 }

@@ -5,7 +5,13 @@ import type { HandlerNews } from "../../handler/handler-input.js";
 import type { ScriptResult } from "../../handler/handler-runner.js";
 import type { WallTime } from "../../observe/chronicle.js";
 import { type HandlerRan, maxNamed } from "../../observe/deed.js";
-import { keptOutputBytes, runTimeBounds, type SeenMembers } from "../../observe/handler-run.js";
+import {
+  type HandlerCounts,
+  keptOutputBytes,
+  type RunTimes,
+  runTimeBounds,
+  type SeenMembers,
+} from "../../observe/handler-run.js";
 import type { Member } from "../../serf/events.js";
 import { JournalFile, readJournal } from "./journal-file.js";
 import type { JournalLine } from "./journal-lines.js";
@@ -46,8 +52,14 @@ interface RunOutcome extends ScriptResult {
 
 /** What a handler has done since the agent's start. */
 class Tally {
-  readonly counts = { runs: 0, failures: 0, timeouts: 0, retries: 0, givenUp: 0 };
-  readonly times = { sumMillis: 0, buckets: [...runTimeBounds, 0].fill(0) };
+  readonly counts = {
+    runs: 0,
+    failures: 0,
+    timeouts: 0,
+    retries: 0,
+    givenUp: 0,
+  } satisfies HandlerCounts;
+  readonly times = { sumMillis: 0, buckets: [...runTimeBounds, 0].fill(0) } satisfies RunTimes;
   lastSuccess: WallTime | undefined;
 
   add({ cause }: RunOrigin, { result, took }: RunOutcome, at: WallTime): void {
@@ -186,7 +198,7 @@ export class HandlerJournal {
     this.#parts.note?.({ kind: "handler", run: id, ...told, took, failure });
   }
 
-  /** It goes on counting. */
+  /** The tally itself, which changes with later runs. */
   tallyOf({ kind, script }: HandlerName): Tally {
     const key = keyOf({ kind, script: this.nameOf(script) });
     const tally = this.#tallies.get(key) ?? new Tally();

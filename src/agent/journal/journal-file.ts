@@ -13,7 +13,7 @@ import { type Instant, type Millis, seconds } from "../../base/units.js";
 import { asideName } from "../../files/aside.js";
 import { withoutMark } from "../../files/file-text.js";
 import { replaceFile } from "../disk/replace-file.js";
-import { systemCode, systemReason } from "../disk/system-errors.js";
+import { reasonOfRefusal, systemCode, systemReason } from "../disk/system-errors.js";
 import { formatLine, isOfLaterRelease, type JournalLine, parseLine } from "./journal-lines.js";
 
 /** What is appended before the file is written anew and shorter; at most twice what it then had, if that is more. */
@@ -56,10 +56,8 @@ export class JournalFile {
 
   /** A disk that takes nothing does not disturb the agent: what it missed is written later. */
   append(line: JournalLine): void {
-    const { now } = this.#parts;
     if (this.#failedAt !== undefined) {
-      if (now() < this.#failedAt + retryInterval) return;
-      this.#attempt(() => this.#rewrite());
+      if (this.#parts.now() >= this.#failedAt + retryInterval) this.#attempt(() => this.#rewrite());
       return;
     }
     this.#attempt(() => {
@@ -139,8 +137,7 @@ function keepAside(path: string, log: Log): boolean {
     log.warn({ path, kept }, "handler journal of a later release kept aside, a new one is begun");
     return true;
   } catch (error) {
-    if (!(error instanceof OperatorError) && systemCode(error) === undefined) throw error;
-    const reason = systemReason(error);
+    const reason = reasonOfRefusal(error);
     log.error({ path, reason }, "handler journal of a later release left alone, runs are not kept");
     return false;
   }
