@@ -10,11 +10,12 @@ import {
   readHeader,
   readMessage,
 } from "./read-message.js";
-import type { DnsRecord, TypeName } from "./records.js";
+import { classIn, type DnsRecord, type TypeName } from "./records.js";
 import {
   ednsBytes,
   maxMessageBytes,
   nothingAsked,
+  type OutgoingMessage,
   recordBytes,
   writeMessage,
 } from "./write-message.js";
@@ -25,7 +26,7 @@ export interface Zone {
   readonly domain: string;
   /** Of all that is answered, in seconds. */
   readonly ttl: number;
-  /** undefined while it is not known who is there. */
+  /** undefined while it is not known which members there are. */
   readonly directory: Directory | undefined;
   readonly random: Random;
 }
@@ -59,21 +60,16 @@ export interface DnsAnswer {
 }
 
 /** What is to be said, before it is written. */
-interface Said {
+interface Reply extends Partial<Pick<OutgoingMessage, "answers" | "authorities" | "additionals">> {
   readonly rcode: Rcode;
   /** undefined: this server does not answer for such names. */
   readonly isAuthoritative?: boolean;
   readonly isTruncated?: boolean;
   readonly isEarly?: boolean;
-  readonly answers?: readonly DnsRecord[];
-  readonly authorities?: readonly DnsRecord[];
-  readonly additionals?: readonly DnsRecord[];
 }
 
 /** By UDP: without EDNS0 (RFC 1035); what no network breaks up (DNS flag day 2020); and within this host. */
 const [plainBytes, unbrokenBytes, localBytes] = [512, 1_232, 8_192] as const;
-
-const classIn = 1;
 
 /** What `packet` is answered; undefined: nothing, as it asks nothing. */
 export function answer(packet: Bytes, asker: Asker, zone: Zone): DnsAnswer | undefined {
@@ -86,7 +82,7 @@ export function answer(packet: Bytes, asker: Asker, zone: Zone): DnsAnswer | und
   return written(header, message, replyTo(message, asker, room, zone), room);
 }
 
-function replyTo(message: DnsMessage | undefined, { ip }: Asker, room: number, zone: Zone): Said {
+function replyTo(message: DnsMessage | undefined, { ip }: Asker, room: number, zone: Zone): Reply {
   const [question, ...others] = message?.questions ?? [];
   if (message === undefined || question === undefined || others.length > 0) {
     return { rcode: "FORMERR" };
@@ -109,7 +105,7 @@ function lookUp(
   { name, type }: DnsQuestion,
   fit: Fit,
   { directory, domain, random, ttl }: Zone,
-): Said {
+): Reply {
   if (directory === undefined) {
     const isOurs = `.${name.toLowerCase()}`.endsWith(`.${domain}`);
     return isOurs ? { rcode: "SERVFAIL", isEarly: true } : { rcode: "REFUSED" };
@@ -126,7 +122,7 @@ function lookUp(
   const nothing = { isAuthoritative: true, authorities: [soa] };
   if (found.kind === "unknown") return { rcode: "NXDOMAIN", ...nothing };
   if (found.kind === "group") {
-    const told = tell(found, type, fit, random);
+    const told = choosePlaces(found, type, fit, random);
     if (told === undefined || told.places.length === 0) return { rcode: "NOERROR", ...nothing };
     return {
       rcode: "NOERROR",
@@ -161,11 +157,11 @@ interface ChosenPlaces {
 /**
  * The places that an asker is told, as many as fit, in random order and those that are suspected last.
  *
- * If not all fit, who is told depends on hashes alone: HAProxy and musl take what they get for all there is, and
+ * If not all fit, the choice depends on hashes alone: HAProxy and musl take what they get for all there is, and
  * would otherwise change their servers with each answer. The places stand on a ring, an asker begins at its own
  * point of it, so that one that comes or goes changes one place for each asker.
  */
-function tell(
+function choosePlaces(
   { group, some = Number.POSITIVE_INFINITY }: FoundGroup,
   asked: TypeName | undefined,
   { ip, room }: Fit,
@@ -235,10 +231,10 @@ function roomFor(message: DnsMessage | undefined, { isLocal, protocol }: Asker):
 function written(
   { id, opcode, recursionDesired }: Header,
   message: DnsMessage | undefined,
-  said: Said,
+  reply: Reply,
   maxBytes: number,
 ): DnsAnswer {
-  const { rcode, isAuthoritative = false, isEarly = false, isTruncated = false } = said;
+  const { rcode, isAuthoritative = false, isEarly = false, isTruncated = false } = reply;
   const code = rcodes[rcode];
   const flags =
     0x8000 |
@@ -252,9 +248,9 @@ function written(
     flags,
     asked: rcode === "FORMERR" || message === undefined ? nothingAsked : message.asked,
     name: rcode === "FORMERR" ? "" : (message?.questions[0]?.name ?? ""),
-    answers: said.answers ?? [],
-    authorities: said.authorities ?? [],
-    additionals: said.additionals ?? [],
+    answers: reply.answers ?? [],
+    authorities: reply.authorities ?? [],
+    additionals: reply.additionals ?? [],
     edns: message?.edns && { maxBytes: unbrokenBytes, highRcode: code >> 4 },
     maxBytes,
   });

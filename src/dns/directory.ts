@@ -34,7 +34,7 @@ export interface FoundGroup {
   readonly group: Group;
   /** Of how many of them a client is told, by chance; undefined: of all. */
   readonly some?: number;
-  /** Of whom was to be decided whether they belong to it; undefined: there was nothing to decide. */
+  /** The members that might belong to it; undefined: there was nothing to decide. */
   readonly members?: readonly LbMember[];
 }
 
@@ -52,7 +52,7 @@ export type NameLookup =
 /** Labels that only have other names below them. */
 const branches: ReadonlySet<string> = new Set(["node", "service", "addr", "tag", "one"]);
 
-/** Members that are told to those who look for one to join. */
+/** Members that are told to agents that look for one to join. */
 const maxSeeds = 10;
 
 const empty: FoundGroup = { kind: "group", group: new Group([]) };
@@ -63,7 +63,7 @@ const maxNameLength = 253;
 
 /**
  * The names of the members as they are at one instant. They are sorted by name and role at once; what becomes
- * of a group is decided when it is first asked for, once for all who ask.
+ * of a group is decided when it is first asked for, once for all clients.
  */
 export class Directory {
   readonly #naming: Naming;
@@ -154,14 +154,12 @@ export class Directory {
   /** What the configuration names comes before what members say. */
   #role(name: string): FoundGroup | undefined {
     const selector = this.#naming.services.get(name);
-    const members =
-      selector === undefined
-        ? this.#byRole.get(name)
-        : () => this.#view.members.filter(({ tags }) => selects(selector, tags));
-    return members && this.#group(name, members);
+    if (selector === undefined) return this.#group(name, this.#byRole.get(name));
+    const isMeant = ({ tags }: LbMember): boolean => selects(selector, tags);
+    return this.#groups.get(name) ?? this.#group(name, this.#view.members.filter(isMeant));
   }
 
-  /** `VALUE.ROLE`: who of the role has any tag with that value. */
+  /** `VALUE.ROLE`: the members of the role that have any tag with that value. */
   #valued([value = "", role = "", ...more]: readonly string[]): FoundGroup | undefined {
     const members = more.length > 0 ? undefined : this.#role(role)?.members;
     const meant = members?.filter(({ tags }) =>
@@ -226,12 +224,12 @@ export class Directory {
       : { kind: "reverse", names };
   }
 
-  #group(key: string, members: readonly LbMember[] | (() => readonly LbMember[])): FoundGroup {
+  #group(key: string, members: readonly LbMember[] | undefined): FoundGroup | undefined {
+    if (members === undefined) return undefined;
     let found = this.#groups.get(key);
     if (found === undefined) {
-      const all = typeof members === "function" ? members() : members;
-      const places = all.flatMap((member) => this.standingOf(member).place ?? []);
-      found = { kind: "group", group: new Group(places), members: all };
+      const places = members.flatMap((member) => this.standingOf(member).place ?? []);
+      found = { kind: "group", group: new Group(places), members };
       this.#groups.set(key, found);
     }
     return found;

@@ -16,13 +16,12 @@ export interface Place {
   readonly target: string;
   /** As {@link hashOf} has it of the member. */
   readonly hash: number;
-  /** The member may have failed, nobody has refuted that yet. */
+  /** The member may have failed, and has not refuted that yet. */
   readonly suspected: boolean;
 }
 
-/** What a member is to those who ask for its group. */
+/** What a member is to clients that ask for its group. */
 export interface NameStanding {
-  readonly member: LbMember;
   /** undefined: it is in no answer. */
   readonly place: Place | undefined;
   /** Why it is in no answer, in few words; of one that is, what there is to be said. */
@@ -54,7 +53,7 @@ export function standingOf(
   if (own.fault !== undefined) faults.push(`address ${own.fault}`);
   const ip = parseIp(addressed ?? member.ip);
   const wish = wishOf(member, weight);
-  const isOut = (words: string): NameStanding => ({ member, place: undefined, words });
+  const isOut = (words: string): NameStanding => ({ place: undefined, words });
   if (wish !== "ready") return isOut(weight === 0 && wish === "draining" ? "weight 0" : wish);
   if (faults.length > 0 || ip === undefined) return isOut(faults.join("; "));
   const notes = [
@@ -63,7 +62,7 @@ export function standingOf(
   ];
   const target = nameOf(member, ip);
   const place = { ip: unmapped(ip), port, weight, target, hash: hashOf(name), suspected };
-  return { member, place, words: notes.join("; ") };
+  return { place, words: notes.join("; ") };
 }
 
 /** The types of records that say where members are. */
@@ -75,7 +74,7 @@ export interface Choice {
   readonly suspected: readonly Place[];
 }
 
-/** The places behind a name, sorted once for all who ask. */
+/** The places behind a name, sorted once for all clients. */
 export class Group {
   readonly places: readonly Place[];
   readonly #choices = new Map<PlaceType, Choice>();

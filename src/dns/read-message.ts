@@ -1,5 +1,5 @@
 import type { Bytes } from "../base/units.js";
-import { type DnsRecord, type TypeName, typeNumbers } from "./records.js";
+import { type DnsRecord, optType, type TypeName, typeNumbers } from "./records.js";
 
 export interface DnsQuestion {
   readonly name: string;
@@ -63,7 +63,6 @@ const malformed = new Error("malformed");
 const typeNames = new Map(
   Object.entries(typeNumbers).map(([name, number]) => [number as number, name as TypeName]),
 );
-const optType = 41;
 
 /** RFC 1035 section 2.3.4; a name has no more labels than this allows. */
 const maxNameBytes = 255;

@@ -14,6 +14,10 @@ export const typeNumbers = {
   ANY: 255,
 } as const;
 
+/** The record that says what a sender can do (RFC 6891). */
+export const optType = 41;
+export const classIn = 1;
+
 export type TypeName = keyof typeof typeNumbers;
 
 /** Where a service is (RFC 2782). */

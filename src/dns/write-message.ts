@@ -1,6 +1,6 @@
 import type { Bytes } from "../base/units.js";
 import { type Asked, headerBytes } from "./read-message.js";
-import { type DnsRecord, type TypeName, typeNumbers } from "./records.js";
+import { classIn, type DnsRecord, optType, type TypeName, typeNumbers } from "./records.js";
 
 export interface OutgoingMessage {
   readonly id: number;
@@ -32,7 +32,7 @@ export function question(name: string, type: TypeName): Asked {
   writer.name(name, false);
   writer.number16(typeNumbers[type]);
   writer.number16(classIn);
-  return { count: 1, bytes: writer.taken() };
+  return { count: 1, bytes: writer.message([]) };
 }
 
 /** The length of a record whose own name is that of the question. */
@@ -69,8 +69,6 @@ export function writeMessage(message: OutgoingMessage): Buffer {
   return writer.message([id, flags, ...counts, added + (edns === undefined ? 0 : 1)]);
 }
 
-const classIn = 1;
-
 /** Where pointers can lead. */
 const maxPointer = 0x3fff;
 
@@ -78,20 +76,14 @@ const maxPointer = 0x3fff;
 const scratch = Buffer.alloc(2 * maxMessageBytes);
 
 class Writer {
-  readonly #start: number;
   readonly #limit: number;
   #at: number;
   /** Where names and their ends have been written. */
   readonly #known = new Map<string, number>();
 
   constructor(start: number, limit: number) {
-    this.#start = start;
     this.#at = start;
     this.#limit = limit;
-  }
-
-  taken(): Bytes {
-    return Buffer.from(scratch.subarray(this.#start, this.#at));
   }
 
   message(header: readonly number[]): Buffer {
@@ -132,7 +124,7 @@ class Writer {
 
   edns(maxBytes: number, highRcode: number): void {
     this.#byte(0);
-    this.number16(41);
+    this.number16(optType);
     this.number16(maxBytes);
     this.#number32(highRcode * 0x1000000);
     this.number16(0);
@@ -192,7 +184,7 @@ class Writer {
         const { contact, minimum, server } = record.data;
         this.name(server);
         this.name(contact);
-        // Nobody copies the zone, so that its serial number and the times for that mean nothing.
+        // No server copies the zone, so that its serial number and the times for that mean nothing.
         for (const value of [1, 3_600, 600, 86_400, minimum]) this.#number32(value);
         return;
       }

@@ -5,15 +5,17 @@ import {
   formatIp,
   mapped,
   parseIp,
+  sameIp,
 } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
 import type { Bytes } from "../../base/units.js";
 import { portNumber } from "../../files/port-number.js";
 import type { HttpAddress } from "../../http/server.js";
 import type { Settings } from "../config/settings.js";
-import { addressToAdvertise, interfaceOwns, usableAddress } from "./interfaces.js";
+import { named, naming } from "../disk/system-errors.js";
+import { addressToAdvertise, interfaceAddresses, usableAddress } from "./interfaces.js";
 import { isUnspecified } from "./ip-ranges.js";
-import { holdFor, lookupHost } from "./lookup.js";
+import { holdFor, lookupOne } from "./lookup.js";
 
 /** The port of Serf's gossip. */
 export const usualPort = 7946;
@@ -45,7 +47,7 @@ function parsePort(text: string | undefined): number | undefined {
   return port;
 }
 
-/** Takes `-rpc-addr` apart, which needs a port. Throws {@link OperatorError} in Go's words. */
+/** Takes an address apart that needs a port, as `-rpc-addr` does. Throws {@link OperatorError} in Go's words. */
 export function splitRpcAddress(text: string): { host: string; port: number } {
   const { host, port } = splitHostPort(text);
   if (port === undefined) throw new OperatorError(`address ${text}: missing port in address`);
@@ -72,7 +74,7 @@ export async function resolveBind(
     const notice = `Using interface '${name}' address '${formatIp(chosen)}'`;
     return { address: { ip: chosen, port }, notice, chosenOf: name };
   }
-  if (!interfaceOwns(name, ip)) {
+  if (!interfaceAddresses(name).some((one) => sameIp(one, ip))) {
     throw new OperatorError(`Interface '${name}' has no '${formatIp(ip)}' address`);
   }
   return { address: { ip, port }, notice: undefined };
@@ -88,7 +90,7 @@ export interface AdvertiseChoice {
  * Resolves `-advertise`, which may be empty or a port alone. Throws {@link OperatorError}.
  *
  * The address of all interfaces and port 0 count as not given: Serf tells them to the others as they
- * are, and nobody is reached there.
+ * are, and no member is reached there.
  */
 export async function resolveAdvertise(text: string): Promise<AdvertiseChoice> {
   if (text === "") return { ip: undefined, port: undefined };
@@ -115,25 +117,14 @@ export function advertisedAddress(choice: AdvertiseChoice, bound: Address): Addr
   return { ip: mapped(ip), port };
 }
 
-interface Resolved {
-  readonly ip: Bytes;
-  readonly port: number | undefined;
-}
-
-async function resolveOne(option: string, text: string): Promise<Resolved> {
+async function resolveOne(option: string, text: string): Promise<AdvertiseChoice & { ip: Bytes }> {
   try {
     const { host, port } = splitHostPort(text);
     const ip = host === "" ? new Uint8Array(4) : parseIp(host);
-    return { ip: ip ?? preferred(await holdFor(lookupHost(host))), port };
+    return { ip: ip ?? (await holdFor(lookupOne(host))), port };
   } catch (error) {
-    if (!(error instanceof OperatorError)) throw error;
-    throw new OperatorError(`Invalid ${option} address: ${error.message}`, { cause: error });
+    throw named(`Invalid ${option} address`, error);
   }
-}
-
-/** IPv4 if there is one, as Go chooses. `ips` is not empty. */
-function preferred(ips: readonly Bytes[]): Bytes {
-  return ips.find((ip) => ip.length === 4) ?? (ips[0] as Bytes);
 }
 
 /** Where a client on this host reaches what listens at `host`, which may be empty, and `port`. */
@@ -166,14 +157,11 @@ export function parsePortAddress(
   text: string,
   forms: string,
 ): { readonly host: string; readonly port: number } {
-  try {
+  return naming(`${flag} ${text}`, () => {
     const { host, port } = splitHostPort(/^\d+$/.test(text) ? `:${text}` : text);
     if (port === undefined) throw new OperatorError(`no port: say ${forms}`);
     return { host: host === "" ? defaultHost : host, port };
-  } catch (error) {
-    if (!(error instanceof OperatorError)) throw error;
-    throw new OperatorError(`${flag} ${text}: ${error.message}`, { cause: error });
-  }
+  });
 }
 
 /** Longer paths do not fit into the address of a socket; libuv would cut them off. */

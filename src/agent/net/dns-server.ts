@@ -37,36 +37,27 @@ export interface DnsHost {
   readonly allows: (ip: Bytes) => boolean;
 }
 
-/** What was answered, for metrics. */
-export interface DnsFigures {
-  /** By protocol and rcode, with a blank between. */
-  readonly answers: ReadonlyMap<string, number>;
-  readonly truncated: number;
-  /** Questions without an answer: there were too many, or the asker may not ask. */
-  readonly dropped: { readonly limit: number; readonly stranger: number };
-}
+export type DnsFigures = Readonly<DnsServer["figures"]>;
 
 /** Takes an answer to where the question came from. */
 type Tell = (bytes: Buffer) => void;
 
-interface Waiting {
-  readonly ask: () => DnsAnswer | undefined;
-  readonly tell: (answer: DnsAnswer) => void;
-  readonly cancel: () => void;
-}
-
 /** Answers DNS by UDP and TCP. */
 export class DnsServer {
+  /** What was answered, for metrics. */
+  readonly figures = {
+    /** By protocol and rcode, with a blank between. */
+    answers: new Map<string, number>(),
+    truncated: 0,
+    /** Questions without an answer: there were too many, or the asker may not ask. */
+    dropped: { limit: 0, stranger: 0 },
+  };
   readonly #host: DnsHost;
-  readonly #udp: UdpSocket[] = [];
-  readonly #tcp: Server[] = [];
+  readonly #listeners: (UdpSocket | Server)[] = [];
   readonly #connections: Places<Socket>;
   readonly #clients = new Set<Socket>();
-  /** At most {@link maxWaiting}. */
-  readonly #waiting = new Set<Waiting>();
-  readonly #answers = new Map<string, number>();
-  readonly #dropped = { limit: 0, stranger: 0 };
-  #truncated = 0;
+  /** What asks again, and what ends the timer, for each question that waits. At most {@link maxWaiting}. */
+  readonly #waiting = new Map<() => void, () => void>();
   #second = 0;
   #inSecond = 0;
   #isFlooded = false;
@@ -81,15 +72,11 @@ export class DnsServer {
     });
   }
 
-  get figures(): DnsFigures {
-    return { answers: this.#answers, truncated: this.#truncated, dropped: this.#dropped };
-  }
-
   /** Resolves with where it can be asked. Rejects with {@link OperatorError}. */
   async listen({ host, port }: { readonly host: string; readonly port: number }): Promise<string> {
     try {
       const server = createServer({ noDelay: true }, (socket) => this.#serve(socket));
-      this.#tcp.push(server);
+      this.#listeners.push(server);
       server.listen({ host, port, exclusive: true });
       await once(server, "listening");
       const { address, family, port: bound } = server.address() as AddressInfo;
@@ -99,7 +86,7 @@ export class DnsServer {
         // Only addresses are ever sent to.
         lookup: (to, _options, done) => done(null, to, isIpv6 ? 6 : 4),
       });
-      this.#udp.push(udp);
+      this.#listeners.push(udp);
       const listening = once(udp, "listening");
       udp.bind({ address, port: bound, exclusive: true });
       await listening;
@@ -128,36 +115,24 @@ export class DnsServer {
 
   /** The members may be known by now. */
   noteChange(): void {
-    for (const waiting of this.#waiting) {
-      const said = waiting.ask();
-      if (said === undefined || said.isEarly) continue;
-      waiting.cancel();
-      waiting.tell(said);
-    }
+    for (const askAgain of this.#waiting.keys()) askAgain();
   }
 
   async close(): Promise<void> {
-    for (const { cancel } of this.#waiting) cancel();
+    for (const cancel of this.#waiting.values()) cancel();
+    this.#waiting.clear();
     for (const client of this.#clients) client.destroy();
-    const closed = [...this.#udp, ...this.#tcp].map(
-      (socket) =>
-        new Promise<void>((resolve) => {
-          try {
-            socket.close(() => resolve());
-          } catch {
-            // It was never open.
-            resolve();
-          }
-        }),
+    // One that was never open may throw.
+    await Promise.allSettled(
+      this.#listeners.map((one) => new Promise<void>((done) => one.close(() => done()))),
     );
-    await Promise.all(closed);
   }
 
   #take(packet: Bytes, address: Bytes, ip: string, protocol: Asker["protocol"], reply: Tell): void {
     const { allows, schedule, zone } = this.#host;
     const isLocal = isLoopback(address);
     if (!isLocal && !allows(address)) {
-      this.#dropped.stranger += 1;
+      this.figures.dropped.stranger += 1;
       return;
     }
     if (this.#isTooMuch()) return;
@@ -167,24 +142,25 @@ export class DnsServer {
     if (said === undefined) return;
     const tell = ({ bytes, isTruncated, rcode }: DnsAnswer): void => {
       const key = `${protocol} ${rcode}`;
-      this.#answers.set(key, (this.#answers.get(key) ?? 0) + 1);
-      if (isTruncated) this.#truncated += 1;
+      this.figures.answers.set(key, (this.figures.answers.get(key) ?? 0) + 1);
+      if (isTruncated) this.figures.truncated += 1;
       reply(bytes);
     };
     if (!said.isEarly || this.#waiting.size >= maxWaiting) {
       tell(said);
       return;
     }
-    const forget = schedule(patience, () => {
-      this.#waiting.delete(waiting);
-      tell(said);
-    });
-    const cancel = (): void => {
-      forget();
-      this.#waiting.delete(waiting);
+    const conclude = (last: DnsAnswer): void => {
+      cancel();
+      this.#waiting.delete(askAgain);
+      tell(last);
     };
-    const waiting: Waiting = { ask, tell, cancel };
-    this.#waiting.add(waiting);
+    const askAgain = (): void => {
+      const again = ask();
+      if (again?.isEarly === false) conclude(again);
+    };
+    const cancel = schedule(patience, () => conclude(said));
+    this.#waiting.set(askAgain, cancel);
   }
 
   /** Told once for each flood, which ends with a second that has room left. */
@@ -197,7 +173,7 @@ export class DnsServer {
     }
     this.#inSecond += 1;
     if (this.#inSecond <= maxPerSecond) return false;
-    this.#dropped.limit += 1;
+    this.figures.dropped.limit += 1;
     if (!this.#isFlooded) {
       const facts = { limit: maxPerSecond };
       this.#host.log.warn(facts, "too many dns questions in a second, the rest gets no answer");

@@ -65,7 +65,7 @@ export class Driver {
 
   /** Datagrams that the system did not take. */
   get sendErrors(): number {
-    return this.#sockets.udp.counters.sendErrors;
+    return this.#sockets.udp.sendErrors;
   }
 
   #listen(): void {

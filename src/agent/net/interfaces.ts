@@ -1,18 +1,18 @@
-import { networkInterfaces } from "node:os";
-import { parseIp, sameIp } from "../../base/address.js";
+import { type NetworkInterfaceInfo, networkInterfaces } from "node:os";
+import { parseIp } from "../../base/address.js";
 import { OperatorError, reasonOf } from "../../base/errors.js";
 import type { Bytes } from "../../base/units.js";
-import { isLinkLocal, isLoopback, isPrivate } from "./ip-ranges.js";
+import { isLinkLocal, isPrivate, isRouted } from "./ip-ranges.js";
 
 /** The addresses of one network interface. Throws {@link OperatorError} if there is none of that name. */
 export function interfaceAddresses(name: string): readonly Bytes[] {
-  const addresses = hostAddresses().filter((one) => one.interface === name);
+  const addresses = ipsOf(new Map(Object.entries(readInterfaces())).get(name));
   if (addresses.length === 0) {
     throw new OperatorError(
       `Invalid network interface: route ip+net: no such network interface: '${name}'`,
     );
   }
-  return addresses.map(({ ip }) => ip);
+  return addresses;
 }
 
 /** The address of the interface to bind to if none is given. Throws {@link OperatorError}. */
@@ -22,28 +22,13 @@ export function usableAddress(name: string): Bytes {
   throw new OperatorError(`Failed to find usable address for interface '${name}'`);
 }
 
-export function interfaceOwns(name: string, ip: Bytes): boolean {
-  return interfaceAddresses(name).some((one) => sameIp(one, ip));
-}
-
-interface HostAddress {
-  readonly interface: string;
-  readonly ip: Bytes;
-}
-
-/** All addresses of this host, those of loopback included. Throws {@link OperatorError}. */
+/** All addresses of interfaces that are up, loopback included, in the system's order. Throws {@link OperatorError}. */
 export function ownAddresses(): readonly Bytes[] {
-  return hostAddresses().map(({ ip }) => ip);
+  return Object.values(readInterfaces()).flatMap((listed) => ipsOf(listed));
 }
 
-/** All addresses of interfaces that are up, in the system's order. Throws {@link OperatorError}. */
-function hostAddresses(): HostAddress[] {
-  return Object.entries(readInterfaces()).flatMap(([name, addresses]) =>
-    (addresses ?? []).flatMap(({ address }) => {
-      const ip = parseIp(address.replace(/%.*$/, ""));
-      return ip === undefined ? [] : [{ interface: name, ip }];
-    }),
-  );
+function ipsOf(listed: readonly NetworkInterfaceInfo[] = []): Bytes[] {
+  return listed.flatMap(({ address }) => parseIp(address.replace(/%.*$/, "")) ?? []);
 }
 
 function readInterfaces(): ReturnType<typeof networkInterfaces> {
@@ -62,11 +47,8 @@ function readInterfaces(): ReturnType<typeof networkInterfaces> {
  *
  * Serf insists on a private one and gives up without (and may prefer IPv6).
  */
-export function addressToAdvertise(
-  candidates: readonly Bytes[] = ownAddresses(),
-): Bytes | undefined {
-  const usable = candidates.filter((ip) => !isLoopback(ip) && !isLinkLocal(ip));
-  const ranked = [...usable.filter(isPrivate), ...usable.filter((ip) => !isPrivate(ip))];
-  const best = ranked.find((ip) => isPrivate(ip) && ip.length === 4) ?? ranked.find(isPrivate);
-  return best ?? ranked.find((ip) => ip.length === 4) ?? ranked[0];
+export function addressToAdvertise(candidates = ownAddresses()): Bytes | undefined {
+  const usable = candidates.filter(isRouted);
+  const best = usable.some(isPrivate) ? usable.filter(isPrivate) : usable;
+  return best.find((ip) => ip.length === 4) ?? best[0];
 }

@@ -29,6 +29,8 @@ const reserved = ranges(
 export const isLoopback = (ip: Bytes): boolean => isIn(loopback, ip);
 export const isLinkLocal = (ip: Bytes): boolean => isIn(linkLocal, ip);
 export const isPrivate = (ip: Bytes): boolean => isIn(privateUse, ip);
+/** Not confined to this host or its link. */
+export const isRouted = (ip: Bytes): boolean => !isLoopback(ip) && !isLinkLocal(ip);
 
 /** True if the address can be reached from the Internet. */
 export function isPublic(ip: Bytes): boolean {

@@ -8,12 +8,13 @@ import {
 } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
 import type { JoinTarget } from "../../swim/join.js";
+import { named } from "../disk/system-errors.js";
 import { splitHostPort, usualPort } from "./addresses.js";
 import { isLoopback } from "./ip-ranges.js";
 import { lookupHost, lookupService } from "./lookup.js";
 import { seedCommand } from "./seed-command.js";
 
-/** What the addresses to join came to: who to contact, and which could not be resolved. */
+/** What the addresses to join came to: the targets to contact, and which could not be resolved. */
 export interface ResolvedTargets {
   /** Each address once, in the order in which it is to be tried. */
   readonly targets: readonly JoinTarget[];
@@ -53,8 +54,7 @@ export async function resolveTarget(text: string, defaultPort: number): Promise<
     const ips = ip === undefined ? await lookupHost(host) : [ip];
     return ips.map((one) => ({ address: { ip: one, port }, name }));
   } catch (error) {
-    if (!(error instanceof OperatorError)) throw error;
-    throw new OperatorError(`Failed to resolve ${text}: ${error.message}`, { cause: error });
+    throw named(`Failed to resolve ${text}`, error);
   }
 }
 
@@ -64,7 +64,7 @@ function serviceIn(text: string): string | undefined {
   return marked ?? bare;
 }
 
-/** Those of the first priority first; one that cannot be found keeps nobody from the others. */
+/** Those of the first priority first; one that cannot be found does not hide the others. */
 async function resolveService(service: string): Promise<JoinTarget[]> {
   const records = await lookupService(service);
   const found = await Promise.allSettled(

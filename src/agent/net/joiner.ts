@@ -3,7 +3,7 @@ import type { Log } from "../../base/log.js";
 import type { JoinResult, JoinTarget } from "../../swim/join.js";
 import { resolveTargets } from "./join-targets.js";
 
-/** How a join went: it failed if nobody was contacted. */
+/** How a join went: it failed if no address was contacted. */
 export interface JoinOutcome {
   /** Addresses that answered, our own included. */
   readonly contacted: number;

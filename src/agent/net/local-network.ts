@@ -38,10 +38,10 @@ export class LocalNetwork implements AgentPart {
     const { advertised, logs, settings } = this.#parts;
     const { discover: cluster, nodeName, ...other } = settings();
     if (cluster === "") return;
-    const { Discovery } = await import("./mdns.js");
+    const { discover } = await import("./mdns.js");
     const name = other.mdnsInterface || other.interface;
     if (name !== "") logs.of("agent").info({}, `Starting mDNS listener on interface ${name}`);
-    const discovery = await Discovery.start({
+    const discovery = await discover({
       log: logs.of("agent.mdns"),
       cluster,
       nodeName,
@@ -51,14 +51,14 @@ export class LocalNetwork implements AgentPart {
       ipv4: !other.mdnsDisableIpv4,
       ipv6: !other.mdnsDisableIpv6,
     });
-    if (this.#hasLeft) discovery.stop();
+    if (this.#hasLeft) discovery.close();
     else this.#discovery = discovery;
   }
 
   /** The agent has another address: what others find has it in it, and goes over the network of that address. */
   move(): void {
     if (this.#discovery === undefined) return;
-    this.#discovery.stop();
+    this.#discovery.close();
     this.#discovery = undefined;
     this.serve().catch((thrown: unknown) => {
       this.#parts.logs.of("agent").error({}, reasonOf(thrown));
@@ -67,6 +67,6 @@ export class LocalNetwork implements AgentPart {
 
   leaving(): void {
     this.#hasLeft = true;
-    this.#discovery?.stop();
+    this.#discovery?.close();
   }
 }

@@ -1,3 +1,4 @@
+import type { SrvRecord } from "node:dns";
 import { lookup, Resolver } from "node:dns/promises";
 import type { LookupFunction } from "node:net";
 import { formatIp, parseIp } from "../../base/address.js";
@@ -26,14 +27,18 @@ export async function lookupHost(host: string): Promise<readonly Bytes[]> {
   return ips;
 }
 
+/** One address of a host name: IPv4 if there is one, as Go chooses. */
+export async function lookupOne(host: string): Promise<Bytes> {
+  const ips = await lookupHost(host);
+  return ips.find((ip) => ip.length === 4) ?? (ips[0] as Bytes);
+}
+
 /** How long name servers may take for SRV records, each of them, and how often they are asked. */
 const serviceTime: Millis = 2_000;
 const serviceTries = 2;
 
 /** Hosts and ports of a service by its SRV records, the first priority first. Throws {@link OperatorError}. */
-export async function lookupService(
-  service: string,
-): Promise<readonly { readonly name: string; readonly port: number }[]> {
+export async function lookupService(service: string): Promise<readonly SrvRecord[]> {
   const resolver = new Resolver({ timeout: serviceTime, tries: serviceTries });
   try {
     const records = await resolver.resolveSrv(service);
@@ -47,11 +52,7 @@ export async function lookupService(
 /** Resolves as `work`, until when the process goes on: before an agent listens nothing else may hold it. */
 export async function holdFor<Result>(work: Promise<Result>): Promise<Result> {
   const hold = setInterval(() => {}, longestTimer);
-  try {
-    return await work;
-  } finally {
-    clearInterval(hold);
-  }
+  return await work.finally(() => clearInterval(hold));
 }
 
 /** Whether a name server says anything, be it that there is no such host. */
@@ -78,15 +79,8 @@ async function lookUp(host: string): Promise<FoundHost> {
 }
 
 function lookupReason(code: string): string {
-  switch (code) {
-    case "ENOTFOUND":
-    case "ENODATA":
-      return "no such host";
-    case "EAI_AGAIN":
-      return "temporary failure in name resolution";
-    default:
-      return code;
-  }
+  if (code === "ENOTFOUND" || code === "ENODATA") return "no such host";
+  return code === "EAI_AGAIN" ? "temporary failure in name resolution" : code;
 }
 
 /** {@link lookupHost} as the sockets of TCP take it. */

@@ -39,54 +39,35 @@ export interface Announcement {
   readonly advertised: Address;
 }
 
-/** What a member says of itself to those who ask: the records of Serf. */
-export class MdnsAnswers {
-  readonly #service: string;
-  readonly #instance: string;
-  readonly #target: string;
-  readonly #catalogue: DnsRecord;
-  readonly #pointer: DnsRecord;
-  readonly #server: DnsRecord;
-  readonly #address: DnsRecord;
-  readonly #text: DnsRecord;
+/** Empty if the question is none for us. */
+export type MdnsAnswers = (question: Pick<DnsQuestion, "name" | "type">) => readonly DnsRecord[];
 
-  constructor({ advertised, cluster, hostName, nodeName }: Announcement) {
-    const service = serviceName(cluster);
-    const name = `${instanceLabels(nodeName)}.${service}`;
-    const target = hostName;
-    const { ip, port } = advertised;
-    const data = unmapped(ip);
-    this.#service = service;
-    this.#instance = comparable(name);
-    this.#target = comparable(target);
-    this.#catalogue = { name: catalogue, type: "PTR", ttl, data: service };
-    this.#pointer = { name: service, type: "PTR", ttl, data: name };
-    this.#server = { name, type: "SRV", ttl, data: { priority: 10, weight: 1, port, target } };
-    this.#address = { name: target, type: data.length === 4 ? "A" : "AAAA", ttl, data };
-    this.#text = { name, type: "TXT", ttl, data: [`Serf '${cluster}' cluster`] };
-  }
-
-  /** Empty if the question is none for us. */
-  to({ name, type }: Pick<DnsQuestion, "name" | "type">): readonly DnsRecord[] {
-    const asked = comparable(name);
-    const wants = (record: DnsRecord): boolean => type === "ANY" || type === record.type;
-    switch (asked) {
-      case comparable(this.#service):
-        if (!wants(this.#pointer)) return [];
-        return [this.#pointer, this.#server, this.#address, this.#text];
+/** What a member says of itself when it is asked: the records of Serf. */
+export function answersOf({ advertised, cluster, hostName, nodeName }: Announcement): MdnsAnswers {
+  const service = serviceName(cluster);
+  const name = `${instanceLabels(nodeName)}.${service}`;
+  const data = unmapped(advertised.ip);
+  const place = { priority: 10, weight: 1, port: advertised.port, target: hostName };
+  const listed: DnsRecord = { name: catalogue, type: "PTR", ttl, data: service };
+  const pointer: DnsRecord = { name: service, type: "PTR", ttl, data: name };
+  const server: DnsRecord = { name, type: "SRV", ttl, data: place };
+  const address: DnsRecord = { name: hostName, type: data.length === 4 ? "A" : "AAAA", ttl, data };
+  const text: DnsRecord = { name, type: "TXT", ttl, data: [`Serf '${cluster}' cluster`] };
+  return ({ name: asked, type }) => {
+    const isWanted = (record: DnsRecord): boolean => type === "ANY" || type === record.type;
+    switch (comparable(asked)) {
+      case comparable(service):
+        return isWanted(pointer) ? [pointer, server, address, text] : [];
       case comparable(catalogue):
-        return wants(this.#catalogue) ? [this.#catalogue] : [];
-      case this.#instance: {
-        const server = wants(this.#server) ? [this.#server, this.#address] : [];
-        const address = server.length === 0 && wants(this.#address) ? [this.#address] : [];
-        return [...server, ...address, ...(wants(this.#text) ? [this.#text] : [])];
-      }
-      case this.#target:
-        return wants(this.#address) ? [this.#address] : [];
+        return [listed].filter(isWanted);
+      case comparable(name):
+        return type === "SRV" ? [server, address] : [server, address, text].filter(isWanted);
+      case comparable(hostName):
+        return [address].filter(isWanted);
       default:
         return [];
     }
-  }
+  };
 }
 
 /** Where the members of a service are, as one packet says. */

@@ -8,7 +8,7 @@ import { schedule } from "../timers.js";
 import { addressToAdvertise, usableAddress } from "./interfaces.js";
 import { type RouteFinder, sourceTowards, systemRoutes } from "./route.js";
 
-/** How often the host's addresses are read: soon enough that nobody has given us up before. */
+/** How often the host's addresses are read: soon enough that no member has given us up before. */
 const interval: Millis = seconds(1);
 
 /** Every so many looks an address that the host still has is chosen anew, while no other member is there. */
@@ -115,7 +115,8 @@ export class OwnAddress {
 
   async #followHost(): Promise<void> {
     const { ip } = this.advertised;
-    const isDue = this.#looks % looksAlone === 0 && !this.#others().some(isAlive);
+    const isAlone = (): boolean => this.#others().every(({ status }) => status !== "alive");
+    const isDue = this.#looks % looksAlone === 0 && isAlone();
     if (this.#has(ip) && !isDue) return;
     const chosen = await this.#choose();
     // As every address that is chosen, see advertisedAddress.
@@ -142,7 +143,7 @@ export class OwnAddress {
     noteLoss(this.advertised, this.#successor);
   }
 
-  /** On the way to the others; while nobody is known, and nobody is to be joined, any that others may reach. */
+  /** On the way to the others; without members and seeds, any that others may reach. */
   async #choose(): Promise<Bytes | undefined> {
     const seeds = this.#parts.seeds();
     const others = this.#others().map(({ address }) => address);
@@ -172,8 +173,4 @@ export class OwnAddress {
     const { name } = this.#parts.self();
     return this.#parts.members().filter((one) => one.name !== name && one.status !== "left");
   }
-}
-
-function isAlive({ status }: Member): boolean {
-  return status === "alive";
 }

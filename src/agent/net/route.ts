@@ -5,10 +5,10 @@ import { type Bytes, type Instant, type Millis, seconds } from "../../base/units
 import { within } from "../timers.js";
 import { usualPort } from "./addresses.js";
 import { ownAddresses } from "./interfaces.js";
-import { isLinkLocal, isLoopback } from "./ip-ranges.js";
+import { isRouted } from "./ip-ranges.js";
 import { resolveTargets } from "./join-targets.js";
 
-/** How long names are looked up again that nobody knows yet, as those of containers that start with ours. */
+/** How long names are looked up again that are not known yet, as those of containers that start with ours. */
 const patience: Millis = seconds(3);
 
 /** Between two lookups. */
@@ -21,31 +21,20 @@ const answerTime: Millis = seconds(1);
 const maxTargets = 16;
 
 /** What is asked of the network; tests have one of their own. */
-export interface RouteFinder {
-  readonly now: () => Instant;
-  readonly wait: (time: Millis) => Promise<void>;
-  /** All addresses of this host. */
-  readonly own: () => readonly Bytes[];
-  /** The addresses behind the seeds as they are known now. */
-  readonly lookUp: (seeds: readonly string[], time: Millis) => Promise<readonly Address[]>;
-  /** Our own address on the way there; undefined if there is no way. */
-  readonly sourceFor: (to: Address) => Promise<Bytes | undefined>;
-  /** Whether a connection to that address is accepted. */
-  readonly answers: (to: Address, time: Millis) => Promise<boolean>;
-}
+export type RouteFinder = typeof systemRoutes;
 
 /**
  * Of several addresses of this host the one that the seeds see: it belongs to the network in which they
  * are, and so the others reach us there. Undefined if there is nothing to choose, or nothing to go by.
  *
  * The system's routes tell, without a packet. Only if the ways to the seeds begin at different addresses it
- * counts who answers.
+ * counts which seed answers.
  */
 export async function addressTowards(
   seeds: readonly string[],
   finder: RouteFinder = systemRoutes,
 ): Promise<Bytes | undefined> {
-  const usable = finder.own().filter(isUsable);
+  const usable = finder.own().filter(isRouted);
   if (seeds.length === 0 || usable.length < 2) return undefined;
   return await sourceTowards(await lookUpPatiently(seeds, finder, hasTwoOfAKind(usable)), finder);
 }
@@ -58,7 +47,9 @@ export async function sourceTowards(
   const routes = await Promise.all(
     targets.slice(0, maxTargets).map(async (to) => ({ to, source: await finder.sourceFor(to) })),
   );
-  const ways = routes.filter(hasSource);
+  const ways = routes.flatMap(({ source, to }) =>
+    source && isRouted(source) ? { source, to } : [],
+  );
   const [first] = ways;
   if (first === undefined) return undefined;
   if (ways.every(({ source }) => sameIp(source, first.source))) return first.source;
@@ -67,19 +58,6 @@ export async function sourceTowards(
     if (await answer) return ways[index]?.source;
   }
   return first.source;
-}
-
-interface Way {
-  readonly to: Address;
-  readonly source: Bytes;
-}
-
-function hasSource(route: { to: Address; source: Bytes | undefined }): route is Way {
-  return route.source !== undefined && isUsable(route.source);
-}
-
-function isUsable(ip: Bytes): boolean {
-  return !isLoopback(ip) && !isLinkLocal(ip);
 }
 
 /** One of IPv4 and one of IPv6 usually belong to the same network: no start is delayed for their choice. */
@@ -106,21 +84,17 @@ async function lookUpPatiently(
   }
 }
 
-export const systemRoutes: RouteFinder = {
-  now: () => performance.now(),
-  wait: (time) => new Promise((resolve) => setTimeout(resolve, time)),
-  own: () => ownAddresses(),
-  lookUp: async (seeds, time) => {
-    const found: Address[] = [];
-    await within(
-      time,
-      resolveTargets(seeds, usualPort).then(({ targets }) => {
-        found.push(...targets.map(({ address }) => address));
-      }),
-    );
-    return found;
+export const systemRoutes = {
+  now: (): Instant => performance.now(),
+  wait: (time: Millis): Promise<void> => new Promise((resolve) => setTimeout(resolve, time)),
+  own: ownAddresses,
+  /** The addresses behind the seeds as they are known now. */
+  lookUp: async (seeds: readonly string[], time: Millis): Promise<readonly Address[]> => {
+    const found = resolveTargets(seeds, usualPort);
+    return (await within(time, found)) ? (await found).targets.map(({ address }) => address) : [];
   },
-  sourceFor: (to) =>
+  /** Our own address on the way there; undefined if there is no way. */
+  sourceFor: (to: Address): Promise<Bytes | undefined> =>
     new Promise((resolve) => {
       const ip = unmapped(to.ip);
       const socket = createSocket(ip.length === 4 ? "udp4" : "udp6");
@@ -134,7 +108,8 @@ export const systemRoutes: RouteFinder = {
         end(error === undefined ? parseIp(socket.address().address) : undefined);
       });
     }),
-  answers: (to, time) =>
+  /** Whether a connection to that address is accepted. */
+  answers: (to: Address, time: Millis): Promise<boolean> =>
     new Promise((resolve) => {
       const socket = connect({ host: formatIp(to.ip), port: to.port, timeout: time });
       const end = (stood: boolean): void => {

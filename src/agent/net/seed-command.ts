@@ -40,13 +40,9 @@ export async function runSeedCommand(command: string): Promise<string[]> {
   const { fault, signal, status } = await child.ended;
   if (status === 0 && ended) return textOf(output).split(/\s+/).filter(Boolean);
   const said = textOf(errors).trim().split("\n").at(-1);
-  const reasons = [
-    ended
-      ? (signal ?? (fault ? systemReason(fault) : `exit status ${status}`))
-      : "it took too long",
-    ...(said ? [said] : []),
-  ];
-  throw new OperatorError(`${prefix}${command}: ${reasons.join(": ")}`);
+  const exit = signal ?? (fault ? systemReason(fault) : `exit status ${status}`);
+  const parts = [prefix + command, ended ? exit : "it took too long", said];
+  throw new OperatorError(parts.filter(Boolean).join(": "));
 }
 
 function textOf(tail: OutputTail): string {

@@ -1,9 +1,10 @@
-import { type Address, formatAddress, formatIp } from "../../base/address.js";
-import { OperatorError } from "../../base/errors.js";
+import { createSocket, type Socket } from "node:dgram";
+import type { Address } from "../../base/address.js";
 import type { Log } from "../../base/log.js";
+import type { Bytes } from "../../base/units.js";
 import { systemCode, systemReason } from "../disk/system-errors.js";
-import { type TcpLimits, TcpStreams } from "./tcp.js";
-import { UdpSocket } from "./udp.js";
+import { IpTexts } from "./ip-text.js";
+import { type BoundTo, listenFailure, type TcpLimits, TcpStreams } from "./tcp.js";
 
 /** How many free TCP ports are tried until one is free for UDP too. */
 const maxTries = 10;
@@ -25,7 +26,7 @@ export async function openSockets(bind: Address, limits: TcpLimits, log: Log): P
     } catch (error) {
       await tcp.stop();
       const another = bind.port === 0 && systemCode(error) === "EADDRINUSE" && tries < maxTries;
-      if (!another) throw udpFailure({ ip: bind.ip, port: tcp.bound.port }, error);
+      if (!another) throw listenFailure("UDP", { ip: bind.ip, port: tcp.bound.port }, error);
     }
   }
 }
@@ -34,8 +35,72 @@ export async function closeSockets({ tcp, udp }: Sockets): Promise<void> {
   await Promise.all([udp.close(), tcp.stop()]);
 }
 
-function udpFailure(address: Address, error: unknown): OperatorError {
-  const where = `"${formatIp(address.ip)}" port ${address.port}`;
-  const cause = `listen udp ${formatAddress(address)}: bind: ${systemReason(error)}`;
-  return new OperatorError(`Failed to start UDP listener on ${where}: ${cause}`, { cause: error });
+/** What a burst of gossip may take before we get to read it; the system may grant less. */
+const receiveBufferBytes = 2 * 1_048_576;
+
+/** The gossip socket: all datagrams come and go here, for peers answer to where one came from. */
+export class UdpSocket {
+  sendErrors = 0;
+  readonly #socket: Socket;
+  readonly #texts: IpTexts;
+  readonly #log: Log;
+
+  private constructor(socket: Socket, texts: IpTexts, log: Log) {
+    this.#socket = socket;
+    this.#texts = texts;
+    this.#log = log;
+    socket.removeAllListeners("error");
+    socket.on("error", (error) => this.#note(error, "udp socket failed"));
+  }
+
+  /** Binds to what the listener got. Rejects with the system's error. */
+  static async bind(bound: BoundTo, log: Log): Promise<UdpSocket> {
+    const { host, port, dual } = bound;
+    const ipv6 = host.includes(":");
+    const socket = createSocket({
+      type: ipv6 ? "udp6" : "udp4",
+      ipv6Only: ipv6 && !dual,
+      recvBufferSize: receiveBufferBytes,
+      // Only addresses are ever sent to.
+      lookup: (address, _options, done) => done(null, address, ipv6 ? 6 : 4),
+    });
+    await new Promise<void>((resolve, reject) => {
+      socket.once("error", reject);
+      socket.bind({ address: host, port, exclusive: true }, resolve);
+    }).catch((error: unknown) => {
+      socket.close();
+      throw error;
+    });
+    return new UdpSocket(socket, new IpTexts(dual), log);
+  }
+
+  /** Begins to hand over what comes; empty datagrams are dropped. */
+  start(receive: (from: Address, payload: Bytes) => void): void {
+    this.#socket.on("message", (payload, { address, port }) => {
+      const from = this.#texts.parse(address, port);
+      if (from !== undefined && payload.length > 0) receive(from, payload);
+    });
+  }
+
+  send(to: Address, payload: Bytes): void {
+    try {
+      this.#socket.send(payload, to.port, this.#texts.format(to.ip), this.#sent);
+    } catch (error) {
+      // A peer may announce a port or an address that no datagram can be sent to.
+      this.#note(error, "packet could not be sent");
+    }
+  }
+
+  async close(): Promise<void> {
+    await new Promise<void>((resolve) => this.#socket.close(resolve));
+  }
+
+  readonly #sent = (error: Error | null): void => {
+    if (error !== null) this.#note(error, "packet could not be sent");
+  };
+
+  #note(error: unknown, message: string): void {
+    this.sendErrors += 1;
+    this.#log.debug({ reason: systemReason(error) }, message);
+  }
 }

@@ -1,4 +1,5 @@
-import { connect, createServer, type Server, type Socket } from "node:net";
+import { once } from "node:events";
+import { type AddressInfo, connect, createServer, type Server, type Socket } from "node:net";
 import { type Address, formatAddress, formatIp } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
@@ -83,19 +84,16 @@ export class TcpStreams {
     let failure: unknown;
     for (const host of hosts) {
       try {
-        await listening(server, host, address.port);
+        await once(server.listen({ host, port: address.port, exclusive: true }), "listening");
+        const { port } = server.address() as AddressInfo;
         const dual = everywhere && host === "::";
-        return new TcpStreams(server, { host, port: portOf(server), dual }, limits, log);
+        return new TcpStreams(server, { host, port, dual }, limits, log);
       } catch (error) {
         failure = error;
         if (!["EAFNOSUPPORT", "EADDRNOTAVAIL"].includes(systemCode(error) ?? "")) break;
       }
     }
-    const where = `"${formatIp(address.ip)}" port ${address.port}`;
-    const cause = `listen tcp ${formatAddress(address)}: bind: ${systemReason(failure)}`;
-    throw new OperatorError(`Failed to start TCP listener on ${where}: ${cause}`, {
-      cause: failure,
-    });
+    throw listenFailure("TCP", address, failure);
   }
 
   /** Begins to serve; connections that come before are cut. */
@@ -191,19 +189,10 @@ export class TcpStreams {
   }
 }
 
-async function listening(server: Server, host: string, port: number): Promise<void> {
-  await new Promise<void>((resolve, reject) => {
-    server.once("error", reject);
-    server.listen({ host, port, exclusive: true }, () => {
-      server.off("error", reject);
-      resolve();
-    });
-  });
-}
-
-function portOf(server: Server): number {
-  const address = server.address();
-  return typeof address === "object" && address !== null ? address.port : 0;
+export function listenFailure(kind: "TCP" | "UDP", at: Address, cause: unknown): OperatorError {
+  const where = `"${formatIp(at.ip)}" port ${at.port}`;
+  const reason = `listen ${kind.toLowerCase()} ${formatAddress(at)}: bind: ${systemReason(cause)}`;
+  return new OperatorError(`Failed to start ${kind} listener on ${where}: ${reason}`, { cause });
 }
 
 /** What Go says: users search for these words. */

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
-import { Discovery } from "../../../src/agent/net/mdns.js";
-import { MdnsAnswers, peersIn, serviceName } from "../../../src/agent/net/mdns-records.js";
+import { type Discovery, discoveryOn } from "../../../src/agent/net/mdns.js";
+import { answersOf, peersIn, serviceName } from "../../../src/agent/net/mdns-records.js";
 import { formatAddress, parseIp } from "../../../src/base/address.js";
 import type { Bytes } from "../../../src/base/units.js";
 import type { DnsRecord, TypeName } from "../../../src/dns/records.js";
@@ -39,7 +39,7 @@ test.for<{ name: string; type: TypeName; records: DnsRecord[] }>([
   { name: catalogue, type: "PTR", records: [listed] },
   { name: "vm", type: "A", records: [address] },
 ])("asked for $type of $name", ({ name, type, records }) => {
-  expect(new MdnsAnswers(announcement).to({ name, type })).toEqual(records);
+  expect(answersOf(announcement)({ name, type })).toEqual(records);
 });
 
 test.for([
@@ -47,8 +47,8 @@ test.for([
   { ip: "fd00::1", type: "AAAA", data: "fd00::1" },
 ] as const)("$ip is announced as $type", ({ data, ip, type }) => {
   const here = { ...advertised, ip: parseIp(ip) as Bytes };
-  const answers = new MdnsAnswers({ ...announcement, advertised: here });
-  expect(answers.to({ name: "vm", type })).toEqual([{ ...address, type, data: ipOf(data) }]);
+  const answers = answersOf({ ...announcement, advertised: here });
+  expect(answers({ name: "vm", type })).toEqual([{ ...address, type, data: ipOf(data) }]);
 });
 
 test.for([
@@ -62,7 +62,7 @@ test.for([
     label: `${"x".repeat(60)}.${"x".repeat(60)}.xxxxx`,
   },
 ])("the name $nodeName fits into a DNS name", ({ nodeName, label }) => {
-  const [first] = new MdnsAnswers({ ...announcement, nodeName }).to({ name: service, type: "PTR" });
+  const [first] = answersOf({ ...announcement, nodeName })({ name: service, type: "PTR" });
   expect(first).toMatchObject({ data: `${label}.${service}` });
 });
 
@@ -102,7 +102,7 @@ describe("the members in an answer", () => {
 
 /** A discovery that hears these addresses answer at once. */
 function discovery(...ips: string[]): Discovery {
-  return new Discovery(announcement, {
+  return discoveryOn(announcement, {
     ask: async (asked, hear) => {
       expect(asked).toBe(service);
       for (const ip of ips) hear([server, { ...address, data: ipOf(ip) } as DnsRecord]);
@@ -120,7 +120,7 @@ test("who answers is found once, but for ourselves", async () => {
 });
 
 test("that nobody can be asked is the operator's to know", async () => {
-  const cut = new Discovery(announcement, {
+  const cut = discoveryOn(announcement, {
     ask: () => Promise.reject(new Error("no interface")),
     close: () => {},
   });

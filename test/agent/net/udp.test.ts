@@ -1,7 +1,7 @@
 import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { expect, onTestFinished, test } from "vitest";
-import { UdpSocket } from "../../../src/agent/net/udp.js";
+import { UdpSocket } from "../../../src/agent/net/sockets.js";
 import { type Address, formatAddress, formatIp } from "../../../src/base/address.js";
 import { until } from "../../../src/kit/waiting.js";
 import { RecordedLog } from "../../support/recorded-log.js";
@@ -54,6 +54,6 @@ test("what cannot be sent is counted and told at debug", async () => {
   socket.send({ ip: ipOf("127.0.0.1"), port: 0 }, Uint8Array.of(1));
   socket.send({ ip: ipOf("::1"), port: 9 }, Uint8Array.of(1));
   socket.send({ ip: ipOf("127.0.0.1"), port: 9 }, new Uint8Array(70_000));
-  await until("all three are counted", () => socket.counters.sendErrors === 3, { every: 5 });
+  await until("all three are counted", () => socket.sendErrors === 3, { every: 5 });
   expect(log.at("debug")).toEqual(Array(3).fill("packet could not be sent"));
 });
