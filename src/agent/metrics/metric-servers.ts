@@ -3,10 +3,10 @@ import { OperatorError } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 import { attempt, type Refuse, refuseAtOnce } from "../config/faults.js";
 import type { Settings } from "../config/settings.js";
-import { splitHostPort } from "../net/addresses.js";
-import type { MetricSink, ServerAddress } from "./metrics.js";
-import { StatsdSink } from "./statsd.js";
-import { StatsiteSink } from "./statsite.js";
+import { naming } from "../disk/system-errors.js";
+import { splitRpcAddress } from "../net/addresses.js";
+import type { MetricSink } from "./metrics.js";
+import { openStatsd, openStatsite, type ServerAddress } from "./server-sink.js";
 
 /** The servers that an operator named. */
 export interface MetricServers {
@@ -15,7 +15,7 @@ export interface MetricServers {
 }
 
 /**
- * Takes the addresses apart; to one that is refused nothing is sent. A name that nobody knows yet is no
+ * Takes the addresses apart; to one that is refused nothing is sent. A name that is not known yet is no
  * error: it is looked up again later.
  */
 export function metricServers(
@@ -29,24 +29,18 @@ export function metricServers(
 }
 
 export function openSinks({ statsd, statsite }: MetricServers, log: Log): MetricSink[] {
-  const sinks: MetricSink[] = [];
-  if (statsite !== undefined) sinks.push(new StatsiteSink(statsite, log));
-  if (statsd !== undefined) sinks.push(new StatsdSink(statsd, log));
-  return sinks;
+  const sinks = [statsite && openStatsite(statsite, log), statsd && openStatsd(statsd, log)];
+  return sinks.filter((sink) => sink !== undefined);
 }
 
 function parseServer(key: string, text: string): ServerAddress | undefined {
   if (text === "") return undefined;
-  try {
-    const { host, port } = splitHostPort(text);
-    if (port === undefined) throw new OperatorError(`address ${text}: missing port in address`);
+  return naming(`Invalid ${key}`, () => {
+    const { host, port } = splitRpcAddress(text);
     if (port === 0) throw new OperatorError(`address ${text}: invalid port`);
     // Go takes an empty host for this one.
     const name = host === "" ? "localhost" : host;
     const ip = parseIp(name);
     return { host: name, ip: ip && formatIp(ip), port };
-  } catch (error) {
-    if (!(error instanceof OperatorError)) throw error;
-    throw new OperatorError(`Invalid ${key}: ${error.message}`, { cause: error });
-  }
+  });
 }

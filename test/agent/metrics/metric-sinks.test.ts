@@ -2,9 +2,11 @@ import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { type AddressInfo, createServer, type Socket } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
-import type { ServerAddress } from "../../../src/agent/metrics/metrics.js";
-import { StatsdSink } from "../../../src/agent/metrics/statsd.js";
-import { StatsiteSink } from "../../../src/agent/metrics/statsite.js";
+import {
+  openStatsd,
+  openStatsite,
+  type ServerAddress,
+} from "../../../src/agent/metrics/server-sink.js";
 import { until } from "../../../src/kit/waiting.js";
 import { RecordedLog } from "../../support/recorded-log.js";
 
@@ -22,7 +24,7 @@ test.for(["127.0.0.1", "::1"])("statsd gets lines in packets, at %s", async (ip)
   await once(server, "listening");
   const packets: string[] = [];
   server.on("message", (packet) => packets.push(String(packet)));
-  const sink = new StatsdSink(at(ip, server.address().port), new RecordedLog());
+  const sink = openStatsd(at(ip, server.address().port), new RecordedLog());
   onTestFinished(() => sink.close());
   await connected(sink);
 
@@ -47,7 +49,7 @@ test("a statsd server that is not there is told of once, and costs nothing else"
   await once(nobody, "listening");
   const { port } = nobody.address();
   await new Promise<void>((resolve) => nobody.close(resolve));
-  const sink = new StatsdSink(at("127.0.0.1", port), log);
+  const sink = openStatsd(at("127.0.0.1", port), log);
   onTestFinished(() => sink.close());
   await connected(sink);
   await until(
@@ -65,7 +67,7 @@ test("a name that nobody knows is no reason to end", async () => {
   const log = new RecordedLog();
   // No resolver asks others for a label of that length.
   const host = `${"x".repeat(64)}.invalid`;
-  const sink = new StatsdSink({ host, ip: undefined, port: 1 }, log);
+  const sink = openStatsd({ host, ip: undefined, port: 1 }, log);
   onTestFinished(() => sink.close());
   sink.write("lost:1.000000|c\n");
   await until("it is told", () => log.lines.length > 0, { every: 10 });
@@ -85,7 +87,7 @@ test("statsite gets lines on one connection, and on the next when that breaks", 
   onTestFinished(() => void server.close());
   await once(server, "listening");
   const { port } = server.address() as AddressInfo;
-  const sink = new StatsiteSink(at("127.0.0.1", port), log, { firstRetry: 20 });
+  const sink = openStatsite(at("127.0.0.1", port), log, 20);
   onTestFinished(() => sink.close());
   await connected(sink);
 
@@ -124,7 +126,7 @@ test("what was written before the end still arrives", async () => {
   onTestFinished(() => void server.close());
   await once(server, "listening");
   const { port } = server.address() as AddressInfo;
-  const sink = new StatsiteSink(at("127.0.0.1", port), new RecordedLog());
+  const sink = openStatsite(at("127.0.0.1", port), new RecordedLog());
   await connected(sink);
   sink.write("last:1.000000|c\n");
   sink.close();
