@@ -12,24 +12,16 @@ export const levelNames: Readonly<Record<Level, string>> = {
   error: "ERR",
 };
 
-const severities: Readonly<Record<Level, number>> = {
-  trace: 10,
-  debug: 20,
-  info: 30,
-  warn: 40,
-  error: 50,
-};
+const levels: readonly Level[] = ["trace", "debug", "info", "warn", "error"];
 
 /** The higher, the more important. */
 export function severityOf(level: Level): number {
-  return severities[level];
+  return levels.indexOf(level);
 }
-
-const byName = new Map(Object.entries(levelNames).map(([level, name]) => [name, level as Level]));
 
 /** The level that `text` names in any case, as users write it; undefined if there is none. */
 export function findLevel(text: string): Level | undefined {
-  return byName.get(text.toUpperCase());
+  return levels.find((level) => levelNames[level] === text.toUpperCase());
 }
 
 /** The level of `-log-level`. Throws {@link OperatorError}. */

@@ -105,7 +105,8 @@ export class Logs {
   }
 
   #take(record: LogRecord): void {
-    this.#keep(record);
+    this.#kept[this.#next] = record;
+    this.#next = (this.#next + 1) % keptRecords;
     const severity = severityOf(record.level);
     let line: string | undefined;
     if (severity >= this.#severity) {
@@ -119,11 +120,6 @@ export class Logs {
       line ??= formatLine(record);
       follower.sink(line);
     }
-  }
-
-  #keep(record: LogRecord): void {
-    this.#kept[this.#next] = record;
-    this.#next = (this.#next + 1) % keptRecords;
   }
 
   #show(line: string): void {
@@ -141,7 +137,7 @@ export function formatLine(record: LogRecord): string {
   return `${formatTime(record.time)} [${levelNames[record.level]}] ${formatText(record)}`;
 }
 
-/** The line without time and level, for those who have their own. */
+/** The line without time and level, for syslog, which has its own. */
 function formatText({ component, fields, message }: LogRecord): string {
   let line = `${component}: ${escapeControls(message)}`;
   for (const [key, value] of Object.entries(fields)) {

@@ -3,9 +3,8 @@ import { chmodSync, existsSync, readFileSync } from "node:fs";
 import { createServer } from "node:net";
 import { delimiter, join } from "node:path";
 import { afterEach, describe, expect, onTestFinished, test } from "vitest";
-import { LoggerProgram } from "../../../src/agent/log/logger-program.js";
 import { Logs } from "../../../src/agent/log/logs.js";
-import { Syslog } from "../../../src/agent/log/syslog.js";
+import { loggerProgram, Syslog } from "../../../src/agent/log/syslog.js";
 import { until } from "../../../src/kit/waiting.js";
 import { missingPrograms } from "../../support/programs.js";
 import { tempDir } from "../temp-dir.js";
@@ -119,12 +118,14 @@ function textOf(directory: string, file: string): string {
 
 test("another logger than that of util-linux runs once for each priority", async () => {
   const directory = replaceLogger('[ "$1" = --version ] && exit 1; cat > "$2 $4"');
-  const program = LoggerProgram.find("/dev/log", "serf[7]");
+  const program = new Syslog(16, loggerProgram("/no/log", "serf[7]"));
   onTestFinished(() => program.close());
-  program.write(133, "one");
-  program.write(132, "two");
-  program.write(133, "three");
-  program.write(75, "four");
+  program.write("info", "one");
+  program.write("warn", "two");
+  program.write("info", "three");
+  const cron = new Syslog(9, loggerProgram("/no/log", "serf[7]"));
+  onTestFinished(() => cron.close());
+  cron.write("error", "four");
   await until("all are written", () => textOf(directory, "serf[7] cron.err") !== "", { every: 10 });
   await until("all are written", () =>
     textOf(directory, "serf[7] local0.notice").includes("three"),
@@ -137,14 +138,14 @@ test("a logger that ends is started anew, and what was dropped meanwhile is coun
   const directory = replaceLogger(
     '[ "$1" = --version ] && echo util-linux && exit; read -r line; echo "$line" >> out',
   );
-  const program = LoggerProgram.find("/dev/log", "serf[7]", 300);
+  const program = new Syslog(16, loggerProgram("/no/log", "serf[7]"), 300);
   onTestFinished(() => program.close());
-  program.write(133, "one");
+  program.write("info", "one");
   await until("it has ended", () => textOf(directory, "out") !== "", { every: 10 });
   await until(
     "it is started anew",
     () => {
-      program.write(133, "more");
+      program.write("info", "more");
       return textOf(directory, "out").includes("dropped");
     },
     { every: 40 },
@@ -156,38 +157,38 @@ test("a logger that ends is started anew, and what was dropped meanwhile is coun
 
 test("a logger that reads nothing makes nobody wait", () => {
   replaceLogger('[ "$1" = --version ] && echo util-linux && exit; exec sleep 5');
-  const program = LoggerProgram.find("/dev/log", "serf[7]");
+  const program = new Syslog(16, loggerProgram("/no/log", "serf[7]"));
   const before = process.memoryUsage().arrayBuffers;
   onTestFinished(() => program.close());
   const line = "x".repeat(1_000);
-  for (let index = 0; index < 20_000; index += 1) program.write(133, line);
+  for (let index = 0; index < 20_000; index += 1) program.write("info", line);
   expect(program.dropped).toBeGreaterThan(15_000);
   expect(process.memoryUsage().arrayBuffers - before).toBeLessThan(5_000_000);
 });
 
 test("without the program that is said", async () => {
   process.env.PATH = tempDir();
-  expect(() => LoggerProgram.find("/dev/log", "serf[7]")).toThrow(
-    '/dev/log takes datagrams, which are sent with the program "logger"',
+  expect(() => loggerProgram("/no/log", "serf[7]")).toThrow(
+    '/no/log takes datagrams, which are sent with the program "logger"',
   );
 });
 
 test("without file descriptors for the program lines are dropped, and later ones come", () => {
   replaceLogger('[ "$1" = --version ] && echo util-linux && exit; exec cat');
-  const module = new URL("../../../dist/agent/log/logger-program.js", import.meta.url);
+  const module = new URL("../../../dist/agent/log/syslog.js", import.meta.url);
   const script = `
     import { closeSync, openSync } from "node:fs";
-    import { LoggerProgram } from ${JSON.stringify(module.href)};
-    const program = LoggerProgram.find("/dev/log", "serf[7]", 0);
+    import { loggerProgram, Syslog } from ${JSON.stringify(module.href)};
+    const program = new Syslog(16, loggerProgram("/no/log", "serf[7]"), 0);
     const open = [];
     try {
       for (;;) open.push(openSync("/dev/null"));
     } catch {}
-    program.write(133, "lost");
+    program.write("info", "lost");
     const lost = program.dropped;
     for (const file of open) closeSync(file);
     setImmediate(() => {
-      program.write(133, "goes on");
+      program.write("info", "goes on");
       console.log(lost, program.dropped);
       program.close();
     });
