@@ -9,68 +9,59 @@ import type { Serf } from "../../serf/serf.js";
 import type { QueueCounts } from "../handlers/handler-queue.js";
 import type { DnsFigures } from "../net/dns-server.js";
 
-/** One number of a family: the values of its labels, in their order. */
-export interface Sample {
-  readonly labels: readonly string[];
-  readonly value: number;
+/**
+ * A number, or readings by the values of the next label. A truth counts as 1 or 0. `undefined` is not told at
+ * all: it is not known, or there is nothing of the kind here.
+ */
+export type Reading =
+  | number
+  | boolean
+  | undefined
+  | { readonly [value: string]: Reading }
+  | (readonly [value: string, Reading])[];
+
+/** All numbers of one name, read at each scrape. */
+export interface Family<Of = MetricSource> {
+  /** One sentence without a full stop. */
+  readonly help: string;
+  readonly read: (of: Of) => Reading;
 }
 
 /**
- * All numbers of one name, read at each scrape. Names follow Prometheus: base units, `_total` for what
- * only grows. No label takes its values from what other members say, so that nobody can grow our answer.
+ * By `name` or `name{label,label}`. Names follow Prometheus: base units, and `_total` for a counter; all others
+ * are gauges. No label takes its values from what other members say, so that they cannot grow our answer.
  */
-export interface Family {
-  readonly name: string;
-  /** One sentence without a full stop. */
-  readonly help: string;
-  readonly kind: "counter" | "gauge";
-  readonly labels: readonly string[];
-  /** Without a sample it is not told at all. */
-  readonly read: (source: MetricSource) => Iterable<Sample>;
-}
+export type Families<Of = MetricSource> = Readonly<Record<string, Family<Of>>>;
 
-type Reading = (source: MetricSource) => number | undefined;
-type Readings = (source: MetricSource) => Readonly<Record<string, number>>;
-
-/** Only grows. `undefined`: not known, or there is nothing of the kind here. */
-export function counter(name: string, help: string, read: Reading): Family {
-  return { name, help, kind: "counter", labels: [], read: single(read) };
-}
-
-export function gauge(name: string, help: string, read: Reading): Family {
-  return { name, help, kind: "gauge", labels: [], read: single(read) };
+export function parseKey(key: string): { name: string; labels: string[] } {
+  const [name = "", ...labels] = key.match(/\w+/g) ?? [];
+  return { name, labels };
 }
 
 /** Plain counters of one part of the agent: by the field a name, a blank and the help. */
-export function counted<Field extends string>(
-  of: (source: MetricSource) => NoInfer<Readonly<Record<Field, number>>>,
+export function counted<Field extends string, Of = MetricSource>(
+  countersOf: (of: Of) => NoInfer<Readonly<Record<Field, number>>>,
   rows: Readonly<Record<Field, string>>,
-): Family[] {
-  return Object.entries<string>(rows).map(([field, text]) => {
+): Families<Of> {
+  const families = Object.entries<string>(rows).map(([field, text]) => {
     const [name = "", help = ""] = text.split(/ (.*)/, 2);
-    return counter(name, help, (source) => of(source)[field as Field]);
+    return [name, { help, read: (of: Of) => countersOf(of)[field as Field] }] as const;
   });
+  return Object.fromEntries(families);
 }
 
-/** Several that only grow, told apart by one label. */
-export function counters(name: string, help: string, label: string, read: Readings): Family {
-  return { name, help, kind: "counter", labels: [label], read: byLabel(read) };
-}
-
-export function gauges(name: string, help: string, label: string, read: Readings): Family {
-  return { name, help, kind: "gauge", labels: [label], read: byLabel(read) };
-}
-
-function single(read: Reading): Family["read"] {
-  return (source) => {
-    const value = read(source);
-    return value === undefined ? [] : [{ labels: [], value }];
-  };
-}
-
-function byLabel(read: Readings): Family["read"] {
-  return (source) =>
-    Object.entries(read(source)).map(([label, value]) => ({ labels: [label], value }));
+/** The same families for each of several things, whose names are the values of one more label, the first. */
+export function each<Of, Thing extends { readonly name: string }>(
+  label: string,
+  thingsOf: (of: Of) => readonly Thing[],
+  ofOne: Families<Thing>,
+): Families<Of> {
+  const families = Object.entries(ofOne).map(([key, { help, read }]) => {
+    const { labels, name } = parseKey(key);
+    const readAll = (of: Of): Reading => thingsOf(of).map((thing) => [thing.name, read(thing)]);
+    return [`${name}{${[label, ...labels]}}`, { help, read: readAll }] as const;
+  });
+  return Object.fromEntries(families);
 }
 
 /** Where the numbers come from: plain counters and states of the agent, read at each scrape. */
@@ -93,7 +84,7 @@ export interface MetricSource {
   >;
   /** False while the members that we see are not all there is. */
   readonly isJoined: () => boolean;
-  /** Joined, nobody is suspected, and nothing has changed lately. */
+  /** Joined, no member is suspected, and nothing has changed lately. */
   readonly isSettled: () => boolean;
   readonly chronicle: Pick<Chronicle, "follow" | "followRoundTrips" | "since">;
   /** Datagrams that our own machine did not send. */

@@ -1,13 +1,16 @@
 import Counter from "prom-client/lib/counter.js";
 import Gauge from "prom-client/lib/gauge.js";
 import Registry from "prom-client/lib/registry.js";
-import { balancerFamilies, virtualIpFamilies } from "./balancer-families.js";
-import type { Family, MetricSource } from "./family.js";
-import { eventFamilies, handlerFamilies } from "./handler-families.js";
-import { detectorFamilies, memberFamilies } from "./member-families.js";
-import { processFamilies } from "./process-families.js";
+import { clientFamilies, handlerFamilies, processFamilies } from "./agent-families.js";
+import { balancerFamilies } from "./balancer-families.js";
+import { type Families, type MetricSource, parseKey, type Reading } from "./family.js";
+import {
+  detectorFamilies,
+  eventFamilies,
+  memberFamilies,
+  trafficFamilies,
+} from "./gossip-families.js";
 import { countSightings } from "./sightings.js";
-import { clientFamilies, trafficFamilies } from "./traffic-families.js";
 
 /** What Prometheus is told when it asks. */
 export interface OpenMetrics {
@@ -15,7 +18,7 @@ export interface OpenMetrics {
   text(): Promise<string>;
 }
 
-const families: readonly Family[] = [
+const families: Families = {
   ...processFamilies,
   ...memberFamilies,
   ...detectorFamilies,
@@ -24,8 +27,7 @@ const families: readonly Family[] = [
   ...handlerFamilies,
   ...clientFamilies,
   ...balancerFamilies,
-  ...virtualIpFamilies,
-];
+};
 
 /**
  * The agent's numbers for Prometheus, in a registry of their own. Nearly all are plain counters that are
@@ -33,68 +35,35 @@ const families: readonly Family[] = [
  */
 export function openMetrics(source: MetricSource): OpenMetrics {
   const registry = new Registry();
-  const balancing = new Once(source.balancing);
-  const handlerStates = new Once(source.handlerStates);
-  const asked: MetricSource = {
-    ...source,
-    balancing: () => balancing.answer(),
-    handlerStates: () => handlerStates.answer(),
-  };
-  for (const family of families) register(family, asked, registry);
+  const metrics = Object.entries(families).map(([key, { help, read }]) => {
+    const { labels, name } = parseKey(key);
+    const Kind = name.endsWith("_total") ? Counter : Gauge;
+    const metric = new Kind({ name, help, labelNames: labels, registers: [registry] });
+    return { labels, metric, read };
+  });
   countSightings(source, registry);
-  const text = (): Promise<string> => {
-    balancing.forget();
-    handlerStates.forget();
-    // All families are read before this returns, so that no two scrapes get into each other's way.
-    return registry.metrics();
+  const text = async (): Promise<string> => {
+    // Many families read these two, which are much work to put together.
+    const [balancing, states] = [source.balancing(), source.handlerStates()];
+    const asked = { ...source, balancing: () => balancing, handlerStates: () => states };
+    for (const { labels, metric, read } of metrics) {
+      metric.reset();
+      // What has no labels is 0 after a reset; what we do not know is not told.
+      if (labels.length === 0) metric.remove();
+      put(metric, [], read(asked));
+    }
+    // All families are read before the first wait, so that no two scrapes get into each other's way.
+    return await registry.metrics();
   };
   return { contentType: registry.contentType, text };
 }
 
-/** Many families read what is much work to put together: once for each scrape. */
-class Once<Answer> {
-  readonly #ask: () => Answer;
-  #known: { readonly answer: Answer } | undefined;
-
-  constructor(ask: () => Answer) {
-    this.#ask = ask;
-  }
-
-  answer(): Answer {
-    this.#known ??= { answer: this.#ask() };
-    return this.#known.answer;
-  }
-
-  forget(): void {
-    this.#known = undefined;
-  }
-}
-
-function register(family: Family, source: MetricSource, registry: Registry): void {
-  const { help, kind, labels, name, read } = family;
-  const common = { name, help, labelNames: labels, registers: [registry] };
-  if (kind === "gauge") {
-    new Gauge({
-      ...common,
-      collect() {
-        this.reset();
-        if (labels.length === 0) this.remove();
-        for (const sample of read(source)) this.set(named(labels, sample.labels), sample.value);
-      },
-    });
-    return;
-  }
-  new Counter({
-    ...common,
-    collect() {
-      this.reset();
-      // What has no labels is 0 after a reset; what we do not know is not told.
-      if (labels.length === 0) this.remove();
-      for (const sample of read(source)) this.inc(named(labels, sample.labels), sample.value);
-    },
-  });
-}
-
-function named(names: readonly string[], values: readonly string[]): Record<string, string> {
-  return Object.fromEntries(names.map((name, index) => [name, values[index] ?? ""]));
+/** `values`: of the labels that lead to `reading`. */
+function put(metric: Counter | Gauge, values: readonly string[], reading: Reading): void {
+  if (reading === undefined) return;
+  if (typeof reading === "object") {
+    const entries = Array.isArray(reading) ? reading : Object.entries(reading);
+    for (const [value, inner] of entries) put(metric, [...values, value], inner);
+  } else if (metric instanceof Gauge) metric.labels(...values).set(Number(reading));
+  else metric.labels(...values).inc(Number(reading));
 }

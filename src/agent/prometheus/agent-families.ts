@@ -1,0 +1,181 @@
+import { readdirSync } from "node:fs";
+import { programOf } from "../../base/shell-words.js";
+import type { HandlerState } from "../../observe/handler-run.js";
+import { packageVersion } from "../answers/package-version.js";
+import type { Families, Family } from "./family.js";
+
+/**
+ * The process itself, under the names that all clients of Prometheus use. prom-client's own figures would
+ * cost more memory than all else here.
+ */
+export const processFamilies: Families = {
+  "gossipd_build_info{version,node_version}": {
+    help: "Always 1: the versions of this program and of what runs it",
+    read: () => ({ [packageVersion]: { [process.versions.node]: 1 } }),
+  },
+  "gossipd_node_info{node}": {
+    help: "Always 1: the name of our own member",
+    read: ({ serf }) => ({ [serf.local.name]: 1 }),
+  },
+  "gossipd_event_loop_delay_seconds{percentile}": {
+    help: "How late timers came in the last minute",
+    read: ({ loopDelays }) => {
+      const { max, p50, p99 } = loopDelays();
+      return { 50: p50 / 1_000, 99: p99 / 1_000, 100: max / 1_000 };
+    },
+  },
+  process_start_time_seconds: {
+    help: "When the process began, in seconds since 1970",
+    read: ({ startedAt }) => startedAt / 1_000,
+  },
+  process_cpu_seconds_total: {
+    help: "Time that processors worked for the process",
+    read: () => {
+      const { system, user } = process.cpuUsage();
+      return (system + user) / 1e6;
+    },
+  },
+  process_resident_memory_bytes: {
+    help: "Memory of the process that is in RAM",
+    read: () => process.memoryUsage.rss(),
+  },
+  process_open_fds: {
+    help: "Files and connections that the process has open",
+    read: openFiles,
+  },
+};
+
+/** Known on Linux only. */
+function openFiles(): number | undefined {
+  try {
+    return readdirSync("/proc/self/fd").length;
+  } catch {
+    return undefined;
+  }
+}
+
+/** Scripts that have labels of their own; they come from the configuration. */
+export const maxScripts = 64;
+
+/** Of a program's path. */
+const maxScriptLength = 120;
+
+/** Scripts that are run for events; how long they ran is told by the chronicle. */
+export const handlerFamilies: Families = {
+  "gossipd_handler_runs_total{script}": {
+    help: "Runs of event handlers that have ended",
+    read: perScript(({ counts }) => counts.runs),
+  },
+  "gossipd_handler_failures_total{script}": {
+    help: "Runs of event handlers that failed, those that ran too long included",
+    read: perScript(({ counts }) => counts.failures),
+  },
+  "gossipd_handler_timeouts_total{script}": {
+    help: "Runs of event handlers that were ended because they ran too long",
+    read: perScript(({ counts }) => counts.timeouts),
+  },
+  "gossipd_handler_retries_total{script}": {
+    help: "Runs of event handlers that repeated one that had failed",
+    read: perScript(({ counts }) => counts.retries),
+  },
+  "gossipd_handler_given_up_total{script}": {
+    help: "Events that a handler failed at as often as they may be tried",
+    read: perScript(({ counts }) => counts.givenUp),
+  },
+  "gossipd_handler_waiting{script}": {
+    help: "Members and messages that wait for a handler",
+    read: perScript(({ waiting }) => waiting),
+  },
+  "gossipd_handler_running{script}": {
+    help: "1 while the handler runs",
+    read: perScript(({ running }) => Number(running !== null)),
+  },
+  "gossipd_handler_failing{script}": {
+    help: "1 if the run that ended last failed",
+    read: perScript(({ lastRun }) => Number(lastRun !== null && lastRun.result !== "ok"), Math.max),
+  },
+  "gossipd_handler_events_lost_total{reason}": {
+    help: "Events that no handler was told of: there was no room, or the time of a query was over",
+    read: ({ handlers }) => {
+      const { dropped, expired } = handlers();
+      return { dropped, expired };
+    },
+  },
+  gossipd_handler_changes_merged_total: {
+    help: "Changes of members that newer ones replaced while they waited for a handler",
+    read: ({ handlers }) => handlers().merged,
+  },
+};
+
+/** A program as a label. */
+export function scriptLabel(program: string): string {
+  // biome-ignore lint/suspicious/noControlCharactersInRegex: these are what has to go
+  return program.slice(0, maxScriptLength).replace(/[\u0000-\u001f\u007f]/g, " ");
+}
+
+/** `together`: of two handlers with one label, such as an event and a state handler of the same script. */
+function perScript(
+  numberOf: (handler: HandlerState) => number,
+  together = (one: number, other: number): number => one + other,
+): Family["read"] {
+  return ({ handlerStates }) => {
+    const byLabel = new Map<string, number>();
+    for (const handler of handlerStates().slice(0, maxScripts)) {
+      const label = scriptLabel(programOf(handler.script));
+      byLabel.set(label, together(byLabel.get(label) ?? 0, numberOf(handler)));
+    }
+    return [...byLabel];
+  };
+}
+
+/** Clients over Serf's RPC, over HTTP and of DNS. */
+export const clientFamilies: Families = {
+  gossipd_rpc_clients: {
+    help: "RPC clients that are connected",
+    read: ({ rpc }) => rpc.connections,
+  },
+  "gossipd_rpc_clients_total{result}": {
+    help: "RPC clients that connected",
+    read: ({ rpc: { counters: of } }) => ({ accepted: of.accepted, refused: of.refused }),
+  },
+  gossipd_rpc_requests_total: {
+    help: "Commands of RPC clients",
+    read: ({ rpc }) => rpc.counters.requests,
+  },
+  gossipd_rpc_records_dropped_total: {
+    help: "Records of streams that slow RPC clients did not take",
+    read: ({ rpc }) => rpc.counters.droppedRecords,
+  },
+  gossipd_http_clients: {
+    help: "HTTP connections that are open",
+    read: ({ http }) => http?.()?.connections,
+  },
+  gossipd_http_streams: {
+    help: "Event streams over HTTP that are open",
+    read: ({ http }) => http?.()?.streams,
+  },
+  gossipd_http_streams_cut_total: {
+    help: "Event streams over HTTP that were ended because the reader was too slow",
+    read: ({ http }) => http?.()?.streamsCut,
+  },
+  "gossipd_http_answers_total{status}": {
+    help: "Answers over HTTP by the class of their status",
+    read: ({ http }) => http?.()?.answers,
+  },
+  "gossipd_dns_answers_total{protocol,rcode}": {
+    help: "Answers in DNS by protocol and response code",
+    read: ({ dns }) =>
+      Array.from(dns?.()?.answers ?? [], ([key, value]) => {
+        const [protocol = "", rcode = ""] = key.split(" ");
+        return [protocol, { [rcode]: value }];
+      }),
+  },
+  gossipd_dns_truncated_total: {
+    help: "Answers in DNS that told of a part of the members only, as not all fitted",
+    read: ({ dns }) => dns?.()?.truncated,
+  },
+  "gossipd_dns_dropped_total{reason}": {
+    help: "Questions in DNS without an answer, as there were too many or the asker may not ask",
+    read: ({ dns }) => dns?.()?.dropped,
+  },
+};

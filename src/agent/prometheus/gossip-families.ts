@@ -1,0 +1,188 @@
+import type { Tally, Traffic } from "../../swim/traffic.js";
+import { counted, type Families, type Reading } from "./family.js";
+
+/** The members, and what the agent thinks of itself. */
+export const memberFamilies: Families = {
+  "gossipd_members{status}": {
+    help: "Members that are remembered, ourselves included, by status",
+    read: ({ serf }) => {
+      const counts = { alive: 0, leaving: 0, left: 0, failed: 0 };
+      for (const { status } of serf.members()) if (status !== "none") counts[status] += 1;
+      return counts;
+    },
+  },
+  gossipd_members_suspected: {
+    help: "Members that are suspected of having failed",
+    read: ({ serf }) => serf.instances().suspect,
+  },
+  "gossipd_member_changes_total{change}": {
+    help: "What became known of members since the start; a flap is one that came back soon after it had failed",
+    read: ({ serf: { counters: of } }) => ({
+      join: of.joins,
+      leave: of.leaves,
+      failed: of.failures,
+      update: of.updates,
+      reap: of.reaps,
+      flap: of.flaps,
+    }),
+  },
+  gossipd_joined: {
+    help: "1 if the members that are seen are all there is, 0 while there is a seed to join",
+    read: ({ isJoined }) => isJoined(),
+  },
+  gossipd_settled: {
+    help: "1 if joined, nobody is suspected, and for two seconds nothing has changed of the members",
+    read: ({ isSettled }) => isSettled(),
+  },
+  gossipd_isolated: {
+    help: "1 if there should be others and nobody is heard",
+    read: ({ now, serf }) => serf.health(now()).isolated,
+  },
+  gossipd_health_score: {
+    help: "Lifeguard's score of our own health: 0 is well, 8 the worst",
+    read: ({ now, serf }) => serf.health(now()).awareness,
+  },
+  ...counted(({ serf }) => serf.swimCounters, {
+    conflicts: "gossipd_name_conflicts_total Claims that a name which is taken is somewhere else",
+  }),
+  ...counted(({ serf }) => serf.counters, {
+    membersRefused:
+      "gossipd_members_refused_total Names that the full table of members had no place for",
+  }),
+};
+
+/** What the failure detector does; how its probes ended is told by the chronicle. */
+export const detectorFamilies: Families = {
+  "gossipd_claims_total{claim}": {
+    help: "Claims of others that were believed",
+    read: ({ serf: { swimCounters: of } }) => ({
+      alive: of.aliveClaims,
+      suspect: of.suspectClaims,
+      dead: of.deadClaims,
+    }),
+  },
+  ...counted(({ serf }) => serf.swimCounters, {
+    claimsRefused:
+      "gossipd_claims_refused_total Claims that no member could have made, and names that found no place",
+    probes: "gossipd_probes_total Probes of members that were begun",
+    probesFailed:
+      "gossipd_probes_failed_total Probes that nobody got an answer to: the member is suspected",
+    probesDegraded:
+      "gossipd_probes_degraded_total Probes whose interval was stretched because of our own bad health",
+    suspicionsDegraded:
+      "gossipd_suspicions_unconfirmed_total Suspicions that ran out before all the confirmations came that were hoped for",
+    suspicionsShortened:
+      "gossipd_suspicions_shortened_total Suspicions that ended early because the host of the member refused connections",
+    refutations: "gossipd_refutations_total Claims that we ourselves had failed which we refuted",
+    pingsRelayed: "gossipd_pings_relayed_total Pings that we sent for other members",
+  }),
+};
+
+/** What goes over the network, and what waits to go. */
+export const trafficFamilies: Families = {
+  "gossipd_packets_total{direction,kind}": {
+    help: "Gossip packets over UDP, by what their first message is for",
+    read: ({ serf }) => byKind(packetsOf(serf.swimCounters.traffic), "count"),
+  },
+  "gossipd_packet_bytes_total{direction,kind}": {
+    help: "Bytes of gossip packets over UDP, without the headers of IP and UDP",
+    read: ({ serf }) => byKind(packetsOf(serf.swimCounters.traffic), "bytes"),
+  },
+  gossipd_packet_send_errors_total: {
+    help: "Packets that our own machine did not send",
+    read: ({ sendErrors }) => sendErrors(),
+  },
+  "gossipd_decode_failures_total{reason}": {
+    help: "Packets and streams that were no message, by what was wrong with them",
+    read: ({ serf: { counters: of, swimCounters } }) => ({
+      ...swimCounters.faults,
+      payload: of.undecodable,
+    }),
+  },
+  "gossipd_streams_total{direction}": {
+    help: "Gossip connections over TCP, by who began them",
+    read: ({ serf: { swimCounters: of } }) => ({
+      accepted: of.streamsAccepted,
+      dialled: of.streamsDialled,
+    }),
+  },
+  gossipd_streams: {
+    help: "Gossip connections that are open",
+    read: ({ serf }) => serf.holdings().openStreams,
+  },
+  "gossipd_stream_bytes_total{direction}": {
+    help: "Bytes of gossip over TCP",
+    read: ({ serf: { swimCounters: of } }) => ({
+      received: of.streamBytesReceived,
+      sent: of.streamBytesSent,
+    }),
+  },
+  "gossipd_stream_messages_total{direction,kind}": {
+    help: "Whole messages of gossip over TCP",
+    read: ({ serf }) => byKind(serf.swimCounters.traffic.streamed, "count"),
+  },
+  "gossipd_stream_message_bytes_total{direction,kind}": {
+    help: "Bytes of whole messages of gossip over TCP",
+    read: ({ serf }) => byKind(serf.swimCounters.traffic.streamed, "bytes"),
+  },
+  "gossipd_queue_depth{queue}": {
+    help: "What waits to be gossiped",
+    read: ({ serf }) => {
+      const { eventQueue: event, intentQueue: intent, queryQueue: query } = serf.stats();
+      return { claim: serf.queuedClaims, event, intent, query };
+    },
+  },
+  ...counted(({ serf }) => serf.swimCounters, {
+    streamsRefused:
+      "gossipd_streams_refused_total Gossip connections that were refused or cut because there were too many",
+    pushPulls: "gossipd_push_pulls_total Exchanges of the whole state that we began",
+    pushPullsFailed:
+      "gossipd_push_pulls_failed_total Exchanges of the whole state that we began and that failed",
+  }),
+};
+
+type Directions = Record<"received" | "sent", Readonly<Record<string, Tally>>>;
+
+function packetsOf({ received, sent }: Traffic): Directions {
+  return { received, sent };
+}
+
+function byKind(directions: Directions, figure: keyof Tally): Reading {
+  return Object.entries(directions).map(([direction, kinds]) => [
+    direction,
+    Object.entries(kinds).map(([kind, tally]) => [kind, tally[figure]]),
+  ]);
+}
+
+/** User events, queries and their answers. */
+export const eventFamilies: Families = {
+  "gossipd_messages_ignored_total{reason}": {
+    help: "User events and queries that were heard before, came too late or found no room",
+    read: ({ serf: { counters: of } }) => ({
+      duplicate: of.duplicates,
+      late: of.tooOld,
+      overflow: of.overflows,
+    }),
+  },
+  "gossipd_query_answers_received_total{answer}": {
+    help: "Answers to queries of ours, each counted once",
+    read: ({ serf: { counters: of } }) => ({ ack: of.queryAcks, response: of.queryResponses }),
+  },
+  "gossipd_query_answers_sent_total{answer}": {
+    help: "Answers of ours to queries",
+    read: ({ serf: { counters: of } }) => ({ ack: of.acksSent, response: of.responsesSent }),
+  },
+  gossipd_queries_running: {
+    help: "Queries of ours whose answers are awaited",
+    read: ({ serf }) => serf.holdings().queriesRunning,
+  },
+  gossipd_coordinates_rejected_total: {
+    help: "Coordinates and round-trip times of others that cannot be",
+    read: ({ serf }) => serf.coordinateCounters.rejected,
+  },
+  ...counted(({ serf }) => serf.counters, {
+    userEvents: "gossipd_user_events_total User events that were delivered here",
+    queries: "gossipd_queries_total Queries that were taken in here",
+    unsendable: "gossipd_messages_unsendable_total Messages that are too long for any packet",
+  }),
+};
