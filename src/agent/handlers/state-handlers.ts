@@ -133,8 +133,8 @@ export class StateHandlers {
     if (sameState(list, lane.known) && askers.length === 0) return false;
     endRest(lane);
     const attempt = failed !== undefined && sameState(list, failed.list) ? failed.tries + 1 : 1;
-    const unasked = attempt > 1 ? "retry" : "event";
-    const origin = { attempt, cause: askers.length > 0 ? "rerun" : unasked, again: true } as const;
+    const ownCause = attempt > 1 ? "retry" : "event";
+    const origin = { attempt, cause: askers.length > 0 ? "rerun" : ownCause, again: true } as const;
     const news = { kind: "state", members: list, json: spec.json } as const;
     const ended = await slots.hold(() => runner.run(spec.script, news, origin));
     for (const done of askers) done(ended?.id);
