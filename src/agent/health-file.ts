@@ -11,7 +11,7 @@ export const healthFileVariable = "GOSSIPD_HEALTH_FILE";
 
 const renewal: Millis = seconds(2);
 
-/** So long a text holds: an agent that hangs is asked, and does not answer. */
+/** A text holds for so many seconds. Then a check asks the agent, and finds out if it hangs. */
 const validity = 5;
 
 /** However many members come at once. */
@@ -30,72 +30,62 @@ export interface HealthFileParts {
  * The lines are `UNTIL PID START STACK`, then a `CODE TEXT` for each of the two. UNTIL is in seconds of /proc/uptime;
  * START and STACK are what /proc/PID/stat says, and no process of another container has the same, also where several
  * share the folder. Only the agent's user can read the file.
+ *
+ * undefined if `env` names no file.
  */
-export class HealthFile implements AgentPart {
-  readonly #path: string;
+export function healthFile(env: NodeJS.ProcessEnv, { address, standing }: HealthFileParts) {
+  const path = env[healthFileVariable];
+  // Neither handlers nor applications are to write there.
+  delete env[healthFileVariable];
+  if (path === undefined || path === "") return undefined;
   /** Whole before it takes the place of the last one. */
-  readonly #temporary: string;
-  readonly #parts: HealthFileParts;
-  readonly #process = identity();
-  #writtenAt = Number.NEGATIVE_INFINITY;
-  #takeOff: (() => void) | undefined;
+  const temporary = `${path}.${process.pid}`;
+  const stat = readFileSync("/proc/self/stat", "utf8").split(" ");
+  let writtenAt = Number.NEGATIVE_INFINITY;
+  /** Of the next write; undefined while no clients are served, and there is nothing to say. */
+  let cancel: (() => void) | undefined;
 
-  /** For the file that the environment names; undefined if it names none. */
-  static of(env: NodeJS.ProcessEnv, parts: HealthFileParts): HealthFile | undefined {
-    const path = env[healthFileVariable];
-    // Neither handlers nor applications are to write there.
-    delete env[healthFileVariable];
-    return path === undefined || path === "" ? undefined : new HealthFile(path, parts);
-  }
+  const writeIn = (delay: Millis): void => {
+    cancel?.();
+    cancel = schedule(delay, write);
+  };
 
-  private constructor(path: string, parts: HealthFileParts) {
-    this.#path = path;
-    this.#temporary = `${path}.${process.pid}`;
-    this.#parts = parts;
-  }
-
-  serve(): void {
-    if (this.#parts.address() === askedAddress(process.env)) this.#write();
-  }
-
-  changed(): void {
-    // Before clients are served there is nothing to say.
-    if (this.#takeOff === undefined) return;
-    const rest = this.#writtenAt + leastRest - performance.now();
-    if (rest <= 0) this.#write();
-    else this.#writeIn(rest);
-  }
-
-  stop(): void {
-    if (this.#takeOff === undefined) return;
-    this.#takeOff();
-    this.#takeOff = undefined;
-    unlessRefused(() => {
-      rmSync(this.#temporary, { force: true });
-      rmSync(this.#path, { force: true });
-    });
-  }
-
-  #writeIn(delay: Millis): void {
-    this.#takeOff?.();
-    this.#takeOff = schedule(delay, () => this.#write());
-  }
-
-  #write(): void {
-    this.#writtenAt = performance.now();
-    this.#writeIn(renewal);
-    const standing = this.#parts.standing();
-    const verdicts = [false, true].map((mustBeReady) => verdictOn(standing, mustBeReady));
+  const write = (): void => {
+    writtenAt = performance.now();
+    writeIn(renewal);
+    const facts = standing();
+    const verdicts = [false, true].map((mustBeReady) => verdictOn(facts, mustBeReady));
     const lines = [
-      `${Math.floor(uptime()) + validity} ${this.#process}`,
+      `${Math.floor(uptime()) + validity} ${process.pid} ${stat[21]} ${stat[27]}`,
       ...verdicts.map(({ code, text }) => `${code} ${text}`),
     ];
     unlessRefused(() => {
-      rmSync(this.#temporary, { force: true });
-      writeFileSync(this.#temporary, `${lines.join("\n")}\n`, { flag: "wx", mode: 0o600 });
-      renameSync(this.#temporary, this.#path);
+      rmSync(temporary, { force: true });
+      writeFileSync(temporary, `${lines.join("\n")}\n`, { flag: "wx", mode: 0o600 });
+      renameSync(temporary, path);
     });
-  }
+  };
+
+  return {
+    serve() {
+      if (address() === askedAddress(process.env)) write();
+    },
+    changed() {
+      if (cancel === undefined) return;
+      const rest = writtenAt + leastRest - performance.now();
+      if (rest <= 0) write();
+      else writeIn(rest);
+    },
+    stop() {
+      if (cancel === undefined) return;
+      cancel();
+      cancel = undefined;
+      unlessRefused(() => {
+        rmSync(temporary, { force: true });
+        rmSync(path, { force: true });
+      });
+    },
+  } satisfies AgentPart;
 }
 
 /** Where nothing can be written, or the file is another user's, checks ask the agent. */
@@ -105,11 +95,6 @@ function unlessRefused(step: () => void): void {
   } catch (error) {
     if (systemCode(error) === undefined) throw error;
   }
-}
-
-function identity(): string {
-  const fields = readFileSync("/proc/self/stat", "utf8").split(" ");
-  return `${process.pid} ${fields[21]} ${fields[27]}`;
 }
 
 /** Where a client without flags looks for an agent, in the agent's own words. */

@@ -22,16 +22,10 @@ export interface NamesParts {
   readonly now: () => Instant;
   readonly schedule: typeof schedule;
   readonly serf: Pick<Serf, "health" | "local" | "members" | "suspects">;
-  /** False while the members that we see are not all there is. */
+  /** False while the agent may not know all members. */
   readonly isJoined: () => boolean;
   /** undefined: DNS is not answered. */
   readonly plan: DnsPlan | undefined;
-}
-
-/** What is loaded and open while DNS is answered. */
-interface Open {
-  readonly server: DnsServer;
-  plan: DnsPlan;
 }
 
 /**
@@ -39,15 +33,17 @@ interface Open {
  * a client asks what would be answered.
  */
 export class Names implements AgentPart {
+  /** Where DNS is answered, as `host:port`. */
+  readonly addresses: string[] = [];
   readonly #parts: NamesParts;
   readonly #members: LbMembers;
-  readonly #addresses: string[] = [];
-  #open: Open | undefined;
-  /** Of the members as they are now; undefined: they have changed since, or nobody has asked yet. */
+  /** undefined unless DNS is answered. */
+  #open: { readonly server: DnsServer; plan: DnsPlan } | undefined;
+  /** Of the members as they are now; undefined: they have changed since, or no client has asked yet. */
   #directory: Directory | undefined;
   /** The members that were alive when the directory was last made, by name. */
   #alive: ReadonlyMap<string, LbMember> = new Map();
-  /** The directory was made while nobody was heard. */
+  /** The directory was made while the agent heard no other member. */
   #isFromAlone = false;
 
   constructor(parts: NamesParts) {
@@ -61,27 +57,18 @@ export class Names implements AgentPart {
     if (plan === undefined) return;
     const { DnsServer } = await lateModule(() => import("./net/dns-server.js"));
     const { Directory } = await lateModule(() => import("../dns/directory.js"));
-    const server = new DnsServer({
-      log,
-      now,
-      schedule,
-      zone: () => this.#zone(Directory),
-      allows: (ip) => this.#allows(ip),
-    });
-    this.#open = { server, plan };
+    const zone = (): Zone => this.#zone(open.plan, Directory);
+    const allows = (ip: Bytes): boolean => isAllowed(open.plan, ip);
+    const open = { server: new DnsServer({ log, now, schedule, zone, allows }), plan };
+    this.#open = open;
     for (const address of plan.addresses) {
       const ip = parseIp(address.host);
-      this.#addresses.push(await server.listen(address));
+      this.addresses.push(await open.server.listen(address));
       if (ip !== undefined && isPublic(ip) && !isUnspecified(ip)) {
         log.warn({ address: address.host }, "dns is answered at a public address, see dns_allow");
       }
     }
-    log.info({ addresses: this.#addresses.join(" "), domain: plan.domain }, "answering dns");
-  }
-
-  /** Where DNS is answered, as `host:port`. */
-  get addresses(): readonly string[] {
-    return this.#addresses;
+    log.info({ addresses: this.addresses.join(" "), domain: plan.domain }, "answering dns");
   }
 
   /** undefined: DNS is not answered. */
@@ -89,7 +76,6 @@ export class Names implements AgentPart {
     return this.#open?.server.figures;
   }
 
-  /** What can be read of the members has changed, or that it may be believed. */
   changed(): void {
     this.#directory = undefined;
     this.#open?.server.noteChange();
@@ -104,10 +90,8 @@ export class Names implements AgentPart {
       this.changed();
     } catch (error) {
       if (!(error instanceof OperatorError)) throw error;
-      this.#parts.log.error(
-        { reason: error.message },
-        "dns configuration refused, the old one stays",
-      );
+      const { log } = this.#parts;
+      log.error({ reason: error.message }, "dns configuration refused, the old one stays");
     }
   }
 
@@ -115,24 +99,23 @@ export class Names implements AgentPart {
   async resolve(name: string, settings: Settings): Promise<Resolution> {
     const { explain } = await lateModule(() => import("../dns/explain.js"));
     const naming = this.#open?.plan ?? (await namingOf(settings));
-    return { ...explain(naming, this.#view(), name), servers: this.#addresses };
+    return { ...explain(naming, this.#view(), name), servers: this.addresses };
   }
 
   async stop(): Promise<void> {
     await this.#open?.server.close();
   }
 
-  #zone(Names: typeof Directory): Zone {
+  #zone({ domain, ttl, ...naming }: DnsPlan, Loaded: typeof Directory): Zone {
     const { isJoined, now, serf } = this.#parts;
-    const { domain, ttl, ...naming } = (this.#open as Open).plan;
     const isStale = this.#isFromAlone && !serf.health(now()).isolated;
     if (isStale || !isJoined()) this.#directory = undefined;
-    if (isJoined()) this.#directory ??= new Names({ domain, ...naming }, this.#view());
+    if (isJoined()) this.#directory ??= new Loaded({ domain, ...naming }, this.#view());
     return { domain, ttl, directory: this.#directory, random: { next: Math.random } };
   }
 
   /**
-   * While the agent hears nobody, it may be the agent that is cut off: members that it finds dead meanwhile
+   * While the agent hears no other member, it may be the agent that is cut off: members that it finds dead meanwhile
    * stay as they were.
    */
   #view(): DnsView {
@@ -147,9 +130,8 @@ export class Names implements AgentPart {
     this.#isFromAlone = isAlone;
     return { self: serf.local.name, members };
   }
+}
 
-  #allows(ip: Bytes): boolean {
-    const { allow = [] } = this.#open?.plan ?? {};
-    return allow.length === 0 ? isPrivate(ip) || isLinkLocal(ip) : isIn(allow, ip);
-  }
+function isAllowed({ allow }: DnsPlan, ip: Bytes): boolean {
+  return allow.length === 0 ? isPrivate(ip) || isLinkLocal(ip) : isIn(allow, ip);
 }

@@ -2,15 +2,26 @@ import { formatAddress } from "../base/address.js";
 import { OperatorError } from "../base/errors.js";
 import { type Millis, seconds } from "../base/units.js";
 import { Agent } from "./agent.js";
-import type { Companion, CompanionMaker } from "./companion.js";
 import { type Given, loadConfig } from "./config/config.js";
+import { rethrowWith, withPrefix } from "./config/faults.js";
 import { planAgent } from "./config/plan.js";
 import type { Settings } from "./config/settings.js";
+import type { AgentContext } from "./context.js";
 import { readAgentFiles } from "./disk/agent-files.js";
 import { Logs } from "./log/logs.js";
 import type { Syslog } from "./log/syslog.js";
 import { listed } from "./net/joiner.js";
-import { type AgentSignal, onPassedSignals, onSignals, reactionTo, signalName } from "./signals.js";
+import type { Companion, CompanionMaker } from "./part.js";
+
+/** The signals that an agent understands, by what Go and so Serf's users call them. */
+const signalNames = { SIGINT: "interrupt", SIGTERM: "terminated", SIGHUP: "hangup" } as const;
+
+export type AgentSignal = keyof typeof signalNames;
+
+export type Reaction = "leave" | "stop" | "reload";
+
+/** How a run ends: the others know of its leave, a signal stops it without one, or something has failed. */
+type Outcome = "left" | "stopped" | "failed";
 
 /** A leave that takes longer is cut off. */
 const leaveLimit: Millis = seconds(3);
@@ -20,14 +31,17 @@ const agentPortTaken = /^(Failed to start the|Error starting RPC) .*: address al
 const portsAdvice =
   "Another agent may run here. Give this one ports of its own: -bind 127.0.0.1:7947 -rpc-addr 127.0.0.1:7374";
 
-/** Nobody types a second ctrl-C so soon. */
+/** No operator types a second ctrl-C so soon. */
 const echoTime: Millis = 50;
 
 /** An application that ends so soon after a signal is taken to have ended by it. */
 const blameTime: Millis = seconds(10);
 
-/** What some applications are told to end by, while others take it for something else. */
-const stopsSome: ReadonlySet<NodeJS.Signals> = new Set(["SIGQUIT", "SIGUSR1", "SIGUSR2"]);
+/** Signals that end some applications, and mean something else to others. */
+const stopsSome: readonly NodeJS.Signals[] = ["SIGQUIT", "SIGUSR1", "SIGUSR2"];
+
+/** The signals that the agent passes on to its application. SIGHUP is for both. */
+const passedOn = ["SIGHUP", ...stopsSome, "SIGALRM", "SIGWINCH", "SIGCONT"] as const;
 
 /** The process as the agent sees it. */
 export interface AgentTerminal {
@@ -48,87 +62,93 @@ export async function runAgent(
   terminal: AgentTerminal,
   make?: CompanionMaker,
 ): Promise<number> {
-  const run = new AgentRun(given, terminal, make);
-  const ignoreSignals = onSignals((signal) => run.handle(signal));
-  const ignoreOthers =
-    make === undefined ? onDump(run, terminal) : onPassedSignals((signal) => run.passOn(signal));
-  const code = await run.toTheEnd();
-  ignoreOthers();
-  ignoreSignals();
+  const run = new AgentRun(given, terminal);
+  const removals: (() => void)[] = [];
+  const on = (signal: NodeJS.Signals, listener: () => void): void => {
+    process.on(signal, listener);
+    removals.push(() => process.off(signal, listener));
+  };
+  for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const)
+    on(signal, () => run.handle(signal));
+  // Without a listener for SIGUSR1 Node.js would open a debugger port.
+  if (make === undefined) on("SIGUSR1", () => terminal.err(run.dumpMetrics()));
+  else for (const signal of passedOn) on(signal, () => run.passOn(signal));
+  const code = await run.toTheEnd(make);
+  for (const remove of removals) remove();
   return code;
 }
 
-function onDump(run: AgentRun, terminal: AgentTerminal): () => void {
-  // Without a listener Node would open a debugger port.
-  const dump = (): void => terminal.err(run.dumpMetrics());
-  process.on("SIGUSR1", dump);
-  return () => process.off("SIGUSR1", dump);
+/** On SIGTERM the agent leaves unless it is told not to; Serf stops unless it is told to leave. */
+export function reactionTo(
+  signal: AgentSignal,
+  settings: Pick<Settings, "leaveOnTerminate" | "skipLeaveOnInterrupt">,
+): Reaction {
+  if (signal === "SIGHUP") return "reload";
+  const leaves = signal === "SIGINT" ? !settings.skipLeaveOnInterrupt : settings.leaveOnTerminate;
+  return leaves ? "leave" : "stop";
+}
+
+/** The status of an application counts, unless the agent failed before it was told to leave. */
+function exitCode(outcome: Outcome, isLeaving: boolean, companion: Companion | undefined): number {
+  if (companion === undefined) return outcome === "left" ? 0 : 1;
+  if (outcome !== "failed") return companion.status ?? 0;
+  return isLeaving ? (companion.status ?? 1) : 1;
 }
 
 /** One agent from its start to its end, and what the operator sees of it. */
 class AgentRun {
   readonly #given: Given;
   readonly #terminal: AgentTerminal;
-  readonly #title: string;
-  readonly #makeCompanion: CompanionMaker | undefined;
-  readonly #ended: Promise<number>;
-  #end: (code: number) => void = () => {};
-  /** The exit code is known, and what is left is being ended. */
+  #resolve: (outcome: Outcome) => void = () => {};
+  /** The outcome is known, and what is left is being ended. */
   #isOver = false;
   #interruptedAt = Number.NEGATIVE_INFINITY;
   /** Whether a signal has told the agent to leave: a second one does not wait for that. */
   #isTold = false;
   #passedOn: { readonly signal: NodeJS.Signals; readonly at: number } | undefined;
-  #logs: Logs | undefined;
   #agent: Agent | undefined;
   #companion: Companion | undefined;
   #syslog: Syslog | undefined;
 
-  constructor(given: Given, terminal: AgentTerminal, make: CompanionMaker | undefined) {
+  constructor(given: Given, terminal: AgentTerminal) {
     this.#given = given;
-    this.#makeCompanion = make;
     this.#terminal = terminal;
-    const { program } = terminal;
-    this.#title = program.slice(0, 1).toUpperCase() + program.slice(1);
-    this.#ended = new Promise((resolve) => {
-      this.#end = (code) => {
-        this.#isOver = true;
-        resolve(code);
-      };
-    });
   }
 
-  async toTheEnd(): Promise<number> {
-    this.#start().catch((thrown: unknown) => {
-      if (!(thrown instanceof OperatorError)) throw thrown;
-      this.#say(thrown.message);
-      if (agentPortTaken.test(thrown.message)) this.#say(portsAdvice);
-      if (this.#agent?.isLeaving !== true) this.#end(1);
+  async toTheEnd(make: CompanionMaker | undefined): Promise<number> {
+    const outcome = await new Promise<Outcome>((resolve) => {
+      this.#resolve = resolve;
+      this.#start(make).catch((thrown: unknown) => {
+        if (!(thrown instanceof OperatorError)) throw thrown;
+        this.#say(thrown.message);
+        if (agentPortTaken.test(thrown.message)) this.#say(portsAdvice);
+        if (this.#agent?.isLeaving !== true) this.#end("failed");
+      });
     });
-    const code = await this.#ended;
     const agent = this.#agent;
     await agent?.stop();
     this.#syslog?.close();
-    return agent?.isLeaving === true || code === 0 ? (this.#companion?.status ?? code) : code;
+    return exitCode(outcome, agent?.isLeaving === true, this.#companion);
   }
 
   handle(signal: AgentSignal): void {
     if (signal === "SIGINT" && this.#isEcho()) return;
-    this.#say(`Caught signal: ${signalName(signal)}`);
+    this.#say(`Caught signal: ${signalNames[signal]}`);
     const agent = this.#agent;
     if (agent === undefined) {
-      this.#end(1);
+      this.#end("failed");
       return;
     }
     // The start may still be under way, and what comes now belongs to the log.
-    this.#logs?.open();
-    const reaction = reactionTo(signal, agent.settings);
+    agent.context.logs.open();
+    const reaction = reactionTo(signal, agent.context.live.settings);
     if (reaction === "reload") this.#reload(agent);
-    // The operator who sends a second signal does not want to wait for whatever we wait for.
+    // The operator who sends a second signal does not want to wait any longer.
     else if (this.#isOver) process.exit(1);
-    else if (this.#isTold) this.#hurry();
-    // The status of an application is what counts then.
-    else if (reaction === "stop") this.#end(this.#companion === undefined ? 1 : 0);
+    else if (this.#isTold) {
+      this.#companion?.kill();
+      this.#end("failed");
+    } else if (reaction === "stop") this.#end("stopped");
     else {
       this.#isTold = true;
       this.#say("Gracefully shutting down agent...");
@@ -136,7 +156,7 @@ class AgentRun {
     }
   }
 
-  /** A ctrl-C is for all before a terminal, and an init there passes it on to us once more. */
+  /** A ctrl-C reaches every process in front of a terminal, and an init there passes it on once more. */
   #isEcho(): boolean {
     const last = this.#interruptedAt;
     this.#interruptedAt = performance.now();
@@ -149,61 +169,62 @@ class AgentRun {
     if (companion === undefined) return;
     if (signal !== companion.stopSignal) {
       companion.signal(signal);
-      if (stopsSome.has(signal)) this.#passedOn = { signal, at: performance.now() };
+      if (stopsSome.includes(signal)) this.#passedOn = { signal, at: performance.now() };
     } else if (signal !== "SIGHUP") this.handle("SIGTERM");
   }
 
   /** Empty before the agent runs. */
   dumpMetrics(): string {
-    return this.#agent?.dumpMetrics() ?? "";
+    return this.#agent?.context.metrics.dump() ?? "";
   }
 
-  async #start(): Promise<void> {
+  async #start(make: CompanionMaker | undefined): Promise<void> {
+    const { program } = this.#terminal;
+    const title = program.slice(0, 1).toUpperCase() + program.slice(1);
     const config = loadConfig(this.#given);
     for (const warning of config.warnings) this.#say(warning);
     const logs = new Logs(config.settings.logLevel, (text) => this.#terminal.out(text));
     if (config.settings.enableSyslog) await this.#openSyslog(config.settings, logs);
-    const companion = this.#makeCompanion?.(config.settings);
+    const companion = make?.(config.settings);
     const plan = await planAgent(config);
     if (this.#isOver) return;
-    this.#logs = logs;
     for (const notice of plan.notices) this.#say(notice);
-    this.#say(`Starting ${this.#title} agent...`);
-    const files = await this.#explained("setup", () => readAgentFiles(config.settings));
-    const exit = (code: number): void => {
+    this.#say(`Starting ${title} agent...`);
+    const failedTo = (what: string): string => `Failed to ${what} the ${title} agent`;
+    const files = withPrefix(failedTo("setup"), () => readAgentFiles(config.settings));
+    const exit = (outcome: Outcome): void => {
       logs.open();
-      this.#end(code);
+      this.#end(outcome);
     };
-    const rpcServed = (): void => this.#say(`Starting ${this.#title} agent RPC...`);
-    const title = this.#title;
+    const rpcServed = (): void => this.#say(`Starting ${title} agent RPC...`);
     const host = { plan, files, logs, title, exit, rpcServed, companion, hasProcess: true };
-    const agent = await this.#explained("start", () => Agent.start(host));
+    const agent = await Agent.start(host).catch(rethrowWith(failedTo("start")));
     this.#agent = agent;
     // A signal that came before there was an agent had nothing to stop.
     if (this.#isOver) return await agent.stop();
     await agent.serve();
     if (this.#isOver) return;
-    this.#say(`${this.#title} agent running!`);
-    for (const line of bannerLines(agent)) this.#tell(line);
-    // Told to end before the application runs: then it need not.
+    this.#say(`${title} agent running!`);
+    for (const line of bannerLines(agent.context)) this.#tell(line);
+    // An agent that is told to leave this early does not start its application.
     if (!agent.isLeaving) this.#companion = companion;
     await this.#enter(agent, logs);
   }
 
   async #enter(agent: Agent, logs: Logs): Promise<void> {
-    const { replayOnJoin, startJoin } = agent.settings;
+    const { replayOnJoin, startJoin } = agent.context.live.settings;
     if (startJoin.length > 0) this.#say(`Joining cluster...(replay: ${replayOnJoin})`);
     const outcome = await agent.enter(() => this.#companionEnded(agent));
     if (outcome?.contacted === 0) this.#say(listed(outcome.failures));
     else if (outcome !== undefined)
       this.#tell(`Join completed. Synced with ${outcome.contacted} initial agents`);
-    // An operator who told us to end meanwhile has the last word.
+    // An operator who told the agent to end meanwhile has the last word.
     if (agent.isLeaving || this.#isOver) return;
     if (outcome?.contacted !== 0) {
       this.#tell("");
       this.#say("Log data will now stream in as it occurs:");
       this.#tell("");
-    } else this.#end(1);
+    } else this.#end("failed");
     logs.open();
   }
 
@@ -214,30 +235,19 @@ class AgentRun {
     this.#syslog = syslog;
   }
 
-  async #explained<Result>(what: string, step: () => Result | Promise<Result>): Promise<Result> {
-    try {
-      return await step();
-    } catch (error) {
-      if (!(error instanceof OperatorError)) throw error;
-      const message = `Failed to ${what} the ${this.#title} agent: ${error.message}`;
-      throw new OperatorError(message, { cause: error });
-    }
-  }
-
   /** Ends when the others know that the agent leaves, or have not heard it in time. */
   #endAfter(leave: Promise<boolean>): void {
-    void leave.then((isKnown) => this.#end(isKnown ? 0 : 1));
+    void leave.then((isKnown) => this.#end(isKnown ? "left" : "failed"));
   }
 
-  /** Told to end once more. */
-  #hurry(): void {
-    this.#companion?.kill();
-    this.#end(1);
+  #end(outcome: Outcome): void {
+    this.#isOver = true;
+    this.#resolve(outcome);
   }
 
   #companionEnded(agent: Agent): void {
     if (agent.isLeaving || this.#isOver) return;
-    this.#logs?.open();
+    agent.context.logs.open();
     this.#say("The application has ended, leaving...");
     this.#blameSignal();
     this.#endAfter(agent.leaveAtOnce(leaveLimit));
@@ -277,17 +287,17 @@ class AgentRun {
 }
 
 /** What an agent says about itself when it runs; a label ends where Serf's ends. */
-function bannerLines(agent: Agent): string[] {
-  const { settings } = agent;
+function bannerLines({ address, files, live, names, served }: AgentContext): string[] {
+  const { settings } = live;
   const { discover } = settings;
   return [
     `                  Node name: '${settings.nodeName}'`,
-    `                  Bind addr: '${formatAddress(agent.bound)}'`,
-    `Advertise addr: '${formatAddress(agent.advertised)}'`,
+    `                  Bind addr: '${formatAddress(address.bound)}'`,
+    `Advertise addr: '${formatAddress(address.advertised)}'`,
     `                   RPC addr: '${settings.rpcAddr}'`,
-    ...agent.httpAddresses.map((address) => `                  HTTP addr: '${address}'`),
-    ...agent.dnsAddresses.map((address) => `                   DNS addr: '${address}'`),
-    `                  Encrypted: ${agent.encrypted}`,
+    ...served.http.map((where) => `                  HTTP addr: '${where}'`),
+    ...names.addresses.map((where) => `                   DNS addr: '${where}'`),
+    `                  Encrypted: ${files.keyring !== undefined}`,
     `                   Snapshot: ${settings.snapshotPath !== ""}`,
     `                    Profile: ${settings.profile}`,
     `Message Compression Enabled: ${settings.compression}`,

@@ -10,9 +10,9 @@ import {
   Supervisor,
   type SupervisorRule,
 } from "../supervise/supervisor.js";
-import type { Companion, CompanionHost, CompanionMaker } from "./companion.js";
 import type { Settings } from "./config/settings.js";
 import { now } from "./net/driver.js";
+import type { Companion, CompanionHost, CompanionMaker } from "./part.js";
 import { schedule } from "./timers.js";
 
 /** Has an agent run `program` with `args` as long as it runs itself. */

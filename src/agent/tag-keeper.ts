@@ -7,6 +7,16 @@ import type { Driver } from "./net/driver.js";
 
 type Tags = ReadonlyMap<string, string>;
 
+/** What a member says of itself, by who wants it said; each covers those before it. */
+export interface TagLayers {
+  /** What the agent finds out about its application; empty without one. */
+  readonly beneath: Tags;
+  /** What the operator, the configuration or the tags file wants. */
+  readonly kept: Tags;
+  /** What ends with this run of the agent. */
+  readonly passing: Tags;
+}
+
 export interface TagKeeperParts {
   readonly serf: Serf;
   readonly driver: Driver;
@@ -22,38 +32,29 @@ export interface TagKeeperParts {
   readonly initial: Tags;
 }
 
-/** Changes our own tags while the agent runs, and keeps the tags file in step. */
+/** Changes the member's tags while the agent runs, and keeps the tags file in step. */
 export class TagKeeper {
   readonly #parts: TagKeeperParts;
   #configured: Tags;
-  /** What an operator, the configuration or the file wants. */
-  #kept: Tags;
-  /** What shows where nothing else is said. */
-  #beneath: Tags;
-  /** What covers it until the agent ends. */
-  #passing: Tags = new Map();
+  #layers: TagLayers;
 
   constructor(parts: TagKeeperParts) {
     this.#parts = parts;
     this.#configured = parts.configured;
-    this.#beneath = parts.beneath;
-    this.#kept = withoutFindings(parts.initial, parts.beneath);
+    const { beneath, initial } = parts;
+    this.#layers = { beneath, kept: withoutFindings(initial, beneath), passing: new Map() };
   }
 
   /** Deletes first, then sets. Rejects with OperatorError if the tags are too long. */
   async change(set: Tags, remove: readonly string[]): Promise<void> {
-    const { file, protocol } = this.#parts;
-    const wanted = new Map(this.#kept);
-    const passing = new Map(this.#passing);
+    const { beneath } = this.#layers;
+    const wanted = new Map(this.#layers.kept);
+    const passing = new Map(this.#layers.passing);
     for (const key of [...remove, ...set.keys()]) passing.delete(key);
     for (const key of remove) wanted.delete(key);
     for (const [key, value] of set) wanted.set(key, value);
-    const beneath = this.#beneath;
-    const kept = withoutFindings(wanted, beneath);
-    encodeOwnTags(toldTags({ beneath, kept, passing }), protocol);
-    // The file first: if it cannot be written nothing changes.
-    if (file !== "") writeTagsFile(file, kept);
-    await this.#apply(kept, passing);
+    const layers = { beneath, kept: withoutFindings(wanted, beneath), passing };
+    await this.#apply(layers, this.#parts.file);
   }
 
   /**
@@ -61,11 +62,10 @@ export class TagKeeper {
    * else; see {@link withoutFindings}.
    */
   async underlie(set: Tags): Promise<void> {
-    this.#beneath = new Map([...this.#beneath, ...set]);
-    const kept = withoutFindings(this.#kept, this.#beneath);
-    const told = toldTags({ beneath: this.#beneath, kept, passing: this.#passing });
-    if (sameTags(told, this.#parts.serf.local.tags)) return;
-    await this.#apply(kept, this.#passing);
+    const beneath = new Map([...this.#layers.beneath, ...set]);
+    this.#layers = { ...this.#layers, beneath };
+    if (sameTags(toldTags(this.#layers), this.#parts.serf.local.tags)) return;
+    await this.#apply({ ...this.#layers, kept: withoutFindings(this.#layers.kept, beneath) });
   }
 
   /**
@@ -73,13 +73,13 @@ export class TagKeeper {
    * A later {@link change} of such a tag replaces it.
    */
   async cover(set: Tags): Promise<void> {
-    const passing = new Map(this.#passing);
+    const passing = new Map(this.#layers.passing);
     for (const [key, value] of set) {
       if (value === "") passing.delete(key);
       else passing.set(key, value);
     }
-    if (sameTags(passing, this.#passing)) return;
-    await this.#apply(this.#kept, passing);
+    if (sameTags(passing, this.#layers.passing)) return;
+    await this.#apply({ ...this.#layers, passing });
   }
 
   /**
@@ -102,12 +102,13 @@ export class TagKeeper {
     }
   }
 
-  async #apply(kept: Tags, passing: Tags): Promise<void> {
+  async #apply(layers: TagLayers, file = ""): Promise<void> {
     const { driver, protocol, serf } = this.#parts;
-    const tags = toldTags({ beneath: this.#beneath, kept, passing });
+    const tags = toldTags(layers);
     encodeOwnTags(tags, protocol);
-    this.#kept = kept;
-    this.#passing = passing;
+    // The file first: if it cannot be written nothing changes.
+    if (file !== "") writeTagsFile(file, layers.kept);
+    this.#layers = layers;
     await new Promise<void>((resolve, reject) => {
       driver.feed((at) =>
         serf.setTags(at, tags, (error) => {
@@ -117,16 +118,6 @@ export class TagKeeper {
       );
     });
   }
-}
-
-/** What a member says of itself, by who wants it said; each covers those before it. */
-export interface TagLayers {
-  /** What we find of ourselves; empty where nobody looks. */
-  readonly beneath: Tags;
-  /** What the operator, the configuration or the tags file wants. */
-  readonly kept: Tags;
-  /** What ends with this run of the agent. */
-  readonly passing: Tags;
 }
 
 /** What others are told. */

@@ -103,7 +103,7 @@ export class Agent {
 
   /** Where RPC clients on this host reach the agent, as `host:port`; undefined without `rpcAddr`. */
   get rpcAddress(): string | undefined {
-    return this.#embedded.rpcAddress || undefined;
+    return this.#embedded.context.served.rpc || undefined;
   }
 
   /**
@@ -121,7 +121,8 @@ export class Agent {
    * member is in it or not. That needs no `dnsAddr`.
    */
   async resolve(name: string): Promise<Resolution> {
-    return await this.#life.whileIt(() => this.#embedded.resolve(textOf("name", name)));
+    const { live, names } = this.#embedded.context;
+    return await this.#life.whileIt(() => names.resolve(textOf("name", name), live.settings));
   }
 
   /** Numbers and facts about this member, as `gossipd info` shows them. */

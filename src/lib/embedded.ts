@@ -48,7 +48,7 @@ export async function startEmbedded(options: AgentOptions, host: Embedder): Prom
   logs.open();
   for (const warning of config.warnings) logs.of("agent").warn({}, warning);
   for (const notice of plan.notices) logs.of("agent").info({}, notice);
-  const exit = (_code: number, reason: string): void => void host.end(reason);
+  const exit = (_outcome: string, reason: string): void => void host.end(reason);
   const rpc = (options.rpcAddr ?? "") === "" ? {} : { rpcServed: () => {} };
   const agent = await Agent.start({ plan, files, logs, title: "Gossipd", exit, ...rpc });
   try {

@@ -1,7 +1,6 @@
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { Standing } from "../../src/agent/answers/standing.js";
 import { Balancing } from "../../src/agent/balancing.js";
-import type { Companion } from "../../src/agent/companion.js";
 import { LiveSettings } from "../../src/agent/config/live-settings.js";
 import { SnapshotFile } from "../../src/agent/disk/snapshot-file.js";
 import { Drain } from "../../src/agent/drain.js";
@@ -11,6 +10,7 @@ import { MetricPoll } from "../../src/agent/metrics/metric-poll.js";
 import { Metrics } from "../../src/agent/metrics/metrics.js";
 import { Driver } from "../../src/agent/net/driver.js";
 import { OwnAddress } from "../../src/agent/net/own-address.js";
+import type { Companion } from "../../src/agent/part.js";
 import { runAgent } from "../../src/agent/run-agent.js";
 import { HttpServer } from "../../src/http/server.js";
 import { freshNet } from "../../src/kit/loopback.js";

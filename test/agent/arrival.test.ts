@@ -8,9 +8,11 @@ const nobody = { nodeName: "me", startJoin: [], retryJoin: [], discover: "" };
 /** An agent that has begun, and the members that it sees. */
 function arrival(settings: Partial<typeof nobody> | object = {}, remembered: string[] = []) {
   const seen: Member[] = [member("me")];
-  const serf = { local: member("me"), members: () => seen };
-  const arrived = new Arrival(serf, { ...nobody, ...settings }, remembered);
-  return { arrived, seen };
+  const world = { now: 0, suspect: 0 };
+  const instances = () => ({ alive: 1, suspect: world.suspect, dead: 0, left: 0 });
+  const serf = { local: member("me"), members: () => seen, instances };
+  const arrived = new Arrival(serf, { ...nobody, ...settings }, remembered, () => world.now);
+  return { arrived, seen, world };
 }
 
 test("nothing is known before we are a member ourselves", () => {
@@ -46,4 +48,38 @@ test("a snapshot of nobody but ourselves is nobody to wait for", () => {
   const { arrived } = arrival({}, ["me"]);
   arrived.begin();
   expect(arrived.isComplete).toBe(true);
+});
+
+/** Two seconds after the start. */
+function calm(settings: object = {}) {
+  const { arrived, world } = arrival(settings);
+  arrived.begin();
+  world.now = 2_000;
+  return { arrived, world };
+}
+
+test("what was joined, suspects nobody and did not change for two seconds is settled", () => {
+  const { arrived, world } = calm();
+  expect(arrived.isSettled).toBe(true);
+  world.now = 1_999;
+  expect(arrived.isSettled).toBe(false);
+});
+
+test("a change begins two new seconds", () => {
+  const { arrived, world } = calm();
+  arrived.changed();
+  world.now += 1_999;
+  expect(arrived.isSettled).toBe(false);
+  world.now += 1;
+  expect(arrived.isSettled).toBe(true);
+});
+
+test("an agent that has not joined yet is not settled", () => {
+  expect(calm({ retryJoin: ["x"] }).arrived.isSettled).toBe(false);
+});
+
+test("an agent that suspects a member is not settled", () => {
+  const { arrived, world } = calm();
+  world.suspect = 1;
+  expect(arrived.isSettled).toBe(false);
 });

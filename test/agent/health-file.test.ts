@@ -3,7 +3,7 @@ import { randomInt } from "node:crypto";
 import { existsSync, readFileSync, renameSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { HealthFile } from "../../src/agent/health-file.js";
+import { healthFile } from "../../src/agent/health-file.js";
 import type { HealthFacts } from "../../src/observe/health.js";
 import { asOrdinaryUser } from "./ordinary-user.js";
 
@@ -18,7 +18,7 @@ function agent(given: Partial<HealthFacts> = {}) {
   const address = `127.0.0.1:${randomInt(2 ** 40)}`;
   const path = `/dev/shm/gossipd-health-${address}`;
   const env: NodeJS.ProcessEnv = { GOSSIPD_HEALTH_FILE: path };
-  const file = HealthFile.of(env, { address: () => "127.0.0.1:7373", standing: () => standing });
+  const file = healthFile(env, { address: () => "127.0.0.1:7373", standing: () => standing });
   if (file === undefined) throw new Error("no file");
   onTestFinished(() => file.stop());
   file.serve();
@@ -105,6 +105,6 @@ test("the file goes with the agent, and handlers do not hear of it", () => {
 test("an agent that checks without flags would not find writes nothing", () => {
   const path = `/dev/shm/gossipd-health-${randomInt(2 ** 40)}`;
   const parts = { address: () => "127.0.0.1:7374", standing: () => expect.fail("asked") };
-  HealthFile.of({ GOSSIPD_HEALTH_FILE: path }, parts)?.serve();
+  healthFile({ GOSSIPD_HEALTH_FILE: path }, parts)?.serve();
   expect(existsSync(path)).toBe(false);
 });

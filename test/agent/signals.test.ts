@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { type AgentSignal, type Reaction, reactionTo } from "../../src/agent/signals.js";
+import { type AgentSignal, type Reaction, reactionTo } from "../../src/agent/run-agent.js";
 
 interface Row {
   readonly signal: AgentSignal;

@@ -1,13 +1,25 @@
 import type { Bytes } from "../../base/units.js";
+import { examineApplication, readPortTag } from "../../doctor/application.js";
 import type { Finding } from "../../doctor/finding.js";
-import type { ApplicationFault, ApplicationReport } from "../../observe/application.js";
+import type {
+  ApplicationFault,
+  ApplicationReport,
+  ApplicationState,
+} from "../../observe/application.js";
+import { defaultPath } from "../../system/paths.js";
 import { encodeText } from "../../wire/text.js";
 
 /** Longer texts are cut: a path of the usual length has room. */
 const maxText = 200;
 
-/** More than so many lines of remedy nobody types. */
+/** No operator types more lines of remedy. */
 const maxRemedies = 4;
+
+/** What the doctor finds of the agent's application. `port` is the member's tag of that name. */
+export function examine(state: ApplicationState, port: string | undefined) {
+  const path = process.env.PATH ?? defaultPath;
+  return examineApplication({ state, path, portTag: readPortTag(port) });
+}
 
 /**
  * As many faults from `skip` on as `pack` makes an answer of `room` bytes of: others ask again for the
@@ -22,15 +34,10 @@ export function packReport(
   const all = findings.filter(({ result }) => result === "fail").map(shortened);
   const packed = (faults: readonly ApplicationFault[]): Bytes =>
     encodeText(JSON.stringify(pack({ count: all.length, faults })));
-  let best = packed([]);
   const [first, ...rest] = all.slice(skip);
-  if (first === undefined) return best;
-  for (const form of formsOf(first)) {
-    const bytes = packed([form]);
-    if (bytes.length > room) continue;
-    best = bytes;
-    break;
-  }
+  if (first === undefined) return packed([]);
+  const form = formsOf(first).find((one) => packed([one]).length <= room);
+  let best = packed(form === undefined ? [] : [form]);
   const taken = [first];
   for (const fault of rest) {
     taken.push(fault);

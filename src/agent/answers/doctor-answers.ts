@@ -1,47 +1,34 @@
 import { OperatorError } from "../../base/errors.js";
-import { parseObject } from "../../base/json-object.js";
+import { numberIn, parseObject } from "../../base/json-object.js";
 import { lateModule } from "../../base/late-module.js";
 import type { Bytes } from "../../base/units.js";
 import type { Finding } from "../../doctor/finding.js";
 import type { ApplicationState } from "../../observe/application.js";
-import {
-  type PortState,
-  type Reach,
-  type ReachAnswer,
-  type ReachQuestion,
-  reachQuery,
-} from "../../observe/reach.js";
+import { type PortState, type Reach, type ReachAnswer, reachQuery } from "../../observe/reach.js";
 import type { Setup } from "../../observe/setup.js";
 import type { Member } from "../../serf/events.js";
-import { defaultPath } from "../../system/paths.js";
 import type { Keyring } from "../../wire/keyring.js";
 import { decodeText, encodeText } from "../../wire/text.js";
-import type { Insight } from "./insight.js";
+import { type Insight, type Responder, roomFor } from "./insight.js";
 
 /** What an agent knows that asks and is asked how members are reached. */
-export interface DoctorParts {
+export interface DoctorParts extends Responder {
   readonly members: () => readonly Member[];
-  readonly keyring: () => Keyring | undefined;
+  readonly keyring: Keyring | undefined;
   readonly setup: () => Setup;
   /** How the application of the agent fares, if it has one. */
-  readonly application?: (() => ApplicationState) | undefined;
-  /** Our own name. */
-  readonly self: string;
-  /** Bytes of a whole response, see `query_response_size_limit`. */
-  readonly responseLimit: number;
+  readonly application: () => ApplicationState | undefined;
 }
 
 /** Questions of others at the same time; the agent does not answer more: every member of the cluster may ask. */
 const maxAnswering = 4;
-
-/** Of a response beside its payload and two names: fields, and the envelope if it is relayed. */
-const overhead = 160;
 
 /** Faults that are counted on: an answer has room for a few. */
 const maxFaults = 64;
 
 /** An agent that asks for the rest of a report gets the rest of the same report. */
 const reportAge = 2_000;
+
 /** A question is small; what is longer is none. */
 const maxQuestionBytes = 1_024;
 
@@ -49,80 +36,53 @@ const maxQuestionBytes = 1_024;
  * What `gossipd doctor` asks of its agent, and that of others: pings to the addresses of members, and
  * whether ports of this machine are open. The code for it is loaded with the first question.
  */
-export class DoctorAnswers {
-  readonly #parts: DoctorParts;
-  #answering = 0;
-  #faults: { readonly at: number; readonly found: Promise<readonly Finding[]> } | undefined;
+export function answerDoctor({ peers, topics }: Insight, parts: DoctorParts): void {
+  const { application, keyring, members, self, setup } = parts;
+  let answering = 0;
+  let faults: { readonly at: number; readonly found: Promise<readonly Finding[]> } | undefined;
 
-  constructor(parts: DoctorParts) {
-    this.#parts = parts;
-  }
-
-  offer({ peers, topics }: Pick<Insight, "peers" | "topics">): void {
-    topics.on("setup", () => this.#parts.setup());
-    topics.on("application", () => ({ application: this.#parts.application?.() ?? null }));
-    topics.on("reach", async ({ node }) => {
-      if (typeof node !== "string") throw new OperatorError("node is no name");
-      return { reach: await this.#reach(node) };
-    });
-    peers.on(reachQuery, (payload, from) => this.#answer(payload, from));
-  }
-
-  async #answer(payload: Bytes, from: string): Promise<Bytes | undefined> {
+  topics.on("setup", setup);
+  topics.on("application", () => ({ application: application() ?? null }));
+  topics.on("reach", async ({ node }) => {
+    if (typeof node !== "string") throw new OperatorError("node is no name");
+    return { reach: await reachOf(node) };
+  });
+  peers.set(reachQuery, async (payload, from) => {
     const question = readQuestion(payload);
-    if (question === undefined || this.#answering >= maxAnswering) return undefined;
-    this.#answering += 1;
+    if (question === undefined || answering >= maxAnswering) return undefined;
+    answering += 1;
     try {
-      const answer = await this.#answerTo(question);
-      const { application: skip } = question;
+      const { node, port, skip } = question;
+      const [reach, state] = await Promise.all([
+        node === undefined ? null : reachOf(node),
+        port === undefined ? null : portState(port),
+      ]);
+      const alive = members().filter(({ status }) => status === "alive").length;
+      const answer: ReachAnswer = { now: Date.now(), alive, reach, port: state };
       if (skip === undefined) return encodeText(JSON.stringify(answer));
-      return await this.#withApplication(answer, skip, from);
+      return await withApplication(answer, skip, roomFor(from, parts));
     } finally {
-      this.#answering -= 1;
+      answering -= 1;
     }
-  }
+  });
 
-  async #answerTo({ node, port }: ReachQuestion): Promise<ReachAnswer> {
-    const [reach, state] = await Promise.all([
-      node === undefined ? null : this.#reach(node),
-      port === undefined ? null : portState(port),
-    ]);
-    const alive = this.#parts.members().filter(({ status }) => status === "alive").length;
-    return { now: Date.now(), alive, reach, port: state };
-  }
-
-  async #withApplication(answer: ReachAnswer, skip: number, from: string): Promise<Bytes> {
-    const state = this.#parts.application?.();
-    if (state === undefined) return encodeText(JSON.stringify({ ...answer, application: null }));
-    const { responseLimit, self } = this.#parts;
-    const now = performance.now();
-    if (this.#faults === undefined || now - this.#faults.at > reportAge) {
-      this.#faults = { at: now, found: this.#examine(state) };
-    }
-    const found = (await this.#faults.found).slice(0, maxFaults);
-    const room = responseLimit - overhead - encodeText(self).length - encodeText(from).length;
-    const { packReport } = await lateModule(() => import("./application-report.js"));
-    return packReport(found, skip, room, (application) => ({ ...answer, application }));
-  }
-
-  async #examine(state: ApplicationState): Promise<readonly Finding[]> {
-    const { members, self } = this.#parts;
-    const { examineApplication, readPortTag } = await lateModule(
-      () => import("../../doctor/application.js"),
-    );
-    const tag = members()
-      .find(({ name }) => name === self)
-      ?.tags.get("port");
-    const path = process.env.PATH ?? defaultPath;
-    return await examineApplication({ state, path, portTag: readPortTag(tag) });
-  }
-
-  async #reach(node: string): Promise<Reach | null> {
-    const member = this.#parts.members().find(({ name }) => name === node);
+  async function reachOf(node: string): Promise<Reach | null> {
+    const member = members().find(({ name }) => name === node);
     if (member === undefined) return null;
     const { probeReach, probeTimeout } = await lateModule(() => import("./reach-probe.js"));
-    const keyring = this.#parts.keyring();
     return await probeReach({ address: member.address, keyring, timeout: probeTimeout });
+  }
+
+  async function withApplication(answer: ReachAnswer, skip: number, room: number): Promise<Bytes> {
+    const state = application();
+    if (state === undefined) return encodeText(JSON.stringify({ ...answer, application: null }));
+    const { examine, packReport } = await lateModule(() => import("./application-report.js"));
+    if (faults === undefined || performance.now() - faults.at > reportAge) {
+      const own = members().find(({ name }) => name === self);
+      faults = { at: performance.now(), found: examine(state, own?.tags.get("port")) };
+    }
+    const found = (await faults.found).slice(0, maxFaults);
+    return packReport(found, skip, room, (report) => ({ ...answer, application: report }));
   }
 }
 
@@ -133,25 +93,18 @@ async function portState(port: number): Promise<PortState> {
   return portStateOf(await readListeners(), port);
 }
 
-function readQuestion(payload: Bytes): ReachQuestion | undefined {
+/** Reads a `ReachQuestion`; undefined if it is none. `skip`: how many faults of the application the asker has. */
+function readQuestion(payload: Bytes) {
   if (payload.length > maxQuestionBytes) return undefined;
   const value = parseObject(decodeText(payload));
   if (value === undefined) return undefined;
-  const { application, node, port } = value;
+  const { application: skip, node, port } = value;
   if (node !== undefined && typeof node !== "string") return undefined;
-  if (port !== undefined && !isPort(port)) return undefined;
-  if (application !== undefined && !isCount(application)) return undefined;
-  return {
-    ...(node === undefined ? {} : { node }),
-    ...(port === undefined ? {} : { port }),
-    ...(application === undefined ? {} : { application }),
-  };
+  if (port !== undefined && !isIntegerIn(port, 1, 65_535)) return undefined;
+  if (skip !== undefined && !isIntegerIn(skip, 0, maxFaults)) return undefined;
+  return { node, port, skip };
 }
 
-function isCount(value: unknown): value is number {
-  return Number.isInteger(value) && Number(value) >= 0 && Number(value) <= maxFaults;
-}
-
-function isPort(value: unknown): value is number {
-  return Number.isInteger(value) && Number(value) > 0 && Number(value) < 65_536;
+function isIntegerIn(value: unknown, least: number, most: number): value is number {
+  return Number.isInteger(numberIn(value, least, most));
 }

@@ -1,43 +1,84 @@
-import { OperatorError } from "../../base/errors.js";
+import { lateModule } from "../../base/late-module.js";
 import type { HttpHost } from "../../http/host.js";
-import type { HttpAddress, HttpFigures, HttpServer } from "../../http/server.js";
+import type { HttpFigures, HttpServer } from "../../http/server.js";
+import { rethrowWith } from "../config/faults.js";
+import type { AgentContext } from "../context.js";
+import { now } from "../net/driver.js";
 import type { AgentPart } from "../part.js";
+import type { MetricSource } from "../prometheus/family.js";
+import type { OpenMetrics } from "../prometheus/open.js";
+import type { Standing } from "./standing.js";
 
-/** The HTTP server of an agent that has one; nothing of it is loaded without an address. */
-export class HttpService implements AgentPart {
-  /** Where clients reach it, in the order of the configuration. */
-  readonly addresses: string[] = [];
-  readonly #wanted: readonly HttpAddress[];
-  readonly #connections: number;
-  readonly #host: HttpHost;
-  #server: HttpServer | undefined;
+interface HttpContext extends AgentContext, Pick<MetricSource, "handlerStates" | "rpc"> {
+  readonly api: HttpHost["api"];
+  readonly standing: Standing;
+  readonly isLeaving: () => boolean;
+}
 
-  /** `connections`: as many may be open at each address. */
-  constructor(wanted: readonly HttpAddress[], connections: number, host: HttpHost) {
-    this.#wanted = wanted;
-    this.#connections = connections;
-    this.#host = host;
-  }
+/** The agent's HTTP server. Nothing of it is loaded without an address, and nothing of Prometheus before a scrape. */
+export function httpService(context: HttpContext): AgentPart {
+  const { plan, served } = context;
+  let server: HttpServer | undefined;
+  return {
+    async serve() {
+      if (plan.http.length === 0) return;
+      const { HttpServer } = await import("../../http/server.js");
+      const host = httpHost(context, () => server?.figures);
+      server = new HttpServer(host, plan.connections.http);
+      const refuse = rethrowWith("Error starting HTTP listener");
+      for (const address of plan.http) served.http.push(await server.listen(address).catch(refuse));
+    },
+    stop: () => server?.close(),
+  };
+}
 
-  /** undefined: no HTTP is served. */
-  get figures(): HttpFigures | undefined {
-    return this.#server?.figures;
-  }
+function httpHost(context: HttpContext, figures: () => HttpFigures | undefined): HttpHost {
+  const { api, arrival, balancing, chronicle, isLeaving, live, logs, standing } = context;
+  let opening: Promise<OpenMetrics> | undefined;
+  return {
+    log: logs.of("agent.http"),
+    token: live.settings.httpToken,
+    names: live.settings.httpHosts,
+    api,
+    wallClock: () => new Date().toISOString(),
+    follow: (sink) => chronicle.follow(sink),
+    describe: (members) => standing.infos.describe(members),
+    readiness: () => ({
+      joined: arrival.isComplete,
+      settled: arrival.isSettled,
+      leaving: isLeaving(),
+    }),
+    lbStatus: () => balancing.status,
+    lbOrder: (order) => balancing.order(order),
+    metrics: async () => {
+      opening ??= loadMetrics(context, figures).catch((thrown: unknown) => {
+        // As while the program's files are being replaced: the next scrape tries again.
+        opening = undefined;
+        throw thrown;
+      });
+      const metrics = await opening;
+      return { contentType: metrics.contentType, text: await metrics.text() };
+    },
+  };
+}
 
-  async serve(): Promise<void> {
-    if (this.#wanted.length === 0) return;
-    const { HttpServer } = await import("../../http/server.js");
-    this.#server = new HttpServer(this.#host, this.#connections);
-    try {
-      for (const address of this.#wanted) this.addresses.push(await this.#server.listen(address));
-    } catch (error) {
-      if (!(error instanceof OperatorError)) throw error;
-      const message = `Error starting HTTP listener: ${error.message}`;
-      throw new OperatorError(message, { cause: error });
-    }
-  }
-
-  async stop(): Promise<void> {
-    await this.#server?.close();
-  }
+async function loadMetrics(
+  context: HttpContext,
+  http: () => HttpFigures | undefined,
+): Promise<OpenMetrics> {
+  const { arrival, balancing, driver, hub, names, standing } = context;
+  const { openMetrics } = await lateModule(() => import("../prometheus/open.js"));
+  return openMetrics({
+    ...context,
+    startedAt: performance.timeOrigin,
+    now,
+    isJoined: () => arrival.isComplete,
+    isSettled: () => arrival.isSettled,
+    sendErrors: () => driver.sendErrors,
+    handlers: () => hub.counters,
+    balancing: () => balancing.status,
+    loopDelays: () => standing.delays(),
+    http,
+    dns: () => names.figures,
+  });
 }

@@ -2,47 +2,21 @@ import { OperatorError } from "../../base/errors.js";
 import type { Bytes } from "../../base/units.js";
 import { Chronicle, entriesAbout } from "../../observe/chronicle.js";
 import type { TopicName, Topics } from "../../observe/topics.js";
+import { encodeText } from "../../wire/text.js";
 
 /** What an agent knows of the past, and whom it tells: its own commands, HTTP clients and other agents. */
-export class Insight {
-  readonly chronicle = new Chronicle(() => Date.now());
-  readonly topics = new TopicAnswers();
-  readonly peers = new PeerAnswers();
-
-  constructor() {
-    this.topics.on("chronicle", ({ node, within = Number.POSITIVE_INFINITY }) => {
-      if (node !== undefined && typeof node !== "string")
-        throw new OperatorError("node is no name");
-      if (typeof within !== "number")
-        throw new OperatorError("within is no number of milliseconds");
-      const entries = this.chronicle.since(Date.now() - within);
-      return { entries: node === undefined ? entries : entriesAbout(entries, node) };
-    });
-  }
+export interface Insight {
+  readonly chronicle: Chronicle;
+  readonly topics: TopicAnswers;
+  /** The queries that agents answer themselves, by name. All begin with `gossipd-`; Serf leaves them to handlers. */
+  readonly peers: Map<string, PeerAnswer>;
 }
 
-/** What an agent says to another; undefined: nothing. */
+/** What an agent says to another; undefined: nothing. Any member of the cluster may have sent the payload. */
 export type PeerAnswer = (
   payload: Bytes,
   from: string,
 ) => Bytes | undefined | Promise<Bytes | undefined>;
-
-/**
- * The queries that our agents ask each other and answer themselves, by name. All these names begin with
- * `gossipd-`; Serf's agents leave them to handlers.
- */
-export class PeerAnswers {
-  readonly #answers = new Map<string, PeerAnswer>();
-
-  /** Any member of the cluster may have sent what `answer` gets. */
-  on(name: string, answer: PeerAnswer): void {
-    this.#answers.set(name, answer);
-  }
-
-  of(name: string): PeerAnswer | undefined {
-    return this.#answers.get(name);
-  }
-}
 
 type Answer<Name extends TopicName> = (
   ask: Partial<Topics[Name]["ask"]>,
@@ -63,4 +37,32 @@ export class TopicAnswers {
     if (answer === undefined) throw new OperatorError(`this agent knows no topic ${topic}`);
     return await answer(ask);
   }
+}
+
+export function newInsight(): Insight {
+  const chronicle = new Chronicle(() => Date.now());
+  const topics = new TopicAnswers();
+  topics.on("chronicle", ({ node, within = Number.POSITIVE_INFINITY }) => {
+    if (node !== undefined && typeof node !== "string") throw new OperatorError("node is no name");
+    if (typeof within !== "number") throw new OperatorError("within is no number of milliseconds");
+    const entries = chronicle.since(Date.now() - within);
+    return { entries: node === undefined ? entries : entriesAbout(entries, node) };
+  });
+  return { chronicle, topics, peers: new Map() };
+}
+
+/** An agent that answers the queries of others. */
+export interface Responder {
+  /** Its name. */
+  readonly self: string;
+  /** Bytes of a whole response, see `query_response_size_limit`. */
+  readonly responseLimit: number;
+}
+
+/** Of a response beside its payload and two names: fields, and the envelope if it is relayed. */
+const overheadBytes = 160;
+
+/** How many bytes of payload fit into a response to `asker`. */
+export function roomFor(asker: string, { responseLimit, self }: Responder): number {
+  return responseLimit - overheadBytes - encodeText(self).length - encodeText(asker).length;
 }

@@ -8,7 +8,6 @@ import type { Topics } from "../../observe/topics.js";
 import type { RpcMember } from "../../rpc/api.js";
 import type { Member } from "../../serf/events.js";
 import type { Serf } from "../../serf/serf.js";
-import type { OpenSuspicion } from "../../swim/swim.js";
 import { memberPredicate } from "./member-list.js";
 
 export interface MemberInfosParts {
@@ -20,8 +19,6 @@ export interface MemberInfosParts {
   readonly coordinates: boolean;
 }
 
-type MembersAsk = Partial<Topics["members"]["ask"]>;
-
 /** What the agent knows of the members, with what it measured and heard of them. */
 export class MemberInfos {
   readonly #parts: MemberInfosParts;
@@ -31,7 +28,7 @@ export class MemberInfos {
   }
 
   /** Sorted by name. Throws {@link OperatorError} if `ask` is not what it has to be. */
-  matching(ask: MembersAsk): readonly MemberInfo[] {
+  matching(ask: Partial<Topics["members"]["ask"]>): readonly MemberInfo[] {
     const isWanted = memberPredicate({
       name: patternOf("name", ask.name),
       status: patternOf("status", ask.status),
@@ -57,47 +54,32 @@ export class MemberInfos {
   }
 
   #describeAll(members: readonly Member[]): MemberInfo[] {
-    const suspicions = this.#suspicions();
-    const lost = this.#lostProbes();
-    return members.map((member) => this.#describe(member, suspicions.get(member.name), lost));
-  }
-
-  #describe(
-    member: Member,
-    suspicion: OpenSuspicion | undefined,
-    lost: ReadonlyMap<string, number>,
-  ): MemberInfo {
-    const { chronicle, now, wallClock } = this.#parts;
-    const { address, delegate, name, protocol, status, tags } = member;
-    const last = chronicle.lastRoundTrip(name);
-    const since = suspicion && wallClock() - (now() - suspicion.since);
-    return {
-      name,
-      address: formatAddress(address),
-      ip: formatIp(address.ip),
-      port: address.port,
-      status,
-      tags: Object.fromEntries(tags),
-      protocol,
-      delegate,
-      rttMillis: this.#estimate(name),
-      lastRttMillis: last === undefined ? null : rounded(last.rtt),
-      lastAckedAt: last === undefined ? null : isoTime(last.at),
-      lostProbes: lost.get(name) ?? 0,
-      suspectedBy: suspicion?.accusers ?? [],
-      suspectedSince: since === undefined ? null : isoTime(since),
-    };
-  }
-
-  #estimate(name: string): Millis | null {
-    const { coordinates, serf } = this.#parts;
+    const { chronicle, coordinates, now, serf, wallClock } = this.#parts;
     const self = serf.local.name;
-    const rtt = coordinates && name !== self ? serf.rtt(self, name) : undefined;
-    return rtt === undefined ? null : rounded(rtt);
-  }
-
-  #suspicions(): ReadonlyMap<string, OpenSuspicion> {
-    return new Map(Array.from(this.#parts.serf.suspicions(), (one) => [one.node, one]));
+    const suspicions = new Map(Array.from(serf.suspicions(), (one) => [one.node, one]));
+    const lost = this.#lostProbes();
+    return members.map(({ address, delegate, name, protocol, status, tags }) => {
+      const suspicion = suspicions.get(name);
+      const rtt = coordinates && name !== self ? serf.rtt(self, name) : undefined;
+      const last = chronicle.lastRoundTrip(name);
+      const since = suspicion && wallClock() - (now() - suspicion.since);
+      return {
+        name,
+        address: formatAddress(address),
+        ip: formatIp(address.ip),
+        port: address.port,
+        status,
+        tags: Object.fromEntries(tags),
+        protocol,
+        delegate,
+        rttMillis: rounded(rtt),
+        lastRttMillis: rounded(last?.rtt),
+        lastAckedAt: last === undefined ? null : isoTime(last.at),
+        lostProbes: lost.get(name) ?? 0,
+        suspectedBy: suspicion?.accusers ?? [],
+        suspectedSince: since === undefined ? null : isoTime(since),
+      };
+    });
   }
 
   #lostProbes(): ReadonlyMap<string, number> {
@@ -138,20 +120,16 @@ export function isoTime(at: WallTime): string {
 }
 
 /** To a microsecond: what is below says nothing. */
-function rounded(rtt: Millis): Millis {
-  return Math.round(rtt * 1_000) / 1_000;
+function rounded(rtt: Millis | undefined): Millis | null {
+  return rtt === undefined ? null : Math.round(rtt * 1_000) / 1_000;
 }
 
-function patternOf(what: string, asked: unknown): string {
-  if (asked === undefined) return "";
+function patternOf(what: string, asked: unknown = ""): string {
   if (typeof asked !== "string") throw new OperatorError(`${what} is no expression`);
   return asked;
 }
 
-function tagPatternsOf(asked: unknown): ReadonlyMap<string, string> {
-  if (asked === undefined) return new Map();
-  if (!isObject(asked)) {
-    throw new OperatorError("tags is no object of expressions");
-  }
+function tagPatternsOf(asked: unknown = {}): ReadonlyMap<string, string> {
+  if (!isObject(asked)) throw new OperatorError("tags is no object of expressions");
   return new Map(Object.entries(asked).map(([tag, text]) => [tag, patternOf(`tag ${tag}`, text)]));
 }

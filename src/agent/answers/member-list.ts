@@ -1,8 +1,13 @@
+import { formatAddress } from "../../base/address.js";
 import { OperatorError, reasonOf } from "../../base/errors.js";
+import { ViewDigest, type ViewEntry } from "../../observe/view/view-digest.js";
+import { answerView, shortAnswer, viewQuery } from "../../observe/view/view-exchange.js";
 import type { MemberFilter, RpcMember } from "../../rpc/api.js";
 import type { Member } from "../../serf/events.js";
 import { compilePattern } from "../../serf/pattern.js";
 import type { Serf } from "../../serf/serf.js";
+import { encodeText } from "../../wire/text.js";
+import type { Insight } from "./insight.js";
 
 /**
  * All members as the RPC describes them, sorted by name.
@@ -11,47 +16,55 @@ import type { Serf } from "../../serf/serf.js";
  * for as long as it stays as it is, and the names are sorted once. A description that is the same
  * object is also packed only once by the RPC.
  */
-export class MemberList {
-  readonly #serf: Pick<Serf, "member" | "memberCount" | "members">;
+export function memberList(serf: Pick<Serf, "member" | "memberCount" | "members">) {
+  const describe = oncePerMember(rpcMember);
   /** Of the members when they were asked for last, sorted. */
-  #names: readonly string[] = [];
-  readonly #described = new WeakMap<Member, RpcMember>();
-
-  constructor(serf: Pick<Serf, "member" | "memberCount" | "members">) {
-    this.#serf = serf;
-  }
-
-  all(): readonly RpcMember[] {
-    return this.#sorted().map((member) => this.#describe(member));
-  }
-
-  matching(isWanted: (member: Member) => boolean): readonly RpcMember[] {
-    return this.#sorted()
-      .filter(isWanted)
-      .map((member) => this.#describe(member));
-  }
-
-  #sorted(): readonly Member[] {
-    const known: Member[] = [];
-    for (const name of this.#names) {
-      const member = this.#serf.member(name);
-      if (member !== undefined) known.push(member);
-    }
+  let names: readonly string[] = [];
+  const sorted = (): readonly Member[] => {
+    const known = names.map((name) => serf.member(name)).filter((member) => member !== undefined);
     // As many as there are, and none of these missing: they are all, in order.
-    if (known.length === this.#names.length && known.length === this.#serf.memberCount)
-      return known;
-    const members = this.#serf.members();
-    this.#names = members.map(({ name }) => name);
+    if (known.length === names.length && known.length === serf.memberCount) return known;
+    const members = serf.members();
+    names = members.map(({ name }) => name);
     return members;
-  }
+  };
+  return {
+    all: () => sorted().map(describe),
+    matching: (isWanted: (member: Member) => boolean) => sorted().filter(isWanted).map(describe),
+  };
+}
 
-  #describe(member: Member): RpcMember {
-    const known = this.#described.get(member);
+/** What an answer to a query needs beside the agent's name and the payload: numbers, and the names of fields. */
+const answerOverheadBytes = 80;
+
+/** Has the agent tell others what members it sees, so that they find out whether all see the same. */
+export function answerViews(
+  insight: Insight,
+  serf: Pick<Serf, "local" | "members">,
+  responseSizeLimit: number,
+): void {
+  const entryOf = oncePerMember(({ name, address, status, tags }): ViewEntry => {
+    return { name, address: formatAddress(address), status, tags };
+  });
+  const view = (): ViewDigest => new ViewDigest(serf.members().map(entryOf));
+  insight.topics.on("view", () => shortAnswer(view()));
+  insight.peers.set(viewQuery, (payload) => {
+    const room = responseSizeLimit - answerOverheadBytes - encodeText(serf.local.name).length;
+    const answer = answerView(new TextDecoder().decode(payload), view(), room);
+    return answer === undefined ? undefined : encodeText(answer);
+  });
+}
+
+/** Gives the same object for a member that stays as it is, so that what was computed of it is found again. */
+function oncePerMember<Form>(describe: (member: Member) => Form): (member: Member) => Form {
+  const described = new WeakMap<Member, Form>();
+  return (member) => {
+    const known = described.get(member);
     if (known !== undefined) return known;
-    const described = rpcMember(member);
-    this.#described.set(member, described);
-    return described;
-  }
+    const form = describe(member);
+    described.set(member, form);
+    return form;
+  };
 }
 
 /** A member as the RPC describes it. */

@@ -4,134 +4,90 @@ import { stateTag } from "../../base/member-state.js";
 import type { Bytes } from "../../base/units.js";
 import type { QueryEvent } from "../../serf/events.js";
 import { encodeText } from "../../wire/text.js";
+import type { Balancing } from "../balancing.js";
 import type { TagKeeper } from "../tag-keeper.js";
-import type { PeerAnswer, PeerAnswers } from "./insight.js";
+import type { PeerAnswer } from "./insight.js";
 
-const states: ReadonlySet<string> = new Set(["ready", "draining", "maint", "starting"]);
-
-/** What the query `lb-state` asks of one member. */
-interface StateOrder {
-  readonly node: string;
-  readonly state: string;
-}
+const states = ["ready", "draining", "maint", "starting"];
 
 export interface OwnAnswersParts {
   /** Of the component `agent`. */
   readonly log: Log;
-  /** Our own name. */
+  /** The member's name. */
   readonly self: string;
   readonly tags: Pick<TagKeeper, "change">;
   /** Answers a query. Throws OperatorError if that is not possible (any more). */
   readonly respond: (id: number, payload: Bytes) => void;
-  readonly peers: PeerAnswers;
-  /** The answer of our balancers to a query; undefined if it is not for them. */
-  readonly askBalancers: (name: string, payload: Bytes) => string | undefined;
+  readonly peers: ReadonlyMap<string, PeerAnswer>;
+  readonly balancing: Pick<Balancing, "answer">;
 }
 
 /**
- * Queries that the agent answers itself: what members and balancers ask each other. Handlers and streams
- * are not told of them, since only one of us could answer.
+ * Takes the queries that the agent answers itself, which members and balancers ask each other; true for such a one.
+ * Handlers and streams are not told of them, since a member can answer only once.
  */
-export class OwnAnswers {
-  readonly #parts: OwnAnswersParts;
-
-  constructor(parts: OwnAnswersParts) {
-    this.#parts = parts;
-  }
-
-  /** True if the query was for us. */
-  take(query: QueryEvent): boolean {
-    const { askBalancers, log, peers } = this.#parts;
-    const ofPeer = peers.of(query.name);
+export function ownAnswers(parts: OwnAnswersParts): (query: QueryEvent) => boolean {
+  const { balancing, log, peers, self, tags } = parts;
+  return (query) => {
+    const ofPeer = peers.get(query.name);
     if (ofPeer !== undefined) {
-      void this.#answerPeer(query, ofPeer);
+      void answerPeer(query, ofPeer);
       return true;
     }
     if (!query.name.startsWith("lb-")) return false;
-    if (query.name === "lb-state") return this.#takeState(query);
-    const answer = askBalancers(query.name, query.payload);
+    if (query.name === "lb-state") return takeState(query);
+    const answer = balancing.answer(query.name, query.payload);
     if (answer === undefined) return false;
     log.debug({ query: query.name, from: query.from }, "answered a query about load balancing");
-    this.#respond(query, encodeText(answer));
+    respond(query, answer);
     return true;
-  }
+  };
 
-  async #answerPeer(query: QueryEvent, answer: PeerAnswer): Promise<void> {
-    const { log } = this.#parts;
+  async function answerPeer(query: QueryEvent, answer: PeerAnswer): Promise<void> {
+    const fields = { query: query.name, from: query.from };
     try {
       const payload = await answer(query.payload, query.from);
       if (payload === undefined) return;
-      log.debug({ query: query.name, from: query.from }, "answered another agent");
-      this.#respond(query, payload);
+      log.debug(fields, "answered another agent");
+      respond(query, payload);
     } catch (thrown) {
-      if (!(thrown instanceof OperatorError)) {
-        // Any member of the cluster may ask: no question may end the agent.
-        log.error(
-          { query: query.name, from: query.from, reason: reasonOf(thrown) },
-          "query could not be answered",
-        );
-        return;
-      }
-      this.#respond(query, encodeText(`error: ${thrown.message}\n`));
+      if (thrown instanceof OperatorError) respond(query, `error: ${thrown.message}\n`);
+      // Any member of the cluster may ask: no question may end the agent.
+      else log.error({ ...fields, reason: reasonOf(thrown) }, "query could not be answered");
     }
   }
 
-  /** An operator has another member ask: this one is to leave the balancers, or to come back. */
-  #takeState(query: QueryEvent): boolean {
-    const { log, self } = this.#parts;
-    const order = parseStateOrder(query.payload);
-    if (order?.node !== self) return false;
-    const { state } = order;
-    const fault = stateFault(state);
-    if (fault !== undefined) {
-      this.#respond(query, encodeText(`error: ${fault}\n`));
-      return true;
-    }
-    log.info({ state, from: query.from }, "state set by another member");
-    void this.#setState(query, state);
+  /** By `NODE STATE` an operator tells a member to leave the balancers, or to come back. A name may have blanks. */
+  function takeState(query: QueryEvent): boolean {
+    const [, node, state] = /^(.*) (\S+)\n?$/s.exec(new TextDecoder().decode(query.payload)) ?? [];
+    if (node !== self || state === undefined) return false;
+    void setState(query, state);
     return true;
   }
 
-  async #setState(query: QueryEvent, state: string): Promise<void> {
-    const { set, remove } = stateChange(state);
+  async function setState(query: QueryEvent, state: string): Promise<void> {
     try {
-      await this.#parts.tags.change(set, remove);
-      this.#respond(query, encodeText(`${state}\n`));
+      if (!states.includes(state)) {
+        const shown = JSON.stringify(state.slice(0, 100));
+        throw new OperatorError(`there is no state ${shown}, but ${states.join(", ")}`);
+      }
+      log.info({ state, from: query.from }, "state set by another member");
+      // A member without the tag is ready.
+      if (state === "ready") await tags.change(new Map(), [stateTag]);
+      else await tags.change(new Map([[stateTag, state]]), []);
+      respond(query, `${state}\n`);
     } catch (thrown) {
       if (!(thrown instanceof OperatorError)) throw thrown;
-      this.#respond(query, encodeText(`error: ${thrown.message}\n`));
+      respond(query, `error: ${thrown.message}\n`);
     }
   }
 
-  #respond({ id, name }: QueryEvent, payload: Bytes): void {
+  function respond({ id, name }: QueryEvent, answer: Bytes | string): void {
     try {
-      this.#parts.respond(id, payload);
+      parts.respond(id, typeof answer === "string" ? encodeText(answer) : answer);
     } catch (thrown) {
       if (!(thrown instanceof OperatorError)) throw thrown;
-      this.#parts.log.debug({ query: name, reason: thrown.message }, "query was not answered");
+      log.debug({ query: name, reason: thrown.message }, "query was not answered");
     }
   }
-}
-
-/** Reads `NODE STATE`; undefined if it is nothing of the kind. A name may have blanks in it. */
-function parseStateOrder(payload: Bytes): StateOrder | undefined {
-  const [, node, state] = /^(.*) (\S+)\n?$/s.exec(new TextDecoder().decode(payload)) ?? [];
-  if (node === undefined || state === undefined) return undefined;
-  return { node, state };
-}
-
-/** What is wrong with a state, or undefined. */
-function stateFault(state: string): string | undefined {
-  if (states.has(state)) return undefined;
-  return `there is no state ${JSON.stringify(state.slice(0, 100))}, but ${[...states].join(", ")}`;
-}
-
-/** How a member's tags have to change: ready is what a member is that has no such tag. */
-function stateChange(state: string): {
-  readonly set: ReadonlyMap<string, string>;
-  readonly remove: readonly string[];
-} {
-  return state === "ready"
-    ? { set: new Map(), remove: [stateTag] }
-    : { set: new Map([[stateTag, state]]), remove: [] };
 }

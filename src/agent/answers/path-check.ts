@@ -1,8 +1,9 @@
 import { type Address, formatAddress, formatIp, sameIp } from "../../base/address.js";
 import { reasonOf } from "../../base/errors.js";
-import type { Log } from "../../base/log.js";
+import type { Fields, Log } from "../../base/log.js";
 import type { Bytes } from "../../base/units.js";
 import type { Chronicle, Entry, WallTime } from "../../observe/chronicle.js";
+import type { AgentPart } from "../part.js";
 import type { ProbedPath } from "./reach-probe.js";
 
 /** So many probes of a member in a row that TCP alone has answered: one may be a lost datagram. */
@@ -11,7 +12,7 @@ const enough = 2;
 /** Members in trouble that are counted at a time. */
 const maxCounted = 64;
 
-/** Members that are looked at before it is given up: who is wrong about one is right about the next. */
+/** The agent gives up after so many members: a look at one may show nothing, and the next one the fault. */
 const maxLooks = 8;
 
 export interface PathCheckParts {
@@ -34,78 +35,63 @@ interface Trouble {
 }
 
 /**
- * Says once, in clear words, that the others do not reach us where we say that we are: behind address
+ * Says once, in clear words, that the others do not reach the agent at its advertised address: behind address
  * translation, in another network than theirs, or where UDP is let through in one direction or in none.
  *
  * The failure detector finds that out by itself: its pings say where the answer is to go, and a member that
  * then answers over TCP alone is looked at closer. So an agent that is well sends nothing for this.
  */
-export class PathCheck {
-  readonly #parts: PathCheckParts;
-  readonly #stop: () => void;
+export function pathCheck(parts: PathCheckParts): AgentPart {
+  const { addressOf, advertised, chronicle, log, own, probe } = parts;
   /** By the member; at most {@link maxCounted}. */
-  readonly #troubles = new Map<string, Trouble>();
-  #looks = 0;
-  #isLooking = false;
+  const troubles = new Map<string, Trouble>();
+  let looks = 0;
+  let isLooking = false;
+  const stop = chronicle.follow(note);
+  return { stop };
 
-  constructor(parts: PathCheckParts) {
-    this.#parts = parts;
-    this.#stop = parts.chronicle.follow((entry) => this.#note(entry));
-  }
-
-  stop(): void {
-    this.#stop();
-  }
-
-  #note({ at, deed }: Entry): void {
-    if (deed.kind !== "probe" || deed.outcome !== "tcp" || this.#isLooking) return;
-    const trouble = this.#troubleOf(deed.node, at);
+  function note({ at, deed }: Entry): void {
+    if (deed.kind !== "probe" || deed.outcome !== "tcp" || isLooking) return;
+    const trouble = troubleOf(deed.node, at);
     trouble.count += 1;
     if (deed.heard === true) trouble.heard = true;
     if (trouble.count < enough) return;
-    this.#troubles.delete(deed.node);
-    this.#looks += 1;
-    if (this.#looks >= maxLooks) this.stop();
-    this.#isLooking = true;
-    this.#look(deed.node, trouble.heard).catch((thrown: unknown) => {
-      // An upgrade may have replaced the file that has the probe.
-      this.#parts.log.debug({ reason: reasonOf(thrown) }, "the way to a member was not looked at");
-    });
+    troubles.delete(deed.node);
+    looks += 1;
+    if (looks >= maxLooks) stop();
+    void look(deed.node, trouble.heard);
   }
 
-  #troubleOf(node: string, at: WallTime): Trouble {
-    const known = this.#troubles.get(node);
-    const answeredAt = this.#parts.chronicle.lastRoundTrip(node)?.at ?? 0;
+  function troubleOf(node: string, at: WallTime): Trouble {
+    const known = troubles.get(node);
+    const answeredAt = chronicle.lastRoundTrip(node)?.at ?? 0;
     if (known !== undefined && known.since > answeredAt) return known;
     const trouble = { since: at, count: 0, heard: false };
-    if (this.#troubles.size >= maxCounted) this.#troubles.clear();
-    this.#troubles.set(node, trouble);
+    if (troubles.size >= maxCounted) troubles.clear();
+    troubles.set(node, trouble);
     return trouble;
   }
 
-  async #look(member: string, heard: boolean): Promise<void> {
-    const { addressOf, advertised, log, own, probe } = this.#parts;
+  async function look(member: string, heard: boolean): Promise<void> {
+    const address = addressOf(member);
+    if (address === undefined) return;
+    isLooking = true;
     try {
-      const address = addressOf(member);
-      if (address === undefined) return;
       const path = await probe(address);
-      const fault = pathFault({
-        ...path,
-        member,
-        advertised: advertised(),
-        heard,
-        own: own(),
-      });
+      const fault = pathFault({ ...path, member, advertised: advertised(), heard, own: own() });
       if (fault === undefined) return;
-      this.stop();
+      stop();
       log.warn(fault.fields, fault.message);
+    } catch (thrown) {
+      // An upgrade may have replaced the file that has the probe.
+      log.debug({ reason: reasonOf(thrown) }, "the way to a member was not looked at");
     } finally {
-      this.#isLooking = false;
+      isLooking = false;
     }
   }
 }
 
-/** What was found out about the way between us and a member that answers over TCP alone. */
+/** What was found out about the way between the agent and a member that answers over TCP alone. */
 export interface PathFindings extends ProbedPath {
   readonly member: string;
   /** What the others are told. */
@@ -116,14 +102,8 @@ export interface PathFindings extends ProbedPath {
   readonly heard: boolean;
 }
 
-/** For the operator: what is wrong in a constant sentence, and the facts to it. */
-export interface PathFault {
-  readonly message: string;
-  readonly fields: Readonly<Record<string, string>>;
-}
-
-/** The likely fault, with its remedy; undefined if what was found is none, or says nothing. */
-export function pathFault(findings: PathFindings): PathFault | undefined {
+/** The likely fault and its remedy as a record for the log; undefined if the findings show none. */
+export function pathFault(findings: PathFindings): { message: string; fields: Fields } | undefined {
   const { heard, member, reach } = findings;
   const advertised = formatAddress(findings.advertised);
   if (reach.tcp !== "answers") return undefined;
@@ -134,7 +114,7 @@ export function pathFault(findings: PathFindings): PathFault | undefined {
     return { fields, message: isOwn ? otherAddress : translated };
   }
   if (reach.udp === "answers") {
-    // Its answers to another port arrive: what is sent to the address that we advertise does not.
+    // Its answers to another port arrive: what is sent to the advertised address does not.
     return heard ? undefined : { fields: { member, advertised }, message: notReached };
   }
   const port = String(findings.advertised.port);

@@ -43,19 +43,13 @@ export async function probeReach(probe: ReachProbe): Promise<Reach> {
   return (await probePath(probe)).reach;
 }
 
-/** As {@link probeReach}, and how we look from there. */
+/** As {@link probeReach}, and where that member sees the agent. */
 export async function probePath(probe: ReachProbe): Promise<ProbedPath> {
-  const [{ reached: tcp, seenAs }, udp] = await Promise.all([
-    pingOverTcp(probe),
-    pingOverUdp(probe),
-  ]);
+  const [{ tcp, seenAs }, udp] = await Promise.all([pingOverTcp(probe), pingOverUdp(probe)]);
   return { reach: { address: formatAddress(probe.address), tcp, udp }, seenAs };
 }
 
-interface TcpAnswer {
-  readonly reached: Reached;
-  readonly seenAs: Bytes | undefined;
-}
+type TcpAnswer = Pick<Reach, "tcp"> & Pick<ProbedPath, "seenAs">;
 
 function pingOverTcp({ address, keyring, timeout }: ReachProbe): Promise<TcpAnswer> {
   return new Promise((resolve) => {
@@ -63,16 +57,15 @@ function pingOverTcp({ address, keyring, timeout }: ReachProbe): Promise<TcpAnsw
     const reader = new StreamReader(secrets);
     const socket = connect({ host: formatIp(address.ip), port: address.port });
     let stands = false;
-    const end = (reached: Reached, seenAs?: Bytes): void => {
+    const end = (tcp: Reached, seenAs?: Bytes): void => {
       clearTimeout(timer);
       socket.destroy();
-      resolve({ reached, seenAs });
+      resolve({ tcp, seenAs });
     };
     const timer = setTimeout(() => end(stands ? "mute" : "silent"), timeout);
     socket.once("connect", () => {
       stands = true;
-      const nonce = nonces();
-      socket.write(sealStream(ping(), { ...secrets, compression: false, nonce }));
+      socket.write(sealStream(ping(), { ...secrets, compression: false, nonce: nonces() }));
     });
     socket.on("data", (chunk: Bytes) => {
       try {
@@ -102,7 +95,7 @@ function pingOverUdp({ address, keyring, timeout }: ReachProbe): Promise<Reached
     const socket = createSocket(ip.length === 4 ? "udp4" : "udp6");
     let ended = false;
     let refusal: Reached | undefined;
-    const timers: NodeJS.Timeout[] = [];
+    const timers = [setTimeout(() => end(refusal ?? "silent"), timeout)];
     const end = (reached: Reached): void => {
       if (ended) return;
       ended = true;
@@ -110,29 +103,16 @@ function pingOverUdp({ address, keyring, timeout }: ReachProbe): Promise<Reached
       socket.close();
       resolve(reached);
     };
-    const after = (delay: Millis, run: () => void): void => {
-      timers.push(setTimeout(run, delay));
-    };
     const message = ping();
-    const send = (): void => {
-      const packet = sealPacket(encodePacketMessage(message), {
-        keyring,
-        label,
-        compression: false,
-        checksum: false,
-        nonce: nonces(),
-      });
-      socket.send(packet, (error) => {
-        if (error !== null) refusal = reachedBy(error);
-      });
+    const sealing = { keyring, label, compression: false, checksum: false, nonce: nonces() };
+    const noteError = (error: Error | null): void => {
+      if (error !== null) refusal = reachedBy(error);
     };
-    socket.on("error", (error) => {
-      refusal = reachedBy(error);
-    });
+    const send = () => socket.send(sealPacket(encodePacketMessage(message), sealing), noteError);
+    socket.on("error", noteError);
     socket.on("message", (packet) => {
       if (confirms(packet, message.seq, keyring)) end("answers");
     });
-    after(timeout, () => end(refusal ?? "silent"));
     socket.connect(address.port, formatIp(ip), (error?: Error) => {
       if (error !== undefined) {
         // Nothing can be sent by a socket that is not connected.
@@ -140,7 +120,7 @@ function pingOverUdp({ address, keyring, timeout }: ReachProbe): Promise<Reached
         return;
       }
       for (let number = 0; number < datagrams; number += 1) {
-        after((number * timeout) / datagrams, send);
+        timers.push(setTimeout(send, (number * timeout) / datagrams));
       }
     });
   });
@@ -167,17 +147,10 @@ function nonces(): () => Bytes {
   return () => source.next();
 }
 
+const unreachable = ["EHOSTUNREACH", "ENETUNREACH", "EADDRNOTAVAIL", "EACCES", "EPERM"];
+
 function reachedBy(error: unknown): Reached {
-  switch (systemCode(error)) {
-    case "ECONNREFUSED":
-      return "refused";
-    case "EHOSTUNREACH":
-    case "ENETUNREACH":
-    case "EADDRNOTAVAIL":
-    case "EACCES":
-    case "EPERM":
-      return "unreachable";
-    default:
-      return "silent";
-  }
+  const code = systemCode(error) ?? "";
+  if (code === "ECONNREFUSED") return "refused";
+  return unreachable.includes(code) ? "unreachable" : "silent";
 }

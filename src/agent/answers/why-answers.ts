@@ -6,26 +6,19 @@ import { readQuestion, whyDictionary, writeAnswer } from "../../observe/why/answ
 import { type Item, itemsAbout } from "../../observe/why/telling.js";
 import { packJson } from "../../rpc/packed-json.js";
 import { decodeText, encodeText } from "../../wire/text.js";
-import type { Insight } from "./insight.js";
+import { type Insight, type Responder, roomFor } from "./insight.js";
 
-export interface WhyAnswersParts {
+export interface WhyAnswersParts extends Responder {
   readonly chronicle: Chronicle;
   readonly wallClock: () => WallTime;
-  /** Our own name. */
-  readonly self: string;
-  /** Bytes of a whole response, see `query_response_size_limit`. */
-  readonly responseLimit: number;
 }
-
-/** Of a response beside its payload and two names: fields, and the envelope if it is relayed. */
-const overhead = 160;
 
 const dictionary = encodeText(whyDictionary);
 
 /** Items that are tried for one page: more than have room in one of 1,024 bytes. */
 const maxItems = 128;
 
-/** Answers the query `gossipd-why`: what we saw of a member. */
+/** Answers the query `gossipd-why`: what the agent saw of a member. */
 export class WhyAnswers {
   readonly #parts: WhyAnswersParts;
 
@@ -34,17 +27,17 @@ export class WhyAnswers {
   }
 
   offer({ peers }: Pick<Insight, "peers">): void {
-    peers.on(whyQuery, (payload, from) => this.answer(payload, from));
+    peers.set(whyQuery, (payload, from) => this.answer(payload, from));
   }
 
   /** Undefined if the question is none, or nothing fits into an answer. */
   answer(payload: Bytes, from: string): Bytes | undefined {
     const question = readQuestion(parseJson(decodeText(payload)));
     if (question === undefined || question.page >= maxPages) return undefined;
-    const { chronicle, responseLimit, self, wallClock } = this.#parts;
+    const { chronicle, self, wallClock } = this.#parts;
     const { node, page, within } = question;
     const now = wallClock();
-    const room = responseLimit - overhead - encodeText(self).length - encodeText(from).length;
+    const room = roomFor(from, this.#parts);
     const items = itemsAbout(node, {
       self,
       entries: chronicle.since(now - within),

@@ -2,8 +2,8 @@ import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { createServer, type Server } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
-import { DoctorAnswers } from "../../../src/agent/answers/doctor-answers.js";
-import { Insight } from "../../../src/agent/answers/insight.js";
+import { answerDoctor } from "../../../src/agent/answers/doctor-answers.js";
+import { newInsight } from "../../../src/agent/answers/insight.js";
 import { probePath, probeReach } from "../../../src/agent/answers/reach-probe.js";
 import type { Address } from "../../../src/base/address.js";
 import type { ApplicationState } from "../../../src/observe/application.js";
@@ -27,7 +27,7 @@ const setup: Setup = {
   environment: {},
 };
 
-const own = { keyring: () => undefined, setup: () => setup, self: "a", responseLimit: 1_024 };
+const own = { keyring: undefined, setup: () => setup, self: "a", responseLimit: 1_024 };
 
 const key = (fill: number): Keyring => new Keyring([new Uint8Array(16).fill(fill)]);
 
@@ -99,14 +99,14 @@ test("datagrams that get lost are told from connections that stand", async () =>
 
 /** The answers of an agent that knows `members`, and runs an application if it has a state. */
 function answersOf(members: readonly LoopbackMember[] = [], application?: ApplicationState) {
-  const insight = new Insight();
+  const insight = newInsight();
   const known = members.map(({ serf, address }) => ({ ...serf.local, address }));
-  new DoctorAnswers({
+  answerDoctor(insight, {
     ...own,
     members: () => known,
-    application: application && (() => application),
-  }).offer(insight);
-  const peer = insight.peers.of("gossipd-reach");
+    application: () => application,
+  });
+  const peer = insight.peers.get("gossipd-reach");
   return {
     topics: insight.topics,
     ask: async (question: unknown): Promise<ReachAnswer | undefined> => {
@@ -145,9 +145,9 @@ test.for([
   ["a number of faults that is none", '{"application":-1}'],
   ["too long", JSON.stringify({ node: "x".repeat(2_000) })],
 ])("a question that is %s is not answered", async ([, text]) => {
-  const insight = new Insight();
-  new DoctorAnswers({ ...own, members: () => [] }).offer(insight);
-  const answer = await insight.peers.of("gossipd-reach")?.(Buffer.from(text as string), "b");
+  const insight = newInsight();
+  answerDoctor(insight, { ...own, members: () => [], application: () => undefined });
+  const answer = await insight.peers.get("gossipd-reach")?.(Buffer.from(text as string), "b");
   expect(answer).toBeUndefined();
 });
 

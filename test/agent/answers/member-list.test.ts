@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { MemberList } from "../../../src/agent/answers/member-list.js";
+import { memberList } from "../../../src/agent/answers/member-list.js";
 import type { Member, MemberStatus } from "../../../src/serf/events.js";
 
 const versions = { min: 1, max: 5, current: 2 };
@@ -34,7 +34,7 @@ class Table {
 
 test("what stayed as it was is neither sorted nor described again", () => {
   const table = new Table("c", "a", "b");
-  const list = new MemberList(table);
+  const list = memberList(table);
   const before = list.all();
   table.held.set("b", member("b", "failed"));
   const after = list.all();
@@ -49,7 +49,7 @@ test("what stayed as it was is neither sorted nor described again", () => {
 
 test("one that was forgotten and one that came instead are noticed, also if it are as many", () => {
   const table = new Table("a", "b");
-  const list = new MemberList(table);
+  const list = memberList(table);
   list.all();
   table.held.delete("b");
   table.held.set("0", member("0"));

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { type PeerAnswer, PeerAnswers } from "../../../src/agent/answers/insight.js";
-import { OwnAnswers } from "../../../src/agent/answers/own-answers.js";
+import type { PeerAnswer } from "../../../src/agent/answers/insight.js";
+import { ownAnswers } from "../../../src/agent/answers/own-answers.js";
 import { OperatorError } from "../../../src/base/errors.js";
 import { until } from "../../../src/kit/waiting.js";
 import type { QueryEvent } from "../../../src/serf/events.js";
@@ -17,31 +17,30 @@ const query: QueryEvent = {
   from: "mallory",
 };
 
-function ownAnswers(answer: PeerAnswer): {
-  readonly own: OwnAnswers;
+function answering(answer: PeerAnswer): {
+  readonly take: (query: QueryEvent) => boolean;
   readonly log: RecordedLog;
   readonly responses: string[];
 } {
   const log = new RecordedLog();
-  const peers = new PeerAnswers();
-  peers.on("gossipd-reach", answer);
+  const peers = new Map([["gossipd-reach", answer]]);
   const responses: string[] = [];
-  const own = new OwnAnswers({
+  const take = ownAnswers({
     log,
     self: "a",
     tags: { change: () => Promise.resolve() },
     respond: (_id, payload) => void responses.push(decodeText(payload)),
     peers,
-    askBalancers: () => undefined,
+    balancing: { answer: () => undefined },
   });
-  return { own, log, responses };
+  return { take, log, responses };
 }
 
 test("a question of another agent whose answer fails unforeseen is logged and does no harm", async () => {
-  const { log, own, responses } = ownAnswers(() => {
+  const { log, take, responses } = answering(() => {
     throw new RangeError("Port should be > 0");
   });
-  expect(own.take(query)).toBe(true);
+  expect(take(query)).toBe(true);
   await until("it is logged", () => log.lines.length > 0);
   expect(log.lines).toMatchObject([
     { level: "error", fields: { from: "mallory", reason: "Port should be > 0" } },
@@ -50,8 +49,8 @@ test("a question of another agent whose answer fails unforeseen is logged and do
 });
 
 test("what the one who asks can mend is answered", async () => {
-  const { own, responses } = ownAnswers(() => Promise.reject(new OperatorError("node is no name")));
-  own.take(query);
+  const { take, responses } = answering(() => Promise.reject(new OperatorError("node is no name")));
+  take(query);
   await until("it is answered", () => responses.length > 0);
   expect(responses).toEqual(["error: node is no name\n"]);
 });

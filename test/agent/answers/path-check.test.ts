@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { PathCheck, type PathFindings, pathFault } from "../../../src/agent/answers/path-check.js";
+import { type PathFindings, pathCheck, pathFault } from "../../../src/agent/answers/path-check.js";
 import type { ProbedPath } from "../../../src/agent/answers/reach-probe.js";
 import { parseIp } from "../../../src/base/address.js";
 import type { Fields, Log } from "../../../src/base/log.js";
@@ -70,7 +70,7 @@ function check(probed: ProbedPath) {
     warn: (fields, message) => void warnings.push({ fields, message }),
   };
   const { advertised, own } = findings(probed);
-  new PathCheck({
+  pathCheck({
     log,
     advertised: () => advertised,
     chronicle,

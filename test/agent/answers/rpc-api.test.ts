@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { TopicAnswers } from "../../../src/agent/answers/insight.js";
 import { memberPredicate } from "../../../src/agent/answers/member-list.js";
-import { AgentApi } from "../../../src/agent/answers/rpc-api.js";
+import { agentApi } from "../../../src/agent/answers/rpc-api.js";
 import { EventHub } from "../../../src/agent/handlers/event-hub.js";
 import { parseHandlerSpec } from "../../../src/agent/handlers/handler-spec.js";
 import { Logs } from "../../../src/agent/log/logs.js";
@@ -11,13 +11,13 @@ import { now } from "../../../src/agent/net/driver.js";
 import { Joiner } from "../../../src/agent/net/joiner.js";
 import { TagKeeper } from "../../../src/agent/tag-keeper.js";
 import { until } from "../../../src/kit/waiting.js";
-import type { QueryRecord, RpcQuestion, StreamRecord } from "../../../src/rpc/api.js";
+import type { QueryRecord, RpcApi, RpcQuestion, StreamRecord } from "../../../src/rpc/api.js";
 import { memberOf } from "../../support/members.js";
 import { type LoopbackMember, startMember } from "../loopback-member.js";
 import { tempDir } from "../temp-dir.js";
 
 interface ApiUnderTest {
-  readonly api: AgentApi;
+  readonly api: RpcApi;
   readonly member: LoopbackMember;
   readonly tags: TagKeeper;
   readonly logs: Logs;
@@ -65,7 +65,6 @@ async function startApi(
     initial: serf.local.tags,
   });
   const leave = (): Promise<void> => member.leave();
-  const lbStatusFile = (): string | undefined => statusFile;
   const parts = {
     serf,
     driver,
@@ -75,11 +74,10 @@ async function startApi(
     joiner,
     tags,
     coordinates,
-    leave,
-    lbStatusFile,
+    balancing: { statusFile },
     topics: new TopicAnswers(),
   };
-  const api = new AgentApi(parts);
+  const api = agentApi(parts, leave);
   return { api, member, tags, logs, hub };
 }
 

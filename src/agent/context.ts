@@ -1,0 +1,205 @@
+import { formatAddress } from "../base/address.js";
+import { stateTag } from "../base/member-state.js";
+import { inheritedEnvironment } from "../handler/handler-input.js";
+import type { RpcApi } from "../rpc/api.js";
+import { Serf } from "../serf/serf.js";
+import type { JoinResult, JoinTarget } from "../swim/join.js";
+import { newInsight } from "./answers/insight.js";
+import { ownAnswers } from "./answers/own-answers.js";
+import { Arrival } from "./arrival.js";
+import { Balancing } from "./balancing.js";
+import { LiveSettings } from "./config/live-settings.js";
+import type { AgentPlan } from "./config/plan.js";
+import { serfConfig } from "./config/serf-config.js";
+import type { AgentFiles } from "./disk/agent-files.js";
+import { saveKeyring } from "./disk/keyring-file.js";
+import type { RecoveredSnapshot } from "./disk/snapshot-recovery.js";
+import { EventHub } from "./handlers/event-hub.js";
+import { openJournal } from "./journal/open-journal.js";
+import type { Logs } from "./log/logs.js";
+import { MemoryRelease, processMemory } from "./memory-release.js";
+import type { Metrics } from "./metrics/metrics.js";
+import { Names } from "./names.js";
+import { advertisedAddress } from "./net/addresses.js";
+import { Driver, now } from "./net/driver.js";
+import { NonceSource } from "./net/entropy.js";
+import { isPublic } from "./net/ip-ranges.js";
+import { Joiner } from "./net/joiner.js";
+import { LocalNetwork } from "./net/local-network.js";
+import { OwnAddress } from "./net/own-address.js";
+import { openSockets, type Sockets } from "./net/sockets.js";
+import type { Companion } from "./part.js";
+import { TagKeeper, toldTags } from "./tag-keeper.js";
+import { schedule } from "./timers.js";
+
+/** What an agent gets of the program that starts it. */
+export interface AgentHost {
+  readonly plan: AgentPlan;
+  readonly files: AgentFiles;
+  readonly logs: Logs;
+  /** How the program calls itself in its log. */
+  readonly title: string;
+  /** Called when the program should stop the agent; `reason` says why. */
+  readonly exit: (outcome: "left" | "failed", reason: string) => void;
+  /** Called when clients may command the agent by RPC; undefined: they may not. */
+  readonly rpcServed?: () => void;
+  /** What lives and ends with the agent; undefined without one. */
+  readonly companion?: Companion | undefined;
+  /** The process is the agent's alone, and may stand still for a collection of garbage. */
+  readonly hasProcess?: boolean;
+}
+
+/** What is open before there is a member. */
+export interface Opened {
+  readonly sockets: Sockets;
+  readonly metrics: Metrics;
+  readonly snapshot: RecoveredSnapshot | undefined;
+}
+
+/** What the parts of an agent share: its host, its member, and all that the member needs in order to run. */
+export type AgentContext = Readonly<ReturnType<typeof contextOf>>;
+
+/**
+ * Makes the member and connects it; nothing runs yet. `noteChange` is called when what can be read of the members has
+ * changed, or may be believed from now on. Throws OperatorError.
+ */
+export function contextOf(host: AgentHost, opened: Opened, noteChange: () => void) {
+  const member = connect({ ...host, ...opened, ...makeMember(host, opened, noteChange) });
+  const { arrival, bound, chronicle, driver, hub, log, logs, plan, serf, tags } = member;
+  const live = new LiveSettings(plan.config.settings, { hub, log, logs, tags });
+  const network = new LocalNetwork({
+    logs,
+    settings: () => live.settings,
+    advertised: () => serf.local.address,
+  });
+  const address = new OwnAddress({
+    log,
+    plan,
+    bound,
+    seeds: () => [...live.settings.startJoin, ...live.settings.retryJoin],
+    self: () => serf.local,
+    members: () => serf.members(),
+    move: (to) => {
+      driver.feed((at) => serf.move(at, to));
+      network.move();
+    },
+    listen: async (to) =>
+      await driver.replaceSockets(await openSockets(to, plan.connections, logs.of("memberlist"))),
+    noteLoss: (from, to) => {
+      const [held, seen] = [formatAddress(from), formatAddress(to)];
+      chronicle.note({ kind: "strayed", node: serf.local.name, held, seen });
+    },
+  });
+  const noteContact = (): void => {
+    if (arrival.noteContact()) noteChange();
+  };
+  const contact = (targets: readonly JoinTarget[], replay: boolean): Promise<JoinResult> =>
+    new Promise((resolve) => {
+      const done = (result: JoinResult): void => {
+        if (result.contacted > 0) noteContact();
+        resolve(result);
+      };
+      driver.feed((at) => serf.join(at, targets, replay, done));
+    });
+  const joiner = new Joiner({ log, bindPort: bound.port, contact });
+  return { ...member, live, network, address, joiner, noteContact };
+}
+
+/** The state machine, and what watches it. */
+function makeMember(
+  host: AgentHost,
+  { metrics, snapshot, sockets }: Opened,
+  noteChange: () => void,
+) {
+  const { companion, files, logs, plan } = host;
+  const { settings } = plan.config;
+  const log = logs.of("agent");
+  const swimLog = logs.of("memberlist");
+  const bound = { ip: plan.bind.ip, port: sockets.tcp.bound.port };
+  const advertised = advertisedAddress(plan.advertise, bound);
+  if (isPublic(advertised.ip) && files.keyring === undefined) {
+    swimLog.warn({}, "Binding to public address without encryption!");
+  }
+  const insight = newInsight();
+  // A member with an application says `starting` until that is ready.
+  const beneath = new Map<string, string>(companion === undefined ? [] : [[stateTag, "starting"]]);
+  const told = toldTags({ beneath, kept: files.tags, passing: new Map() });
+  const nonces = new NonceSource();
+  const memory =
+    host.hasProcess === true ? new MemoryRelease({ ...processMemory, now, schedule }) : undefined;
+  const serf = new Serf(
+    { ...serfConfig(plan, files, advertised, bound.port, told), snapshot: snapshot?.state },
+    {
+      random: { next: Math.random },
+      logs: { serf: logs.of("serf"), swim: swimLog },
+      nonce: () => nonces.next(),
+      meter: metrics,
+      observe: (observation) => {
+        insight.chronicle.observe(observation);
+        if (observation.kind === "acked") memory?.noteAck();
+      },
+      noteChange,
+      saveKeyring: (keys) => {
+        if (settings.keyringFile !== "") saveKeyring(settings.keyringFile, keys);
+      },
+    },
+  );
+  const arrival = new Arrival(serf, settings, snapshot?.state.alive.keys() ?? [], now);
+  const coordinates = !settings.disableCoordinates;
+  return { ...insight, log, serf, arrival, bound, beneath, memory, coordinates };
+}
+
+/** Puts the member on its sockets. Its events go to the agent's own answers first, and otherwise to the handlers. */
+function connect(member: AgentHost & Opened & ReturnType<typeof makeMember>) {
+  const { arrival, beneath, chronicle, files, log, logs, metrics, plan, serf } = member;
+  const { handlers, settings } = plan.config;
+  /** Where clients reach the agent; empty until it serves them. */
+  const served: { rpc: string; readonly http: string[] } = { rpc: "", http: [] };
+  /** What scripts and the application inherit. */
+  const environment = () => inheritedEnvironment(process.env, served.rpc);
+  /** undefined while the agent may not know all of them. */
+  const members = () => (arrival.isComplete ? serf.members() : undefined);
+  const respond: RpcApi["respond"] = (id, payload) =>
+    driver.feed((at) => serf.respond(at, id, payload));
+  const hub = new EventHub({
+    log,
+    now,
+    self: () => serf.local,
+    members,
+    note: (deed) => chronicle.note(deed),
+    journal: openJournal({ log, settings, files, chronicle }),
+    respond,
+    handlerTimeout: settings.handlerTimeout,
+    meter: metrics,
+    environment,
+  });
+  hub.setHandlers(handlers);
+  const driver = new Driver(serf, {
+    ...member.sockets,
+    onEvent: (event) => {
+      if (event.kind !== "query" || !takeQuery(event)) hub.handle(event);
+    },
+    onRecord: (record) => {
+      const begun = performance.now();
+      member.snapshot?.file?.append(record);
+      metrics.sample("serf.snapshot.appendLine", performance.now() - begun);
+    },
+    onStop: (reason) => {
+      log.error({}, `Agent has to stop: ${reason}`);
+      member.exit("failed", reason);
+    },
+  });
+  const { nodeName: self, protocol, tags: configured, tagsFile: file } = settings;
+  const initial = files.tags;
+  const tags = new TagKeeper({ serf, driver, protocol, file, configured, beneath, initial });
+  const view = { now, schedule, serf, isJoined: () => arrival.isComplete };
+  const names = new Names({ ...view, log: logs.of("agent.dns"), plan: plan.dns });
+  const balancing = new Balancing({
+    ...view,
+    log: logs.of("agent.lb"),
+    tags,
+    noteRound: (round) => chronicle.note(round),
+  });
+  const takeQuery = ownAnswers({ log, self, tags, respond, balancing, peers: member.peers });
+  return { ...member, served, environment, members, hub, driver, tags, names, balancing };
+}

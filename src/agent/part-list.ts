@@ -1,0 +1,106 @@
+import { OperatorError } from "../base/errors.js";
+import { lateModule } from "../base/late-module.js";
+import { stateTag } from "../base/member-state.js";
+import type { RpcApi } from "../rpc/api.js";
+import { RpcServer } from "../rpc/server.js";
+import { answerDoctor } from "./answers/doctor-answers.js";
+import { httpService } from "./answers/http-service.js";
+import { answerViews } from "./answers/member-list.js";
+import { pathCheck } from "./answers/path-check.js";
+import { rpcListener } from "./answers/rpc-listener.js";
+import { Standing } from "./answers/standing.js";
+import { WhyAnswers } from "./answers/why-answers.js";
+import type { AgentContext } from "./context.js";
+import { healthFile } from "./health-file.js";
+import { answerAboutHandlers } from "./journal/open-journal.js";
+import { MetricPoll } from "./metrics/metric-poll.js";
+import { ownAddresses } from "./net/interfaces.js";
+import type { AgentPart } from "./part.js";
+
+/** The parts of an agent, in the order in which they begin. They stop in reverse. */
+export function partsOf(
+  context: AgentContext,
+  api: RpcApi,
+  isLeaving: () => boolean,
+): readonly AgentPart[] {
+  const { address, balancing, driver, hub, metrics, plan, rpcServed, serf } = context;
+  const rpc = new RpcServer(api, {
+    authKey: plan.config.settings.rpcAuth,
+    log: context.logs.of("agent.ipc"),
+    limits: { connections: plan.connections.rpc },
+    onLeft: () => context.exit("left", "left the cluster as an RPC client asked"),
+  });
+  const standing = new Standing(context);
+  const handlerStates = answerAboutHandlers(context.topics, { hub, members: context.members });
+  offerAnswers(context, standing);
+  const health = healthFile(process.env, {
+    address: () => context.served.rpc,
+    standing: () => {
+      const { name, tags } = serf.local;
+      return { name, state: tags.get(stateTag) ?? "", self: standing.info() };
+    },
+  });
+  return [
+    { stop: () => metrics.close() },
+    new MetricPoll({ serf, rpc: rpc.counters, metrics }),
+    { stop: () => context.snapshot?.file?.close() },
+    // What cannot be balanced is refused before another member hears of this one.
+    { begin: () => balancing.open(plan.lb) },
+    { begin: () => driver.start(), stop: () => driver.stop() },
+    standing,
+    pathCheckOf(context),
+    context.arrival,
+    ...(rpcServed === undefined ? [] : [rpcListener(context, rpc), { serve: rpcServed }]),
+    httpService({ ...context, api, rpc, standing, handlerStates, isLeaving }),
+    context.names,
+    ...[health, context.memory].filter((part) => part !== undefined),
+    // After all that handlers may ask: those that are under way end first.
+    { changed: () => hub.noteChange(), stop: () => hub.stop() },
+    {
+      begin: () => balancing.start(),
+      changed: () => balancing.noteChange(),
+      leaving: () => void balancing.stop(),
+      stop: () => balancing.stop(),
+    },
+    { begin: () => address.begin(), leaving: () => address.stop() },
+    context.network,
+  ];
+}
+
+/** What the agent tells its own commands and other agents, beside what Serf has. */
+function offerAnswers(context: AgentContext, standing: Standing): void {
+  const { chronicle, companion, files, live, names, serf, topics } = context;
+  const { nodeName: self, queryResponseSizeLimit: responseLimit } = live.settings;
+  topics.on("members", (ask) => ({ members: standing.infos.matching(ask) }));
+  topics.on("self", () => standing.info());
+  topics.on("resolve", ({ name }) => {
+    if (typeof name !== "string") throw new OperatorError("name is no name");
+    return names.resolve(name, live.settings);
+  });
+  answerViews(context, serf, responseLimit);
+  answerDoctor(context, {
+    members: () => serf.members(),
+    keyring: files.keyring,
+    setup: () => standing.setup(),
+    application: () => companion?.state,
+    self,
+    responseLimit,
+  });
+  new WhyAnswers({ chronicle, wallClock: Date.now, self, responseLimit }).offer(context);
+}
+
+function pathCheckOf({ chronicle, files, log, serf }: AgentContext): AgentPart {
+  return pathCheck({
+    log,
+    advertised: () => serf.local.address,
+    chronicle,
+    own: ownAddresses,
+    addressOf: (member) => serf.member(member)?.address,
+    probe: async (address) => {
+      const { probePath, probeTimeout } = await lateModule(
+        () => import("./answers/reach-probe.js"),
+      );
+      return await probePath({ address, keyring: files.keyring, timeout: probeTimeout });
+    },
+  });
+}
