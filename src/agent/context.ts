@@ -9,8 +9,7 @@ import { ownAnswers } from "./answers/own-answers.js";
 import { Arrival } from "./arrival.js";
 import { Balancing } from "./balancing.js";
 import { LiveSettings } from "./config/live-settings.js";
-import type { AgentPlan } from "./config/plan.js";
-import { serfConfig } from "./config/serf-config.js";
+import { type AgentPlan, serfConfig } from "./config/plan.js";
 import type { AgentFiles } from "./disk/agent-files.js";
 import { saveKeyring } from "./disk/keyring-file.js";
 import type { RecoveredSnapshot } from "./disk/snapshot-recovery.js";
@@ -123,27 +122,25 @@ function makeMember(
   const insight = newInsight();
   // A member with an application says `starting` until that is ready.
   const beneath = new Map<string, string>(companion === undefined ? [] : [[stateTag, "starting"]]);
-  const told = toldTags({ beneath, kept: files.tags, passing: new Map() });
+  const tags = toldTags({ beneath, kept: files.tags, passing: new Map() });
+  const own = { advertise: advertised, bindPort: bound.port, keyring: files.keyring, tags };
   const nonces = new NonceSource();
   const memory =
     host.hasProcess === true ? new MemoryRelease({ ...processMemory, now, schedule }) : undefined;
-  const serf = new Serf(
-    { ...serfConfig(plan, files, advertised, bound.port, told), snapshot: snapshot?.state },
-    {
-      random: { next: Math.random },
-      logs: { serf: logs.of("serf"), swim: swimLog },
-      nonce: () => nonces.next(),
-      meter: metrics,
-      observe: (observation) => {
-        insight.chronicle.observe(observation);
-        if (observation.kind === "acked") memory?.noteAck();
-      },
-      noteChange,
-      saveKeyring: (keys) => {
-        if (settings.keyringFile !== "") saveKeyring(settings.keyringFile, keys);
-      },
+  const serf = new Serf(serfConfig(plan, { ...own, snapshot: snapshot?.state }), {
+    random: { next: Math.random },
+    logs: { serf: logs.of("serf"), swim: swimLog },
+    nonce: () => nonces.next(),
+    meter: metrics,
+    observe: (observation) => {
+      insight.chronicle.observe(observation);
+      if (observation.kind === "acked") memory?.noteAck();
     },
-  );
+    noteChange,
+    saveKeyring: (keys) => {
+      if (settings.keyringFile !== "") saveKeyring(settings.keyringFile, keys);
+    },
+  });
   const arrival = new Arrival(serf, settings, snapshot?.state.alive.keys() ?? [], now);
   const coordinates = !settings.disableCoordinates;
   return { ...insight, log, serf, arrival, bound, beneath, memory, coordinates };

@@ -24,10 +24,9 @@ import { parseTarget } from "../net/join-targets.js";
 import { seedCommand } from "../net/seed-command.js";
 import { type Config, type Given, loadConfig } from "./config.js";
 import { dnsPlanOf } from "./dns-plan.js";
-import { attempt } from "./faults.js";
+import { attempt, withPrefix } from "./faults.js";
 import { lbConfigOf } from "./lb-config.js";
-import { timingOf } from "./plan.js";
-import { checkNodeName, checkProtocol } from "./serf-config.js";
+import { checkNodeName, checkProtocol, timingOf } from "./plan.js";
 import type { Settings } from "./settings.js";
 import { describeSource, type Source, sourcesOf } from "./sources.js";
 
@@ -46,38 +45,36 @@ interface Check {
   readonly run: (settings: Settings) => unknown;
 }
 
+function ofValue<Field extends keyof Settings>(
+  field: Field,
+  run: (value: Settings[Field]) => unknown,
+): Check {
+  return { fields: [field], run: (settings) => run(settings[field]) };
+}
+
 const checks: readonly Check[] = [
-  { fields: ["logLevel"], run: ({ logLevel }) => parseLevel(logLevel) },
+  ofValue("logLevel", parseLevel),
   { fields: ["bind", "interface"], run: resolveBind },
-  { fields: ["advertise"], run: ({ advertise }) => resolveAdvertise(advertise) },
+  ofValue("advertise", resolveAdvertise),
   { fields: ["bind", "interface", "advertise"], run: findAdvertised },
   { fields: ["encryptKey", "keyringFile"], run: loadKeyring },
   { fields: ["profile"], run: timingOf },
   { fields: ["protocol"], run: checkProtocol },
   { fields: ["nodeName", "validateNodeNames"], run: checkNodeName },
   { fields: ["tags", "tagsFile"], run: refuseTagsBesideFile },
-  { fields: ["tagsFile"], run: ({ tagsFile }) => keptTags(tagsFile) },
+  ofValue("tagsFile", keptTags),
   { fields: ["tags", "tagsFile"], run: measureTags },
-  { fields: ["rpcAddr"], run: ({ rpcAddr }) => splitRpcAddress(rpcAddr) },
-  { fields: ["httpAddr"], run: ({ httpAddr }) => httpAddr.map(parseHttpAddress) },
+  ofValue("rpcAddr", splitRpcAddress),
+  ofValue("httpAddr", (httpAddr) => httpAddr.map(parseHttpAddress)),
   { fields: ["dnsAddr", "dnsDomain", "dnsServices", "dnsAllow"], run: dnsPlanOf },
-  {
-    fields: ["statsdAddr"],
-    run: ({ statsdAddr }) => metricServers({ statsdAddr, statsiteAddr: "" }),
-  },
-  {
-    fields: ["statsiteAddr"],
-    run: ({ statsiteAddr }) => metricServers({ statsdAddr: "", statsiteAddr }),
-  },
+  ofValue("statsdAddr", (statsdAddr) => metricServers({ statsdAddr, statsiteAddr: "" })),
+  ofValue("statsiteAddr", (statsiteAddr) => metricServers({ statsdAddr: "", statsiteAddr })),
   { fields: ["syslogFacility"], run: checkFacility },
   { fields: ["checkTcp", "checkHttp", "checkExec"], run: parseChecks },
-  { fields: ["restart"], run: ({ restart }) => parseRestartPolicy(restart) },
-  { fields: ["stopSignal"], run: ({ stopSignal }) => parseStopSignal(stopSignal) },
-  { fields: ["snapshotPath"], run: ({ snapshotPath }) => checkSnapshotPath(snapshotPath) },
-  {
-    fields: ["userEventSizeLimit"],
-    run: ({ userEventSizeLimit }) => checkUserEventLimit(userEventSizeLimit),
-  },
+  ofValue("restart", parseRestartPolicy),
+  ofValue("stopSignal", parseStopSignal),
+  ofValue("snapshotPath", checkSnapshotPath),
+  ofValue("userEventSizeLimit", checkUserEventLimit),
 ];
 
 /**
@@ -98,10 +95,8 @@ export async function checkConfig(given: Given): Promise<ConfigReport> {
       await run(config.settings);
     } catch (error) {
       if (!(error instanceof OperatorError)) throw error;
-      refuse(
-        error,
-        fields.flatMap((field) => sourcesOf(config.origins[field])),
-      );
+      const from = fields.flatMap((field) => sourcesOf(config.origins[field]));
+      refuse(error, from);
     }
   }
   try {
@@ -113,11 +108,7 @@ export async function checkConfig(given: Given): Promise<ConfigReport> {
   }
   for (const field of ["startJoin", "retryJoin"] as const) {
     for (const [index, text] of config.settings[field].entries()) {
-      attempt(
-        refuse,
-        () => (field === "retryJoin" && seedCommand(text) ? undefined : checkTarget(text)),
-        () => config.origins[field].slice(index, index + 1),
-      );
+      attempt(refuse, () => checkSeed(field, text), config.origins[field].slice(index, index + 1));
     }
   }
   const { rpcAddr } = config.settings;
@@ -143,7 +134,7 @@ function checkFacility({ enableSyslog, syslogFacility }: Settings): void {
   if (enableSyslog) facilityCode(syslogFacility);
 }
 
-/** A snapshot need not be there, but its folder does, and both have to be ours to write. */
+/** A snapshot need not be there, but its folder does, and the agent must be able to write both. */
 function checkSnapshotPath(path: string): void {
   if (path === "") return;
   try {
@@ -158,11 +149,7 @@ function checkSnapshotPath(path: string): void {
   }
 }
 
-function checkTarget(text: string): void {
-  try {
-    parseTarget(text, 0);
-  } catch (error) {
-    if (!(error instanceof OperatorError)) throw error;
-    throw new OperatorError(`Failed to resolve ${text}: ${error.message}`, { cause: error });
-  }
+function checkSeed(field: "startJoin" | "retryJoin", text: string): void {
+  if (field === "retryJoin" && seedCommand(text)) return;
+  withPrefix(`Failed to resolve ${text}`, () => parseTarget(text, 0));
 }

@@ -22,7 +22,7 @@ export function readConfigPaths(paths: readonly string[], refuse: Refuse): Layer
 
 function configFiles(path: string): string[] {
   if (!isDirectory(path)) return [path];
-  const names = reading(path, "open", () => readdirSync(path));
+  const names = reading(path, () => readdirSync(path));
   return names
     .filter((name) => name.endsWith(".json"))
     .sort((one, other) => Buffer.compare(Buffer.from(one), Buffer.from(other)))
@@ -31,11 +31,11 @@ function configFiles(path: string): string[] {
 }
 
 function isDirectory(path: string): boolean {
-  return reading(path, "open", () => statSync(path).isDirectory());
+  return reading(path, () => statSync(path).isDirectory());
 }
 
 function readConfigFile(path: string, refuse: Refuse): Layer {
-  const text = reading(path, "open", () => readTextFile(path));
+  const text = reading(path, () => readTextFile(path));
   const refuseContent: Refuse = (fault) => {
     refuse(new OperatorError(`Error decoding '${path}': ${fault.message}`, { cause: fault }));
   };
@@ -45,53 +45,44 @@ function readConfigFile(path: string, refuse: Refuse): Layer {
   return { values, sourceOf: () => ({ kind: "file", name: path }) };
 }
 
-function reading<T>(path: string, call: string, read: () => T): T {
+function reading<T>(path: string, read: () => T): T {
   try {
     return read();
   } catch (error) {
-    const reason = `${call} ${path}: ${systemReason(error)}`;
+    const reason = `open ${path}: ${systemReason(error)}`;
     throw new OperatorError(`Error reading '${path}': ${reason}`, { cause: error });
   }
 }
 
-/** What one configuration object says, and what is wrong with it, sorted. */
-export interface DecodedValues {
-  readonly values: Values;
-  readonly faults: readonly string[];
-}
-
 /**
  * The settings of one configuration object. Keys match in any case, types are strict, `null` counts
- * as absent, unknown keys are faults; all faults are named at once.
+ * as absent, unknown keys are faults; all faults are named at once, sorted.
  */
-export function decodeValues(value: unknown): DecodedValues {
-  const decoding: Decoding = { values: {}, faults: [] };
-  if (value !== null) decodeObject(decoding, "", value);
-  return { values: decoding.values as Values, faults: decoding.faults.sort() };
-}
+export function decodeValues(value: unknown): { values: Values; faults: readonly string[] } {
+  const values: Partial<Record<keyof Settings, unknown>> = {};
+  const faults: string[] = [];
+  if (value !== null) decodeObject("", value);
+  return { values: values as Values, faults: faults.sort() };
 
-interface Decoding {
-  readonly values: Partial<Record<keyof Settings, unknown>>;
-  readonly faults: string[];
-}
-
-function decodeObject(decoding: Decoding, path: string, value: unknown): void {
-  if (!isObject(value)) {
-    decoding.faults.push(`'${path}' expected a map, got '${goKind(value)}'`);
-    return;
+  function decodeObject(path: string, given: unknown): void {
+    const object = readMap(path, given, faults);
+    const unused = new Set(Object.keys(object));
+    for (const name of knownNames(path)) {
+      const key = unused.has(name) ? name : findFolded(unused, name);
+      if (key === undefined) continue;
+      unused.delete(key);
+      if (object[key] === null) continue;
+      const full = path === "" ? name : `${path}.${name}`;
+      const option = options.find((one) => one.key === full);
+      if (option === undefined) decodeObject(full, object[key]);
+      else {
+        const before = faults.length;
+        const decoded = decodeValue(option, full, object[key], faults);
+        if (faults.length === before && decoded !== undefined) values[option.field] = decoded;
+      }
+    }
+    if (unused.size > 0) faults.push(invalidKeys(path, [...unused].sort()));
   }
-  const unused = new Set(Object.keys(value));
-  for (const name of knownNames(path)) {
-    const key = unused.has(name) ? name : findFolded(unused, name);
-    if (key === undefined) continue;
-    unused.delete(key);
-    if (value[key] === null) continue;
-    const full = path === "" ? name : `${path}.${name}`;
-    const option = options.find((one) => one.key === full);
-    if (option === undefined) decodeObject(decoding, full, value[key]);
-    else decodeValue(decoding, option, value[key]);
-  }
-  if (unused.size > 0) decoding.faults.push(invalidKeys(path, [...unused].sort()));
 }
 
 /** Invalid keys that are named: with more the file is something else. */
@@ -118,24 +109,16 @@ function knownNames(path: string): Set<string> {
 }
 
 function findFolded(keys: Iterable<string>, name: string): string | undefined {
-  for (const key of keys) if (key.toLowerCase() === name.toLowerCase()) return key;
-  return undefined;
+  return [...keys].find((key) => key.toLowerCase() === name.toLowerCase());
 }
 
-/** Sets what is right and notes what is wrong. */
-function decodeValue({ values, faults }: Decoding, option: Option, value: unknown): void {
-  const before = faults.length;
-  const decoded = decodedValue(option, value, faults);
-  if (faults.length === before && decoded !== undefined) values[option.field] = decoded;
-}
-
-function decodedValue(option: Option, value: unknown, faults: string[]): unknown {
-  const key = option.key as string;
+/** What it returns counts only if it adds nothing to `faults`. */
+function decodeValue(option: Option, key: string, value: unknown, faults: string[]): unknown {
   const expect = (type: string, isRight: boolean): unknown => {
-    if (isRight) return value;
-    faults.push(wrongType(key, type, option.secret === true ? undefined : value, goType(value)));
-    return undefined;
+    if (!isRight) faults.push(wrongType(key, type, value, option.secret));
+    return value;
   };
+  const refuse: Refuse = ({ message }) => faults.push(`'${key}': ${message}`);
   switch (option.kind) {
     case "text":
       return expect("string", typeof value === "string");
@@ -148,52 +131,38 @@ function decodedValue(option: Option, value: unknown, faults: string[]): unknown
     case "duration":
     case "limit":
       if (typeof value !== "string") return expect("string", false);
-      return value === "" ? undefined : decodeDuration(key, value, faults);
+      return value === "" ? undefined : attempt(refuse, () => parseDuration(value));
     case "list":
       if (!Array.isArray(value)) {
         faults.push(`'${key}': source data must be an array or slice, got ${goKind(value)}`);
         return undefined;
       }
       return value.map((item, index) => readString(`${key}[${index}]`, item, faults));
-    case "tags":
-      if (!isObject(value)) {
-        faults.push(`'${key}' expected a map, got '${goKind(value)}'`);
-        return undefined;
-      }
-      return new Map(
-        Object.entries(value).map(([name, item]) => [
-          name,
-          readString(`${key}[${name}]`, item, faults),
-        ]),
-      );
+    case "tags": {
+      const tags = Object.entries(readMap(key, value, faults));
+      return new Map(tags.map(([tag, text]) => [tag, readString(`${key}[${tag}]`, text, faults)]));
+    }
     case "object":
-      if (isObject(value)) return value;
-      faults.push(`'${key}' expected a map, got '${goKind(value)}'`);
-      return undefined;
+      return readMap(key, value, faults);
   }
+}
+
+function readMap(path: string, value: unknown, faults: string[]): Record<string, unknown> {
+  if (isObject(value)) return value;
+  faults.push(`'${path}' expected a map, got '${goKind(value)}'`);
+  return {};
 }
 
 /** In a list or a map `null` is an empty text, as in Go. */
 function readString(path: string, value: unknown, faults: string[]): string {
   if (typeof value === "string") return value;
-  if (value !== null) faults.push(wrongType(path, "string", value, goType(value)));
+  if (value !== null) faults.push(wrongType(path, "string", value));
   return "";
 }
 
-function decodeDuration(key: string, text: string, faults: string[]): number {
-  try {
-    return parseDuration(text);
-  } catch (error) {
-    if (!(error instanceof OperatorError)) throw error;
-    faults.push(`'${key}': ${error.message}`);
-    return 0;
-  }
-}
-
-/** `value` is undefined if it may not be shown. */
-function wrongType(path: string, expected: string, value: unknown, kind: string): string {
-  const fault = `'${path}' expected type '${expected}', got unconvertible type '${kind}'`;
-  if (value === undefined) return fault;
+function wrongType(path: string, expected: string, value: unknown, isSecret = false): string {
+  const fault = `'${path}' expected type '${expected}', got unconvertible type '${goType(value)}'`;
+  if (isSecret) return fault;
   return `${fault}, value: '${typeof value === "string" ? value : JSON.stringify(value)}'`;
 }
 
@@ -205,14 +174,7 @@ function goKind(value: unknown): string {
 /** The type that Go's decoder gives a JSON value, as users know it from Serf's messages. */
 function goType(value: unknown): string {
   if (Array.isArray(value)) return "[]interface {}";
-  switch (typeof value) {
-    case "string":
-      return "string";
-    case "number":
-      return "float64";
-    case "boolean":
-      return "bool";
-    default:
-      return "map[string]interface {}";
-  }
+  if (typeof value === "number") return "float64";
+  if (typeof value === "boolean") return "bool";
+  return typeof value === "string" ? "string" : "map[string]interface {}";
 }

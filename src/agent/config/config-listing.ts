@@ -1,6 +1,6 @@
 import { formatDuration } from "../../base/duration.js";
 import type { Config } from "./config.js";
-import { type Option, options, type Settings } from "./settings.js";
+import { nameOf, type Option, options, type Settings } from "./settings.js";
 import type { Origins } from "./sources.js";
 
 /** What stands for a secret that is set. */
@@ -17,7 +17,7 @@ export interface ListedOption {
 /** All settings, in the order of the table. */
 export function listSettings({ settings, origins }: Config): ListedOption[] {
   return options.map((option) => ({
-    name: option.key ?? option.flag ?? option.field,
+    name: nameOf(option),
     value: shown(option, settings[option.field]),
     origin: origins[option.field],
   }));

@@ -8,10 +8,10 @@ import { interfaceAddresses } from "../net/interfaces.js";
 import { serviceName } from "../net/mdns-records.js";
 import { readConfigPaths } from "./config-file.js";
 import { environmentLayer, unknownVariableWarnings } from "./environment-layer.js";
-import { attempt, type Refuse, refuseAtOnce } from "./faults.js";
+import { attempt, type Refuse, refuseAtOnce, withPrefix } from "./faults.js";
 import { defaults, type Layer, type Merged, mergeLayers } from "./merge.js";
 import { type Option, options, type Settings, takesCommands, type Values } from "./settings.js";
-import { defaultSource, describeSource, type Origins, type Source, sourcesOf } from "./sources.js";
+import { defaultSource, describeSource, type Source, sourcesOf } from "./sources.js";
 
 /** What was given to an agent besides its files. */
 export interface Given {
@@ -19,9 +19,7 @@ export interface Given {
   readonly environment: Environment;
 }
 
-export interface Config {
-  readonly settings: Settings;
-  readonly origins: Origins;
+export interface Config extends Merged {
   readonly handlers: readonly AnyHandlerSpec[];
   /** For the operator, in order. */
   readonly warnings: readonly string[];
@@ -58,35 +56,26 @@ export function configOf(values: Values): Config {
 }
 
 /** The checks and corrections after merging, in Serf's order. */
-function checked({ settings: merged, origins: from }: Merged, refuse: Refuse): Config {
-  const warnings = quoteWarnings({ settings: merged, origins: from });
-  let [settings, origins] = [merged, from];
-  if (settings.nodeName === "") settings = { ...settings, nodeName: hostname() };
+function checked(merged: Merged, refuse: Refuse): Config {
+  const warnings = quoteWarnings(merged);
+  const [settings, origins] = [{ ...merged.settings }, { ...merged.origins }];
+  settings.nodeName ||= hostname();
   const handlers = settings.eventHandlers.flatMap((text, index) => {
-    const source = (): Source[] => [origins.eventHandlers[index] as Source];
-    return attempt(refuse, () => parseHandler(text), source) ?? [];
+    const from = origins.eventHandlers.slice(index, index + 1);
+    return attempt(refuse, () => parseHandler(text), from) ?? [];
   });
-  if (settings.interface !== "") {
-    attempt(
-      refuse,
-      () => interfaceAddresses(settings.interface),
-      () => [origins.interface],
-    );
-  }
-  refuseBadDiscovery(settings, origins, refuse);
+  refuseBadNetwork(merged, refuse);
   if (settings.role !== "") {
     warnings.push("Deprecation warning: 'Role' has been replaced with 'Tags'");
-    settings = { ...settings, tags: new Map([...settings.tags, ["role", settings.role]]) };
-    origins = { ...origins, tags: new Map([...origins.tags, ["role", origins.role]]) };
+    settings.tags = new Map(settings.tags).set("role", settings.role);
+    origins.tags = new Map(origins.tags).set("role", origins.role);
   }
-  if (settings.retryInterval < shortest) {
-    warnings.push(tooLow("RetryInterval", formatDuration(shortest)));
-    settings = { ...settings, retryInterval: shortest };
-  }
-  if (settings.broadcastTimeout < shortest) {
-    warnings.push(tooLow("BroadcastTimeout", formatDuration(shortest)));
-    settings = { ...settings, broadcastTimeout: shortest };
-  }
+  const notTooShort = (name: string, interval: number): number => {
+    if (interval < shortest) warnings.push(tooLow(name, formatDuration(shortest)));
+    return Math.max(interval, shortest);
+  };
+  settings.retryInterval = notTooShort("RetryInterval", settings.retryInterval);
+  settings.broadcastTimeout = notTooShort("BroadcastTimeout", settings.broadcastTimeout);
   for (const option of options.filter(({ field }) => Number(settings[field]) < 0)) {
     const { field, kind } = option;
     if (kind === "limit" || option.ofRun === true) {
@@ -98,7 +87,7 @@ function checked({ settings: merged, origins: from }: Merged, refuse: Refuse): C
     const value = defaults[field] as number;
     const text = kind === "duration" ? formatDuration(value) : `${value}`;
     if (field !== "retryMaxAttempts") warnings.push(tooLow(`${option.key}`, text));
-    settings = { ...settings, [field]: value };
+    Object.assign(settings, { [field]: value });
   }
   if (settings.rejoinAfterLeave && settings.snapshotPath === "") {
     warnings.push("Warning: 'RejoinAfterLeave' enabled without snapshot file");
@@ -122,24 +111,20 @@ function quoteWarnings({ settings, origins }: Merged): string[] {
   });
 }
 
-function refuseBadDiscovery(settings: Settings, origins: Origins, refuse: Refuse): void {
+function refuseBadNetwork({ settings, origins }: Merged, refuse: Refuse): void {
   const { discover, mdnsDisableIpv4, mdnsDisableIpv6, mdnsInterface } = settings;
-  const check = (origin: keyof Settings, run: () => unknown): void => {
-    attempt(refuse, run, () => sourcesOf(origins[origin]));
-  };
-  const fail = (text: string): never => {
-    throw new OperatorError(text);
-  };
-  if (mdnsInterface !== "") {
-    check("mdnsInterface", () => interfaceAddresses(mdnsInterface));
-    if (discover === "") {
-      check("mdnsInterface", () => fail("-mdns-iface (mdns.interface): needs -discover"));
-    } else if (mdnsDisableIpv4 && mdnsDisableIpv6) {
-      // Without -mdns-iface Serf starts, is found by the others and finds nobody itself.
-      check("mdnsDisableIpv6", () => fail("-mdns-iface: both IPv4 and IPv6 are disabled for mDNS"));
-    }
+  for (const field of ["interface", "mdnsInterface"] as const) {
+    const name = settings[field];
+    if (name !== "") attempt(refuse, () => interfaceAddresses(name), [origins[field]]);
   }
-  if (discover !== "") check("discover", () => serviceName(discover));
+  const fail = (from: Source, text: string): void => refuse(new OperatorError(text), [from]);
+  if (mdnsInterface !== "" && discover === "") {
+    fail(origins.mdnsInterface, "-mdns-iface (mdns.interface): needs -discover");
+  } else if (mdnsInterface !== "" && mdnsDisableIpv4 && mdnsDisableIpv6) {
+    // Without -mdns-iface Serf starts, is found by the others and finds no member itself.
+    fail(origins.mdnsDisableIpv6, "-mdns-iface: both IPv4 and IPv6 are disabled for mDNS");
+  }
+  if (discover !== "") attempt(refuse, () => serviceName(discover), [origins.discover]);
 }
 
 /** An option as the operator may have given it: `-snapshot (snapshot_path)`. */
@@ -174,9 +159,9 @@ function flagValue(option: Option, flag: string, value: string, before: unknown)
     case "toggle":
       return (value === "true") !== (option.negated === true);
     case "duration":
-      return value === "" ? 0 : flagDuration(flag, value);
     case "limit":
-      return value === "" ? before : flagDuration(flag, value);
+      if (value === "") return option.kind === "duration" ? 0 : before;
+      return withPrefix(`Error: -${flag}`, () => parseDuration(value));
     case "list":
       return [...((before as readonly string[] | undefined) ?? []), value];
     case "object":
@@ -187,14 +172,5 @@ function flagValue(option: Option, flag: string, value: string, before: unknown)
       const tags = new Map(before as ReadonlyMap<string, string> | undefined);
       return tags.set(value.slice(0, at), value.slice(at + 1));
     }
-  }
-}
-
-function flagDuration(flag: string, value: string): number {
-  try {
-    return parseDuration(value);
-  } catch (error) {
-    if (!(error instanceof OperatorError)) throw error;
-    throw new OperatorError(`Error: -${flag}: ${error.message}`, { cause: error });
   }
 }

@@ -1,9 +1,10 @@
-import { OperatorError, reasonOf } from "../../base/errors.js";
+import { OperatorError } from "../../base/errors.js";
 import { lateModule } from "../../base/late-module.js";
 import type { Naming } from "../../dns/directory.js";
 import type { Selector } from "../../lb/selector.js";
 import { parsePortAddress } from "../net/addresses.js";
 import { type IpRange, parseRange } from "../net/ip-ranges.js";
+import { withPrefix } from "./faults.js";
 import type { Settings } from "./settings.js";
 
 /** How the names of the members are answered for. */
@@ -24,25 +25,20 @@ const maxDomainLength = 120;
 /** Names that lead to something else than a service; see `Directory`. */
 const taken = ["node", "service", "addr", "tag", "balancer", "one", "ns"];
 
-type DnsSettings = Pick<Settings, "dnsAddr" | "dnsAllow" | "dnsDomain" | "dnsServices" | "dnsTtl">;
-
 /** undefined if DNS is not answered. Rejects with {@link OperatorError}. */
-export async function dnsPlanOf(settings: DnsSettings): Promise<DnsPlan | undefined> {
+export async function dnsPlanOf(settings: Settings): Promise<DnsPlan | undefined> {
   if (settings.dnsAddr.length === 0) return undefined;
   const { dnsAddr, dnsAllow, dnsTtl } = settings;
   return {
     addresses: dnsAddr.map((text) => parsePortAddress("-dns-addr", text, "host:port or a port")),
     ttl: Math.ceil(dnsTtl / 1_000),
-    allow: dnsAllow.map((text) => within("dns_allow", () => parseRange(text))),
+    allow: dnsAllow.map((text) => withPrefix("dns_allow", () => parseRange(text))),
     ...(await namingOf(settings)),
   };
 }
 
 /** The names themselves, whether or not DNS is answered. Rejects with {@link OperatorError}. */
-export async function namingOf({
-  dnsDomain,
-  dnsServices = {},
-}: Pick<Settings, "dnsDomain" | "dnsServices">): Promise<Naming> {
+export async function namingOf({ dnsDomain, dnsServices = {} }: Settings): Promise<Naming> {
   const domain = dnsDomain.toLowerCase().replace(/\.$/, "");
   const isName = domain.split(".").every((label) => labelPattern.test(label));
   if (!isName || domain.length > maxDomainLength) {
@@ -65,19 +61,8 @@ export async function namingOf({
     }
     if (typeof text !== "string") throw new OperatorError(`${where}: expected a selector`);
     const { parseSelector } = await lateModule(() => import("../../lb/selector.js"));
-    services.set(
-      key,
-      within(where, () => parseSelector(text)),
-    );
+    const selector = withPrefix(where, () => parseSelector(text));
+    services.set(key, selector);
   }
   return { domain, services };
-}
-
-function within<T>(where: string, read: () => T): T {
-  try {
-    return read();
-  } catch (error) {
-    if (!(error instanceof OperatorError)) throw error;
-    throw new OperatorError(`${where}: ${reasonOf(error)}`, { cause: error });
-  }
 }

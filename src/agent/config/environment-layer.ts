@@ -1,7 +1,7 @@
 import { parseDuration } from "../../base/duration.js";
 import { OperatorError, reasonOf } from "../../base/errors.js";
 import { parseBoolean, parseInteger } from "../../base/go-values.js";
-import { isObject, parseJson } from "../../base/json-object.js";
+import { parseJson, parseObject } from "../../base/json-object.js";
 import { unquoted } from "../../base/shell-words.js";
 import { suggest } from "../../base/suggest.js";
 import type { Environment } from "../../system/process-group.js";
@@ -34,20 +34,18 @@ export function environmentLayer(environment: Environment, refuse: Refuse): Laye
   };
 }
 
-/** A warning for every variable that looks like one of ours and is none. */
+/** A warning for every variable that looks like one of the agent's and is none. */
 export function unknownVariableWarnings(environment: Environment): string[] {
-  const set = Object.entries(environment).filter(
-    ([, value]) => value !== undefined && value !== "",
+  // The prefix, which all have, says nothing of what was meant.
+  const known = [...knownVariables].map((name) => name.slice(prefix.length));
+  const unknown = Object.entries(environment).flatMap(([name, value = ""]) =>
+    value !== "" && isUnknownVariable(name, value) ? name : [],
   );
-  const unknown = set.filter(([name, value = ""]) => isUnknownVariable(name, value));
-  return unknown
-    .map(([name]) => name)
-    .sort()
-    .map((name) => {
-      const near = suggestVariable(name);
-      const hint = near === undefined ? "" : `, did you mean ${near}?`;
-      return `Warning: the environment variable ${name} is unknown${hint}`;
-    });
+  return unknown.sort().map((name) => {
+    const near = suggest(name.slice(prefix.length), known);
+    const hint = near === undefined ? "" : `, did you mean ${prefix}${near}?`;
+    return `Warning: the environment variable ${name} is unknown${hint}`;
+  });
 }
 
 /** Clients may have the quotes of a secret as well; a command may need its own, but not around a filter. */
@@ -56,52 +54,47 @@ function isLiteral(option: Option, text: string): boolean {
   return takesCommands(option) && !/^\s*["'][^\s/]*=/.test(text);
 }
 
+/** Refuses a variable; `found` is the part at fault, by default all of it. */
+type Fail = (what: string, found?: string) => never;
+
 function readVariable(option: Option, name: string, text: string): unknown {
+  const fail: Fail = (what, found = text) => {
+    throw new OperatorError(`Invalid value ${JSON.stringify(found)} of ${name}: ${what}`);
+  };
   switch (option.kind) {
     case "text":
       return text;
     case "integer": {
       const value = parseInteger(text);
-      if (typeof value === "number") return value;
-      throw invalid(name, text, "expected a whole number");
+      return typeof value === "number" ? value : fail("expected a whole number");
     }
     case "switch":
-    case "toggle": {
-      const value = parseBoolean(text);
-      if (value !== undefined) return value;
-      throw invalid(name, text, "expected true or false");
-    }
+    case "toggle":
+      return parseBoolean(text) ?? fail("expected true or false");
     case "duration":
     case "limit":
       try {
         return parseDuration(text);
       } catch (error) {
-        throw invalid(name, text, `${reasonOf(error)}, expected a duration like 30s or 1m30s`);
+        return fail(`${reasonOf(error)}, expected a duration like 30s or 1m30s`);
       }
     case "list":
-      return readList(option, name, text);
+      return readList(option, text, fail);
     case "tags":
-      return readTags(name, text);
-    case "object": {
-      const value = parseJson(text);
-      if (isObject(value)) return value;
-      throw invalid(name, text, "expected a JSON object");
-    }
+      return readTags(text, fail);
+    case "object":
+      return parseObject(text) ?? fail("expected a JSON object");
   }
 }
 
-function readList(option: Option, name: string, text: string): string[] {
+function readList(option: Option, text: string, fail: Fail): string[] {
   const isAddresses = option.value === "address";
   if (isAddresses ? /^\s*\[\s*["\]]/.test(text) : /^\s*\[/.test(text)) {
     const value = parseJson(text);
-    if (isStrings(value)) return value;
-    throw invalid(name, text, "expected a JSON array of strings, since it begins with [");
+    if (Array.isArray(value) && value.every((item) => typeof item === "string")) return value;
+    return fail("expected a JSON array of strings, since it begins with [");
   }
-  return text
-    .split("\n")
-    .flatMap((line) => (isAddresses ? addressesIn(line) : line))
-    .map((item) => item.trim())
-    .filter(Boolean);
+  return trimmed(text.split("\n").flatMap((line) => (isAddresses ? addressesIn(line) : line)));
 }
 
 /** A command that finds members to join has the rest of its line, commas and all. */
@@ -110,35 +103,24 @@ function addressesIn(line: string): string[] {
   return at < 0 ? line.split(",") : [...line.slice(0, at).split(","), line.slice(at)];
 }
 
-function readTags(name: string, text: string): Map<string, string> {
+function readTags(text: string, fail: Fail): Map<string, unknown> {
   if (/^\s*\{/.test(text)) {
-    const value = parseJson(text);
-    const tags = typeof value === "object" && value !== null ? Object.entries(value) : undefined;
-    if (tags?.every((tag): tag is [string, string] => typeof tag[1] === "string")) {
-      return new Map(tags);
-    }
-    throw invalid(name, text, "expected a JSON object of strings, since it begins with {");
+    const object = parseObject(text);
+    const tags = object && Object.entries(object);
+    if (tags?.every(([, value]) => typeof value === "string")) return new Map(tags);
+    return fail("expected a JSON object of strings, since it begins with {");
   }
   const tags = new Map<string, string>();
-  for (const item of text
-    .split(/[,\n]/)
-    .map((one) => one.trim())
-    .filter(Boolean)) {
+  for (const item of trimmed(text.split(/[,\n]/))) {
     const at = item.indexOf("=");
-    if (at < 1) {
-      throw invalid(name, item, "expected key=value; a value with a comma needs a JSON object");
-    }
+    if (at < 1) fail("expected key=value; a value with a comma needs a JSON object", item);
     tags.set(item.slice(0, at), item.slice(at + 1));
   }
   return tags;
 }
 
-function isStrings(value: unknown): value is string[] {
-  return Array.isArray(value) && value.every((item) => typeof item === "string");
-}
-
-function invalid(name: string, found: string, expected: string): OperatorError {
-  return new OperatorError(`Invalid value ${JSON.stringify(found)} of ${name}: ${expected}`);
+function trimmed(items: readonly string[]): string[] {
+  return items.map((item) => item.trim()).filter(Boolean);
 }
 
 const prefix = "GOSSIPD_";
@@ -155,7 +137,7 @@ const knownVariables: ReadonlySet<string> = new Set(
 );
 
 /**
- * True if a variable looks like one of ours and is not. Left out are what handlers/log.sh reads, what the image
+ * True if a variable looks like one of the agent's and is not. Left out are what handlers/log.sh reads, what the image
  * sets, and what Kubernetes sets for services that are called gossipd or gossipd-something.
  */
 export function isUnknownVariable(name: string, value: string): boolean {
@@ -163,11 +145,4 @@ export function isUnknownVariable(name: string, value: string): boolean {
   if (name === "GOSSIPD_EVENT_LOG" || name === healthFileVariable) return false;
   if (/^GOSSIPD_(\w+_)?(SERVICE_(HOST|PORT)|PORT_\d)/.test(name)) return false;
   return !(/^GOSSIPD_(\w+_)?PORT$/.test(name) && /^(tcp|udp|sctp):\/\//.test(value));
-}
-
-/** The variable that may have been meant by an unknown one; what all begin with says nothing. */
-function suggestVariable(name: string): string | undefined {
-  const known = [...knownVariables].map((one) => one.slice(prefix.length));
-  const near = suggest(name.slice(prefix.length), known);
-  return near === undefined ? undefined : `${prefix}${near}`;
 }

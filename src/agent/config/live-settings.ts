@@ -1,19 +1,14 @@
+import { formatDuration } from "../../base/duration.js";
 import { OperatorError } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
+import { sameTags } from "../../serf/tags.js";
 import { refuseTagsBesideFile } from "../disk/agent-files.js";
 import type { EventHub } from "../handlers/event-hub.js";
 import { moreVerbose, parseLevel } from "../log/log-levels.js";
 import type { Logs } from "../log/logs.js";
 import type { TagKeeper } from "../tag-keeper.js";
 import type { Config } from "./config.js";
-import {
-  compareSettings,
-  logReload,
-  logTags,
-  type ReloadChanges,
-  reloadedSettings,
-} from "./reload-report.js";
-import type { Settings } from "./settings.js";
+import { nameOf, type Option, options, type Settings } from "./settings.js";
 
 /** What a reload reaches. */
 export interface ReloadedParts {
@@ -50,22 +45,21 @@ export class LiveSettings {
     refuseTagsBesideFile({ ...given, tagsFile: before.tagsFile });
     const fault = levelFault(given.logLevel);
     const settings = fault === undefined ? given : { ...given, logLevel: before.logLevel };
-    const changes = compareSettings(before, settings);
     hub.setHandlers(handlers);
     this.#settings = reloadedSettings(before, settings);
     // What changed is told even if the one level or the other would hide it.
     logs.setLevel(moreVerbose(before.logLevel, settings.logLevel));
-    logReload(log, changes);
+    logReload(log, before, settings);
     logs.setLevel(settings.logLevel);
-    void this.#changeTags(before, settings, changes);
+    void this.#changeTags(before, settings);
     return fault;
   }
 
-  async #changeTags(before: Settings, after: Settings, changes: ReloadChanges): Promise<void> {
+  async #changeTags(before: Settings, after: Settings): Promise<void> {
     const { log, tags } = this.#parts;
     try {
       await tags.reconfigure(after.tags);
-      logTags(log, changes);
+      logTags(log, before, after);
     } catch (error) {
       if (!(error instanceof OperatorError)) throw error;
       log.error({ reason: error.message }, "tags could not be changed");
@@ -85,4 +79,65 @@ function levelFault(level: string): string | undefined {
     if (!(error instanceof OperatorError)) throw error;
     return error.message;
   }
+}
+
+/** `before` with what a reload takes over from `after`. */
+export function reloadedSettings(before: Settings, after: Settings): Settings {
+  const reloadable = options.filter(({ reloadable: taken }) => taken === true);
+  const taken = Object.fromEntries(reloadable.map(({ field }) => [field, after[field]]));
+  return { ...before, ...taken };
+}
+
+/** One line for each change that is taken over at once, one for all that need a restart. Tags come later. */
+export function logReload(log: Log, before: Settings, after: Settings): void {
+  // A role is told as the tag that it becomes.
+  const changed = options.filter(({ field }) => field !== "role" && differs(field, before, after));
+  for (const option of changed) {
+    const { field, reloadable } = option;
+    if (reloadable !== true || field === "eventHandlers" || field === "tags") continue;
+    const [from, to] = [shown(option, before[field]), shown(option, after[field])];
+    log.info({ setting: nameOf(option), from, to }, "setting changed");
+  }
+  if (differs("eventHandlers", before, after)) {
+    const removed = without(before.eventHandlers, after.eventHandlers);
+    const added = without(after.eventHandlers, before.eventHandlers);
+    for (const handler of removed) log.info({ handler }, "event handler removed");
+    for (const handler of added) log.info({ handler }, "event handler added");
+    if (removed.length + added.length === 0) log.info({}, "event handlers reordered");
+  }
+  // Only their names: the values may be secrets.
+  const needRestart = changed.filter(({ reloadable }) => reloadable !== true).map(nameOf);
+  if (needRestart.length > 0) {
+    log.warn({ settings: needRestart.join(" ") }, "settings changed that need a restart");
+  }
+  if (changed.length === 0) log.info({}, "reload changed nothing");
+}
+
+/** One line for each tag that the configuration changed. */
+export function logTags(log: Log, before: Settings, after: Settings): void {
+  for (const tag of new Set([...before.tags.keys(), ...after.tags.keys()].sort())) {
+    const [from, to] = [before.tags.get(tag), after.tags.get(tag)];
+    if (from !== to) log.info({ tag, from, to }, "configured tag changed");
+  }
+}
+
+function differs(field: keyof Settings, before: Settings, after: Settings): boolean {
+  if (field === "tags") return !sameTags(before.tags, after.tags);
+  return JSON.stringify(before[field]) !== JSON.stringify(after[field]);
+}
+
+/** An object is told by what is made of it. */
+function shown({ kind }: Option, value: unknown): string | undefined {
+  if (kind === "object") return undefined;
+  return kind === "duration" || kind === "limit" ? formatDuration(value as number) : String(value);
+}
+
+/** `list` without what `other` has as well; what is there twice has to be there twice in both. */
+function without(list: readonly string[], other: readonly string[]): string[] {
+  const left = [...other];
+  return list.filter((item) => {
+    const index = left.indexOf(item);
+    if (index >= 0) left.splice(index, 1);
+    return index < 0;
+  });
 }

@@ -18,70 +18,41 @@ export const defaults: Settings = Object.fromEntries(
   options.map((option) => [option.field, option.default]),
 ) as unknown as Settings;
 
-const nothingGiven: Merged = {
-  settings: defaults,
-  origins: Object.fromEntries(
-    options.map((option) => [option.field, originOfDefault(option)]),
-  ) as unknown as Origins,
-};
-
-function originOfDefault({ kind }: Option): Origins[keyof Settings] {
-  if (kind === "list") return [];
-  return kind === "tags" ? new Map() : defaultSource;
-}
-
 /** The defaults with what `layers` say, later ones last, by the rule of each option's kind. */
 export function mergeLayers(layers: readonly Layer[]): Merged {
-  return layers.reduce(mergeLayer, nothingGiven);
-}
-
-function mergeLayer(base: Merged, layer: Layer): Merged {
-  const settings: Record<string, unknown> = { ...base.settings };
-  const origins: Record<string, unknown> = { ...base.origins };
+  const settings: Record<string, unknown> = {};
+  const origins: Record<string, unknown> = {};
   for (const option of options) {
-    const { field } = option;
-    const over = layer.values[field];
-    if (over === undefined) continue;
-    const source = layer.sourceOf(option);
-    switch (option.kind) {
-      case "list": {
-        const items = over as readonly string[];
-        settings[field] = [...(base.settings[field] as readonly string[]), ...items];
-        origins[field] = [
-          ...(base.origins[field] as readonly Source[]),
-          ...items.map(() => source),
-        ];
-        break;
-      }
-      case "tags": {
-        const tags = over as ReadonlyMap<string, string>;
-        const named = [...tags.keys()].map((name) => [name, source] as const);
-        settings[field] = new Map([...base.settings[option.field], ...tags]);
-        origins[field] = new Map([...base.origins[option.field], ...named]);
-        break;
-      }
-      default:
-        if (!replaces(option, base.settings[field], over)) break;
-        settings[field] = over;
-        origins[field] = source;
-    }
+    [settings[option.field], origins[option.field]] = merged(option, layers);
   }
-  return { settings, origins } as unknown as Merged;
+  return { settings, origins } as Merged;
 }
 
-/** Whether a value that is no collection takes the place of an earlier one. */
-function replaces({ field, kind }: Option, base: unknown, over: unknown): boolean {
-  switch (kind) {
-    case "text":
-      return over !== "";
-    case "integer":
-      // Serf lets a protocol below one fall back as well; the other integers may be negative there.
-      return over !== 0 && !(field === "protocol" && (over as number) < 0);
-    case "duration":
-      return over !== 0;
-    case "switch":
-      return over === true && base === false;
-    default:
-      return true;
+function merged(option: Option, layers: readonly Layer[]): [value: unknown, origin: unknown] {
+  if (option.kind === "list") {
+    const itemsOf = ({ values }: Layer) => values[option.field] ?? [];
+    const sources = layers.flatMap((layer) => itemsOf(layer).map(() => layer.sourceOf(option)));
+    return [layers.flatMap(itemsOf), sources];
   }
+  if (option.kind === "tags") {
+    const tagsOf = ({ values }: Layer) => [...(values[option.field] ?? [])];
+    const sources = layers.flatMap((layer) =>
+      tagsOf(layer).map(([name]) => [name, layer.sourceOf(option)] as const),
+    );
+    return [new Map(layers.flatMap(tagsOf)), new Map(sources)];
+  }
+  const speaking = layers.filter(({ values }) => counts(option, values[option.field]));
+  // A switch stays with the layer that turned it on.
+  const layer = speaking.at(option.kind === "switch" ? 0 : -1);
+  if (layer === undefined) return [option.default, defaultSource];
+  return [layer.values[option.field], layer.sourceOf(option)];
+}
+
+/** Whether a layer says anything by a single value: for most kinds an empty one is as good as none. */
+function counts({ field, kind }: Option, value: unknown): boolean {
+  if (value === undefined) return false;
+  if (kind === "limit" || kind === "toggle") return true;
+  // Serf lets a protocol below one fall back as well; the other integers may be negative there.
+  if (field === "protocol" && Number(value) < 0) return false;
+  return value !== "" && value !== 0 && value !== false;
 }

@@ -1,54 +1,31 @@
 import { type Address, formatIp, mapped } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
 import type { Bytes } from "../../base/units.js";
-import type { HttpAddress } from "../../http/server.js";
-import type { LbConfig } from "../../lb/config/config.js";
+import { type SerfConfig, serfDefaults } from "../../serf/config.js";
 import { profiles, type Timing } from "../../swim/config.js";
+import { nodeNameFault } from "../../swim/member.js";
 import { checkEncryptKey } from "../disk/keyring-file.js";
-import { type MetricServers, metricServers } from "../metrics/metric-servers.js";
+import { metricServers } from "../metrics/metric-servers.js";
 import {
   type AdvertiseChoice,
   parseHttpAddress,
   resolveAdvertise,
   resolveBind,
 } from "../net/addresses.js";
-import {
-  type ConnectionLimits,
-  connectionLimits,
-  descriptorLimit,
-} from "../net/connection-limits.js";
+import { connectionLimits, descriptorLimit } from "../net/connection-limits.js";
 import { isUnspecified } from "../net/ip-ranges.js";
 import { ownSeeds } from "../net/join-targets.js";
 import { addressTowards } from "../net/route.js";
 import type { Config } from "./config.js";
-import { type DnsPlan, dnsPlanOf } from "./dns-plan.js";
+import { dnsPlanOf } from "./dns-plan.js";
 import { lbConfigOf } from "./lb-config.js";
 import type { Settings } from "./settings.js";
 
 /** What has to be known before anything is opened. */
-export interface AgentPlan {
-  readonly config: Config;
-  readonly bind: Address;
-  readonly advertise: AdvertiseChoice;
-  /** The interface whose address is bound, whatever that is; undefined: the operator gave one, or all. */
-  readonly boundTo: string | undefined;
-  /** True if nobody has given an address to advertise, neither by itself nor as the one that is bound. */
-  readonly choosesAddress: boolean;
-  readonly timing: Timing;
-  readonly metricServers: MetricServers;
-  /** Where HTTP clients are served; empty for nowhere. */
-  readonly http: readonly HttpAddress[];
-  /** undefined: DNS is not answered. */
-  readonly dns: DnsPlan | undefined;
-  readonly connections: ConnectionLimits;
-  /** undefined: there is nothing to balance. */
-  readonly lb: LbConfig | undefined;
-  /** For the operator, in order. */
-  readonly notices: readonly string[];
-}
+export type AgentPlan = Readonly<Awaited<ReturnType<typeof planAgent>>>;
 
 /** Looks addresses up and checks what Serf checks before it starts. Throws {@link OperatorError}. */
-export async function planAgent(config: Config): Promise<AgentPlan> {
+export async function planAgent(config: Config) {
   const { settings } = config;
   const { address: bind, chosenOf: boundTo, notice } = await resolveBind(settings);
   const advertise = await resolveAdvertise(settings.advertise);
@@ -67,7 +44,9 @@ export async function planAgent(config: Config): Promise<AgentPlan> {
     config,
     bind,
     advertise: { ...advertise, ip: advertise.ip ?? route?.ip },
+    /** The interface whose address is bound, whatever that is; undefined: the operator gave one, or all. */
     boundTo,
+    /** True if the operator gave no address to advertise, neither by itself nor as the one that is bound. */
     choosesAddress: advertise.ip === undefined && (boundTo !== undefined || isUnspecified(bind.ip)),
     timing,
     metricServers: servers,
@@ -75,6 +54,7 @@ export async function planAgent(config: Config): Promise<AgentPlan> {
     dns,
     connections: connectionLimits(descriptorLimit(), http.length),
     lb,
+    /** For the operator, in order. */
     notices,
   };
 }
@@ -97,4 +77,51 @@ async function routeOf(
 export function timingOf({ profile }: Pick<Settings, "profile">): Timing {
   if (Object.hasOwn(profiles, profile)) return profiles[profile as keyof typeof profiles];
   throw new OperatorError(`Unknown profile: ${profile}`);
+}
+
+/** Serf's protocol versions that the agent speaks. */
+const protocols = { min: 2, max: 5 };
+
+/** What the member is built from. Throws {@link OperatorError} if that cannot be a member. */
+export function serfConfig(
+  plan: AgentPlan,
+  own: Pick<SerfConfig, "advertise" | "bindPort" | "keyring" | "snapshot" | "tags">,
+): SerfConfig {
+  const { settings } = plan.config;
+  checkProtocol(settings);
+  checkNodeName(settings);
+  return {
+    ...serfDefaults,
+    ...own,
+    name: settings.nodeName,
+    timing: plan.timing,
+    compression: settings.compression,
+    refusals: settings.refusalDetection,
+    isolation: settings.isolationCheck,
+    delegateVersion: settings.protocol,
+    broadcastTimeout: settings.broadcastTimeout,
+    reconnectInterval: settings.reconnectInterval,
+    reconnectTimeout: settings.reconnectTimeout,
+    tombstoneTimeout: settings.tombstoneTimeout,
+    userEventSizeLimit: settings.userEventSizeLimit,
+    querySizeLimit: settings.querySizeLimit,
+    queryResponseSizeLimit: settings.queryResponseSizeLimit,
+    coordinates: !settings.disableCoordinates,
+    nameResolution: !settings.disableNameResolution,
+    validateNames: settings.validateNodeNames,
+  };
+}
+
+/** Refuses a version that the agent does not speak. Throws {@link OperatorError}. */
+export function checkProtocol({ protocol }: Pick<Settings, "protocol">): void {
+  const { min, max } = protocols;
+  if (protocol >= min && protocol <= max) return;
+  const fault = `Protocol version '${protocol}' too ${protocol < min ? "low" : "high"}`;
+  throw new OperatorError(`${fault}. Must be in range: [${min}, ${max}]`);
+}
+
+/** Refuses a name that is to be checked and is not valid. Throws {@link OperatorError}. */
+export function checkNodeName(settings: Pick<Settings, "nodeName" | "validateNodeNames">): void {
+  const fault = settings.validateNodeNames ? nodeNameFault(settings.nodeName) : undefined;
+  if (fault !== undefined) throw new OperatorError(fault);
 }

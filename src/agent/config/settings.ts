@@ -25,6 +25,18 @@ interface KindValues {
   readonly object: JsonObject | undefined;
 }
 
+const empty: KindValues = {
+  text: "",
+  integer: 0,
+  duration: 0,
+  limit: 0,
+  switch: false,
+  toggle: false,
+  list: [],
+  tags: new Map(),
+  object: undefined,
+};
+
 /** Where a setting can be given, and what it is if it is not. */
 interface Row<Kind extends keyof KindValues> {
   readonly kind: Kind;
@@ -34,7 +46,8 @@ interface Row<Kind extends keyof KindValues> {
   readonly key?: string;
   /** In the environment, of a setting that has no key from which the name could be made. */
   readonly variable?: string;
-  readonly default: KindValues[Kind];
+  /** Left out where it is {@link empty}, as that of lists and tags always is. */
+  readonly default?: KindValues[Kind];
   /** What a value is, if that is more than any text. */
   readonly value?: ValueHint;
   /** Never shown, and not handed down to handlers. */
@@ -52,36 +65,30 @@ type AnyRow = { [Kind in keyof KindValues]: Row<Kind> }[keyof KindValues];
 /** Everything that an operator can set. {@link help} says what it is. */
 const rows = {
   bind: { kind: "text", flag: "bind ADDR", default: "0.0.0.0", value: "address" },
-  interface: { kind: "text", flag: "iface NAME", default: "" },
-  advertise: { kind: "text", flag: "advertise ADDR", default: "", value: "address" },
+  interface: { kind: "text", flag: "iface NAME" },
+  advertise: { kind: "text", flag: "advertise ADDR", value: "address" },
   configPaths: {
     kind: "list",
     flag: "config-file PATH",
     variable: "GOSSIPD_CONFIG",
-    default: [],
     value: "path",
   },
-  nodeName: { kind: "text", flag: "node NAME", default: "" },
-  tags: { kind: "tags", flag: "tag KEY=VALUE", default: new Map(), reloadable: true },
-  role: { kind: "text", flag: "role ROLE", default: "", reloadable: true },
-  tagsFile: { kind: "text", flag: "tags-file PATH", default: "", value: "path" },
-  encryptKey: { kind: "text", flag: "encrypt KEY", default: "", secret: true },
-  keyringFile: { kind: "text", flag: "keyring-file PATH", default: "", value: "path" },
-  eventHandlers: {
-    kind: "list",
-    flag: "event-handler [FILTER=]SCRIPT",
-    default: [],
-    reloadable: true,
-  },
+  nodeName: { kind: "text", flag: "node NAME" },
+  tags: { kind: "tags", flag: "tag KEY=VALUE", reloadable: true },
+  role: { kind: "text", flag: "role ROLE", reloadable: true },
+  tagsFile: { kind: "text", flag: "tags-file PATH", value: "path" },
+  encryptKey: { kind: "text", flag: "encrypt KEY", secret: true },
+  keyringFile: { kind: "text", flag: "keyring-file PATH", value: "path" },
+  eventHandlers: { kind: "list", flag: "event-handler [FILTER=]SCRIPT", reloadable: true },
   handlerTimeout: { kind: "limit", flag: "handler-timeout DURATION", default: 60_000 },
-  handlerJournal: { kind: "text", flag: "handler-journal PATH", default: "", value: "path" },
-  lbFile: { kind: "text", flag: "lb FILE", default: "", value: "path", reloadable: true },
-  loadBalancer: { kind: "object", default: undefined, reloadable: true },
-  startJoin: { kind: "list", flag: "join ADDR", default: [], value: "address" },
-  replayOnJoin: { kind: "switch", flag: "replay", default: false },
-  retryJoin: { kind: "list", flag: "retry-join ADDR", default: [], value: "address" },
+  handlerJournal: { kind: "text", flag: "handler-journal PATH", value: "path" },
+  lbFile: { kind: "text", flag: "lb FILE", value: "path", reloadable: true },
+  loadBalancer: { kind: "object", reloadable: true },
+  startJoin: { kind: "list", flag: "join ADDR", value: "address" },
+  replayOnJoin: { kind: "switch", flag: "replay" },
+  retryJoin: { kind: "list", flag: "retry-join ADDR", value: "address" },
   retryInterval: { kind: "duration", flag: "retry-interval DURATION", default: 30_000 },
-  retryMaxAttempts: { kind: "integer", flag: "retry-max COUNT", default: 0 },
+  retryMaxAttempts: { kind: "integer", flag: "retry-max COUNT" },
   profile: {
     kind: "text",
     flag: "profile lan|wan|local",
@@ -112,15 +119,15 @@ const rows = {
   },
   broadcastTimeout: { kind: "duration", flag: "broadcast-timeout DURATION", default: 5_000 },
   rpcAddr: { kind: "text", flag: "rpc-addr ADDR", default: "127.0.0.1:7373", value: "address" },
-  rpcAuth: { kind: "text", default: "", secret: true },
-  httpAddr: { kind: "list", flag: "http-addr ADDR", default: [], value: "address" },
-  httpToken: { kind: "text", default: "", secret: true },
-  httpHosts: { kind: "list", default: [], value: "address" },
-  dnsAddr: { kind: "list", flag: "dns-addr ADDR", default: [], value: "address" },
+  rpcAuth: { kind: "text", secret: true },
+  httpAddr: { kind: "list", flag: "http-addr ADDR", value: "address" },
+  httpToken: { kind: "text", secret: true },
+  httpHosts: { kind: "list", value: "address" },
+  dnsAddr: { kind: "list", flag: "dns-addr ADDR", value: "address" },
   dnsDomain: { kind: "text", default: "gossipd", reloadable: true },
-  dnsTtl: { kind: "limit", default: 0, reloadable: true },
-  dnsServices: { kind: "object", default: undefined, reloadable: true },
-  dnsAllow: { kind: "list", default: [], value: "address", reloadable: true },
+  dnsTtl: { kind: "limit", reloadable: true },
+  dnsServices: { kind: "object", reloadable: true },
+  dnsAllow: { kind: "list", value: "address", reloadable: true },
   logLevel: {
     kind: "text",
     flag: "log-level LEVEL",
@@ -129,47 +136,31 @@ const rows = {
     reloadable: true,
   },
   leaveOnTerminate: { kind: "toggle", default: true, reloadable: true },
-  skipLeaveOnInterrupt: { kind: "switch", default: false, reloadable: true },
+  skipLeaveOnInterrupt: { kind: "switch", reloadable: true },
   drainTimeout: { kind: "limit", flag: "drain-timeout DURATION", default: 6_000, reloadable: true },
   reconnectInterval: { kind: "duration", default: 30_000 },
   reconnectTimeout: { kind: "duration", default: 86_400_000 },
   tombstoneTimeout: { kind: "duration", default: 86_400_000 },
-  disableNameResolution: { kind: "switch", default: false },
-  disableCoordinates: { kind: "switch", default: false },
-  validateNodeNames: { kind: "switch", default: false },
-  msgpackTimeFormat: { kind: "switch", key: "MsgpackUseNewTimeFormat", default: false },
+  disableNameResolution: { kind: "switch" },
+  disableCoordinates: { kind: "switch" },
+  validateNodeNames: { kind: "switch" },
+  msgpackTimeFormat: { kind: "switch", key: "MsgpackUseNewTimeFormat" },
   userEventSizeLimit: { kind: "integer", default: 512 },
   querySizeLimit: { kind: "integer", default: 1_024 },
   queryResponseSizeLimit: { kind: "integer", default: 1_024 },
-  snapshotPath: { kind: "text", flag: "snapshot PATH", default: "", value: "path" },
-  rejoinAfterLeave: { kind: "switch", flag: "rejoin", default: false },
-  discover: { kind: "text", flag: "discover NAME", default: "" },
-  mdnsInterface: { kind: "text", flag: "mdns-iface NAME", key: "mdns.interface", default: "" },
-  mdnsDisableIpv4: {
-    kind: "switch",
-    flag: "mdns-disable-ipv4",
-    key: "mdns.disable_ipv4",
-    default: false,
-  },
-  mdnsDisableIpv6: {
-    kind: "switch",
-    flag: "mdns-disable-ipv6",
-    key: "mdns.disable_ipv6",
-    default: false,
-  },
-  enableSyslog: { kind: "switch", flag: "syslog", default: false },
+  snapshotPath: { kind: "text", flag: "snapshot PATH", value: "path" },
+  rejoinAfterLeave: { kind: "switch", flag: "rejoin" },
+  discover: { kind: "text", flag: "discover NAME" },
+  mdnsInterface: { kind: "text", flag: "mdns-iface NAME", key: "mdns.interface" },
+  mdnsDisableIpv4: { kind: "switch", flag: "mdns-disable-ipv4", key: "mdns.disable_ipv4" },
+  mdnsDisableIpv6: { kind: "switch", flag: "mdns-disable-ipv6", key: "mdns.disable_ipv6" },
+  enableSyslog: { kind: "switch", flag: "syslog" },
   syslogFacility: { kind: "text", default: "LOCAL0" },
-  statsiteAddr: { kind: "text", default: "", value: "address" },
-  statsdAddr: { kind: "text", default: "", value: "address" },
-  checkTcp: {
-    kind: "list",
-    flag: "check-tcp [HOST:]PORT",
-    default: [],
-    value: "address",
-    ofRun: true,
-  },
-  checkHttp: { kind: "list", flag: "check-http [HOST:]PORT/PATH|URL", default: [], ofRun: true },
-  checkExec: { kind: "list", flag: "check-exec CMD", default: [], ofRun: true },
+  statsiteAddr: { kind: "text", value: "address" },
+  statsdAddr: { kind: "text", value: "address" },
+  checkTcp: { kind: "list", flag: "check-tcp [HOST:]PORT", value: "address", ofRun: true },
+  checkHttp: { kind: "list", flag: "check-http [HOST:]PORT/PATH|URL", ofRun: true },
+  checkExec: { kind: "list", flag: "check-exec CMD", ofRun: true },
   checkInterval: { kind: "duration", flag: "check-interval DURATION", default: 1_000, ofRun: true },
   checkTimeout: { kind: "duration", flag: "check-timeout DURATION", default: 1_000, ofRun: true },
   checkRise: { kind: "integer", flag: "check-rise COUNT", default: 1, ofRun: true },
@@ -182,8 +173,8 @@ const rows = {
     ofRun: true,
   },
   stopSignal: { kind: "text", flag: "stop-signal SIGNAL", default: "SIGTERM", ofRun: true },
-  stopDelay: { kind: "limit", flag: "stop-delay DURATION", default: 0, ofRun: true },
-  stopTimeout: { kind: "duration", flag: "stop-timeout DURATION", default: 0, ofRun: true },
+  stopDelay: { kind: "limit", flag: "stop-delay DURATION", ofRun: true },
+  stopTimeout: { kind: "duration", flag: "stop-timeout DURATION", ofRun: true },
 } as const satisfies Readonly<Record<string, AnyRow>>;
 
 /** What an operator can set, after defaults, files, environment and flags were merged. */
@@ -325,16 +316,14 @@ export const options = Object.entries(rows).map(([field, row]) => {
   const [flag, placeholder] = usage?.split(/ (.*)/, 2) ?? [];
   const named = variable === undefined ? { key: key ?? snakeCase(field) } : {};
   const more = field === "configPaths" ? { alias: configDir } : {};
-  return {
-    ...row,
-    ...named,
-    ...more,
-    field,
-    flag,
-    placeholder,
-    help: help[field as keyof Settings],
-  };
+  const words = { flag, placeholder, help: help[field as keyof Settings] };
+  return { default: empty[row.kind], ...row, ...named, ...more, ...words, field };
 }) as unknown as readonly Option[];
+
+/** An option's key, or its flag if it has none. */
+export function nameOf({ key, flag, field }: Option): string {
+  return key ?? flag ?? field;
+}
 
 /** True of command lines, in which quotes mean something. */
 export function takesCommands({ field }: Option): boolean {

@@ -3,9 +3,7 @@ import type { Settings } from "./settings.js";
 /** Where a value came from. */
 export type Source =
   | { readonly kind: "default" }
-  | { readonly kind: "file"; readonly name: string }
-  | { readonly kind: "environment"; readonly name: string }
-  | { readonly kind: "flag"; readonly name: string };
+  | { readonly kind: "file" | "environment" | "flag"; readonly name: string };
 
 export const defaultSource: Source = { kind: "default" };
 
@@ -25,8 +23,8 @@ export function describeSource(source: Source): string {
 
 /** All sources of one option, each once, in the order in which they were read. */
 export function sourcesOf(origin: Origins[keyof Settings]): Source[] {
-  if ("kind" in origin) return [origin as Source];
-  const all = [...(origin instanceof Map ? origin.values() : (origin as readonly Source[]))];
+  if ("kind" in origin) return [origin];
+  const all = [...origin.values()];
   const byText = new Map(all.map((source) => [describeSource(source), source]));
   return [...byText.values()];
 }

@@ -1,11 +1,6 @@
 import { expect, test } from "vitest";
+import { logReload, logTags, reloadedSettings } from "../../../src/agent/config/live-settings.js";
 import { defaults } from "../../../src/agent/config/merge.js";
-import {
-  compareSettings,
-  logReload,
-  logTags,
-  reloadedSettings,
-} from "../../../src/agent/config/reload-report.js";
 import { options, type Values } from "../../../src/agent/config/settings.js";
 import { formatLine } from "../../../src/agent/log/logs.js";
 import { RecordedLog } from "../../support/recorded-log.js";
@@ -13,9 +8,10 @@ import { RecordedLog } from "../../support/recorded-log.js";
 /** What a reload logs, without the times. */
 function told(before: Values, after: Values): string[] {
   const log = new RecordedLog();
-  const changes = compareSettings({ ...defaults, ...before }, { ...defaults, ...after });
-  logReload(log, changes);
-  logTags(log, changes);
+  const running = { ...defaults, ...before };
+  const configured = { ...defaults, ...after };
+  logReload(log, running, configured);
+  logTags(log, running, configured);
   const records = log.lines.map((line) => ({ ...line, time: 0, component: "agent" }));
   return records.map((record) => formatLine(record).slice("YYYY/MM/DD HH:MM:SS ".length));
 }
@@ -80,7 +76,9 @@ test("what needs a restart stays as it is, so that every reload tells of it", ()
   const after = { ...defaults, bind: "b", logLevel: "warn" };
   const taken = reloadedSettings(before, after);
   expect(taken).toMatchObject({ bind: "a", logLevel: "warn" });
-  expect(compareSettings(taken, after)).toMatchObject({ settings: [], needRestart: ["bind"] });
+  expect(told(taken, after)).toEqual([
+    "[WARN] agent: settings changed that need a restart settings=bind",
+  ]);
 });
 
 test("a reload takes over what Serf does, and what is not in Serf", () => {
