@@ -1,4 +1,4 @@
-import type { StringRecord } from "./records.js";
+import type { StringRecord } from "./members.js";
 
 /**
  * What an agent is started with: Serf's configuration keys in camel case, with their meaning and the

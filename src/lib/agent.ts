@@ -2,35 +2,24 @@
 import type { Agent as Embedded } from "../agent/agent.js";
 import { OperatorError } from "../base/errors.js";
 import type { Resolution } from "../observe/resolution.js";
-import type { KeyOperation } from "../rpc/api.js";
+import type { KeyOperation, RpcApi } from "../rpc/api.js";
 import { queryWithin } from "../rpc/ask-members.js";
 import type { AgentOptions } from "./agent-options.js";
-import {
-  bytesOf,
-  checkFunction,
-  flagOf,
-  type Payload,
-  pairsOf,
-  textOf,
-  textsOf,
-} from "./arguments.js";
-import { type Coordinate, estimatedRtt } from "./coordinates.js";
-import { checkEventName, type EventName, type EventOf, type Listener } from "./events.js";
-import type { KeyReport } from "./keys.js";
+import { flagOf, type Payload, pairsOf, textOf, textsOf, userEventOf } from "./arguments.js";
+import { checkListener, type EventName, type EventOf, type Listener } from "./events.js";
 import { Life } from "./life.js";
 import { Listeners } from "./listeners.js";
-import type { Member, MemberFilter } from "./members.js";
-import type { QueryOptions, QueryReply } from "./queries.js";
-import type { Stats, StringRecord } from "./records.js";
-import { questionOf, repliesTo } from "./replies.js";
 import {
-  clusterEvent,
-  joinFailure,
-  keyReportOf,
-  memberOf,
-  patternsOf,
-  statsOf,
-} from "./translation.js";
+  type Coordinate,
+  estimatedRtt,
+  type Member,
+  type MemberFilter,
+  type Stats,
+  type StringRecord,
+} from "./members.js";
+import type { KeyReport, QueryOptions, QueryReply } from "./queries.js";
+import { questionOf, repliesTo } from "./replies.js";
+import { joinFailure, keyReportOf, memberOf, patternsOf, statsOf } from "./translation.js";
 
 /**
  * One member of a cluster, inside this program: what `gossipd agent` runs, without a process of its
@@ -70,21 +59,7 @@ export class Agent {
     const { startEmbedded } = await import("./embedded.js");
     const listeners = new Listeners();
     const life = new Life();
-    const embedded = await startEmbedded(options, {
-      began: (agent) => {
-        life.begin(() => agent.stop());
-        const answer = async (id: number, payload: Payload): Promise<void> => {
-          life.check();
-          agent.api.respond(id, bytesOf(payload));
-        };
-        agent.api.subscribe("*", (record) => {
-          const event = clusterEvent(record, answer);
-          if (event !== undefined) listeners.tell(event);
-        });
-      },
-      end: (reason) => life.end(reason),
-      check: () => life.check(),
-    });
+    const embedded = await startEmbedded(options, life, (event) => listeners.tell(event));
     setImmediate(() => listeners.release());
     return new Agent(embedded, listeners, life);
   }
@@ -137,8 +112,7 @@ export class Agent {
    * such event.
    */
   on<Name extends EventName>(name: Name, listener: Listener<EventOf<Name>>): () => void {
-    checkEventName(name);
-    checkFunction("listener", listener);
+    checkListener(name, listener);
     return this.#listeners.add(name, listener);
   }
 
@@ -151,8 +125,7 @@ export class Agent {
     addresses: readonly string[],
     { replay = false }: { readonly replay?: boolean | undefined } = {},
   ): Promise<number> {
-    const { api } = this.#embedded;
-    const { contacted, error } = await this.#life.whileIt(() =>
+    const { contacted, error } = await this.#ask((api) =>
       api.join(textsOf("addresses", addresses), flagOf("replay", replay)),
     );
     if (error !== "") throw new OperatorError(joinFailure(error));
@@ -187,9 +160,7 @@ export class Agent {
     node: string,
     { prune = false }: { readonly prune?: boolean | undefined } = {},
   ): Promise<void> {
-    await this.#life.whileIt(() =>
-      this.#embedded.api.forceLeave(textOf("node", node), flagOf("prune", prune)),
-    );
+    await this.#ask((api) => api.forceLeave(textOf("node", node), flagOf("prune", prune)));
   }
 
   /**
@@ -198,9 +169,7 @@ export class Agent {
    * longer than 512 bytes, or if they could not be sent within `broadcastTimeout`.
    */
   async setTags(set: StringRecord, remove: readonly string[] = []): Promise<void> {
-    await this.#life.whileIt(() =>
-      this.#embedded.api.setTags(pairsOf("set", set), textsOf("remove", remove)),
-    );
+    await this.#ask((api) => api.setTags(pairsOf("set", set), textsOf("remove", remove)));
   }
 
   /**
@@ -215,11 +184,7 @@ export class Agent {
     { coalesce = true }: { readonly coalesce?: boolean | undefined } = {},
   ): Promise<void> {
     this.#life.check();
-    this.#embedded.api.userEvent(
-      textOf("name", name),
-      bytesOf(payload),
-      flagOf("coalesce", coalesce),
-    );
+    this.#embedded.api.userEvent(...userEventOf(name, payload, coalesce));
   }
 
   /**
@@ -286,8 +251,10 @@ export class Agent {
   }
 
   async #keys(operation: KeyOperation, key: string): Promise<KeyReport> {
-    return keyReportOf(
-      await this.#life.whileIt(() => this.#embedded.api.keys(operation, textOf("key", key))),
-    );
+    return keyReportOf(await this.#ask((api) => api.keys(operation, textOf("key", key))));
+  }
+
+  #ask<Result>(command: (api: RpcApi) => Promise<Result>): Promise<Result> {
+    return this.#life.whileIt(() => command(this.#embedded.api));
   }
 }

@@ -1,5 +1,6 @@
 import { OperatorError } from "../base/errors.js";
 import { isObject } from "../base/json-object.js";
+import type { StringRecord } from "./members.js";
 
 /*
  * What a program hands over, before it goes any further: below, and on the wire, types are trusted,
@@ -17,10 +18,7 @@ export function textsOf(name: string, value: readonly string[]): readonly string
   throw wrongType(name, "a list of strings");
 }
 
-export function pairsOf(
-  name: string,
-  value: Readonly<Record<string, string>>,
-): ReadonlyMap<string, string> {
+export function pairsOf(name: string, value: StringRecord): ReadonlyMap<string, string> {
   if (isTextRecord(value)) return new Map(Object.entries(value));
   throw wrongType(name, "an object of strings");
 }
@@ -59,4 +57,8 @@ export function bytesOf(payload: Payload): Uint8Array {
   if (typeof payload === "string") return new TextEncoder().encode(payload);
   if (payload instanceof Uint8Array) return payload;
   throw wrongType("payload", "a string or bytes in a Uint8Array");
+}
+
+export function userEventOf(name: string, payload: Payload, coalesce: boolean) {
+  return [textOf("name", name), bytesOf(payload), flagOf("coalesce", coalesce)] as const;
 }

@@ -1,17 +1,20 @@
 import { OperatorError } from "../base/errors.js";
-import { type Payload, textOf } from "./arguments.js";
+import { checkFunction, type Payload, textOf } from "./arguments.js";
 import type { Member } from "./members.js";
+
+const memberEvents = [
+  "member-join",
+  "member-leave",
+  "member-failed",
+  "member-update",
+  "member-reap",
+] as const;
 
 /**
  * What can happen to members: they join; leave on purpose; fail; change their tags; are forgotten, long after
  * they left or failed. One that returns at another address has failed, or left, there and joins here.
  */
-export type MemberEventType =
-  | "member-join"
-  | "member-leave"
-  | "member-failed"
-  | "member-update"
-  | "member-reap";
+export type MemberEventType = (typeof memberEvents)[number];
 
 /**
  * Members changed. Changes are collected until a second has passed without another, three seconds at
@@ -81,23 +84,16 @@ export type EventOf<Name extends EventName> = Name extends MemberEventType
  */
 export type Listener<Event> = (event: Event) => unknown;
 
-const memberEvents: Readonly<Record<MemberEventType, true>> = {
-  "member-join": true,
-  "member-leave": true,
-  "member-failed": true,
-  "member-update": true,
-  "member-reap": true,
-};
-
 export function isMemberEvent(name: string): name is MemberEventType {
-  return Object.hasOwn(memberEvents, name);
+  return memberEvents.some((type) => type === name);
 }
 
-/** Throws {@link OperatorError} if `name` is none. */
-export function checkEventName(name: string): asserts name is EventName {
-  if (isMemberEvent(name) || name === "*" || /^(?:user|query)(?::.+)?$/s.test(textOf("name", name)))
-    return;
-  throw new OperatorError(`there is no event ${JSON.stringify(name)} to listen to`);
+/** Checks the arguments of `on`. Throws {@link OperatorError}. */
+export function checkListener(name: string, listener: unknown): void {
+  if (!isMemberEvent(name) && !/^(?:\*|(?:user|query)(?::.+)?)$/s.test(textOf("name", name))) {
+    throw new OperatorError(`there is no event ${JSON.stringify(name)} to listen to`);
+  }
+  checkFunction("listener", listener);
 }
 
 export function isWanted(name: EventName, event: ClusterEvent): boolean {

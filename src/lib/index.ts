@@ -9,7 +9,6 @@ export type { Resolution, ResolvedMember, ResolvedPlace } from "../observe/resol
 export { Agent } from "./agent.js";
 export type { AgentOptions } from "./agent-options.js";
 export type { Payload } from "./arguments.js";
-export type { Coordinate } from "./coordinates.js";
 export type {
   ClusterEvent,
   EventName,
@@ -20,8 +19,14 @@ export type {
   QueryEvent,
   UserEvent,
 } from "./events.js";
-export { KeyError, type KeyReport } from "./keys.js";
-export type { Member, MemberFilter, MemberStatus } from "./members.js";
+export type {
+  Coordinate,
+  Member,
+  MemberFilter,
+  MemberStatus,
+  Stats,
+  StringRecord,
+} from "./members.js";
 export type { QueryOptions, QueryReply } from "./queries.js";
-export type { Stats, StringRecord } from "./records.js";
+export { KeyError, type KeyReport } from "./queries.js";
 export { type RpcAddress, RpcClient } from "./rpc-client.js";

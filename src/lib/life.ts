@@ -2,19 +2,15 @@ import { OperatorError } from "../base/errors.js";
 
 /** The time from the start of an agent to its end. What is asked of it fails when it ends. */
 export class Life {
-  /** Resolves with the reason when all is over. */
-  readonly closed: Promise<string>;
   #close: (reason: string) => void = () => {};
+  /** Resolves with the reason when all is over. */
+  readonly closed = new Promise<string>((resolve) => {
+    this.#close = resolve;
+  });
   #stop: () => Promise<void> = async () => {};
   #reason: string | undefined;
   /** What still waits: as many as the program asks for at once. */
   readonly #waiting = new Set<(error: OperatorError) => void>();
-
-  constructor() {
-    this.closed = new Promise((resolve) => {
-      this.#close = resolve;
-    });
-  }
 
   get isOver(): boolean {
     return this.#reason !== undefined;

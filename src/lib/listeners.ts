@@ -15,7 +15,7 @@ interface Entry {
 /** How many events wait at most for {@link Listeners.release}; the oldest go first. */
 const maxHeld = 1_024;
 
-/** Who wants to be told of what. */
+/** The program's listeners, each with the events that it wants. */
 export class Listeners {
   /** As many as the program adds. */
   readonly #entries = new Set<Entry>();
@@ -48,7 +48,7 @@ export class Listeners {
   }
 }
 
-/** Calls `listener`; that it fails is the program's to know, and nobody else's to suffer from. */
+/** Calls `listener`; if it fails, the program is warned and other listeners go on. */
 export function call<Event>(name: string, listener: Listener<Event>, event: Event): void {
   const warn = (thrown: unknown): void => {
     const detail = thrown instanceof Error ? thrown.stack : undefined;

@@ -11,14 +11,19 @@ import {
   pairsOf,
   textOf,
   textsOf,
+  userEventOf,
 } from "./arguments.js";
-import { type Coordinate, estimatedRtt } from "./coordinates.js";
-import { checkEventName, type EventName, type EventOf, isWanted, type Listener } from "./events.js";
-import type { KeyReport } from "./keys.js";
+import { checkListener, type EventName, type EventOf, isWanted, type Listener } from "./events.js";
 import { call } from "./listeners.js";
-import type { Member, MemberFilter } from "./members.js";
-import type { QueryOptions, QueryReply } from "./queries.js";
-import type { Stats, StringRecord } from "./records.js";
+import {
+  type Coordinate,
+  estimatedRtt,
+  type Member,
+  type MemberFilter,
+  type Stats,
+  type StringRecord,
+} from "./members.js";
+import type { KeyReport, QueryOptions, QueryReply } from "./queries.js";
 import { questionOf, repliesTo } from "./replies.js";
 import {
   clusterEvent,
@@ -105,22 +110,16 @@ export class RpcClient {
     name: Name,
     listener: Listener<EventOf<Name>>,
   ): Promise<() => Promise<void>> {
-    checkEventName(name);
-    checkFunction("listener", listener);
+    checkListener(name, listener);
     const connection = this.#connection;
     const answer = (id: number, payload: Payload): Promise<void> =>
       connection.respond(id, bytesOf(payload));
-    let isOver = false;
-    const seq = await connection.stream(streamFilter(name), (record) => {
-      const event = clusterEvent(record, answer);
-      if (event === undefined || isOver || !isWanted(name, event)) return;
-      call(name, listener, event as EventOf<Name>);
-    });
-    return async () => {
-      if (isOver) return;
-      isOver = true;
-      await connection.stop(seq);
-    };
+    return await this.#follow(name, listener, (tell) =>
+      connection.stream(streamFilter(name), (record) => {
+        const event = clusterEvent(record, answer);
+        if (event !== undefined && isWanted(name, event)) tell(event as EventOf<Name>);
+      }),
+    );
   }
 
   /**
@@ -133,15 +132,9 @@ export class RpcClient {
     listener: Listener<string>,
   ): Promise<() => Promise<void>> {
     checkFunction("listener", listener);
-    let isOver = false;
-    const seq = await this.#connection.monitor(textOf("level", level), (line) => {
-      if (!isOver) call("the log", listener, line);
-    });
-    return async () => {
-      if (isOver) return;
-      isOver = true;
-      await this.#connection.stop(seq);
-    };
+    return await this.#follow("the log", listener, (tell) =>
+      this.#connection.monitor(textOf("level", level), tell),
+    );
   }
 
   /**
@@ -191,11 +184,7 @@ export class RpcClient {
     payload: Payload = "",
     { coalesce = true }: { readonly coalesce?: boolean | undefined } = {},
   ): Promise<void> {
-    await this.#connection.userEvent(
-      textOf("name", name),
-      bytesOf(payload),
-      flagOf("coalesce", coalesce),
-    );
+    await this.#connection.userEvent(...userEventOf(name, payload, coalesce));
   }
 
   /**
@@ -262,6 +251,23 @@ export class RpcClient {
   /** As {@link close}, for `using`. */
   [Symbol.dispose](): void {
     this.close();
+  }
+
+  /** Hands the records of a stream to `listener`, until the function that it resolves with is called. */
+  async #follow<Item>(
+    name: string,
+    listener: Listener<Item>,
+    open: (tell: (item: Item) => void) => Promise<number>,
+  ) {
+    let isOver = false;
+    const seq = await open((item) => {
+      if (!isOver) call(name, listener, item);
+    });
+    return async () => {
+      if (isOver) return;
+      isOver = true;
+      await this.#connection.stop(seq);
+    };
   }
 }
 

@@ -1,26 +1,19 @@
 import { formatIp } from "../base/address.js";
-import type {
-  MemberFilter as Patterns,
-  RpcEvent,
-  KeyReport as RpcKeyReport,
-  RpcMember,
-  Stats as Sections,
-} from "../rpc/api.js";
+import type * as rpc from "../rpc/api.js";
 import { type Payload, pairsOf, textOf } from "./arguments.js";
 import { type ClusterEvent, isMemberEvent } from "./events.js";
-import { KeyError, type KeyReport } from "./keys.js";
-import type { Member, MemberFilter, MemberStatus } from "./members.js";
-import { recordOf, type Stats } from "./records.js";
+import type { Member, MemberFilter, MemberStatus, Stats } from "./members.js";
+import { KeyError, type KeyReport } from "./queries.js";
 
 const statuses: ReadonlySet<string> = new Set<MemberStatus>(["alive", "leaving", "left", "failed"]);
 
-export function memberOf({ name, addr, port, tags, status }: RpcMember): Member {
+export function memberOf({ name, addr, port, tags, status }: rpc.RpcMember): Member {
   const known = statuses.has(status) ? (status as MemberStatus) : "none";
   return { name, address: formatIp(addr), port, tags: recordOf(tags), status: known };
 }
 
 /** Throws {@link OperatorError} if something in it is no string. */
-export function patternsOf({ name = "", status = "", tags = {} }: MemberFilter): Patterns {
+export function patternsOf({ name = "", status = "", tags = {} }: MemberFilter): rpc.MemberFilter {
   return {
     name: textOf("name", name),
     status: textOf("status", status),
@@ -28,13 +21,13 @@ export function patternsOf({ name = "", status = "", tags = {} }: MemberFilter):
   };
 }
 
-export function statsOf(sections: Sections): Stats {
-  return recordOf(new Map([...sections].map(([name, pairs]) => [name, recordOf(pairs)])));
+export function statsOf(sections: rpc.Stats): Stats {
+  return recordOf([...sections].map(([name, pairs]) => [name, recordOf(pairs)]));
 }
 
 /** `answer` is for queries. Undefined if `event` is of a kind that this version does not know. */
 export function clusterEvent(
-  event: RpcEvent,
+  event: rpc.RpcEvent,
   answer: (id: number, payload: Payload) => Promise<void>,
 ): ClusterEvent | undefined {
   switch (event.kind) {
@@ -60,7 +53,7 @@ export function clusterEvent(
 }
 
 /** What became of a change of keys. Throws {@link KeyError} if it did not go well everywhere. */
-export function keyReportOf({ messages, keys, error, ...counts }: RpcKeyReport): KeyReport {
+export function keyReportOf({ messages, keys, error, ...counts }: rpc.KeyReport): KeyReport {
   const report = { messages: recordOf(messages), keys: recordOf(keys), ...counts };
   if (error !== undefined) throw new KeyError(error, report);
   return report;
@@ -70,4 +63,14 @@ export function keyReportOf({ messages, keys, error, ...counts }: RpcKeyReport):
 export function joinFailure(error: string): string {
   const failures = Array.from(error.matchAll(/^\t\* (.*)$/gm), ([, failure]) => failure);
   return failures.length === 0 ? error.trim() : failures.join("; ");
+}
+
+/**
+ * A frozen object with these pairs. It has no prototype: names come from the network, and a
+ * member without a tag `constructor` must not seem to have one.
+ */
+function recordOf<Value>(pairs: Iterable<[string, Value]>): Readonly<Record<string, Value>> {
+  const record = Object.create(null) as Record<string, Value>;
+  for (const [name, value] of pairs) record[name] = value;
+  return Object.freeze(record);
 }

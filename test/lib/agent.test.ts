@@ -2,7 +2,6 @@ import { createSocket, type Socket } from "node:dgram";
 import { once } from "node:events";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import type { Agent as EmbeddedAgent } from "../../src/agent/agent.js";
 import { freshIp } from "../../src/kit/loopback.js";
 import { until } from "../../src/kit/waiting.js";
 import { startEmbedded } from "../../src/lib/embedded.js";
@@ -13,6 +12,7 @@ import {
   OperatorError,
   RpcClient,
 } from "../../src/lib/index.js";
+import { Life } from "../../src/lib/life.js";
 import { tempDir } from "../agent/temp-dir.js";
 import { embed, gossipOf } from "./embedding.js";
 
@@ -237,20 +237,11 @@ test("a start that is refused lets go of the metrics servers", async () => {
 
 test("an agent that is told to end while it starts does not go on", async () => {
   const bind = freshIp();
-  let agent: EmbeddedAgent | undefined;
-  const check = (): void => {
+  const life = new Life();
+  life.check = (): void => {
     throw new OperatorError("the agent has ended: told to");
   };
-  const started = startEmbedded(
-    { bind },
-    {
-      began: (one) => {
-        agent = one;
-      },
-      end: async () => await agent?.stop(),
-      check,
-    },
-  );
+  const started = startEmbedded({ bind }, life, () => {});
   await expect(started).rejects.toThrow(new OperatorError("the agent has ended: told to"));
   await embed({ bind });
 });

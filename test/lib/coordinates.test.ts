@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { estimatedRtt } from "../../src/lib/coordinates.js";
+import { estimatedRtt } from "../../src/lib/members.js";
 
 const here = { vec: [0, 0], height: 0.001, adjustment: 0, error: 1 };
 const there = { vec: [0.003, 0.004], height: 0.001, adjustment: 0.001, error: 1 };
