@@ -21,7 +21,7 @@ export interface AgentPart {
 }
 
 /** What {@link Companion}s reach of their agent. */
-export interface CompanionHost {
+interface CompanionHost {
   readonly log: Log;
   /** What the companion inherits of the agent's environment. */
   readonly environment: Readonly<Record<string, string | undefined>>;

@@ -1,6 +1,9 @@
 import { type ChildProcess, spawn } from "node:child_process";
+import { existsSync } from "node:fs";
 import { isatty } from "node:tty";
+import { systemFault } from "../base/system-texts.js";
 import { longestTimer, type Millis, seconds } from "../base/units.js";
+import { findInPath, kindOfPath, placesOf } from "../system/paths.js";
 import {
   type Environment,
   ignores,
@@ -9,42 +12,34 @@ import {
   signalProcess,
 } from "../system/process-group.js";
 import { ownEntry } from "../system/processes.js";
-import { type Ending, isRunnable, notStarted } from "./ending.js";
 import type { Guard } from "./guard.js";
 
-/** One life of the application, from its start until nothing of it is left. */
-export interface Application {
-  /** undefined if it could not be started. */
-  readonly pid: number | undefined;
-  /** Resolves once it runs; never if it cannot be started. */
-  readonly started: Promise<void>;
-  /** Resolves if it has ended itself while others of its process group are left, which are being ended then. */
-  readonly outlived: Promise<void>;
-  /** Resolves when it and all that stayed in its process group are gone. Never rejects. */
-  readonly ended: Promise<Ending>;
-  /** Sends a signal to the application itself. */
-  signal(signal: NodeJS.Signals): void;
-  /** Sends a signal to its whole group, and SIGKILL to what is left after `grace`. */
-  stop(signal: NodeJS.Signals, grace: Millis): void;
-  /** Sends SIGKILL to its whole group. */
-  kill(): void;
-}
+/** How an application ended, or why it never began. */
+export type Ending =
+  | { readonly kind: "exited"; readonly status: number }
+  | { readonly kind: "signalled"; readonly signal: NodeJS.Signals }
+  /** By a person, who typed ctrl-C at its terminal. */
+  | { readonly kind: "interrupted"; readonly status: number }
+  | { readonly kind: "not started"; readonly status: 126 | 127; readonly reason: string };
+
+/** What a supervisor needs of an application. */
+export type Application = Pick<ProcessApplication, keyof ProcessApplication>;
 
 /** How long what an application leaves behind has to end, once it has ended itself. */
 const remnantGrace: Millis = seconds(2);
 
-/** How often is looked whether a group is gone: nobody tells. */
+/** How often the agent looks whether a group is gone: the system does not tell. */
 const groupInterval: Millis = 20;
 
 /**
- * Node.js gives a child process our own process group, or a session without the terminal. A shell with job
- * control gives the application what it needs: a group of its own in our session, in front of the terminal.
+ * Node.js gives a child process the agent's process group, or a session without the terminal. A shell with job
+ * control gives the application what it needs: a group of its own in the agent's session, in front of the terminal.
  * So a ctrl-C reaches the application alone, and a signal that reaches the agent is meant for the agent.
  *
  * The shell tells the group before the application begins, waits for it, and takes the terminal back. What
- * ctrl-Z suspends goes on at once: nobody could bring it back, and its member would fail meanwhile. A loop
+ * ctrl-Z suspends goes on at once: no shell could bring it back, and its member would fail meanwhile. A loop
  * would end in bash when its job is suspended again. A lower status means that the terminal is gone. Without
- * a trap all shells but bash end when a ctrl-C ends their job, and leave the terminal to nobody.
+ * a trap all shells but bash end when a ctrl-C ends their job, and leave the terminal without an owner.
  */
 const script = `[ -n "$BASH_VERSION" ] || trap : INT
 set -m
@@ -58,17 +53,17 @@ exit "$status"`;
 const interruptedStatus = 130;
 
 /**
- * Starts the application with the agent's standard input, output and error. It leads a process group of its
- * own: a signal reaches all that it started, and none that is meant for the agent. In front of a terminal it
- * takes the agent's place there, and gets what a person types; elsewhere its session is its own as well.
+ * One life of the application, from its start until nothing of it is left. It has the agent's standard input,
+ * output and error, and leads a process group of its own: a signal reaches all that it started, and none that is
+ * meant for the agent. In front of a terminal it takes the agent's place there, and gets what a person types;
+ * elsewhere its session is its own as well.
  */
-export function startApplication(launch: Launch, guard: Guard): Application {
-  return new ProcessApplication(launch, guard);
-}
-
-class ProcessApplication implements Application {
+export class ProcessApplication {
+  /** Resolves once it runs; never if it cannot be started. */
   readonly started: Promise<void>;
+  /** Resolves if it has ended itself while others of its process group are left, which are being ended then. */
   readonly outlived: Promise<void>;
+  /** Resolves when it and all that stayed in its process group are gone. Never rejects. */
   readonly ended: Promise<Ending>;
   readonly #guard: Guard;
   readonly #isAtTerminal: boolean;
@@ -96,14 +91,17 @@ class ProcessApplication implements Application {
     this.#start(launch);
   }
 
+  /** undefined if it could not be started. */
   get pid(): number | undefined {
     return this.#group;
   }
 
+  /** Sends a signal to the application itself. */
   signal(signal: NodeJS.Signals): void {
     this.#withGroup((group) => signalProcess(group, signal));
   }
 
+  /** Sends a signal to its whole group, and SIGKILL to what is left after `grace`. */
   stop(signal: NodeJS.Signals, grace: Millis): void {
     if (this.#isStopping) return;
     this.#isStopping = true;
@@ -117,6 +115,7 @@ class ProcessApplication implements Application {
     });
   }
 
+  /** Sends SIGKILL to its whole group. */
   kill(): void {
     this.#withGroup((group) => {
       signalGroup(group, "SIGKILL");
@@ -173,7 +172,7 @@ class ProcessApplication implements Application {
       this.stop("SIGTERM", remnantGrace);
     }
     const look = (): void => {
-      // What nobody reaps stays in its group for ever.
+      // A process that is never reaped stays in its group for ever.
       const isHopeless = performance.now() - this.#killedAt > remnantGrace;
       if (this.#isLeft() && !isHopeless) setTimeout(look, groupInterval);
       else this.#conclude(ending);
@@ -198,13 +197,11 @@ class ProcessApplication implements Application {
  * shell. What is part of a pipeline stays behind: others in it may need the terminal.
  */
 function isForTerminal({ environment, program }: Launch): boolean {
-  if (!isatty(0) || !isatty(1) || !isRunnable("/bin/sh", environment)) return false;
+  if (!isatty(0) || !isatty(1)) return false;
   // What cannot be started is found out, and told, without a shell in between.
-  return isRunnable(program, environment) && isInFront();
-}
-
-/** Whether our process group is the one that gets what is typed at our terminal. */
-function isInFront(): boolean {
+  if (["/bin/sh", program].some((one) => findInPath(one, environment.PATH) === undefined))
+    return false;
+  // The group in front is the one that gets what is typed.
   const own = ownEntry();
   return own !== undefined && own.group === own.front;
 }
@@ -233,4 +230,26 @@ function hiddenVariables(environment: Environment): string[] {
   return hidden.length === 0
     ? []
     : ["/usr/bin/env", ...hidden.map(([name, value]) => `${name}=${value}`)];
+}
+
+/** Why `program` could not be started, with a shell's status: 127 if there is none, 126 if it is none. */
+function notStarted(program: string, environment: Environment, thrown: unknown): Ending {
+  const { code = "" } = thrown as NodeJS.ErrnoException;
+  const found = placesOf(program, environment.PATH).find((path) => existsSync(path));
+  const because = (status: 126 | 127, reason: string): Ending => ({
+    kind: "not started",
+    status,
+    reason: `${JSON.stringify(program)}: ${reason}`,
+  });
+  if (code === "ENOENT" && found === undefined) {
+    const where = program.includes("/") ? "no such file" : "no such program in PATH";
+    return because(127, where);
+  }
+  // The system says the same of a program whose interpreter or loader is missing.
+  if (code === "ENOENT") return because(126, `the interpreter that ${found} needs is missing`);
+  if (code === "EACCES" && found !== undefined && kindOfPath(found) === "folder") {
+    return because(126, "is a directory");
+  }
+  if (code === "EACCES") return because(126, "permission denied: it is not executable for us");
+  return because(126, systemFault(thrown));
 }

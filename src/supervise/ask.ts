@@ -7,49 +7,42 @@ import { Child, type ChildEnd } from "../system/child.js";
 import type { Environment } from "../system/process-group.js";
 import type { Check } from "./checks.js";
 
+/** What a check found wrong; undefined: nothing. */
+type Fault = string | undefined;
+
 /** How much of what a command says is kept: its last line is told. */
 const keptBytes = 512;
 
-/**
- * Asks all at once whether the application is well. Resolves with what the first of those says for which
- * it is not, undefined if there is none. Never rejects.
- */
+/** Runs all checks at once, and resolves with the fault of the first that has one. Never rejects. */
 export async function askAll(
   checks: readonly Check[],
   timeout: Millis,
   environment: Environment,
-): Promise<string | undefined> {
+): Promise<Fault> {
   const limit = Math.min(timeout, longestTimer);
   const faults = await Promise.all(checks.map((check) => ask(check, limit, environment)));
   return faults.find((fault) => fault !== undefined);
 }
 
-async function ask(
-  check: Check,
-  limit: Millis,
-  environment: Environment,
-): Promise<string | undefined> {
+async function ask(check: Check, limit: Millis, environment: Environment): Promise<Fault> {
   try {
     switch (check.kind) {
       case "tcp":
-        return await askTcp(check, limit);
+        return await askTcp(check.host, check.port, limit);
       case "http":
-        return await askHttp(check, limit);
+        return await askHttp(check.url, limit);
       case "exec":
-        return await askCommand(check, limit, environment);
+        return await askCommand(check.command, limit, environment);
     }
   } catch (thrown) {
     return systemFault(thrown);
   }
 }
 
-function askTcp(
-  { host, port }: Extract<Check, { kind: "tcp" }>,
-  limit: Millis,
-): Promise<string | undefined> {
+function askTcp(host: string, port: number, limit: Millis): Promise<Fault> {
   return new Promise((resolve) => {
     const socket = connect({ host, port });
-    const end = (fault: string | undefined): void => {
+    const end = (fault: Fault): void => {
       clearTimeout(timer);
       socket.destroy();
       resolve(fault === undefined ? undefined : `TCP ${host}:${port}: ${fault}`);
@@ -60,17 +53,14 @@ function askTcp(
   });
 }
 
-/** A redirection counts as an answer, and is not followed. Nobody asks who signed the certificate. */
-async function askHttp(
-  { url }: Extract<Check, { kind: "http" }>,
-  limit: Millis,
-): Promise<string | undefined> {
+/** A redirection counts as an answer, and is not followed. The certificate is not verified. */
+async function askHttp(url: string, limit: Millis): Promise<Fault> {
   const isSecure = url.startsWith("https:");
   const { request } = isSecure ? await import("node:https") : await import("node:http");
   return await new Promise((resolve) => {
     const headers = { "user-agent": "gossipd", connection: "close" };
     const asking = request(url, { agent: false, headers, rejectUnauthorized: false });
-    const end = (fault: string | undefined): void => {
+    const end = (fault: Fault): void => {
       clearTimeout(timer);
       asking.destroy();
       resolve(fault === undefined ? undefined : `GET ${bareUrl(url)}: ${fault}`);
@@ -86,10 +76,10 @@ async function askHttp(
 
 /** A command that takes too long is ended, and in any case what it leaves running. */
 async function askCommand(
-  { command }: Extract<Check, { kind: "exec" }>,
+  command: string,
   limit: Millis,
   environment: Environment,
-): Promise<string | undefined> {
+): Promise<Fault> {
   const tail = new OutputTail(keptBytes);
   const child = new Child(["/bin/sh", "-c", command], {
     env: environment,
@@ -113,7 +103,7 @@ async function askCommand(
   return `${command.slice(0, 100)}: ${said === "" ? fault : `${fault}: ${said}`}`;
 }
 
-function faultOf({ fault, signal, status }: ChildEnd): string | undefined {
+function faultOf({ fault, signal, status }: ChildEnd): Fault {
   if (fault !== undefined) return systemFault(fault);
   if (signal !== null) return `ended by ${signal}`;
   return status === 0 ? undefined : `exit status ${status}`;

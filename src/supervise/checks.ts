@@ -42,7 +42,8 @@ function parseTcpCheck(text: string): Check {
 
 /** A URL, or the end of one that begins with `http://127.0.0.1`. */
 function parseHttpCheck(text: string): Check {
-  const url = parseUrl(/^https?:\/\//i.test(text) ? text : `http://${withHost(text)}`);
+  const whole = /^https?:\/\//i.test(text) ? text : `http://${withHost(text)}`;
+  const url = URL.canParse(whole) ? new URL(whole) : undefined;
   if (url !== undefined && isPort(Number(url.port || 80))) return { kind: "http", url: url.href };
   throw new OperatorError(
     `-check-http (check_http): ${JSON.stringify(text)} is no URL and nothing like 8080/health`,
@@ -53,14 +54,6 @@ function withHost(text: string): string {
   if (text.startsWith(":")) return `127.0.0.1${text}`;
   if (text.startsWith("/")) return `127.0.0.1:80${text}`;
   return /^\d{1,5}(\/|$)/.test(text) ? `127.0.0.1:${text}` : text;
-}
-
-function parseUrl(text: string): URL | undefined {
-  try {
-    return new URL(text);
-  } catch {
-    return undefined;
-  }
 }
 
 function isPort(port: number): boolean {

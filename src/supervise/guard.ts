@@ -7,8 +7,8 @@ const markName = "RUN_BY_GOSSIPD";
 
 /**
  * Reads what there is of the application, each time that this changes: the number of its process group,
- * nothing, or, while it is being started and has no number yet, its mark. Ends the last of them when nobody
- * writes any more: then the agent is gone, however it died. Signals that are meant for all of a session or
+ * nothing, or, while it is being started and has no number yet, its mark. Ends the last of them when its
+ * input ends: then the agent is gone, however it died. Signals that are meant for all of a session or
  * a service leave the guard be. HUP is what interactive shells end by, and pass on to all they have started.
  */
 const script = `trap '' HUP INT QUIT TERM USR1 USR2

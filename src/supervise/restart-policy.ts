@@ -23,7 +23,7 @@ export function parseRestartPolicy(text: string): RestartPolicy {
 const shortestRest: Millis = 100;
 const longestRest: Millis = seconds(30);
 
-/** Who lived so long is taken to have been well: the next rest is the shortest again. */
+/** An application that lived so long counts as having been well: the next rest is the shortest again. */
 const healthyLife: Millis = seconds(10);
 
 /** How long an application rests before it is started again, if it is. */

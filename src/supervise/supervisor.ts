@@ -1,10 +1,10 @@
+import { constants as system } from "node:os";
 import type { Log } from "../base/log.js";
 import { type Instant, type Millis, seconds } from "../base/units.js";
-import type { Application } from "./application.js";
-import { type Ending, endingText, statusOf } from "./ending.js";
+import type { Application, Ending } from "./application.js";
 import { type RestartPolicy, Restarts } from "./restart-policy.js";
 
-/** All that a supervisor can reach. */
+/** All that a supervisor can reach, and what it tells. */
 export interface SupervisorHost {
   readonly log: Log;
   now(): Instant;
@@ -13,23 +13,50 @@ export interface SupervisorHost {
   start(): Application;
   /** Resolves with what is wrong with the application, undefined if nothing is. Never rejects. */
   check(): Promise<string | undefined>;
-}
-
-export interface SupervisorRule extends ReadinessRule {
-  readonly restart: RestartPolicy;
-  /** False: the application is ready as soon as it runs. */
-  readonly isChecked: boolean;
-  /** From the end of one check to the beginning of the next. */
-  readonly interval: Millis;
-}
-
-/** Whom a supervisor tells. */
-export interface SupervisorSink {
   /** Whether the application can take requests, each time that changes; at first it cannot. */
   ready(isReady: boolean): void;
   /** The application has ended and stays so, whether by itself or because it was told to. */
   over(status: number): void;
 }
+
+export interface SupervisorRule {
+  readonly restart: RestartPolicy;
+  /** False: the application is ready as soon as it runs. */
+  readonly isChecked: boolean;
+  /** From the end of one check to the beginning of the next. */
+  readonly interval: Millis;
+  /** So many good checks in a row make the application ready. */
+  readonly rise: number;
+  /** So many bad ones in a row take that back. */
+  readonly fall: number;
+}
+
+/** How an application fares under its supervisor. */
+interface ApplicationCondition {
+  /** `waiting`: it has ended, and is started again. `ended`: it is not. */
+  readonly phase: "running" | "waiting" | "ended";
+  /** Of its process; null while there is none. */
+  readonly pid: number | null;
+  /** How often it was started again. */
+  readonly restarts: number;
+  /** How it ended last; null: it never did. */
+  readonly lastEnd: string | null;
+  /** Until it is started again; null unless it is waited for. */
+  readonly nextStart: Millis | null;
+  readonly isReady: boolean;
+  /** What the checks found last; null: nothing, or they were not tried yet. */
+  readonly complaint: string | null;
+}
+
+export const notBegun: ApplicationCondition = {
+  phase: "waiting",
+  pid: null,
+  restarts: 0,
+  lastEnd: null,
+  nextStart: null,
+  isReady: false,
+  complaint: null,
+};
 
 /** Until it is ready an application is checked so often at least, so that a start takes no longer than it must. */
 const startInterval: Millis = 200;
@@ -41,13 +68,11 @@ const settledAfter: Millis = seconds(1);
 export class Supervisor {
   readonly #host: SupervisorHost;
   readonly #rule: SupervisorRule;
-  readonly #sink: SupervisorSink;
   readonly #restarts: Restarts;
   #application: Application | undefined;
   /** It has ended itself, and others of its process group are still being ended. */
   #isOutlived = false;
-  #readiness: Readiness;
-  /** As the sink was told. */
+  /** As the host was told. */
   #isReady = false;
   #startedAt: Instant = 0;
   #cancel: () => void = () => {};
@@ -62,12 +87,10 @@ export class Supervisor {
   #nextStart: Instant | undefined;
   #status: number | undefined;
 
-  constructor(host: SupervisorHost, rule: SupervisorRule, sink: SupervisorSink) {
+  constructor(rule: SupervisorRule, host: SupervisorHost) {
     this.#host = host;
     this.#rule = rule;
-    this.#sink = sink;
     this.#restarts = new Restarts(rule.restart);
-    this.#readiness = new Readiness(rule);
   }
 
   /** Of the application that has ended for good; undefined before. */
@@ -78,8 +101,9 @@ export class Supervisor {
   get condition(): ApplicationCondition {
     const isRunning = this.#application !== undefined;
     const next = this.#nextStart;
+    const idle = next === undefined ? "ended" : "waiting";
     return {
-      phase: isRunning ? "running" : next === undefined ? "ended" : "waiting",
+      phase: isRunning ? "running" : idle,
       pid: this.#application?.pid ?? null,
       restarts: Math.max(0, this.#lives - 1),
       lastEnd: this.#lastEnd ?? null,
@@ -97,7 +121,6 @@ export class Supervisor {
     this.#application = application;
     this.#isOutlived = false;
     this.#startedAt = this.#host.now();
-    this.#readiness = new Readiness(this.#rule);
     void application.started.then(() => this.#begun(application));
     void application.outlived.then(() => this.#outlived(application));
     void application.ended.then((ending) => this.#ended(ending));
@@ -108,7 +131,7 @@ export class Supervisor {
     this.#application?.signal(signal);
   }
 
-  /** Ends the application for good; the sink is told when it has ended. */
+  /** Ends the application for good; the host is told when it has ended. */
   stop(signal: NodeJS.Signals, grace: Millis): void {
     if (this.#isStopping) return;
     this.#isStopping = true;
@@ -131,19 +154,20 @@ export class Supervisor {
     else this.#cancel = this.#host.after(settledAfter, () => this.#becomeReady());
   }
 
-  async #check(application: Application): Promise<void> {
+  /** `contrary`: how many checks in a row before this one have contradicted what the host was told. */
+  async #check(application: Application, contrary = 0): Promise<void> {
     const fault = await this.#host.check();
     if (this.#application !== application || this.#isOutlived || this.#isStopping) return;
-    const wasReady = this.#readiness.isReady;
-    if (this.#readiness.take(fault === undefined)) {
-      if (fault === undefined) this.#becomeReady();
-      else this.#becomeUnready(fault);
-    } else if (fault !== undefined && !wasReady) {
-      this.#complain(fault);
-    }
-    const { interval } = this.#rule;
-    const pause = this.#readiness.isReady ? interval : Math.min(interval, startInterval);
-    this.#cancel = this.#host.after(pause, () => void this.#check(application));
+    const { fall, interval, rise } = this.#rule;
+    const isWell = fault === undefined;
+    const inRow = isWell === this.#isReady ? 0 : contrary + 1;
+    const turns = inRow > 0 && inRow >= (isWell ? rise : fall);
+    if (isWell) {
+      if (turns) this.#becomeReady();
+    } else if (turns) this.#becomeUnready(fault);
+    else if (!this.#isReady) this.#complain(fault);
+    const pause = this.#isReady ? interval : Math.min(interval, startInterval);
+    this.#cancel = this.#host.after(pause, () => void this.#check(application, turns ? 0 : inRow));
   }
 
   #becomeReady(): void {
@@ -151,18 +175,17 @@ export class Supervisor {
     const took = Math.round(this.#host.now() - this.#startedAt);
     this.#host.log.info({ took }, "application is ready");
     this.#isReady = true;
-    this.#sink.ready(true);
+    this.#host.ready(true);
   }
 
   #becomeUnready(fault: string): void {
     this.#complaint = fault;
     this.#host.log.warn({ fault }, "application is not ready any more");
-    this.#isReady = false;
-    this.#sink.ready(false);
+    this.#takeReadyBack();
   }
 
   #takeReadyBack(): void {
-    if (this.#isReady) this.#sink.ready(false);
+    if (this.#isReady) this.#host.ready(false);
     this.#isReady = false;
   }
 
@@ -213,59 +236,25 @@ export class Supervisor {
 
   #conclude(status: number): void {
     this.#status = status;
-    this.#sink.over(status);
+    this.#host.over(status);
   }
 }
 
-/** How an application fares under its supervisor. */
-export interface ApplicationCondition {
-  /** `waiting`: it has ended, and is started again. `ended`: it is not. */
-  readonly phase: "running" | "waiting" | "ended";
-  /** Of its process; null while there is none. */
-  readonly pid: number | null;
-  /** How often it was started again. */
-  readonly restarts: number;
-  /** How it ended last; null: it never did. */
-  readonly lastEnd: string | null;
-  /** Until it is started again; null unless it is waited for. */
-  readonly nextStart: Millis | null;
-  readonly isReady: boolean;
-  /** What the checks found last; null: nothing, or they were not tried yet. */
-  readonly complaint: string | null;
+/** The status that a shell would have of it: 128 and the signal's number for one that was ended by a signal. */
+function statusOf(ending: Ending): number {
+  return ending.kind === "signalled" ? 128 + system.signals[ending.signal] : ending.status;
 }
 
-export interface ReadinessRule {
-  /** So many good checks in a row make the application ready. */
-  readonly rise: number;
-  /** So many bad ones in a row take that back. */
-  readonly fall: number;
-}
-
-/** What checks in a row say of the application. */
-export class Readiness {
-  readonly #rule: ReadinessRule;
-  #isReady = false;
-  /** Checks in a row that contradict {@link isReady}. */
-  #contrary = 0;
-
-  constructor(rule: ReadinessRule) {
-    this.#rule = rule;
-  }
-
-  get isReady(): boolean {
-    return this.#isReady;
-  }
-
-  /** True if that changed {@link isReady}. */
-  take(isWell: boolean): boolean {
-    if (isWell === this.#isReady) {
-      this.#contrary = 0;
-      return false;
-    }
-    this.#contrary += 1;
-    if (this.#contrary < (isWell ? this.#rule.rise : this.#rule.fall)) return false;
-    this.#isReady = isWell;
-    this.#contrary = 0;
-    return true;
+/** As it stands in the log. */
+function endingText(ending: Ending): string {
+  switch (ending.kind) {
+    case "exited":
+      return `exit status ${ending.status}`;
+    case "signalled":
+      return `ended by ${ending.signal}`;
+    case "interrupted":
+      return "interrupted at the terminal";
+    case "not started":
+      return ending.reason;
   }
 }

@@ -1,7 +1,6 @@
 import { expect, test } from "vitest";
 import { TimerQueue } from "../../src/base/timers.js";
-import type { Application } from "../../src/supervise/application.js";
-import type { Ending } from "../../src/supervise/ending.js";
+import type { Application, Ending } from "../../src/supervise/application.js";
 import { parseRestartPolicy } from "../../src/supervise/restart-policy.js";
 import { Supervisor, type SupervisorRule } from "../../src/supervise/supervisor.js";
 import { RecordedLog } from "../support/recorded-log.js";
@@ -57,6 +56,14 @@ class Scene {
     const tell = (what: string): void => void this.told.push(`${this.#now} ${what}`);
     this.supervisor = new Supervisor(
       {
+        restart: parseRestartPolicy(restart),
+        isChecked: false,
+        interval: 1_000,
+        rise: 1,
+        fall: 3,
+        ...rule,
+      },
+      {
         log: this.log,
         now: () => this.#now,
         after: (delay, run) => {
@@ -77,16 +84,6 @@ class Scene {
           this.checks += 1;
           return Promise.resolve(this.fault);
         },
-      },
-      {
-        restart: parseRestartPolicy(restart),
-        isChecked: false,
-        interval: 1_000,
-        rise: 1,
-        fall: 3,
-        ...rule,
-      },
-      {
         ready: (isReady) => tell(isReady ? "ready" : "starting"),
         over: (status) => tell(`over ${status}`),
       },
@@ -301,4 +298,22 @@ test("other signals are passed on", async () => {
   const scene = await new Scene("no").begin();
   scene.supervisor.signal("SIGHUP");
   expect(scene.life.heard).toEqual(["SIGHUP"]);
+});
+
+test.for<{ rise: number; fall: number; history: string; states: string }>([
+  { rise: 1, fall: 3, history: "--+", states: "ssR" },
+  { rise: 3, fall: 1, history: "++-+++-", states: "sssssRs" },
+  { rise: 1, fall: 3, history: "+--+--+---", states: "RRRRRRRRRs" },
+  { rise: 2, fall: 2, history: "++--+-++", states: "sRRssssR" },
+])("rise $rise, fall $fall: $history gives $states", async ({ fall, history, rise, states }) => {
+  const scene = new Scene("no", { isChecked: true, interval: 100, rise, fall });
+  let course = "";
+  for (const check of history) {
+    scene.fault = check === "+" ? undefined : "refused";
+    await (course === "" ? scene.begin() : scene.pass(100));
+    course += scene.supervisor.condition.isReady ? "R" : "s";
+  }
+  expect(course).toBe(states);
+  const changes = [...states].filter((state, index) => state !== (states[index - 1] ?? "s"));
+  expect(scene.told).toHaveLength(changes.length);
 });

@@ -9,7 +9,7 @@ function readVersion(): string {
     const file = new URL("../../../package.json", import.meta.url);
     return (JSON.parse(readFileSync(file, "utf8")) as { version: string }).version;
   } catch {
-    // In a program that was made one file with ours.
+    // In a program that was made one file with gossipd.
     return "unknown";
   }
 }
