@@ -13,7 +13,7 @@ const replacement = "\ufffd";
 /** A flag that is not there, or a value that it cannot take; in the words of Go's flag package. */
 export class FlagError extends Error {
   override readonly name = "FlagError";
-  /** The flag, if it is that which is unknown. */
+  /** The name of the flag, if the command has no such flag. */
   readonly unknown: string | undefined;
 
   constructor(message: string, unknown?: string) {
@@ -38,11 +38,6 @@ export class UsageError extends Error {
     super(message);
     this.flags = flags;
   }
-}
-
-interface Given {
-  readonly flag: string;
-  readonly value: string;
 }
 
 /** So many arguments after the flags are a name and a payload, whatever the payload begins with. */
@@ -74,41 +69,34 @@ function parseFlags(
   argv: readonly string[],
   mixed: boolean,
 ): Arguments {
-  const given: Given[] = [];
+  const given: { flag: string; value: string }[] = [];
   const positionals: string[] = [];
-  let index = 0;
-  while (index < argv.length) {
-    const argument = argv[index] as string;
-    const isFlag = argument.startsWith("-") && argument !== "-";
-    if (!isFlag && !mixed) break;
-    index += 1;
-    if (!isFlag) {
-      positionals.push(argument);
-      continue;
-    }
+  const rest = [...argv];
+  for (let argument = rest.shift(); argument !== undefined; argument = rest.shift()) {
     if (argument === "--") break;
+    if (!argument.startsWith("-") || argument === "-") {
+      positionals.push(argument);
+      if (mixed) continue;
+      break;
+    }
     const { flag, value } = splitFlag(argument);
     const option = options.find((candidate) => candidate.flag === flag);
-    if (option === undefined) {
-      if (flag === "h" || flag === "help") throw new HelpWanted();
-      if (positionals.length > 0) {
-        positionals.push(argument);
-        continue;
-      }
-      throw new FlagError(`flag provided but not defined: -${flag}`, flag);
-    }
-    if (option.kind === "switch") {
-      given.push({ flag, value: String(readSwitch(flag, value ?? "true")) });
-      continue;
-    }
-    const text = value ?? argv[index];
-    if (text === undefined) throw new FlagError(`flag needs an argument: -${flag}`);
-    if (value === undefined) index += 1;
-    if (option.kind === "integer") readInteger(flag, text);
-    if (option.kind === "duration") readDuration(flag, text);
-    given.push({ flag, value: text });
+    if (option !== undefined) given.push({ flag, value: takeValue(option, value, rest) });
+    else if (flag === "h" || flag === "help") throw new HelpWanted();
+    else if (positionals.length > 0) positionals.push(argument);
+    else throw new FlagError(`flag provided but not defined: -${flag}`, flag);
   }
-  return new ParsedArguments(given, [...positionals, ...argv.slice(index)]);
+  return argumentsOf(given, [...positionals, ...rest]);
+}
+
+/** The checked value of a flag: what is `attached` by `=`, or else the first of `rest`. */
+function takeValue({ flag, kind }: OptionSpec, attached: string | undefined, rest: string[]) {
+  if (kind === "switch") return String(readSwitch(flag, attached ?? "true"));
+  const text = attached ?? rest.shift();
+  if (text === undefined) throw new FlagError(`flag needs an argument: -${flag}`);
+  if (kind === "integer") readInteger(flag, text);
+  if (kind === "duration") readDuration(flag, text);
+  return text;
 }
 
 /** True if help is asked for anywhere before `--`, also as the value of a flag, as in Serf. */
@@ -129,37 +117,22 @@ export function parseTagPairs(texts: readonly string[]): Map<string, string> {
   return pairs;
 }
 
-class ParsedArguments implements Arguments {
-  readonly given: readonly Given[];
-  readonly positionals: readonly string[];
-
-  constructor(given: readonly Given[], positionals: readonly string[]) {
-    this.given = given;
-    this.positionals = positionals;
-  }
-
-  text(flag: string): string | undefined {
-    return this.texts(flag).at(-1);
-  }
-
-  texts(flag: string): readonly string[] {
-    return this.given.filter((one) => one.flag === flag).map((one) => one.value);
-  }
-
-  integer(flag: string): number | undefined {
-    const text = this.text(flag);
-    return text === undefined ? undefined : readInteger(flag, text);
-  }
-
-  duration(flag: string): Millis | undefined {
-    const text = this.text(flag);
-    return text === undefined ? undefined : readDuration(flag, text);
-  }
-
-  switched(flag: string): boolean | undefined {
-    const text = this.text(flag);
-    return text === undefined ? undefined : text === "true";
-  }
+function argumentsOf(given: Arguments["given"], positionals: readonly string[]): Arguments {
+  const texts = (flag: string) => given.filter((one) => one.flag === flag).map((one) => one.value);
+  const last = <Value>(flag: string, read: (flag: string, text: string) => Value) => {
+    const text = texts(flag).at(-1);
+    return text === undefined ? undefined : read(flag, text);
+  };
+  return {
+    given,
+    positionals,
+    texts,
+    text: (flag) => texts(flag).at(-1),
+    integer: (flag) => last(flag, readInteger),
+    duration: (flag) => last(flag, readDuration),
+    switched: (flag) => last(flag, readSwitch),
+    isOn: (flag) => last(flag, readSwitch) ?? false,
+  };
 }
 
 function splitFlag(argument: string): { flag: string; value: string | undefined } {

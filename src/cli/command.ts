@@ -18,21 +18,45 @@ export interface OptionSpec {
   readonly help: string;
 }
 
-/** The arguments of a command after {@link OptionSpec}s were applied. */
+/** The help of a flag, with the values that a shell may offer for it. */
+type FlagHelp = string | Pick<OptionSpec, "help" | "value">;
+
+/** Placeholders that say what a flag takes. Any other stands for free text. */
+const placeholders: Readonly<Record<string, Partial<OptionSpec>>> = {
+  DURATION: { kind: "duration" },
+  COUNT: { kind: "integer" },
+  NUMBER: { kind: "integer" },
+  FILE: { value: "path" },
+  DIR: { value: "path" },
+};
+
+/**
+ * Declares flags as a manual writes them: `-prune` is a switch, `-timeout DURATION` takes what its
+ * placeholder says (see {@link placeholders}), and `-tag KEY=VALUE...` may be given several times.
+ */
+export function flags(table: Readonly<Record<`-${string}`, FlagHelp>>): readonly OptionSpec[] {
+  return Object.entries(table).map(([synopsis, help]) => {
+    const repeatable = synopsis.endsWith("...");
+    const [flag = "", placeholder] = synopsis.slice(1).replace("...", "").split(" ");
+    const option = { flag, repeatable, ...(typeof help === "string" ? { help } : help) };
+    if (placeholder === undefined) return { kind: "switch", ...option };
+    return { kind: "text", placeholder, ...placeholders[placeholder], ...option };
+  });
+}
+
+/** A command line that has been read. The last value of a flag counts; undefined means it was not given. */
 export interface Arguments {
   /** All flags as given, in order; `value` is `true` or `false` for a switch. */
   readonly given: readonly { readonly flag: string; readonly value: string }[];
   readonly positionals: readonly string[];
-  /** The last value of `flag`, or undefined if it was not given. */
   text(flag: string): string | undefined;
   /** Every value of `flag`, in order. */
   texts(flag: string): readonly string[];
-  /** The last value of an integer flag, or undefined if it was not given. */
   integer(flag: string): number | undefined;
-  /** The last value of a duration flag, or undefined if it was not given. */
   duration(flag: string): Millis | undefined;
-  /** The state of a switch, or undefined if it was not given. */
   switched(flag: string): boolean | undefined;
+  /** For a switch that is off by default. */
+  isOn(flag: string): boolean;
 }
 
 /** The process as a command sees it. */
@@ -76,7 +100,7 @@ export interface ScreenUser {
   readonly onResize: () => void;
 }
 
-/** One command of the program: `gossipd NAME [options] ...`. One file each in `commands/`. */
+/** One command of the program: `gossipd NAME [options] ...`. They live in `commands/`, by subject. */
 export interface Command {
   readonly name: string;
   /** What follows the name in the usage line: `[options] ADDR...`. */
@@ -116,6 +140,6 @@ export interface Subcommand {
 export interface CommandEntry {
   readonly name: string;
   readonly summary: string;
-  /** Loads the file of the command, and nothing of the others. */
+  /** Loads the file of the command, and no other. */
   readonly load: () => Promise<Command>;
 }

@@ -4,26 +4,17 @@ import { unquoted } from "../base/shell-words.js";
 import { portNumber } from "../files/port-number.js";
 import { RpcClient } from "../rpc/client.js";
 import type { RpcTimeouts } from "../rpc/connection.js";
-import type { Arguments, OptionSpec, Terminal } from "./command.js";
+import { type Arguments, flags, type Terminal } from "./command.js";
 import { NoAgentError } from "./no-agent.js";
 
 const defaultAddress = "127.0.0.1:7373";
 
 /** The flags of every command that talks to an agent. */
-export const rpcOptions: readonly OptionSpec[] = [
-  {
-    flag: "rpc-addr",
-    kind: "text",
-    placeholder: "HOST:PORT",
-    help: `Where the agent listens for commands. Otherwise SERF_RPC_ADDR counts, then GOSSIPD_RPC_ADDR, then ${defaultAddress}.`,
-  },
-  {
-    flag: "rpc-auth",
-    kind: "text",
-    placeholder: "TOKEN",
-    help: "The token that the agent asks for. Otherwise SERF_RPC_AUTH counts, then GOSSIPD_RPC_AUTH.",
-  },
-];
+export const rpcOptions = flags({
+  "-rpc-addr HOST:PORT": `Where the agent listens for commands. Otherwise SERF_RPC_ADDR counts, then GOSSIPD_RPC_ADDR, then ${defaultAddress}.`,
+  "-rpc-auth TOKEN":
+    "The token that the agent asks for. Otherwise SERF_RPC_AUTH counts, then GOSSIPD_RPC_AUTH.",
+});
 
 /**
  * Runs `use` with a connection to the agent that the flags and the environment name. That the

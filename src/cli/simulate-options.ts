@@ -1,8 +1,14 @@
 import { OperatorError } from "../base/errors.js";
 import { type Millis, seconds } from "../base/units.js";
-import type { ProfileName, ScenarioOrder, SizeOrder } from "../simulate/job.js";
-import { type NetworkName, networkOf, networks } from "../simulate/job.js";
-import type { Arguments, OptionSpec } from "./command.js";
+import {
+  type NetworkName,
+  networkOf,
+  networks,
+  type ProfileName,
+  type ScenarioOrder,
+  type SizeOrder,
+} from "../simulate/job.js";
+import { type Arguments, flags, type OptionSpec } from "./command.js";
 import { formatOption } from "./output.js";
 
 const profileNames: readonly ProfileName[] = ["lan", "wan", "local"];
@@ -26,129 +32,49 @@ const largestSeed = 2 ** 32 - 1;
 const shareOrCount = "a share such as 5% or a number of members";
 
 export const simulateOptions: readonly OptionSpec[] = [
-  {
-    flag: "nodes",
-    kind: "text",
-    placeholder: "LIST",
-    help: "How many members, 100 by default; several sizes separated by commas are compared.",
-  },
-  {
-    flag: "profile",
-    kind: "text",
-    placeholder: "PROFILE",
-    value: profileNames,
-    help: "The timing of the members: lan (the default), wan or local.",
-  },
-  {
-    flag: "network",
-    kind: "text",
-    placeholder: "NETWORK",
-    value: networkNames,
-    help: "How far members are from each other: loopback, lan, regions (8 to 20 ms) or wan (40 to 120 ms). By default what the profile is made for.",
-  },
-  {
-    flag: "latency",
-    kind: "duration",
-    placeholder: "DURATION",
-    help: "The least time from one member to another, instead of the network's.",
-  },
-  {
-    flag: "jitter",
-    kind: "duration",
-    placeholder: "DURATION",
-    help: "Up to so much is added by chance, instead of the network's.",
-  },
-  {
-    flag: "loss",
-    kind: "text",
-    placeholder: "SHARE",
-    help: "The share of packets that get lost, such as 2%.",
-  },
-  {
-    flag: "kill",
-    kind: "text",
-    placeholder: "MEMBERS",
-    help: `Whose processes are killed: ${shareOrCount}; 1 by default.`,
-  },
-  {
-    flag: "kill-hosts",
-    kind: "text",
-    placeholder: "MEMBERS",
-    help: "Whose hosts are lost, so that nothing answers any more; none by default.",
-  },
-  {
-    flag: "kill-within",
-    kind: "duration",
-    placeholder: "DURATION",
-    help: "Spread the kills over so long. By default all happen at the same moment.",
-  },
-  {
-    flag: "leave",
-    kind: "text",
-    placeholder: "MEMBERS",
-    help: "Who leaves gracefully, all at the same moment and before the kills; 1 by default.",
-  },
-  {
-    flag: "stall",
-    kind: "text",
-    placeholder: "MEMBERS",
-    help: "Who stands still for a while, from the moment of the kills; none by default.",
-  },
-  {
-    flag: "stall-for",
-    kind: "duration",
-    placeholder: "DURATION",
-    help: "How long they stand still, 10s by default.",
-  },
-  {
-    flag: "start",
-    kind: "text",
-    placeholder: "START",
-    value: starts,
-    help: `cold: all members start at once and join the first. settled: they have known each other for long. By default cold up to ${mostColdNodes} members.`,
-  },
-  {
-    flag: "steady",
-    kind: "duration",
-    placeholder: "DURATION",
-    help: "How long the traffic is measured while nothing happens, 30s by default.",
-  },
-  {
-    flag: "watch",
-    kind: "duration",
-    placeholder: "DURATION",
-    help: "How long is watched after the kills. By default until all members know, and not longer than the longest suspicion.",
-  },
-  {
-    flag: "compress",
-    kind: "switch",
-    help: `Compress as agents do. By default true if no group has more than ${mostCompressingNodes} members; it takes most of the time.`,
-  },
-  {
-    flag: "disable-refusal-detection",
-    kind: "switch",
-    help: "As with agents: wait for members whose hosts refuse connections as long as for silent ones.",
-  },
-  {
-    flag: "seed",
-    kind: "integer",
-    placeholder: "NUMBER",
-    help: "What chance is drawn from, 1 by default: the same seed gives the same figures.",
-  },
-  {
-    flag: "repeat",
-    kind: "integer",
-    placeholder: "COUNT",
-    help: "Run each size with so many seeds, and show medians and ranges.",
-  },
+  ...flags({
+    "-nodes LIST":
+      "How many members, 100 by default; several sizes separated by commas are compared.",
+    "-profile PROFILE": {
+      value: profileNames,
+      help: "The timing of the members: lan (the default), wan or local.",
+    },
+    "-network NETWORK": {
+      value: networkNames,
+      help: "How far members are from each other: loopback, lan, regions (8 to 20 ms) or wan (40 to 120 ms). By default what the profile is made for.",
+    },
+    "-latency DURATION": "The least time from one member to another, instead of the network's.",
+    "-jitter DURATION": "Up to so much is added by chance, instead of the network's.",
+    "-loss SHARE": "The share of packets that get lost, such as 2%.",
+    "-kill MEMBERS": `Whose processes are killed: ${shareOrCount}; 1 by default.`,
+    "-kill-hosts MEMBERS":
+      "Whose hosts are lost, so that nothing answers any more; none by default.",
+    "-kill-within DURATION":
+      "Spread the kills over so long. By default all happen at the same moment.",
+    "-leave MEMBERS":
+      "Who leaves gracefully, all at the same moment and before the kills; 1 by default.",
+    "-stall MEMBERS":
+      "Who stands still for a while, from the moment of the kills; none by default.",
+    "-stall-for DURATION": "How long they stand still, 10s by default.",
+    "-start START": {
+      value: starts,
+      help: `cold: all members start at once and join the first. settled: they have known each other for long. By default cold up to ${mostColdNodes} members.`,
+    },
+    "-steady DURATION": "How long the traffic is measured while nothing happens, 30s by default.",
+    "-watch DURATION":
+      "How long is watched after the kills. By default until all members know, and not longer than the longest suspicion.",
+    "-compress": `Compress as agents do. By default true if no group has more than ${mostCompressingNodes} members; it takes most of the time.`,
+    "-disable-refusal-detection":
+      "As with agents: wait for members whose hosts refuse connections as long as for silent ones.",
+    "-seed NUMBER":
+      "What chance is drawn from, 1 by default: the same seed gives the same figures.",
+    "-repeat COUNT": "Run each size with so many seeds, and show medians and ranges.",
+  }),
   formatOption,
-  {
-    flag: "html",
-    kind: "text",
-    placeholder: "FILE",
-    value: "path",
-    help: "Also write a report with plots, a page that needs no network. An existing file is replaced.",
-  },
+  ...flags({
+    "-html FILE":
+      "Also write a report with plots, a page that needs no network. An existing file is replaced.",
+  }),
 ];
 
 /** The runs that the flags ask for, by size. Throws {@link OperatorError}. */
@@ -160,7 +86,7 @@ export function readOrders(args: Arguments): readonly SizeOrder[] {
   const common = {
     profile,
     conditions: conditionsOf(args, profile),
-    refusals: args.switched("disable-refusal-detection") !== true,
+    refusals: !args.isOn("disable-refusal-detection"),
     compression: args.switched("compress") ?? Math.max(...sizes) <= mostCompressingNodes,
     steady: duration(args, "steady", seconds(30), 1_000),
     killSpread: duration(args, "kill-within", 0),

@@ -4,8 +4,7 @@ import { OperatorError, reasonOf } from "../base/errors.js";
 import { htmlPage } from "../simulate/html.js";
 import type { SizeResult } from "../simulate/job.js";
 import { plotsOf } from "../simulate/plots.js";
-import type { Table } from "../simulate/tables.js";
-import { headlinesOf } from "../simulate/tables.js";
+import { headlinesOf, type Table } from "../simulate/tables.js";
 import { count } from "../simulate/units.js";
 import type { Described } from "./simulate-description.js";
 

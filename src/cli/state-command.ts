@@ -14,7 +14,7 @@ import {
 import { askMembers, collectAnswers } from "../rpc/ask-members.js";
 import type { RpcClient } from "../rpc/client.js";
 import { UsageError } from "./argv.js";
-import type { Arguments, Command, Terminal } from "./command.js";
+import { type Arguments, type Command, flags, type Terminal } from "./command.js";
 import { escapeControls } from "./output.js";
 import { introduce, rpcOptions, unlessInterrupted, withAgent } from "./rpc-options.js";
 import { StatusLine } from "./status-line.js";
@@ -43,17 +43,10 @@ export function stateCommand(change: StateChange): Command {
     about: change.about,
     positionals: "member",
     options: [
-      {
-        flag: "timeout",
-        kind: "duration",
-        placeholder: "DURATION",
-        help: `How long the load balancers are waited for. Default ${formatDuration(defaultTimeout)}.`,
-      },
-      {
-        flag: "no-wait",
-        kind: "switch",
-        help: "Only set the tag, and do not wait for the load balancers.",
-      },
+      ...flags({
+        "-timeout DURATION": `How long the load balancers are waited for. Default ${formatDuration(defaultTimeout)}.`,
+        "-no-wait": "Only set the tag, and do not wait for the load balancers.",
+      }),
       ...rpcOptions,
     ],
     run: async (args, terminal) => {
@@ -76,7 +69,7 @@ async function carryOut(
   if (node === self) await setOwnState(agent, change.state);
   else await setStateOf(agent, node, change.state);
   terminal.out(`${escapeControls(node)} is ${change.state}\n`);
-  if (args.switched("no-wait") === true) return 0;
+  if (args.isOn("no-wait")) return 0;
   const limit = args.duration("timeout") ?? defaultTimeout;
   const progress = new StatusLine(terminal);
   const answers = await introduce("Error", () =>

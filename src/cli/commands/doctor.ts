@@ -18,53 +18,25 @@ import type { Diagnosis, PlannedAgent } from "../../doctor/examination.js";
 import { examine } from "../../doctor/examine.js";
 import { causalOrder, type Finding } from "../../doctor/finding.js";
 import type { HandlerSetup } from "../../doctor/handlers.js";
-import type { Arguments, Command, OptionSpec, Terminal } from "../command.js";
+import { type Arguments, type Command, flags, type OptionSpec, type Terminal } from "../command.js";
 import { escapeControls, formatOption, outputFormat, toJson } from "../output.js";
 import { agentOptions, givenToAgent } from "./agent.js";
 
 const defaultTimeout = seconds(30);
 
 const ownOptions: readonly OptionSpec[] = [
-  {
-    flag: "proxy-config",
-    kind: "text",
-    placeholder: "FILE",
-    value: "path",
-    repeatable: true,
-    help: "The configuration file of an HAProxy or nginx that is kept by an event handler or by nobody. Without it those count that the agent's handlers name.",
-  },
-  {
-    flag: "keepalived",
-    kind: "text",
-    placeholder: "FILE",
-    value: "path",
-    help: "The configuration file of a keepalived that moves a shared address.",
-  },
-  {
-    flag: "service",
-    kind: "text",
-    placeholder: "COMMAND",
-    repeatable: true,
-    help: "The command line that starts a service on this machine: names the program, the files and the folders that are missing for it, and whether its port is open.",
-  },
-  {
-    flag: "try",
-    kind: "switch",
-    help: "Start each service that does not listen for at most 3 s, and show what it says.",
-  },
-  {
-    flag: "rpc-auth",
-    kind: "text",
-    placeholder: "TOKEN",
-    help: "The token that the agent asks for. Otherwise that of its configuration counts, then SERF_RPC_AUTH.",
-  },
-  {
-    flag: "timeout",
-    kind: "duration",
-    placeholder: "DURATION",
-    help: "What has not been checked then is left out. Default 30s.",
-  },
-  { flag: "verbose", kind: "switch", help: "List what is well and what was skipped, too." },
+  ...flags({
+    "-proxy-config FILE...":
+      "The configuration file of an HAProxy or nginx that is kept by an event handler or by nobody. Without it those count that the agent's handlers name.",
+    "-keepalived FILE": "The configuration file of a keepalived that moves a shared address.",
+    "-service COMMAND...":
+      "The command line that starts a service on this machine: names the program, the files and the folders that are missing for it, and whether its port is open.",
+    "-try": "Start each service that does not listen for at most 3 s, and show what it says.",
+    "-rpc-auth TOKEN":
+      "The token that the agent asks for. Otherwise that of its configuration counts, then SERF_RPC_AUTH.",
+    "-timeout DURATION": "What has not been checked then is left out. Default 30s.",
+    "-verbose": "List what is well and what was skipped, too.",
+  }),
   formatOption,
 ];
 
@@ -100,10 +72,10 @@ export const doctorCommand: Command = {
       proxyConfigs: args.texts("proxy-config"),
       keepalived: args.text("keepalived"),
       services: args.texts("service"),
-      tries: args.switched("try") ?? false,
+      tries: args.isOn("try"),
       timeout,
     });
-    const isVerbose = args.switched("verbose") ?? false;
+    const isVerbose = args.isOn("verbose");
     terminal.out(
       format === "json" ? diagnosisJson(diagnosis) : diagnosisText(diagnosis, isVerbose),
     );
@@ -151,21 +123,17 @@ async function planOf(args: Arguments, terminal: Terminal): Promise<PlannedAgent
   };
 }
 
-function withFlags(command: string, flags: readonly GivenFlag[]): string {
-  const secrets = options.flatMap((one) =>
-    one.secret === true ? [one.flag, one.alias?.flag] : [],
-  );
-  if (flags.some(({ flag }) => secrets.includes(flag))) return `${command}, with the same flags`;
-  return [command, ...flags.map(({ flag, value }) => shellWord(`-${flag}=${value}`))].join(" ");
+function withFlags(command: string, given: readonly GivenFlag[]): string {
+  const secrets = options.filter((one) => one.secret).flatMap((one) => [one.flag, one.alias?.flag]);
+  if (given.some(({ flag }) => secrets.includes(flag))) return `${command}, with the same flags`;
+  return [command, ...given.map(({ flag, value }) => shellWord(`-${flag}=${value}`))].join(" ");
 }
 
-/** Whether they say more than where the agent takes commands. */
-function isAboutAgent(flags: readonly { readonly flag: string }[], env: Terminal["env"]): boolean {
-  const isRpc = (name: string): boolean => /rpc[-_](addr|auth)$/i.test(name);
-  const variables = Object.keys(env).filter(
-    (name) => name.startsWith("GOSSIPD_") && env[name] !== "",
-  );
-  return [...flags.map(({ flag }) => flag), ...variables].some((name) => !isRpc(name));
+/** True if flags or variables say more than where the agent takes commands. */
+function isAboutAgent(given: readonly GivenFlag[], env: Terminal["env"]): boolean {
+  const isSet = (name: string): boolean => name.startsWith("GOSSIPD_") && env[name] !== "";
+  const names = [...given.map(({ flag }) => flag), ...Object.keys(env).filter(isSet)];
+  return names.some((name) => !/rpc[-_](addr|auth)$/i.test(name));
 }
 
 /** Of what cannot be had the faults tell. */

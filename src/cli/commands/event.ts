@@ -1,4 +1,4 @@
-import type { Command } from "../command.js";
+import { type Command, flags } from "../command.js";
 import { nameAndPayload } from "../name-and-payload.js";
 import { askAgent, rpcOptions } from "../rpc-options.js";
 
@@ -8,11 +8,10 @@ export const eventCommand: Command = {
   about:
     "Sends a user event to all members. Their handlers and streams get it as user:NAME, the payload on standard input. Nobody answers.",
   options: [
-    {
-      flag: "coalesce",
-      kind: "switch",
-      help: "Members that get several events of this name within a short time may deliver the last one alone. That is the default; -coalesce=false has each delivered.",
-    },
+    ...flags({
+      "-coalesce":
+        "Members that get several events of this name within a short time may deliver the last one alone. That is the default; -coalesce=false has each delivered.",
+    }),
     ...rpcOptions,
   ],
   tail: "payload",

@@ -1,5 +1,5 @@
 import { UsageError } from "../argv.js";
-import type { Command } from "../command.js";
+import { type Command, flags } from "../command.js";
 import { askAgent, rpcOptions } from "../rpc-options.js";
 
 export const forceLeaveCommand: Command = {
@@ -8,11 +8,9 @@ export const forceLeaveCommand: Command = {
   about:
     "Declares a member that failed, and will not come back, as left, so that nobody tries to reach it any more. A member that is alive comes back by itself. Naming an unknown member is no error.",
   options: [
-    {
-      flag: "prune",
-      kind: "switch",
-      help: "Forget the member at once instead of keeping it in the list as left.",
-    },
+    ...flags({
+      "-prune": "Forget the member at once instead of keeping it in the list as left.",
+    }),
     ...rpcOptions,
   ],
   positionals: "member",
@@ -21,7 +19,7 @@ export const forceLeaveCommand: Command = {
     if (node === undefined || args.positionals.length > 1) {
       throw new UsageError("A node name must be specified to force leave.");
     }
-    const prune = args.switched("prune") ?? false;
+    const prune = args.isOn("prune");
     await askAgent(args, terminal, "Error force leaving", (agent) => agent.forceLeave(node, prune));
     return 0;
   },

@@ -3,7 +3,7 @@ import { type Millis, seconds } from "../../base/units.js";
 import { type HealthFacts, verdictOn } from "../../observe/health.js";
 import { type RpcClient, UnknownTopicError } from "../../rpc/client.js";
 import { UsageError } from "../argv.js";
-import type { Command } from "../command.js";
+import { type Command, flags } from "../command.js";
 import { connectAgent, introduce, rpcOptions } from "../rpc-options.js";
 
 /** Docker and Kubernetes kill a check that takes longer, and what it would have said is lost. */
@@ -15,17 +15,11 @@ export const healthCommand: Command = {
   about:
     "Says in one line whether the local agent is well, for a container's HEALTHCHECK and for probes: it answers, it has joined a member if it was told whom to join, and its tag state is not 'starting', so that the application which it runs has passed its checks. The exit code is 0 if so, otherwise 1. That members fail or that nobody is heard any more is no fault of this one: it stays healthy.",
   options: [
-    {
-      flag: "ready",
-      kind: "switch",
-      help: "Not while it is 'draining' or in 'maint' either: for a readiness probe, which decides about traffic.",
-    },
-    {
-      flag: "timeout",
-      kind: "duration",
-      placeholder: "DURATION",
-      help: `How long the agent may take for an answer. Default ${formatDuration(defaultTimeout)}.`,
-    },
+    ...flags({
+      "-ready":
+        "Not while it is 'draining' or in 'maint' either: for a readiness probe, which decides about traffic.",
+      "-timeout DURATION": `How long the agent may take for an answer. Default ${formatDuration(defaultTimeout)}.`,
+    }),
     ...rpcOptions,
   ],
   run: async (args, terminal) => {
@@ -34,7 +28,7 @@ export const healthCommand: Command = {
     const agent = await connectAgent(args, terminal, { connect: patience, answer: patience });
     try {
       const standing = await introduce("Error querying agent", () => lookAt(agent));
-      const { code, text } = verdictOn(standing, args.switched("ready") ?? false);
+      const { code, text } = verdictOn(standing, args.isOn("ready"));
       terminal.out(`${text}\n`);
       return code;
     } finally {

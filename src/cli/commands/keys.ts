@@ -2,7 +2,7 @@ import { OperatorError } from "../../base/errors.js";
 import type { KeyReport } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { UsageError } from "../argv.js";
-import type { Arguments, Command, Terminal } from "../command.js";
+import { type Arguments, type Command, flags, type Terminal } from "../command.js";
 import { escapeControls, escapeWord, layOut, sortedPairs } from "../output.js";
 import { rpcOptions, withAgent } from "../rpc-options.js";
 
@@ -47,25 +47,13 @@ export const keysCommand: Command = {
   about:
     "Changes the encryption keys on all members, or lists them. To replace a key, install the new one, use it, then remove the old one; each step can be repeated. If a member reports a failure, or does not answer, the exit code is 1.",
   options: [
-    {
-      flag: "install",
-      kind: "text",
-      placeholder: "KEY",
-      help: "Add a key, in base64, to the keyring of every member. It is understood from then on, but not used yet.",
-    },
-    {
-      flag: "use",
-      kind: "text",
-      placeholder: "KEY",
-      help: "Encrypt with this key, which every member must have.",
-    },
-    {
-      flag: "remove",
-      kind: "text",
-      placeholder: "KEY",
-      help: "Take a key out of the keyring of every member. It may not be the one in use.",
-    },
-    { flag: "list", kind: "switch", help: "Show each key, and how many members have it." },
+    ...flags({
+      "-install KEY":
+        "Add a key, in base64, to the keyring of every member. It is understood from then on, but not used yet.",
+      "-use KEY": "Encrypt with this key, which every member must have.",
+      "-remove KEY": "Take a key out of the keyring of every member. It may not be the one in use.",
+      "-list": "Show each key, and how many members have it.",
+    }),
     ...rpcOptions,
   ],
   run: async (args, terminal) => {
@@ -87,7 +75,7 @@ export const keysCommand: Command = {
 /** The one operation that was asked for. Throws UsageError or OperatorError. */
 function chosen(args: Arguments): { operation: Operation; key: string } {
   const changes = (["install", "use", "remove"] as const).filter((flag) => args.text(flag));
-  const wanted = args.switched("list") === true ? ["list" as const, ...changes] : changes;
+  const wanted = args.isOn("list") ? ["list" as const, ...changes] : changes;
   const [name] = wanted;
   if (wanted.length > 1) {
     throw new OperatorError("Only one of -install, -use, -remove, or -list allowed");

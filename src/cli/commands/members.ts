@@ -1,7 +1,7 @@
 import { OperatorError } from "../../base/errors.js";
 import type { MemberFilter } from "../../rpc/api.js";
 import { UsageError } from "../argv.js";
-import type { Arguments, Command, Terminal } from "../command.js";
+import { type Arguments, type Command, flags, type Terminal } from "../command.js";
 import { type MemberListing, membersJson, membersText, readMembers } from "../members/list.js";
 import {
   filterOf,
@@ -43,59 +43,36 @@ export const membersCommand: Command = {
   about:
     "Lists the members that the agent knows, sorted by name: name, address, status and tags. Control characters are escaped, and blanks in a name too, so that every member has one row and every row the same columns; the JSON form has them as they are. Members that a load balancer of the agent holds out, because they came and went too often, say so.",
   options: [
-    {
-      flag: "detailed",
-      kind: "switch",
-      help: "Add the protocol versions to the rows of the text format.",
-    },
-    {
-      flag: "format",
-      kind: "text",
-      placeholder: "FORMAT",
-      value: memberFormats,
-      help: "text (the default), json, csv, hosts, env or template; see below.",
-    },
-    {
-      flag: "template",
-      kind: "text",
-      placeholder: "TEXT|@FILE",
-      help: "The template of the format template, or the file that it is in.",
-    },
-    {
-      flag: "domain",
-      kind: "text",
-      placeholder: "SUFFIX",
-      help: "With the format hosts: also names with a dot, if they lie under this domain. Without it only names without a dot, as members choose their names themselves.",
-    },
+    ...flags({
+      "-detailed": "Add the protocol versions to the rows of the text format.",
+      "-format FORMAT": {
+        value: memberFormats,
+        help: "text (the default), json, csv, hosts, env or template; see below.",
+      },
+      "-template TEXT|@FILE": "The template of the format template, or the file that it is in.",
+      "-domain SUFFIX":
+        "With the format hosts: also names with a dot, if they lie under this domain. Without it only names without a dot, as members choose their names themselves.",
+    }),
     ...filterOptions,
-    {
-      flag: "role",
-      kind: "text",
-      placeholder: "REGEXP",
-      help: "The old form of -tag role=REGEXP.",
-    },
-    {
-      flag: "agree",
-      kind: "switch",
-      help: "Ask all members what they see instead, and name those that see something else, and what. Agents of Serf do not answer. Formats: text and json.",
-    },
-    {
-      flag: "watch",
-      kind: "switch",
-      help: "Go on and show changes as they happen: on a terminal in place until q or ctrl-c, otherwise a line for each change. Formats: text and json (a line of it for each change).",
-    },
+    ...flags({
+      "-role REGEXP": "The old form of -tag role=REGEXP.",
+      "-agree":
+        "Ask all members what they see instead, and name those that see something else, and what. Agents of Serf do not answer. Formats: text and json.",
+      "-watch":
+        "Go on and show changes as they happen: on a terminal in place until q or ctrl-c, otherwise a line for each change. Formats: text and json (a line of it for each change).",
+    }),
     ...rpcOptions,
   ],
   epilogue,
   run: async (args, terminal) => {
-    if (args.switched("agree") === true) return await showAgreement(args, terminal);
+    if (args.isOn("agree")) return await showAgreement(args, terminal);
     const role = args.text("role") ?? "";
     if (role !== "") warnOfRole(args, terminal);
     const { tags, ...filter } = filterOf(args);
     const wanted = { ...filter, tags: role === "" ? tags : new Map([...tags, ["role", role]]) };
     if (args.text("domain") !== undefined && memberFormat(args) !== "hosts")
       throw new UsageError("-domain goes with -format hosts.");
-    if (args.switched("watch") === true) return await watch(wanted, args, terminal);
+    if (args.isOn("watch")) return await watch(wanted, args, terminal);
     const listing = await askAgent(args, terminal, "Error retrieving members", (agent) =>
       readMembers(agent, hostsFilter(wanted, args), showsHolds(args)),
     );
@@ -119,7 +96,7 @@ async function print(
 ): Promise<void> {
   switch (format) {
     case "text":
-      terminal.out(membersText(listing, args.switched("detailed") ?? false));
+      terminal.out(membersText(listing, args.isOn("detailed")));
       break;
     case "json":
       terminal.out(membersJson(listing));
@@ -166,8 +143,7 @@ async function watch(filter: MemberFilter, args: Arguments, terminal: Terminal):
 
 async function showAgreement(args: Arguments, terminal: Terminal): Promise<number> {
   const format = textOrJson(args, "-agree");
-  if (args.switched("watch") === true)
-    throw new UsageError("-agree and -watch do not go together.");
+  if (args.isOn("watch")) throw new UsageError("-agree and -watch do not go together.");
   const { findAgreement } = await import("../view/agreement.js");
   const { agreementJson, agreementText } = await import("../view/agreement-text.js");
   try {

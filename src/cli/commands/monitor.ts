@@ -1,6 +1,6 @@
 import type { RpcEvent, RpcMember } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
-import type { Command, Terminal } from "../command.js";
+import { type Command, flags, type Terminal } from "../command.js";
 import { quote } from "../go-quote.js";
 import { interrupted, introduce, rpcOptions, withAgent } from "../rpc-options.js";
 
@@ -18,13 +18,12 @@ export const monitorCommand: Command = {
   about:
     "Prints the latest log lines of the agent, then follows its log and its events until it is interrupted. Lines below the level of the agent's own log can be seen as well.",
   options: [
-    {
-      flag: "log-level",
-      kind: "text",
-      placeholder: "LEVEL",
-      value: ["trace", "debug", "info", "warn", "err"],
-      help: "The least level to show: trace, debug, info (the default), warn or err.",
-    },
+    ...flags({
+      "-log-level LEVEL": {
+        value: ["trace", "debug", "info", "warn", "err"],
+        help: "The least level to show: trace, debug, info (the default), warn or err.",
+      },
+    }),
     ...rpcOptions,
   ],
   run: async (args, terminal) => {

@@ -3,7 +3,7 @@ import type { QueryAnswer, RpcQuestion } from "../../rpc/api.js";
 import { askMembers } from "../../rpc/ask-members.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { parseTagPairs } from "../argv.js";
-import type { Arguments, Command, Terminal } from "../command.js";
+import { type Arguments, type Command, flags, type Terminal } from "../command.js";
 import { nameAndPayload } from "../name-and-payload.js";
 import { escapeControls, formatOption, toJson, toObject } from "../output.js";
 import { introduce, rpcOptions, unlessInterrupted, withAgent } from "../rpc-options.js";
@@ -29,43 +29,18 @@ export const queryCommand: Command = {
     "Asks the members a question and shows what their handlers of query:NAME answer, until the time is over. That nobody answers is no error.",
   options: [
     formatOption,
-    {
-      flag: "node",
-      kind: "text",
-      placeholder: "NAME",
-      value: "member",
-      repeatable: true,
-      help: "Ask only members of this name.",
-    },
-    {
-      flag: "tag",
-      kind: "text",
-      placeholder: "KEY=REGEXP",
-      repeatable: true,
-      help: "Ask only members with a tag KEY that matches. Unlike that of members, the pattern may match a part of the text.",
-    },
-    {
-      flag: "timeout",
-      kind: "duration",
-      placeholder: "DURATION",
-      help: "How long answers are taken: 15s, 500ms. By default as long as a cluster of that size needs, 3.2s with up to 9 members.",
-    },
-    {
-      flag: "no-ack",
-      kind: "switch",
-      help: "Do not have the members confirm that they were asked.",
-    },
-    {
-      flag: "relay-factor",
-      kind: "integer",
-      placeholder: "COUNT",
-      help: "Have each answer sent through so many other members as well, 0 to 255.",
-    },
-    {
-      flag: "early",
-      kind: "switch",
-      help: "End as soon as every live member that was asked has responded. Members without a handler for the query never do. Not in Serf.",
-    },
+    ...flags({
+      "-node NAME...": { value: "member", help: "Ask only members of this name." },
+      "-tag KEY=REGEXP...":
+        "Ask only members with a tag KEY that matches. Unlike that of members, the pattern may match a part of the text.",
+      "-timeout DURATION":
+        "How long answers are taken: 15s, 500ms. By default as long as a cluster of that size needs, 3.2s with up to 9 members.",
+      "-no-ack": "Do not have the members confirm that they were asked.",
+      "-relay-factor COUNT":
+        "Have each answer sent through so many other members as well, 0 to 255.",
+      "-early":
+        "End as soon as every live member that was asked has responded. Members without a handler for the query never do. Not in Serf.",
+    }),
     ...rpcOptions,
   ],
   tail: "payload",
@@ -81,11 +56,11 @@ export const queryCommand: Command = {
       payload,
       filterNodes: args.texts("node"),
       filterTags,
-      requestAck: args.switched("no-ack") !== true,
+      requestAck: !args.isOn("no-ack"),
       relayFactor,
       timeout: args.duration("timeout"),
     };
-    const early = args.switched("early") ?? false;
+    const early = args.isOn("early");
     return await withAgent(args, terminal, async (agent) => {
       const report = reportFor(args, question, terminal);
       return await unlessInterrupted(terminal, async () => {

@@ -1,7 +1,7 @@
 import { compareTexts } from "../../base/compare-texts.js";
 import { askMembers } from "../../rpc/ask-members.js";
 import type { RpcClient } from "../../rpc/client.js";
-import type { Command, Terminal } from "../command.js";
+import { type Command, flags, type Terminal } from "../command.js";
 import { escapeControls } from "../output.js";
 import { interrupted, introduce, rpcOptions, withAgent } from "../rpc-options.js";
 
@@ -20,17 +20,16 @@ export const reachabilityCommand: Command = {
   about:
     "Sends a ping through the cluster and compares who confirms it with who is thought to be alive. If they are not the same, the exit code is 1.",
   options: [
-    { flag: "verbose", kind: "switch", help: "Show each confirmation, and how long they took." },
-    {
-      flag: "early",
-      kind: "switch",
-      help: "End as soon as all live members have confirmed, instead of waiting for those who should not. Not in Serf.",
-    },
+    ...flags({
+      "-verbose": "Show each confirmation, and how long they took.",
+      "-early":
+        "End as soon as all live members have confirmed, instead of waiting for those who should not. Not in Serf.",
+    }),
     ...rpcOptions,
   ],
   run: async (args, terminal) => {
-    const verbose = args.switched("verbose") ?? false;
-    const early = args.switched("early") ?? false;
+    const verbose = args.isOn("verbose");
+    const early = args.isOn("early");
     return await withAgent(args, terminal, async (agent) => {
       const stopped = interrupted(terminal).then(() => {
         terminal.out("Test interrupted\n");

@@ -1,5 +1,5 @@
 import { parseTagPairs, UsageError } from "../argv.js";
-import type { Command } from "../command.js";
+import { type Command, flags } from "../command.js";
 import { askAgent, rpcOptions } from "../rpc-options.js";
 
 export const tagsCommand: Command = {
@@ -8,20 +8,10 @@ export const tagsCommand: Command = {
   about:
     "Changes the tags of the running agent. All members learn of it; each of them gets a member-update event. Tags are deleted first, then set.",
   options: [
-    {
-      flag: "set",
-      kind: "text",
-      placeholder: "KEY=VALUE",
-      repeatable: true,
-      help: "Add a tag or replace its value.",
-    },
-    {
-      flag: "delete",
-      kind: "text",
-      placeholder: "KEY",
-      repeatable: true,
-      help: "Remove a tag, if it is there.",
-    },
+    ...flags({
+      "-set KEY=VALUE...": "Add a tag or replace its value.",
+      "-delete KEY...": "Remove a tag, if it is there.",
+    }),
     ...rpcOptions,
   ],
   run: async (args, terminal) => {

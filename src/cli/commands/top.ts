@@ -2,7 +2,7 @@ import { OperatorError } from "../../base/errors.js";
 import { type Millis, seconds } from "../../base/units.js";
 import { UsageError } from "../argv.js";
 import { type Paint, painter } from "../colours.js";
-import type { Arguments, Command, Screen, Terminal } from "../command.js";
+import { type Arguments, type Command, flags, type Screen, type Terminal } from "../command.js";
 import { AgentFeed, type FeedState } from "../live/agent-feed.js";
 import { LiveView, type Picture } from "../live/live-view.js";
 import { filterOf, filterOptions } from "../members/options.js";
@@ -28,20 +28,14 @@ export const topCommand: Command = {
     "Shows the agent and its members on the terminal and keeps it up to date: status, estimated round-trip time, the last ping, pings that nobody answered, who suspects whom, the agent's health, its handlers and load balancers. Without a terminal it prints that once. An agent of Serf tells less. Load balancers are shown on the agent's own machine.",
   options: [
     ...filterOptions,
-    {
-      flag: "sort",
-      kind: "text",
-      placeholder: "ORDER",
-      value: orders,
-      help: "trouble (the default: what needs a look first), name or rtt (the slowest first).",
-    },
-    {
-      flag: "interval",
-      kind: "duration",
-      placeholder: "DURATION",
-      help: "How often it is read without an event. Default 1s, at least 200ms.",
-    },
-    { flag: "once", kind: "switch", help: "Print it once on a terminal too." },
+    ...flags({
+      "-sort ORDER": {
+        value: orders,
+        help: "trouble (the default: what needs a look first), name or rtt (the slowest first).",
+      },
+      "-interval DURATION": "How often it is read without an event. Default 1s, at least 200ms.",
+      "-once": "Print it once on a terminal too.",
+    }),
     formatOption,
     ...rpcOptions,
   ],
@@ -52,7 +46,7 @@ and end scroll. Colours are left out if NO_COLOR is set.`,
     const interval = args.duration("interval") ?? defaultInterval;
     if (interval < shortestInterval) throw new UsageError("-interval must be 200ms or more.");
     const format = outputFormat(args);
-    const isOnce = format === "json" || args.switched("once") === true;
+    const isOnce = format === "json" || args.isOn("once");
     const screen = isOnce ? undefined : await terminal.screen?.();
     if (screen === undefined) return await printOnce(format, order, args, terminal);
     return await new Top(screen, terminal, order).run(interval, args);

@@ -2,16 +2,17 @@ import { formatDuration } from "../../base/duration.js";
 import { type Millis, seconds } from "../../base/units.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { UsageError } from "../argv.js";
-import type { Arguments, Command, Terminal } from "../command.js";
+import { type Arguments, type Command, flags, type Terminal } from "../command.js";
 import { AgentFeed } from "../live/agent-feed.js";
 import { filterOf, filterOptions } from "../members/options.js";
 import { adviceFor } from "../no-agent.js";
 import { escapeControls } from "../output.js";
 import { connectAgent, interrupted, rpcOptions } from "../rpc-options.js";
 import { StatusLine } from "../status-line.js";
-import type { Condition, ConditionState } from "../wait-conditions.js";
 import {
   AgreeCondition,
+  type Condition,
+  type ConditionState,
   LbCondition,
   MembersCondition,
   SettledCondition,
@@ -37,39 +38,25 @@ export const waitCommand: Command = {
   about:
     "Waits until all that is asked for holds at once, for scripts: a number of members, that the agent has settled, that all see the same, that the load balancers have applied it. An agent that is not there yet is waited for as well. The exit code is 0 when it holds, 2 when the time is over before, with what was missing last, and 1 for an error.",
   options: [
-    {
-      flag: "members",
-      kind: "integer",
-      placeholder: "COUNT",
-      help: "At least so many members match -name, -status and -tag. Default 1 if one of these is given.",
-    },
-    { flag: "exactly", kind: "switch", help: "So many members, and not more." },
+    ...flags({
+      "-members COUNT":
+        "At least so many members match -name, -status and -tag. Default 1 if one of these is given.",
+      "-exactly": "So many members, and not more.",
+    }),
     ...filterOptions.map((option) =>
       option.flag === "status"
         ? { ...option, help: "Members whose status matches. Default alive." }
         : { ...option, help: option.help.replace("Only members", "Members") },
     ),
-    {
-      flag: "settled",
-      kind: "switch",
-      help: "The agent has joined, suspects nobody, and for 2s nothing has changed of the members. Of an agent of Serf only the latter is known.",
-    },
-    {
-      flag: "agree",
-      kind: "switch",
-      help: "All members see the same members present as the agent; agents of Serf are left out.",
-    },
-    {
-      flag: "lb-applied",
-      kind: "switch",
-      help: "All load balancers of the cluster serve what they should, by the members as the agent sees them.",
-    },
-    {
-      flag: "timeout",
-      kind: "duration",
-      placeholder: "DURATION",
-      help: `How long is waited. Default ${formatDuration(defaultTimeout)}; 0 looks once.`,
-    },
+    ...flags({
+      "-settled":
+        "The agent has joined, suspects nobody, and for 2s nothing has changed of the members. Of an agent of Serf only the latter is known.",
+      "-agree":
+        "All members see the same members present as the agent; agents of Serf are left out.",
+      "-lb-applied":
+        "All load balancers of the cluster serve what they should, by the members as the agent sees them.",
+      "-timeout DURATION": `How long is waited. Default ${formatDuration(defaultTimeout)}; 0 looks once.`,
+    }),
     ...rpcOptions,
   ],
   run: async (args, terminal) => {
@@ -86,18 +73,18 @@ function conditionsOf(args: Arguments): Condition[] {
   const filter = filterOf(args);
   const wanted = args.integer("members");
   const isFiltered = filterOptions.some(({ flag }) => args.text(flag) !== undefined);
-  const exactly = args.switched("exactly") ?? false;
+  const exactly = args.isOn("exactly");
   if (wanted !== undefined && wanted < 0) throw new UsageError("-members must be 0 or more.");
   if (wanted === undefined && exactly) throw new UsageError("-exactly goes with -members.");
   if (wanted !== undefined || isFiltered) {
     const status = filter.status === "" ? "alive" : filter.status;
     conditions.push(new MembersCondition({ ...filter, status }, wanted ?? 1, exactly));
   }
-  if (args.switched("settled") === true) {
+  if (args.isOn("settled")) {
     conditions.push(new SettledCondition(() => performance.now()));
   }
-  if (args.switched("agree") === true) conditions.push(new AgreeCondition());
-  if (args.switched("lb-applied") === true) conditions.push(new LbCondition());
+  if (args.isOn("agree")) conditions.push(new AgreeCondition());
+  if (args.isOn("lb-applied")) conditions.push(new LbCondition());
   if (conditions.length === 0) throw new UsageError("Say what to wait for.");
   return conditions;
 }

@@ -4,7 +4,7 @@ import { hours, type Millis } from "../../base/units.js";
 import type { Account } from "../../observe/why/account.js";
 import type { RpcMember } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
-import type { Command } from "../command.js";
+import { type Command, flags } from "../command.js";
 import { escapeWord, formatOption, outputFormat } from "../output.js";
 import { introduce, rpcOptions, unlessInterrupted, withAgent } from "../rpc-options.js";
 import { WhyInquiry } from "../why/inquiry.js";
@@ -18,13 +18,11 @@ export const whyCommand: Command = {
   about:
     "Asks all members what they saw of NODE and shows one time line: who missed it first and on what evidence, who confirmed that, when it was back, and when handlers and load balancers had followed; and the likely cause in words. Times are of this machine's clock, whatever the clocks of the members say. Members of Serf keep no records and are named as such. The exit code is 0 if there is a cause, or nothing was the matter; 1 if NODE is unknown or the agent could not be asked; 2 if no cause can be told, or nobody who keeps records answered.",
   options: [
-    {
-      flag: "since",
-      kind: "duration",
-      placeholder: "DURATION",
-      help: "How far to look back: 10m, 24h. 1h by default. An agent keeps its last 4,096 records or more.",
-    },
-    { flag: "all", kind: "switch", help: "Show the whole time line, not only its end." },
+    ...flags({
+      "-since DURATION":
+        "How far to look back: 10m, 24h. 1h by default. An agent keeps its last 4,096 records or more.",
+      "-all": "Show the whole time line, not only its end.",
+    }),
     formatOption,
     ...rpcOptions,
   ],
@@ -39,7 +37,7 @@ export const whyCommand: Command = {
     if (since <= 0) throw new OperatorError("-since must be more than nothing, such as 10m");
     const answer = async (agent: RpcClient): Promise<number> => {
       const report = await askWhy(agent, node, since);
-      const all = args.switched("all") ?? false;
+      const all = args.isOn("all");
       terminal.out(format === "json" ? jsonReport(report) : textReport(report, all));
       return isExplained(report) ? 0 : 2;
     };

@@ -1,7 +1,7 @@
 import type { RunResult } from "../../observe/handler-run.js";
 import type { Topics } from "../../observe/topics.js";
 import { UsageError } from "../argv.js";
-import type { Arguments, Command } from "../command.js";
+import { type Arguments, type Command, flags } from "../command.js";
 import { formatOption, outputFormat, toJson } from "../output.js";
 import { askAgent, rpcOptions } from "../rpc-options.js";
 import { logText } from "./text.js";
@@ -17,33 +17,14 @@ export const logCommand: Command = {
   about:
     "Shows the runs of the agent's event handlers that are on record, oldest first: number, start, result, duration, whether it repeats another run, what it was for, and the script. The exit code is 0.",
   options: [
-    {
-      flag: "script",
-      kind: "text",
-      placeholder: "COMMAND",
-      help: "Only runs of this handler, spelt as in the configuration.",
-    },
-    {
-      flag: "node",
-      kind: "text",
-      value: "member",
-      placeholder: "NAME",
-      help: "Only runs that told of this member.",
-    },
-    { flag: "failed", kind: "switch", help: "Only runs that did not end well." },
-    {
-      flag: "since",
-      kind: "duration",
-      placeholder: "DURATION",
-      help: "Only runs that began in this time before now.",
-    },
-    {
-      flag: "limit",
-      kind: "integer",
-      placeholder: "NUMBER",
-      help: `At most the last so many. Default ${defaultLimit}; 0 is all on record.`,
-    },
-    { flag: "output", kind: "switch", help: "Also what each script wrote, its end." },
+    ...flags({
+      "-script COMMAND": "Only runs of this handler, spelt as in the configuration.",
+      "-node NAME": { value: "member", help: "Only runs that told of this member." },
+      "-failed": "Only runs that did not end well.",
+      "-since DURATION": "Only runs that began in this time before now.",
+      "-limit NUMBER": `At most the last so many. Default ${defaultLimit}; 0 is all on record.`,
+      "-output": "Also what each script wrote, its end.",
+    }),
     formatOption,
     ...rpcOptions,
   ],
@@ -54,7 +35,7 @@ export const logCommand: Command = {
       agent.ask("handlers-log", wanted(args)),
     );
     if (format === "json") terminal.out(`${toJson(answer)}\n`);
-    else terminal.out(logText(answer.runs, args.switched("output") ?? false, Date.now()));
+    else terminal.out(logText(answer.runs, args.isOn("output"), Date.now()));
     return 0;
   },
 };
@@ -68,6 +49,6 @@ function wanted(args: Arguments): Topics["handlers-log"]["ask"] {
     ...(node === undefined ? {} : { node }),
     ...(within === undefined ? {} : { within }),
     ...(limit === 0 ? {} : { limit }),
-    ...(args.switched("failed") === true ? { results: unwell } : {}),
+    ...(args.isOn("failed") ? { results: unwell } : {}),
   };
 }

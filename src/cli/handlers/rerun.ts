@@ -1,6 +1,6 @@
 import { type Millis, seconds } from "../../base/units.js";
 import { UsageError } from "../argv.js";
-import type { Arguments, Command } from "../command.js";
+import { type Arguments, type Command, flags } from "../command.js";
 import { formatOption, outputFormat, toJson } from "../output.js";
 import { askAgent, rpcOptions } from "../rpc-options.js";
 import { rerunText } from "./text.js";
@@ -14,12 +14,9 @@ export const rerunCommand: Command = {
   about:
     "Has the agent run a handler again for what it was run for, with the members as they are now: members that a join told of and that are not alive any more are left out, and those of a loss that are back. RUN is a number of handlers log; of SCRIPT the last run that failed is meant, or else the last; without either the last that failed at all. Payloads are remembered only while the agent runs, and a query cannot be answered twice. The exit code is 0 if it succeeded, 1 if it failed or there is nothing to run, and 2 if it had not ended in time.",
   options: [
-    {
-      flag: "wait",
-      kind: "duration",
-      placeholder: "DURATION",
-      help: "How long to wait for its end, at most 60s. Default 30s.",
-    },
+    ...flags({
+      "-wait DURATION": "How long to wait for its end, at most 60s. Default 30s.",
+    }),
     formatOption,
     ...rpcOptions,
   ],

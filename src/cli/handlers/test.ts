@@ -6,7 +6,7 @@ import { type Millis, seconds } from "../../base/units.js";
 import type { StateNews } from "../../handler/handler-input.js";
 import type { Member, MemberEventKind, SerfEvent } from "../../serf/events.js";
 import { parseTagPairs, UsageError } from "../argv.js";
-import type { Arguments, Command, Terminal } from "../command.js";
+import { type Arguments, type Command, flags, type Terminal } from "../command.js";
 import { formatOption, outputFormat, toJson } from "../output.js";
 import type { BenchTask } from "./bench.js";
 import { readMembers, sampleMembers } from "./members-file.js";
@@ -27,63 +27,21 @@ export const handlerTestCommand: Command = {
   about:
     "Tries a script out as the agent would run it: same environment, same standard input, same process. SCRIPT is a command line as in -event-handler, without filters. It is run for real, in the current folder, and its exit status, its output and the changes that it made to files there are shown. It is run once more with members whose tags hold blanks, patterns and commands, and the files in the current folder and those of -watch-dir that change during that run are put back: their content, up to 1 MiB each, and their mode. Left as they are, and named, are larger files and those that were changed after the script's end. Of files that others may have changed during the run a copy is kept in a folder that is named. Folders, and what it does elsewhere, stay. -hostile=false leaves that run out. Needs no agent. The exit code is 0 if the script succeeded and nothing is to be warned of, and 1 if not.",
   options: [
-    {
-      flag: "members",
-      kind: "text",
-      value: "path",
-      placeholder: "FILE",
-      help: "JSON file with the members that it is told of, as members -format json prints them. By default two web servers.",
-    },
-    {
-      flag: "event",
-      kind: "text",
-      value: [...memberKinds, "state", "state+json", "user:NAME", "query:NAME"],
-      placeholder: "KIND",
-      help: "What it is run for: member-join (the default), member-leave, member-failed, member-update, member-reap, state, state+json, user:NAME or query:NAME.",
-    },
-    {
-      flag: "payload",
-      kind: "text",
-      placeholder: "TEXT",
-      help: "Payload of the user event or query.",
-    },
-    {
-      flag: "node",
-      kind: "text",
-      placeholder: "NAME",
-      help: "The agent's own name. Default: the name of this host.",
-    },
-    {
-      flag: "tag",
-      kind: "text",
-      placeholder: "KEY=VALUE",
-      repeatable: true,
-      help: "A tag of the agent itself.",
-    },
-    {
-      flag: "watch-dir",
-      kind: "text",
-      value: "path",
-      placeholder: "DIR",
-      repeatable: true,
-      help: "Show changes to files in this folder, too.",
-    },
-    {
-      flag: "timeout",
-      kind: "duration",
-      placeholder: "DURATION",
-      help: "When the script is told to end, like handler_timeout. Default 60s.",
-    },
-    {
-      flag: "hostile",
-      kind: "switch",
-      help: "Run it with hostile tags as well. Default true.",
-    },
-    {
-      flag: "show",
-      kind: "switch",
-      help: "Only print the environment and the standard input that it would be given.",
-    },
+    ...flags({
+      "-members FILE":
+        "JSON file with the members that it is told of, as members -format json prints them. By default two web servers.",
+      "-event KIND": {
+        value: [...memberKinds, "state", "state+json", "user:NAME", "query:NAME"],
+        help: "What it is run for: member-join (the default), member-leave, member-failed, member-update, member-reap, state, state+json, user:NAME or query:NAME.",
+      },
+      "-payload TEXT": "Payload of the user event or query.",
+      "-node NAME": "The agent's own name. Default: the name of this host.",
+      "-tag KEY=VALUE...": "A tag of the agent itself.",
+      "-watch-dir DIR...": "Show changes to files in this folder, too.",
+      "-timeout DURATION": "When the script is told to end, like handler_timeout. Default 60s.",
+      "-hostile": "Run it with hostile tags as well. Default true.",
+      "-show": "Only print the environment and the standard input that it would be given.",
+    }),
     formatOption,
   ],
   positionals: "path",
@@ -93,7 +51,7 @@ export const handlerTestCommand: Command = {
     // What runs scripts is loaded by none of the other commands about handlers.
     const { givenTo, ownVariables, runBench } = await import("./bench.js");
     const { benchText, givenText, warningsOf } = await import("./bench-report.js");
-    if (args.switched("show") === true) {
+    if (args.isOn("show")) {
       const [environment, { stdin }] = [ownVariables(task), givenTo(task)];
       const shown = { environment, stdin: Buffer.from(stdin).toString("utf8") };
       terminal.out(format === "json" ? `${toJson(shown)}\n` : givenText(environment, stdin));

@@ -1,7 +1,7 @@
 import { OperatorError } from "../../base/errors.js";
 import type { MemberFilter } from "../../rpc/api.js";
 import { parseTagPairs } from "../argv.js";
-import type { Arguments, OptionSpec, Terminal } from "../command.js";
+import { type Arguments, flags, type Terminal } from "../command.js";
 
 export const memberFormats = ["text", "json", "csv", "hosts", "env", "template"] as const;
 export type MemberFormat = (typeof memberFormats)[number];
@@ -9,27 +9,11 @@ export type MemberFormat = (typeof memberFormats)[number];
 const wholeMatch = "The pattern must match the whole text.";
 
 /** Which members are meant. */
-export const filterOptions: readonly OptionSpec[] = [
-  {
-    flag: "name",
-    kind: "text",
-    placeholder: "REGEXP",
-    help: `Only members whose name matches. ${wholeMatch}`,
-  },
-  {
-    flag: "status",
-    kind: "text",
-    placeholder: "REGEXP",
-    help: "Only members whose status (alive, leaving, left, failed) matches.",
-  },
-  {
-    flag: "tag",
-    kind: "text",
-    placeholder: "KEY=REGEXP",
-    repeatable: true,
-    help: `Only members with a tag KEY that matches. ${wholeMatch}`,
-  },
-];
+export const filterOptions = flags({
+  "-name REGEXP": `Only members whose name matches. ${wholeMatch}`,
+  "-status REGEXP": "Only members whose status (alive, leaving, left, failed) matches.",
+  "-tag KEY=REGEXP...": `Only members with a tag KEY that matches. ${wholeMatch}`,
+});
 
 /** Throws OperatorError. */
 export function filterOf(args: Arguments): MemberFilter {

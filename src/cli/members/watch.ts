@@ -69,7 +69,7 @@ class Lines {
     const { members } = state.value;
     const isFirst = this.#before === undefined;
     if (isFirst && this.#format === "text") {
-      this.#terminal.out(membersText(state.value, this.#args.switched("detailed") ?? false));
+      this.#terminal.out(membersText(state.value, this.#args.isOn("detailed")));
     } else {
       const at = Date.now();
       for (const change of memberChanges(this.#before ?? [], members)) {
