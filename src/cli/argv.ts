@@ -1,4 +1,3 @@
-import { readFileSync } from "node:fs";
 import { parseDuration } from "../base/duration.js";
 import { OperatorError } from "../base/errors.js";
 import { parseBoolean, parseInteger } from "../base/go-values.js";
@@ -7,8 +6,6 @@ import type { Arguments, Command, OptionSpec } from "./command.js";
 
 /** The longest time that Go can tell: 63 bits of nanoseconds. */
 const longestDuration: Millis = 2 ** 63 / nanosPerMilli;
-
-const replacement = "\ufffd";
 
 /** A flag that is not there, or a value that it cannot take; in the words of Go's flag package. */
 export class FlagError extends Error {
@@ -165,34 +162,4 @@ function readDuration(flag: string, text: string): Millis {
     if (!(thrown instanceof OperatorError)) throw thrown;
   }
   throw new FlagError(`invalid value ${JSON.stringify(text)} for flag -${flag}: parse error`);
-}
-
-/**
- * The program's arguments as they were given, of which `known` are what Node.js made: U+FFFD of every byte
- * that is not UTF-8. Linux still has the bytes, and they become what wire/text.ts makes of them.
- * `warn` takes a line for the user where they cannot be had.
- */
-export async function givenArguments(
-  known: readonly string[],
-  warn: (line: string) => void,
-  readCommandLine: () => Buffer = () => readFileSync("/proc/self/cmdline"),
-): Promise<readonly string[]> {
-  if (!known.some((text) => text.includes(replacement))) return known;
-  const given = lastArguments(known.length, readCommandLine);
-  if (given !== undefined && known.every((text, index) => given[index]?.toString() === text)) {
-    const { decodeText } = await import("../wire/text.js");
-    return given.map(decodeText);
-  }
-  warn("Warning: an argument seems not to be UTF-8, and here its bytes are lost to Node.js.\n");
-  return known;
-}
-
-/** Those of Node.js itself stand before them; each ends with a NUL. */
-function lastArguments(count: number, readCommandLine: () => Buffer): Buffer[] | undefined {
-  try {
-    const texts = readCommandLine().toString("latin1").split("\0").slice(0, -1);
-    return texts.slice(-count).map((text) => Buffer.from(text, "latin1"));
-  } catch {
-    return undefined;
-  }
 }

@@ -1,14 +1,8 @@
+import { readFileSync } from "node:fs";
 import { OperatorError } from "../base/errors.js";
 import { systemFault } from "../base/system-texts.js";
 import type { Millis } from "../base/units.js";
-import {
-  asksForHelp,
-  FlagError,
-  givenArguments,
-  HelpWanted,
-  parseArguments,
-  UsageError,
-} from "./argv.js";
+import { asksForHelp, FlagError, HelpWanted, parseArguments, UsageError } from "./argv.js";
 import { hasColours } from "./colours.js";
 import type { Command, Terminal } from "./command.js";
 import { adviceFor } from "./no-agent.js";
@@ -19,7 +13,7 @@ import { StandardOutput } from "./standard-output.js";
 /** Serf's exit code for a command that is missing or unknown. */
 const usageExitCode = 127;
 
-/** What may still be under way when an agent has ended, lines for a reader that hangs for one, is not waited for. */
+/** How long the process outlasts its agent, for example with lines for a reader that hangs. */
 const exitLimit: Millis = 500;
 
 /** Runs the program in this process. */
@@ -54,6 +48,35 @@ export async function start(): Promise<void> {
   if (outlivesReaders) setTimeout(() => process.exit(), exitLimit).unref();
 }
 
+/**
+ * The program's arguments as they were given. In `known`, Node.js has put U+FFFD for every byte that is not
+ * UTF-8. Linux still has the bytes, and wire/text.ts decodes them. Where they are lost, `warn` gets a line.
+ */
+export async function givenArguments(
+  known: readonly string[],
+  warn: (line: string) => void,
+  readCommandLine: () => Buffer = () => readFileSync("/proc/self/cmdline"),
+): Promise<readonly string[]> {
+  if (!known.some((text) => text.includes("\ufffd"))) return known;
+  const given = lastArguments(known.length, readCommandLine);
+  if (given !== undefined && known.every((text, index) => given[index]?.toString() === text)) {
+    const { decodeText } = await import("../wire/text.js");
+    return given.map(decodeText);
+  }
+  warn("Warning: an argument seems not to be UTF-8, and here its bytes are lost to Node.js.\n");
+  return known;
+}
+
+/** Those of Node.js itself stand before them; each ends with a NUL. */
+function lastArguments(count: number, readCommandLine: () => Buffer): Buffer[] | undefined {
+  try {
+    const texts = readCommandLine().toString("latin1").split("\0").slice(0, -1);
+    return texts.slice(-count).map((text) => Buffer.from(text, "latin1"));
+  } catch {
+    return undefined;
+  }
+}
+
 /** Runs the program with `argv` (without the names of node and of the script); resolves with the exit code. */
 export async function runProgram(given: readonly string[], terminal: Terminal): Promise<number> {
   const argv = given[0] === "help" ? [...given.slice(1), "-h"] : given;
@@ -71,13 +94,8 @@ export async function runProgram(given: readonly string[], terminal: Terminal): 
   if (called !== undefined) return await runCommand(called.command, called.rest, terminal);
   const name = argv[position] as string;
   terminal.err(`There is no command ${escapeWord(name)}.\n`);
-  terminal.err(
-    await meant(
-      name,
-      registry.map((entry) => entry.name),
-      "",
-    ),
-  );
+  const names = registry.map((entry) => entry.name);
+  terminal.err(await meant(name, names, ""));
   terminal.err(`All commands: ${terminal.program} -h\n`);
   return usageExitCode;
 }
@@ -101,7 +119,7 @@ async function findCommand(argv: readonly string[]): Promise<Called | undefined>
     const before = argv.slice(0, index);
     const all = [...before, ...argv.slice(index + 1)];
     const called = findSubcommand(command, all) ?? { command, rest: all };
-    if (areFlags(called.command, before)) return called;
+    if (index === 0 || areFlags(called.command, before)) return called;
     first ??= called;
   }
   return first;

@@ -1,16 +1,10 @@
-import type { Command, OptionSpec } from "./command.js";
+import type { OptionSpec, Subcommand } from "./command.js";
+import { flattened, outlineOf } from "./completion/outline.js";
 import { registry } from "./registry.js";
 
 /** The manual page gossipd(1), in the language of man(7): what `-h` says of each command, in one place. */
 export async function manPage(version: string): Promise<string> {
-  const sections: string[] = [];
-  for (const { load, summary } of registry) {
-    const command = await load();
-    sections.push(commandSection(command, summary));
-    for (const one of command.subcommands ?? []) {
-      sections.push(commandSection(one.command, one.summary));
-    }
-  }
+  const sections = flattened(await outlineOf(registry)).map(commandSection);
   return `.TH GOSSIPD 1 "" "gossipd ${version}" "User Commands"
 .SH NAME
 gossipd \\- cluster membership, failure detection and event handlers
@@ -25,10 +19,8 @@ have failed, and run handlers at each change. The other commands ask an agent.
 ${sections.join("")}`;
 }
 
-function commandSection(
-  { about, epilogue, name, options, usage }: Command,
-  summary: string,
-): string {
+function commandSection({ command, summary }: Subcommand): string {
+  const { about, epilogue, name, options, usage } = command;
   const more = epilogue === undefined ? "" : `.PP\n.nf\n${plain(epilogue.trimEnd())}\n.fi\n`;
   return `.SS ${plain(`gossipd ${name} ${usage}`)}
 ${plain(`${summary}.`)}
@@ -37,13 +29,8 @@ ${plain(about)}
 ${options.map(optionParagraph).join("")}${more}`;
 }
 
-function optionParagraph({
-  flag,
-  help,
-  kind,
-  placeholder = "VALUE",
-  repeatable,
-}: OptionSpec): string {
+function optionParagraph(option: OptionSpec): string {
+  const { flag, help, kind, placeholder = "VALUE", repeatable } = option;
   const value = kind === "switch" ? "" : ` \\fI${plain(placeholder)}\\fR`;
   const repeat = repeatable === true ? " May be given several times." : "";
   return `.TP\n\\fB${plain(`-${flag}`)}\\fR${value}\n${plain(help + repeat)}\n`;

@@ -1,191 +1,94 @@
 import type { CommandEntry } from "./command.js";
 
-interface Group {
-  readonly title: string;
-  readonly entries: readonly CommandEntry[];
-}
+/** The summaries of all commands, by what people want with them; the most needed come first. */
+const groups = {
+  "Run a member": {
+    agent: "Run a member of the cluster on this machine",
+    run: "Run an application and the member that stands for it",
+    join: "Make the agent join a cluster",
+    leave: "Leave the cluster gracefully and stop the agent",
+    config: "Check or show the configuration of an agent",
+    keygen: "Make a new encryption key",
+  },
+  "Ask the cluster": {
+    members: "List the members of the cluster",
+    top: "Watch the agent, its members, handlers and load balancers",
+    why: "Say what happened to a member, and the likely cause",
+    event: "Send an event to all members",
+    query: "Ask the members and show their answers",
+    wait: "Wait until members, views or load balancers are as they should",
+    info: "Show what the agent says about itself",
+    monitor: "Follow the log and the events of the agent",
+    resolve: "Show what DNS answers of a name, and why",
+    rtt: "Estimate the round trip time between two members",
+    reachability: "Test whether all members can be reached",
+  },
+  Balance: {
+    lb: "Keep load balancers in step with the members",
+    drain: "Have load balancers send no new requests to a member, and wait",
+    maint: "Take a member out of the load balancers until it is ready",
+    ready: "Have load balancers send requests to a member again",
+  },
+  Operate: {
+    doctor: "Find out what is wrong, and what to do about it",
+    health: "Say whether the agent is well, for health checks",
+    handlers: "Show the event handlers and their runs, or test one",
+    tags: "Change the tags of the running agent",
+    keys: "Manage the encryption keys of all members",
+    "force-leave": "Take a failed member out of the cluster",
+    simulate: "Simulate a cluster and measure it",
+    completion: "Print a script that completes commands in a shell",
+    version: "Print the version",
+  },
+};
 
-/** All commands, by what people want with them; the ones that most people need first. */
-const groups: readonly Group[] = [
-  {
-    title: "Run a member",
-    entries: [
-      {
-        name: "agent",
-        summary: "Run a member of the cluster on this machine",
-        load: async () => (await import("./commands/agent.js")).agentCommand,
-      },
-      {
-        name: "run",
-        summary: "Run an application and the member that stands for it",
-        load: async () => (await import("./commands/run.js")).runCommand,
-      },
-      {
-        name: "join",
-        summary: "Make the agent join a cluster",
-        load: async () => (await import("./commands/join.js")).joinCommand,
-      },
-      {
-        name: "leave",
-        summary: "Leave the cluster gracefully and stop the agent",
-        load: async () => (await import("./commands/leave.js")).leaveCommand,
-      },
-      {
-        name: "config",
-        summary: "Check or show the configuration of an agent",
-        load: async () => (await import("./commands/config.js")).configCommand,
-      },
-      {
-        name: "keygen",
-        summary: "Make a new encryption key",
-        load: async () => (await import("./commands/keygen.js")).keygenCommand,
-      },
-    ],
-  },
-  {
-    title: "Ask the cluster",
-    entries: [
-      {
-        name: "members",
-        summary: "List the members of the cluster",
-        load: async () => (await import("./commands/members.js")).membersCommand,
-      },
-      {
-        name: "top",
-        summary: "Watch the agent, its members, handlers and load balancers",
-        load: async () => (await import("./commands/top.js")).topCommand,
-      },
-      {
-        name: "why",
-        summary: "Say what happened to a member, and the likely cause",
-        load: async () => (await import("./commands/why.js")).whyCommand,
-      },
-      {
-        name: "event",
-        summary: "Send an event to all members",
-        load: async () => (await import("./commands/event.js")).eventCommand,
-      },
-      {
-        name: "query",
-        summary: "Ask the members and show their answers",
-        load: async () => (await import("./commands/query.js")).queryCommand,
-      },
-      {
-        name: "wait",
-        summary: "Wait until members, views or load balancers are as they should",
-        load: async () => (await import("./commands/wait.js")).waitCommand,
-      },
-      {
-        name: "info",
-        summary: "Show what the agent says about itself",
-        load: async () => (await import("./commands/info.js")).infoCommand,
-      },
-      {
-        name: "monitor",
-        summary: "Follow the log and the events of the agent",
-        load: async () => (await import("./commands/monitor.js")).monitorCommand,
-      },
-      {
-        name: "resolve",
-        summary: "Show what DNS answers of a name, and why",
-        load: async () => (await import("./commands/resolve.js")).resolveCommand,
-      },
-      {
-        name: "rtt",
-        summary: "Estimate the round trip time between two members",
-        load: async () => (await import("./commands/rtt.js")).rttCommand,
-      },
-      {
-        name: "reachability",
-        summary: "Test whether all members can be reached",
-        load: async () => (await import("./commands/reachability.js")).reachabilityCommand,
-      },
-    ],
-  },
-  {
-    title: "Balance",
-    entries: [
-      {
-        name: "lb",
-        summary: "Keep load balancers in step with the members",
-        load: async () => (await import("./commands/lb.js")).lbCommand,
-      },
-      {
-        name: "drain",
-        summary: "Have load balancers send no new requests to a member, and wait",
-        load: async () => (await import("./commands/drain.js")).drainCommand,
-      },
-      {
-        name: "maint",
-        summary: "Take a member out of the load balancers until it is ready",
-        load: async () => (await import("./commands/maint.js")).maintCommand,
-      },
-      {
-        name: "ready",
-        summary: "Have load balancers send requests to a member again",
-        load: async () => (await import("./commands/ready.js")).readyCommand,
-      },
-    ],
-  },
-  {
-    title: "Operate",
-    entries: [
-      {
-        name: "doctor",
-        summary: "Find out what is wrong, and what to do about it",
-        load: async () => (await import("./commands/doctor.js")).doctorCommand,
-      },
-      {
-        name: "health",
-        summary: "Say whether the agent is well, for health checks",
-        load: async () => (await import("./commands/health.js")).healthCommand,
-      },
-      {
-        name: "handlers",
-        summary: "Show the event handlers and their runs, or test one",
-        load: async () => (await import("./commands/handlers.js")).handlersCommand,
-      },
-      {
-        name: "tags",
-        summary: "Change the tags of the running agent",
-        load: async () => (await import("./commands/tags.js")).tagsCommand,
-      },
-      {
-        name: "keys",
-        summary: "Manage the encryption keys of all members",
-        load: async () => (await import("./commands/keys.js")).keysCommand,
-      },
-      {
-        name: "force-leave",
-        summary: "Take a failed member out of the cluster",
-        load: async () => (await import("./commands/force-leave.js")).forceLeaveCommand,
-      },
-      {
-        name: "simulate",
-        summary: "Simulate a cluster and measure it",
-        load: async () => (await import("./commands/simulate.js")).simulateCommand,
-      },
-      {
-        name: "completion",
-        summary: "Print a script that completes commands in a shell",
-        load: async () => (await import("./commands/completion.js")).completionCommand(registry),
-      },
-      {
-        name: "version",
-        summary: "Print the version",
-        load: async () => (await import("./commands/version.js")).versionCommand,
-      },
-    ],
-  },
-];
+type KeysOfEach<Group> = Group extends object ? keyof Group : never;
+type CommandName = KeysOfEach<(typeof groups)[keyof typeof groups]>;
 
-export const registry: readonly CommandEntry[] = groups.flatMap(({ entries }) => entries);
+const loaders: Readonly<Record<CommandName, CommandEntry["load"]>> = {
+  agent: async () => (await import("./commands/agent.js")).agentCommand,
+  completion: async () => (await import("./commands/completion.js")).completionCommand(registry),
+  config: async () => (await import("./commands/config.js")).configCommand,
+  doctor: async () => (await import("./commands/doctor.js")).doctorCommand,
+  event: async () => (await import("./commands/event.js")).eventCommand,
+  handlers: async () => (await import("./commands/handlers.js")).handlersCommand,
+  health: async () => (await import("./commands/health.js")).healthCommand,
+  info: async () => (await import("./commands/inspect.js")).infoCommand,
+  monitor: async () => (await import("./commands/inspect.js")).monitorCommand,
+  keygen: async () => (await import("./commands/keys.js")).keygenCommand,
+  keys: async () => (await import("./commands/keys.js")).keysCommand,
+  lb: async () => (await import("./commands/lb.js")).lbCommand,
+  members: async () => (await import("./commands/members.js")).membersCommand,
+  "force-leave": async () => (await import("./commands/membership.js")).forceLeaveCommand,
+  join: async () => (await import("./commands/membership.js")).joinCommand,
+  leave: async () => (await import("./commands/membership.js")).leaveCommand,
+  tags: async () => (await import("./commands/membership.js")).tagsCommand,
+  query: async () => (await import("./commands/query.js")).queryCommand,
+  reachability: async () => (await import("./commands/reachability.js")).reachabilityCommand,
+  resolve: async () => (await import("./commands/resolve.js")).resolveCommand,
+  rtt: async () => (await import("./commands/rtt.js")).rttCommand,
+  run: async () => (await import("./commands/run.js")).runCommand,
+  simulate: async () => (await import("./commands/simulate.js")).simulateCommand,
+  drain: async () => (await import("./commands/state.js")).drainCommand,
+  maint: async () => (await import("./commands/state.js")).maintCommand,
+  ready: async () => (await import("./commands/state.js")).readyCommand,
+  top: async () => (await import("./commands/top.js")).topCommand,
+  version: async () => (await import("./commands/version.js")).versionCommand,
+  wait: async () => (await import("./commands/wait.js")).waitCommand,
+  why: async () => (await import("./commands/why.js")).whyCommand,
+};
+
+export const registry: readonly CommandEntry[] = Object.values(groups)
+  .flatMap((group) => Object.entries(group))
+  .map(([name, summary]) => ({ name, summary, load: loaders[name as CommandName] }));
 
 /** The text that lists the commands. */
 export function programUsage(program: string): string {
   const width = Math.max(...registry.map(({ name }) => name.length));
-  const sections = groups.map(({ title, entries }) => {
-    const rows = entries.map(({ name, summary }) => `    ${name.padEnd(width)}  ${summary}\n`);
+  const sections = Object.entries(groups).map(([title, group]) => {
+    const rows = Object.entries(group).map(
+      ([name, summary]) => `    ${name.padEnd(width)}  ${summary}\n`,
+    );
     return `${title}:\n${rows.join("")}\n`;
   });
   return `Usage: ${program} [--version] [--help] <command> [<args>]

@@ -1,17 +1,13 @@
 import { accessSync, constants, renameSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";
 import { OperatorError, reasonOf } from "../base/errors.js";
-import { htmlPage } from "../simulate/html.js";
+import { htmlPage, type Page } from "../simulate/html.js";
 import type { SizeResult } from "../simulate/job.js";
 import { plotsOf } from "../simulate/plots.js";
-import { headlinesOf, type Table } from "../simulate/tables.js";
+import { headlinesOf } from "../simulate/tables.js";
 import { count } from "../simulate/units.js";
-import type { Described } from "./simulate-description.js";
 
-export interface Report extends Described {
-  readonly results: readonly SizeResult[];
-  readonly tables: readonly Table[];
-}
+type Report = Pick<Page, "about" | "command" | "version" | "tables">;
 
 /** Says before a long run, and not after it, that its report cannot be written. Throws {@link OperatorError}. */
 export function checkWritable(path: string): void {
@@ -26,21 +22,21 @@ export function checkWritable(path: string): void {
 }
 
 /** Writes the page, or nothing. `bundle` is where script and style are. Throws {@link OperatorError}. */
-export function writeReport(path: string, report: Report, bundle: URL): void {
-  const { about, command, results, tables, version } = report;
+export function writeReport(
+  path: string,
+  report: Report,
+  results: readonly SizeResult[],
+  bundle: URL,
+): void {
   const sizes = results.map(({ summary }) => count(summary.nodes));
-  const page = htmlPage(
-    {
-      title: `Simulated: ${sizes.length === 1 ? "a cluster" : "clusters"} of ${listed(sizes)} members`,
-      about: `${about}.`,
-      command,
-      version,
-      headlines: headlinesOf(results),
-      plots: plotsOf(results),
-      tables,
-    },
-    new URL("simulate-page/", bundle),
-  );
+  const content = {
+    ...report,
+    title: `Simulated: ${sizes.length === 1 ? "a cluster" : "clusters"} of ${listed(sizes)} members`,
+    about: `${report.about}.`,
+    headlines: headlinesOf(results),
+    plots: plotsOf(results),
+  };
+  const page = htmlPage(content, new URL("simulate-page/", bundle));
   const temporary = `${path}.${process.pid}.tmp`;
   try {
     writeFileSync(temporary, page, { flag: "wx" });

@@ -32,9 +32,15 @@ function loadedBy(source: string): string[] {
   ]);
 }
 
-/** The same of a command. */
+/** The file that the registry imports for a command. */
+function sourceOf(command: string): string {
+  const load = registry.find(({ name }) => name === command)?.load;
+  return `src/cli/${/commands\/[\w-]+/.exec(String(load))?.[0]}.ts`;
+}
+
+/** What Node loads before a command runs. */
 function loadedByCommand(name: string): string[] {
-  return loadedBy(`src/cli/commands/${name}.ts`);
+  return loadedBy(sourceOf(name));
 }
 
 const clients = registry
@@ -43,7 +49,7 @@ const clients = registry
 
 test.for(clients)("%s loads neither the agent, nor the core, nor the logger", (name) => {
   const loaded = loadedByCommand(name);
-  expect(loaded).toContain(`src/cli/commands/${name}.ts`);
+  expect(loaded).toContain(sourceOf(name));
   if (!["keygen", "simulate", "version"].includes(name)) {
     expect(loaded.filter((file) => file.startsWith("msgpackr/"))).not.toEqual([]);
   }

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { eventInfo } from "../../src/cli/commands/monitor.js";
+import { eventInfo } from "../../src/cli/go-syntax.js";
 import { member } from "../rpc/scripted-api.js";
 
 test("a member event is shown as Serf's monitor shows it", () => {

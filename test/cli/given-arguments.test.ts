@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { givenArguments } from "../../src/cli/argv.js";
+import { givenArguments } from "../../src/cli/main.js";
 import { encodeText } from "../../src/wire/text.js";
 
 /** What comes of the arguments `given` to a program behind Node's own, and what the user is told. */

@@ -3,15 +3,10 @@ import { UsageError } from "../argv.js";
 import type { Command, CommandEntry } from "../command.js";
 import { bashScript } from "../completion/bash.js";
 import { fishScript } from "../completion/fish.js";
-import { type Outline, outlineOf } from "../completion/outline.js";
+import { outlineOf } from "../completion/outline.js";
 import { zshScript } from "../completion/zsh.js";
 
-const scripts: Readonly<Record<string, (outline: Outline) => string>> = {
-  bash: bashScript,
-  zsh: zshScript,
-  fish: fishScript,
-};
-const shells = Object.keys(scripts);
+const scripts = new Map(Object.entries({ bash: bashScript, zsh: zshScript, fish: fishScript }));
 
 const epilogue = `To enable it, once for the shell at hand or for every new one:
 
@@ -24,7 +19,7 @@ const epilogue = `To enable it, once for the shell at hand or for every new one:
   fish   gossipd completion fish | source
          gossipd completion fish > ~/.config/fish/completions/gossipd.fish`;
 
-/** Of all the commands that are given, this one included. */
+/** Completes the commands in `entries`, which include this one. */
 export function completionCommand(entries: readonly CommandEntry[]): Command {
   return {
     name: "completion",
@@ -33,16 +28,16 @@ export function completionCommand(entries: readonly CommandEntry[]): Command {
       "Prints a script that makes a shell complete commands, flags, the values of some flags, files, " +
       "and the names of members where one is expected.",
     options: [],
-    positionals: shells,
+    positionals: [...scripts.keys()],
     epilogue,
     run: async ({ positionals: [shell] }, terminal) => {
       if (shell === undefined) throw new UsageError("Say bash, zsh or fish.");
-      const script = Object.hasOwn(scripts, shell) ? scripts[shell] : undefined;
+      const script = scripts.get(shell);
       if (script === undefined)
         throw new OperatorError(
           `There is no completion for ${JSON.stringify(shell)}, but for bash, zsh and fish.`,
         );
-      terminal.out(script(await outlineOf(terminal.program, entries)));
+      terminal.out(script(terminal.program, await outlineOf(entries)));
       return 0;
     },
   };

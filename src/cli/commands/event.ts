@@ -1,5 +1,6 @@
-import { type Command, flags } from "../command.js";
-import { nameAndPayload } from "../name-and-payload.js";
+import type { Bytes } from "../../base/units.js";
+import { UsageError } from "../argv.js";
+import { type Arguments, type Command, flags, type Terminal } from "../command.js";
 import { askAgent, rpcOptions } from "../rpc-options.js";
 
 export const eventCommand: Command = {
@@ -25,3 +26,28 @@ export const eventCommand: Command = {
     return 0;
   },
 };
+
+/** The `NAME [PAYLOAD]` of an event or a query. Throws UsageError if there is no name, or more. */
+export async function nameAndPayload(
+  { name: kind, options }: Command,
+  args: Arguments,
+  terminal: Terminal,
+): Promise<{ name: string; payload: Bytes }> {
+  const [name, payload = "", ...more] = args.positionals;
+  if (name === undefined) {
+    throw new UsageError(`${kind === "event" ? "An event" : "A query"} name must be specified.`);
+  }
+  if (more.length > 0) {
+    throw new UsageError(
+      "Too many command line arguments. Only a name and payload must be specified.",
+    );
+  }
+  const [, flag] = /^--?([^=]+)/.exec(payload) ?? [];
+  if (options.some((option) => option.flag === flag)) {
+    terminal.err(`-${flag} is sent as the payload, as in Serf. Put flags before the name.\n`);
+  }
+  if (!/[\udc80-\udcff]/.test(payload)) return { name, payload: Buffer.from(payload) };
+  // Bytes that are not UTF-8, see givenArguments in main.ts.
+  const { encodeText } = await import("../../wire/text.js");
+  return { name, payload: encodeText(payload) };
+}

@@ -4,9 +4,9 @@ import { askMembers } from "../../rpc/ask-members.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { parseTagPairs } from "../argv.js";
 import { type Arguments, type Command, flags, type Terminal } from "../command.js";
-import { nameAndPayload } from "../name-and-payload.js";
 import { escapeControls, formatOption, toJson, toObject } from "../output.js";
 import { introduce, rpcOptions, unlessInterrupted, withAgent } from "../rpc-options.js";
+import { nameAndPayload } from "./event.js";
 
 /** The field of the protocol is of one byte. */
 const maxRelays = 255;

@@ -5,7 +5,7 @@ import type { RpcCoordinate } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { UsageError } from "../argv.js";
 import type { Command } from "../command.js";
-import { quote } from "../go-quote.js";
+import { quote } from "../go-syntax.js";
 import { introduce, rpcOptions, withAgent } from "../rpc-options.js";
 
 export const rttCommand: Command = {

@@ -1,12 +1,12 @@
-import type { SizeResult } from "../../simulate/job.js";
+import { shellWord } from "../../base/shell-words.js";
+import type { SizeOrder, SizeResult } from "../../simulate/job.js";
 import { simulate } from "../../simulate/simulation.js";
 import { tablesOf } from "../../simulate/tables.js";
 import { toText } from "../../simulate/text.js";
-import { count } from "../../simulate/units.js";
+import { count, share, time } from "../../simulate/units.js";
 import { UsageError } from "../argv.js";
-import type { Command } from "../command.js";
+import type { Arguments, Command } from "../command.js";
 import { outputFormat, toJson } from "../output.js";
-import { asJson, describeOrders, givenCommand } from "../simulate-description.js";
 import { readOrders, simulateOptions } from "../simulate-options.js";
 import { ProgressBar } from "../status-line.js";
 import { packageVersion } from "./version.js";
@@ -54,16 +54,58 @@ export const simulateCommand: Command = {
     } finally {
       bar.clear();
     }
-    const described = {
-      command: givenCommand(args, orders),
-      about: describeOrders(orders),
-      version: packageVersion(),
-    };
+    const command = givenCommand(args, orders);
+    const about = describeOrders(orders);
+    const version = packageVersion();
     const compression = orders[0]?.[0].compression ?? false;
     const tables = tablesOf(results, compression);
-    if (path !== undefined) report?.writeReport(path, { ...described, results, tables }, bundle);
-    if (format === "json") terminal.out(`${toJson(asJson(described, orders, results))}\n`);
-    else terminal.out(`${toText(`${described.about}\n${described.command}`, tables)}\n`);
+    const whole = { about, command, version, tables };
+    if (path !== undefined) report?.writeReport(path, whole, results, bundle);
+    const measured = plain({ version, command, sizes: sizesOf(orders, results) });
+    const text = format === "json" ? toJson(measured) : toText(`${about}\n${command}`, tables);
+    terminal.out(`${text}\n`);
     return 0;
   },
 };
+
+/** What is the same for all sizes, in a line. */
+function describeOrders(orders: readonly SizeOrder[]): string {
+  const [first] = orders[0] ?? [];
+  if (first === undefined) return "";
+  const { compression, conditions, profile, refusals, seed, stallTime } = first;
+  const { jitter, latency, loss } = conditions;
+  const last = orders[0]?.at(-1)?.seed ?? seed;
+  return [
+    `Profile ${profile}`,
+    `${latency} to ${Number((latency + jitter).toFixed(3))} ms from one member to another`,
+    `${share(loss)} of the packets lost`,
+    ...(orders.some(([{ stalled }]) => stalled > 0) ? [`stalls of ${time(stallTime)}`] : []),
+    ...(refusals ? [] : ["refused connections not counted"]),
+    compression ? "compressed" : "not compressed",
+    last === seed ? `seed ${seed}` : `seeds ${seed} to ${last}`,
+  ].join(", ");
+}
+
+/** The command line with its seed, which repeats the run. */
+function givenCommand(args: Arguments, orders: readonly SizeOrder[]): string {
+  const flags = args.given.map(({ flag, value }) => `-${flag}=${shellWord(value)}`);
+  if (args.integer("seed") === undefined) flags.push(`-seed=${orders[0]?.[0].seed ?? 1}`);
+  return ["gossipd simulate", ...flags].join(" ");
+}
+
+/** Everything that was measured, times in milliseconds, traffic per member and second. */
+function sizesOf(orders: readonly SizeOrder[], results: readonly SizeResult[]): object[] {
+  return results.map(({ cost, summary }, index) => {
+    const { seed: _, ...scenario } = orders[index]?.[0] ?? { seed: 0 };
+    return { scenario, ...summary, cost };
+  });
+}
+
+/** Rounded to microseconds, and null for what there is none of, so that every key is there. */
+function plain(value: unknown): unknown {
+  if (value === undefined) return null;
+  if (typeof value === "number") return Number(value.toFixed(3));
+  if (Array.isArray(value)) return value.map(plain);
+  if (typeof value !== "object" || value === null) return value;
+  return Object.fromEntries(Object.entries(value).map(([key, one]) => [key, plain(one)]));
+}

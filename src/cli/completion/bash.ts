@@ -1,6 +1,7 @@
 import { shellQuoted } from "../../base/shell-words.js";
 import type { ValueHint } from "../../base/value-hint.js";
-import { calledCommands, type Outline, type OutlinedCommand } from "./outline.js";
+import type { Command, OptionSpec } from "../command.js";
+import { flattened, type Outline } from "./outline.js";
 
 /**
  * The script for bash, from 3.2 on and without the bash-completion package.
@@ -8,12 +9,12 @@ import { calledCommands, type Outline, type OutlinedCommand } from "./outline.js
  * Readline takes words apart at `=`: they are put together again first, and what is offered after
  * `-flag=` stands alone, unless the user has told readline otherwise.
  */
-export function bashScript(outline: Outline): string {
-  const { program } = outline;
+export function bashScript(program: string, outline: Outline): string {
   const name = `_${program}`;
-  const called = calledCommands(outline);
-  const tailed = called.filter(({ command }) => command.hasTail).map(({ path }) => ` ${path} `);
-  const withInner = outline.commands.filter(({ subcommands }) => subcommands.length > 0);
+  const commands = flattened(outline).map(({ command }) => command);
+  const tailed = commands.filter(({ tail }) => tail !== undefined).map((one) => ` ${one.name} `);
+  const echoes = (words: (options: readonly OptionSpec[]) => string): string =>
+    commands.map((one) => caseLine(one.name, `echo ${shellQuoted(words(one.options))}`)).join("\n");
   return `# Completion of ${program} for bash: source <(${program} completion bash)
 
 # Members that the agent knows, but those whose names would have to be quoted.
@@ -42,25 +43,20 @@ ${name}_offer_paths() {
 # The flags of a command, and which of them take no value.
 ${name}_flags() {
   case "$1" in
-${called.map(({ path, command }) => `    ${shellQuoted(path)}) echo ${shellQuoted(flagsOf(command))} ;;`).join("\n")}
+${echoes(flagsOf)}
   esac
 }
 
 ${name}_switches() {
   case "$1" in
-${called
-  .map(
-    ({ path, command }) =>
-      `    ${shellQuoted(path)}) echo ${shellQuoted(` ${switchesOf(command)} `)} ;;`,
-  )
-  .join("\n")}
+${echoes((options) => ` ${flagsOf(options.filter(({ kind }) => kind === "switch"))} `)}
   esac
 }
 
 # Offers values: of a flag (command, flag), or of positional arguments (command, no flag).
 ${name}_values() {
   case "$1:$2" in
-${called.flatMap(({ path, command }) => valueCases(name, path, command)).join("\n")}
+${commands.flatMap((command) => valueCases(name, command)).join("\n")}
   esac
 }
 
@@ -79,23 +75,12 @@ ${name}() {
   local last=$((\${#words[@]} - 1)) next=1
   word=\${words[last]}
   if ((last == 0)); then
-    ${name}_offer < <(printf '%s\\n' ${outline.commands.map((one) => one.name).join(" ")})
+    ${name}_offer < <(printf '%s\\n' ${outline.map((one) => one.name).join(" ")})
     return
   fi
   command=\${words[0]}
   case "$command" in
-${withInner
-  .map(
-    ({ name: outer, subcommands }) => `    ${outer})
-      if ((last == 1)); then
-        ${name}_offer < <(printf '%s\\n' ${subcommands.map((one) => one.name).join(" ")})
-        return
-      fi
-      command="$command \${words[1]}"
-      next=2
-      ;;`,
-  )
-  .join("\n")}
+${commands.flatMap((command) => subcommandCase(name, command) ?? []).join("\n")}
   esac
   # A flag that is no switch takes the next word.
   local switches ended=''
@@ -138,22 +123,32 @@ complete -F ${name} ${program}
 `;
 }
 
-function flagsOf({ options }: OutlinedCommand): string {
+function caseLine(pattern: string, action: string): string {
+  return `    ${shellQuoted(pattern)}) ${action} ;;`;
+}
+
+function flagsOf(options: readonly OptionSpec[]): string {
   return ["-h", ...options.map(({ flag }) => `-${flag}`)].join(" ");
 }
 
-function switchesOf({ options }: OutlinedCommand): string {
-  const switches = options.filter(({ kind }) => kind === "switch");
-  return ["-h", ...switches.map(({ flag }) => `-${flag}`)].join(" ");
+function subcommandCase(name: string, command: Command): string | undefined {
+  if (command.subcommands === undefined) return undefined;
+  return `    ${command.name})
+      if ((last == 1)); then
+        ${name}_offer < <(printf '%s\\n' ${command.subcommands.map((one) => one.name).join(" ")})
+        return
+      fi
+      command="$command \${words[1]}"
+      next=2
+      ;;`;
 }
 
-function valueCases(name: string, path: string, command: OutlinedCommand): string[] {
-  const cases = command.options.flatMap(({ flag, value }) => {
+function valueCases(name: string, command: Command): string[] {
+  const hints = command.options.map(({ flag, value }) => ({ after: `-${flag}`, value }));
+  return [...hints, { after: "", value: command.positionals }].flatMap(({ after, value }) => {
     const action = actionOf(name, value);
-    return action === undefined ? [] : [`    ${shellQuoted(`${path}:-${flag}`)}) ${action} ;;`];
+    return action === undefined ? [] : caseLine(`${command.name}:${after}`, action);
   });
-  const action = actionOf(name, command.positionals);
-  return action === undefined ? cases : [...cases, `    ${shellQuoted(`${path}:`)}) ${action} ;;`];
 }
 
 function actionOf(name: string, hint: ValueHint | undefined): string | undefined {

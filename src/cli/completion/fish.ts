@@ -1,11 +1,11 @@
 import type { ValueHint } from "../../base/value-hint.js";
-import type { OptionSpec } from "../command.js";
-import { calledCommands, firstSentence, type Outline, type OutlinedCommand } from "./outline.js";
+import type { Command, OptionSpec } from "../command.js";
+import { firstSentence, flattened, type Outline } from "./outline.js";
 
 /** The script for fish: to be sourced, or to be kept in a folder of `fish_complete_path`. */
-export function fishScript(outline: Outline): string {
-  const { program } = outline;
+export function fishScript(program: string, outline: Outline): string {
   const name = `__${program}`;
+  const sections = flattened(outline).map(({ command }) => linesOf(program, name, command));
   return `# Completion of ${program} for fish: ${program} completion fish | source
 
 # True if the words before the cursor begin with the command that is given.
@@ -34,34 +34,24 @@ complete -c ${program} -e
 complete -c ${program} -f
 complete -c ${program} -n '${name}_after' -s h -d 'show the commands'
 complete -c ${program} -n '${name}_after' -l version -d 'show the version'
-${commandLines(program, `${name}_after`, outline.commands)}
-${calledCommands(outline)
-  .map(({ path, command }) => linesOf(program, name, path, command))
-  .join("\n")}
+${[...commandLines(program, `${name}_after`, outline), ...sections].join("\n")}
 `;
 }
 
-function linesOf(program: string, name: string, path: string, command: OutlinedCommand): string {
+function linesOf(program: string, name: string, command: Command): string {
+  const { name: path, subcommands = [] } = command;
   const where = `complete -c ${program} -n '${name}_in ${path}'`;
   const lines = [`${where} -s h -d 'show the help'`];
   for (const option of command.options) lines.push(optionLine(where, name, option));
   const values = valuesOf(name, command.positionals);
   if (values !== undefined) lines.push(`${where} ${values}`);
-  const inner = commandLines(program, `${name}_after ${path}`, command.subcommands);
-  return [`# ${path}`, ...lines, ...(inner === "" ? [] : [inner]), ""].join("\n");
+  const inner = commandLines(program, `${name}_after ${path}`, subcommands);
+  return [`# ${path}`, ...lines, ...inner, ""].join("\n");
 }
 
-function commandLines(
-  program: string,
-  condition: string,
-  commands: readonly OutlinedCommand[],
-): string {
-  return commands
-    .map(
-      ({ name, summary }) =>
-        `complete -c ${program} -n '${condition}' -a ${name} -d ${quoted(summary)}`,
-    )
-    .join("\n");
+function commandLines(program: string, condition: string, commands: Outline): string[] {
+  const where = `complete -c ${program} -n '${condition}'`;
+  return commands.map(({ name, summary }) => `${where} -a ${name} -d ${quoted(summary)}`);
 }
 
 /** Flags are what fish calls old style: one dash before a whole word. */

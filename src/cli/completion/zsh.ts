@@ -1,12 +1,12 @@
 import { shellQuoted } from "../../base/shell-words.js";
 import type { ValueHint } from "../../base/value-hint.js";
-import type { OptionSpec } from "../command.js";
-import { calledCommands, firstSentence, type Outline, type OutlinedCommand } from "./outline.js";
+import type { Command, OptionSpec } from "../command.js";
+import { firstSentence, flattened, type Outline } from "./outline.js";
 
 /** The script for zsh: to be sourced, or to be kept as `_PROGRAM` in a folder of `fpath`. */
-export function zshScript(outline: Outline): string {
-  const { program, commands } = outline;
+export function zshScript(program: string, outline: Outline): string {
   const name = `_${program}`;
+  const functions = flattened(outline).map(({ command }) => commandFunction(name, command));
   return `#compdef ${program}
 # Completion of ${program} for zsh: source <(${program} completion zsh), after compinit
 
@@ -21,9 +21,7 @@ ${name}_members() {
   compadd -a members
 }
 
-${calledCommands(outline)
-  .map(({ path, command }) => commandFunction(name, path, command))
-  .join("\n")}
+${functions.join("\n")}
 ${name}() {
   local curcontext="$curcontext" state line
   local -a commands
@@ -32,17 +30,7 @@ ${name}() {
     '(- *)--version[show the version]' \\
     '1:command:->command' \\
     '*::argument:->arguments' && return
-  case $state in
-    command)
-      commands=(
-${commands.map(({ name: called, summary }) => `        ${shellQuoted(`${called}:${summary}`)}`).join("\n")}
-      )
-      _describe -t commands command commands
-      ;;
-    arguments)
-      (( $+functions[${name}__$words[1]] )) && ${name}__$words[1]
-      ;;
-  esac
+${dispatch(name, outline)}
 }
 
 if [[ $funcstack[1] == ${name} ]]; then
@@ -53,39 +41,44 @@ fi
 `;
 }
 
-function commandFunction(name: string, path: string, command: OutlinedCommand): string {
-  const own = `${name}__${path.replace(" ", "__")}`;
-  if (command.subcommands.length > 0) return dispatcher(own, command);
+function commandFunction(name: string, command: Command): string {
+  const own = `${name}__${command.name.replace(" ", "__")}`;
+  if (command.subcommands !== undefined) return dispatcher(own, command.subcommands);
   const specs = [
     "'(- *)-h[show the help]'",
     ...command.options.map((option) => optionSpec(name, option)),
     ...positionalSpec(name, command.positionals),
   ];
   return `${own}() {
-  _arguments ${command.hasTail ? "-A '-*' " : ""}\\
+  _arguments ${command.tail !== undefined ? "-A '-*' " : ""}\\
     ${specs.join(" \\\n    ")}
 }
 `;
 }
 
-function dispatcher(own: string, { subcommands }: OutlinedCommand): string {
+function dispatcher(own: string, subcommands: Outline): string {
   return `${own}() {
   local curcontext="$curcontext" state line
   local -a commands
   _arguments -C '(- *)-h[show the help]' '1:command:->command' '*::argument:->arguments' && return
-  case $state in
+${dispatch(own, subcommands)}
+}
+`;
+}
+
+/** Offers the names of commands, or calls the function of the one that was typed. */
+function dispatch(own: string, commands: Outline): string {
+  return `  case $state in
     command)
       commands=(
-${subcommands.map(({ name, summary }) => `        ${shellQuoted(`${name}:${summary}`)}`).join("\n")}
+${commands.map(({ name, summary }) => `        ${shellQuoted(`${name}:${summary}`)}`).join("\n")}
       )
       _describe -t commands command commands
       ;;
     arguments)
       (( $+functions[${own}__$words[1]] )) && ${own}__$words[1]
       ;;
-  esac
-}
-`;
+  esac`;
 }
 
 /** `-flag VALUE` and `-flag=VALUE` alike. */

@@ -1,49 +1,7 @@
-import type { RpcEvent, RpcMember } from "../../rpc/api.js";
-import type { RpcClient } from "../../rpc/client.js";
-import { type Command, flags, type Terminal } from "../command.js";
-import { quote } from "../go-quote.js";
-import { interrupted, introduce, rpcOptions, withAgent } from "../rpc-options.js";
-
-const ended = `
-Remote side ended the monitor! This usually means that the
-remote side has exited or crashed.
-`;
+import type { RpcEvent, RpcMember } from "../rpc/api.js";
 
 type Field = readonly [name: string, value: GoValue];
 type GoValue = string | number | boolean | Uint8Array | readonly RpcMember[];
-
-export const monitorCommand: Command = {
-  name: "monitor",
-  usage: "[options]",
-  about:
-    "Prints the latest log lines of the agent, then follows its log and its events until it is interrupted. Lines below the level of the agent's own log can be seen as well.",
-  options: [
-    ...flags({
-      "-log-level LEVEL": {
-        value: ["trace", "debug", "info", "warn", "err"],
-        help: "The least level to show: trace, debug, info (the default), warn or err.",
-      },
-    }),
-    ...rpcOptions,
-  ],
-  run: async (args, terminal) => {
-    const level = args.text("log-level") ?? "INFO";
-    return await withAgent(args, terminal, (agent) => follow(agent, level, terminal));
-  },
-};
-
-async function follow(agent: RpcClient, level: string, terminal: Terminal): Promise<number> {
-  const stopped = interrupted(terminal).then(() => 0);
-  await introduce("Error starting stream", () =>
-    agent.stream("*", (event) => terminal.out(eventInfo(event))),
-  );
-  await introduce("Error starting monitor", () =>
-    agent.monitor(level, (line) => terminal.out(`${line}\n`)),
-  );
-  const code = await Promise.race([stopped, agent.closed.then(() => 1)]);
-  if (code !== 0) terminal.out(ended);
-  return code;
-}
 
 /** An event as Serf's monitor prints it: one field per line, the values in Go's syntax. */
 export function eventInfo(event: RpcEvent): string {
@@ -108,3 +66,26 @@ function integer(value: number): string {
 function goBytes(bytes: Uint8Array): string {
   return Array.from(bytes, (byte) => `0x${byte.toString(16)}`).join(", ");
 }
+
+/** A string literal of Go, in which only letters, marks, numbers, punctuation, symbols and blanks stand as they are. */
+export function quote(text: string): string {
+  const escaped = text.replace(/[\\"]|[^\p{L}\p{M}\p{N}\p{P}\p{S} ]/gu, (character) => {
+    const code = character.codePointAt(0) ?? 0;
+    const hex = code.toString(16);
+    if (code < 0x80) return goEscapes[character] ?? `\\x${hex.padStart(2, "0")}`;
+    return code < 0x10000 ? `\\u${hex.padStart(4, "0")}` : `\\U${hex.padStart(8, "0")}`;
+  });
+  return `"${escaped}"`;
+}
+
+const goEscapes: Readonly<Record<string, string>> = {
+  "\\": "\\\\",
+  '"': '\\"',
+  "\u0007": "\\a",
+  "\b": "\\b",
+  "\f": "\\f",
+  "\n": "\\n",
+  "\r": "\\r",
+  "\t": "\\t",
+  "\v": "\\v",
+};

@@ -1,26 +1,26 @@
-import { compareTexts } from "../base/compare-texts.js";
-import { formatDuration } from "../base/duration.js";
-import { OperatorError } from "../base/errors.js";
-import { balancerTag } from "../base/member-state.js";
-import { counted } from "../base/phrases.js";
-import { type Millis, seconds } from "../base/units.js";
+import { compareTexts } from "../../base/compare-texts.js";
+import { formatDuration } from "../../base/duration.js";
+import { OperatorError } from "../../base/errors.js";
+import { balancerTag } from "../../base/member-state.js";
+import { counted } from "../../base/phrases.js";
+import { type Millis, seconds } from "../../base/units.js";
 import {
   type Acknowledgement,
   type BalancerGroup,
   drainQuestion,
   untilAcknowledged,
   type Wanted,
-} from "../lb/acknowledgement.js";
-import { askMembers, collectAnswers } from "../rpc/ask-members.js";
-import type { RpcClient } from "../rpc/client.js";
-import { UsageError } from "./argv.js";
-import { type Arguments, type Command, flags, type Terminal } from "./command.js";
-import { escapeControls } from "./output.js";
-import { introduce, rpcOptions, unlessInterrupted, withAgent } from "./rpc-options.js";
-import { StatusLine } from "./status-line.js";
+} from "../../lb/acknowledgement.js";
+import { askMembers, collectAnswers } from "../../rpc/ask-members.js";
+import type { RpcClient } from "../../rpc/client.js";
+import { UsageError } from "../argv.js";
+import { type Arguments, type Command, flags, type Terminal } from "../command.js";
+import { escapeControls } from "../output.js";
+import { introduce, rpcOptions, unlessInterrupted, withAgent } from "../rpc-options.js";
+import { StatusLine } from "../status-line.js";
 
 /** One of the commands that change what a member says of itself to load balancers. */
-export interface StateChange {
+interface StateChange {
   readonly name: string;
   readonly about: string;
   /** The value of the tag `state`; `ready` is the same as no tag. */
@@ -36,7 +36,34 @@ const defaultTimeout: Millis = seconds(10);
 /** How long an agent has to do what `lb-state` asks. */
 const stateTime: Millis = seconds(6);
 
-export function stateCommand(change: StateChange): Command {
+export const drainCommand = stateCommand({
+  name: "drain",
+  about:
+    "Has the load balancers of the cluster send no new requests to NODE, by default the member of the running agent, and waits until those under way have ended. The member gets the tag state=draining and stays; take it back with ready. Load balancers are the members with a tag balancer. The exit code is 1 if one of them did not acknowledge it in time.",
+  state: "draining",
+  wanted: "out",
+  outcome: "gets no requests any more",
+});
+
+export const maintCommand = stateCommand({
+  name: "maint",
+  about:
+    "Takes NODE, by default the member of the running agent, out of the load balancers at once, without waiting for requests under way, and keeps it out until ready. The member gets the tag state=maint. The exit code is 1 if a load balancer did not acknowledge it in time.",
+  state: "maint",
+  wanted: "out",
+  outcome: "gets no requests any more",
+});
+
+export const readyCommand = stateCommand({
+  name: "ready",
+  about:
+    "Takes back what drain or maint did: NODE, by default the member of the running agent, loses its tag state, and load balancers send requests to it again. The exit code is 1 if one of them did not acknowledge it in time.",
+  state: "ready",
+  wanted: "serving",
+  outcome: "gets requests",
+});
+
+function stateCommand(change: StateChange): Command {
   return {
     name: change.name,
     usage: "[options] [NODE]",

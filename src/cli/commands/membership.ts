@@ -1,0 +1,86 @@
+import { parseTagPairs, UsageError } from "../argv.js";
+import { type Command, flags } from "../command.js";
+import { askAgent, rpcOptions } from "../rpc-options.js";
+
+export const joinCommand: Command = {
+  name: "join",
+  usage: "[options] ADDRESS...",
+  about:
+    "Makes the agent join the cluster of which the addresses are members. One that answers is enough.",
+  options: [
+    ...flags({
+      "-replay": "Deliver user events that happened before the join to this agent as well.",
+    }),
+    ...rpcOptions,
+  ],
+  run: async (args, terminal) => {
+    if (args.positionals.length === 0) {
+      throw new UsageError("At least one address to join must be specified.");
+    }
+    const replay = args.isOn("replay");
+    const count = await askAgent(args, terminal, "Error joining the cluster", (agent) =>
+      agent.join(args.positionals, replay),
+    );
+    terminal.out(`Successfully joined cluster by contacting ${count} nodes.\n`);
+    return 0;
+  },
+};
+
+export const leaveCommand: Command = {
+  name: "leave",
+  usage: "[options]",
+  about:
+    "Makes the agent leave the cluster gracefully and stop. The other members see it as left, not as failed.",
+  options: rpcOptions,
+  run: async (args, terminal) => {
+    await askAgent(args, terminal, "Error leaving", (agent) => agent.leave());
+    terminal.out("Graceful leave complete\n");
+    return 0;
+  },
+};
+
+export const forceLeaveCommand: Command = {
+  name: "force-leave",
+  usage: "[options] NAME",
+  about:
+    "Declares a member that failed, and will not come back, as left, so that nobody tries to reach it any more. A member that is alive comes back by itself. Naming an unknown member is no error.",
+  options: [
+    ...flags({
+      "-prune": "Forget the member at once instead of keeping it in the list as left.",
+    }),
+    ...rpcOptions,
+  ],
+  positionals: "member",
+  run: async (args, terminal) => {
+    const [node] = args.positionals;
+    if (node === undefined || args.positionals.length > 1) {
+      throw new UsageError("A node name must be specified to force leave.");
+    }
+    const prune = args.isOn("prune");
+    await askAgent(args, terminal, "Error force leaving", (agent) => agent.forceLeave(node, prune));
+    return 0;
+  },
+};
+
+export const tagsCommand: Command = {
+  name: "tags",
+  usage: "[options]",
+  about:
+    "Changes the tags of the running agent. All members learn of it; each of them gets a member-update event. Tags are deleted first, then set.",
+  options: [
+    ...flags({
+      "-set KEY=VALUE...": "Add a tag or replace its value.",
+      "-delete KEY...": "Remove a tag, if it is there.",
+    }),
+    ...rpcOptions,
+  ],
+  run: async (args, terminal) => {
+    const remove = args.texts("delete");
+    if (args.texts("set").length === 0 && remove.length === 0)
+      throw new UsageError("", "-set -delete");
+    const set = parseTagPairs(args.texts("set"));
+    await askAgent(args, terminal, "Error setting tags", (agent) => agent.setTags(set, remove));
+    terminal.out("Successfully updated agent tags\n");
+    return 0;
+  },
+};
