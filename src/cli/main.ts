@@ -3,12 +3,11 @@ import { OperatorError } from "../base/errors.js";
 import { systemFault } from "../base/system-texts.js";
 import type { Millis } from "../base/units.js";
 import { asksForHelp, FlagError, HelpWanted, parseArguments, UsageError } from "./argv.js";
-import { hasColours } from "./colours.js";
 import type { Command, Terminal } from "./command.js";
 import { adviceFor } from "./no-agent.js";
 import { escapeWord } from "./output.js";
 import { programUsage, registry } from "./registry.js";
-import { StandardOutput } from "./standard-output.js";
+import { hasColours, StandardOutput } from "./standard-output.js";
 
 /** Serf's exit code for a command that is missing or unknown. */
 const usageExitCode = 127;

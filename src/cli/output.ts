@@ -39,35 +39,27 @@ export function layOut(rows: readonly (readonly string[])[]): string {
 }
 
 /** Code points, as Go counts them. */
-function widthOf(text: string): number {
+export function widthOf(text: string): number {
   return Array.from(text).length;
 }
 
-function pad(text: string, width: number): string {
-  return text + " ".repeat(Math.max(0, width - widthOf(text)));
+export function pad(text: string, width: number, alignsRight = false): string {
+  const blanks = " ".repeat(Math.max(0, width - widthOf(text)));
+  return alignsRight ? blanks + text : text + blanks;
 }
 
 /** JSON as Go's encoder indents and escapes it. */
 export function toJson(value: unknown): string {
-  const escapes: Readonly<Record<string, string>> = {
-    "<": "\\u003c",
-    ">": "\\u003e",
-    "&": "\\u0026",
-  };
-  return JSON.stringify(value, undefined, 2).replace(
-    /[<>&\u2028\u2029]/g,
-    (character) => escapes[character] ?? `\\u${character.charCodeAt(0).toString(16)}`,
-  );
+  return JSON.stringify(value, undefined, 2).replace(/[<>&\u2028\u2029]/g, jsonEscape);
+}
+
+export function jsonEscape(character: string): string {
+  return `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`;
 }
 
 /** `pairs` as an object for {@link toJson}, keys sorted. */
-export function toObject(pairs: ReadonlyMap<string, unknown>): object {
-  return Object.fromEntries(sortedPairs(pairs));
-}
-
-/** The entries of `pairs`, keys sorted. */
-export function sortedPairs<V>(pairs: ReadonlyMap<string, V>): [string, V][] {
-  return sortedByKey(pairs);
+export function toObject<Value>(pairs: ReadonlyMap<string, Value>): Record<string, Value> {
+  return Object.fromEntries(sortedByKey(pairs));
 }
 
 /**

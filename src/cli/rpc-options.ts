@@ -24,8 +24,9 @@ export async function withAgent<T>(
   args: Arguments,
   terminal: Terminal,
   use: (agent: RpcClient) => Promise<T>,
+  timeouts?: Partial<RpcTimeouts>,
 ): Promise<T> {
-  const agent = await connectAgent(args, terminal);
+  const agent = await connectAgent(args, terminal, timeouts);
   try {
     return await use(agent);
   } finally {
@@ -36,13 +37,24 @@ export async function withAgent<T>(
 /** A connection to the agent that the flags and the environment name, for the caller to close. */
 export async function connectAgent(
   args: Arguments,
-  terminal: Terminal,
+  { env, program }: Terminal,
   timeouts: Partial<RpcTimeouts> = {},
 ): Promise<RpcClient> {
-  return await introduce("Error connecting to Serf agent", () => connect(args, terminal, timeouts));
+  return await introduce("Error connecting to Serf agent", async () => {
+    // An empty variable counts as unset, an empty flag does not.
+    const authKey = args.text("rpc-auth") ?? (env.SERF_RPC_AUTH || env.GOSSIPD_RPC_AUTH || "");
+    const { host, port } = agentAddress(args, env);
+    try {
+      return await RpcClient.connect({ host, port, authKey, timeouts });
+    } catch (thrown) {
+      if (!(thrown instanceof OperatorError) || !thrown.message.endsWith("connection refused"))
+        throw thrown;
+      throw new NoAgentError(thrown.message, formatHostPort(host, port), program);
+    }
+  });
 }
 
-/** Asks the agent one thing; `failure` stands before the reason why it cannot be had. */
+/** Asks the agent one thing; if that fails, `failure` stands before the reason. */
 export async function askAgent<T>(
   args: Arguments,
   terminal: Terminal,
@@ -57,7 +69,7 @@ export function interrupted(terminal: Terminal): Promise<void> {
   return new Promise((resolve) => terminal.onInterrupt(resolve));
 }
 
-/** What `run` comes to, or 1 as soon as the user interrupts; that is listened for before `run` begins. */
+/** The exit code of `run`, or 1 as soon as the user interrupts. It listens before `run` begins. */
 export function unlessInterrupted(terminal: Terminal, run: () => Promise<number>): Promise<number> {
   const stopped = interrupted(terminal).then(() => 1);
   return Promise.race([run(), stopped]);
@@ -73,24 +85,7 @@ export async function introduce<T>(failure: string, run: () => Promise<T>): Prom
   }
 }
 
-async function connect(
-  args: Arguments,
-  { env, program }: Terminal,
-  timeouts: Partial<RpcTimeouts>,
-): Promise<RpcClient> {
-  // An empty variable counts as unset, an empty flag does not.
-  const authKey = args.text("rpc-auth") ?? (env.SERF_RPC_AUTH || env.GOSSIPD_RPC_AUTH || "");
-  const { host, port } = addressOf(args, env);
-  try {
-    return await RpcClient.connect({ host, port, authKey, timeouts });
-  } catch (thrown) {
-    if (!(thrown instanceof OperatorError) || !thrown.message.endsWith("connection refused"))
-      throw thrown;
-    throw new NoAgentError(thrown.message, formatHostPort(host, port), program);
-  }
-}
-
-function addressOf(args: Arguments, env: Terminal["env"]): { host: string; port: number } {
+function agentAddress(args: Arguments, env: Terminal["env"]): { host: string; port: number } {
   const address = args.text("rpc-addr") ?? (unquoted(env.SERF_RPC_ADDR ?? "") || undefined);
   if (address !== undefined) return parseHostPort(address);
   // That is the agent's own setting, which may say that it listens on all addresses.

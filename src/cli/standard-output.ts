@@ -7,6 +7,11 @@ import type { Bytes } from "../base/units.js";
 /** What Node.js has for it: a socket for pipes and terminals, else another stream. */
 type Output = NodeJS.WriteStream & { readonly fd: number };
 
+/** True for a terminal that has colours, unless the user wants none (no-color.org). */
+export function hasColours(isTerminal: boolean | undefined, env: NodeJS.ProcessEnv): boolean {
+  return isTerminal === true && (env.NO_COLOR ?? "") === "" && env.TERM !== "dumb";
+}
+
 /**
  * Standard output or standard error. What a command has to say is written whole, however long its reader
  * takes. Of a process that {@link outlive}s its readers it is a record, which may lose lines.

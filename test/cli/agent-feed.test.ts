@@ -1,6 +1,6 @@
 import { expect, onTestFinished, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
-import { AgentFeed, type FeedState } from "../../src/cli/live/agent-feed.js";
+import { type Feed, type FeedState, followAgent } from "../../src/cli/live/agent-feed.js";
 import { until } from "../../src/kit/waiting.js";
 import { RpcClient } from "../../src/rpc/client.js";
 import { Bench } from "../rpc/bench.js";
@@ -11,28 +11,32 @@ const hour = 3_600_000;
 /** Follows how many members there are; all that it tells is kept. */
 function follow(bench: Bench, interval: number, isPatient = false) {
   const states: FeedState<number>[] = [];
-  const feed = new AgentFeed<number>({
+  const feed: Feed<number> = {
     connect: () => RpcClient.connect({ host: "127.0.0.1", port: bench.port, authKey: "" }),
     read: async (agent) => (await agent.members()).length,
     interval,
     isPatient,
     onState: (state) => states.push(state),
+  };
+  let stop = (): void => {};
+  const stopped = new Promise<void>((resolve) => {
+    stop = resolve;
   });
-  onTestFinished(() => feed.stop());
-  return { feed, states, ran: feed.run() };
+  onTestFinished(() => stop());
+  return { stop, states, ran: followAgent(feed, stopped) };
 }
 
 const values = (states: readonly FeedState<number>[]) => states.map(({ value }) => value);
 
 test("an event of the members has it read at once", async () => {
   const bench = await Bench.start();
-  const { feed, ran, states } = follow(bench, hour);
+  const { ran, states, stop } = follow(bench, hour);
   await until("it has read", () => states.length === 1);
   bench.api.known = [member("a")];
   bench.api.emit({ kind: "member", event: "member-join", members: bench.api.known });
   await until("it has read again", () => states.length === 2);
   expect(values(states)).toEqual([0, 1]);
-  feed.stop();
+  stop();
   await ran;
 });
 
@@ -59,6 +63,6 @@ test("the first failure is its own, unless it is patient", async () => {
   await expect(follow(bench, hour).ran).rejects.toThrow(OperatorError);
   const patient = follow(bench, hour, true);
   await until("it says so", () => patient.states.length > 1);
-  patient.feed.stop();
+  patient.stop();
   await patient.ran;
 });

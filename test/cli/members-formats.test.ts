@@ -4,10 +4,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import fc from "fast-check";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { membersCsv } from "../../src/cli/members/csv.js";
-import { membersEnv } from "../../src/cli/members/env.js";
-import { membersHosts } from "../../src/cli/members/hosts.js";
-import { memberTemplate } from "../../src/cli/members/template.js";
+import { membersCsv, membersEnv, membersHosts } from "../../src/cli/members/formats.js";
+import { renderMembers } from "../../src/cli/members/template.js";
 import { Bench } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
 import { anyCharacter } from "../support/seed.js";
@@ -225,7 +223,7 @@ describe("template", () => {
 
   test("what is printed is on one line, unless it went through a filter that says otherwise", async () => {
     const hostile = [member("a\n\u001b[2J'b")];
-    const made = async (text: string) => (await memberTemplate(text))(hostile);
+    const made = (text: string) => renderMembers(hostile, text);
     expect(await made("{{ members[0].name }}")).toBe("a\\n\\x1b[2J'b\n");
     expect(await made("{{ members[0].name | json }}")).toBe('"a\\n\\u001b[2J\'b"\n');
     expect(await made("{{ members[0].name | shell }}")).toBe("'a\n\u001b[2J'\\''b'\n");
@@ -256,9 +254,10 @@ describe("template", () => {
   });
 
   test("members cannot have the template do more than it says", async () => {
-    const made = await memberTemplate("{{ members[0].name }} {{ members[0].tags.constructor }}");
-    expect(() => made([member("{{ 1 }}")])).toThrow("undefined variable");
-    const plain = await memberTemplate("{{ members[0].name }}");
-    expect(plain([member("{{ 1 }}{% raw %}")])).toBe("{{ 1 }}{% raw %}\n");
+    const template = "{{ members[0].name }} {{ members[0].tags.constructor }}";
+    const made = renderMembers([member("{{ 1 }}")], template);
+    await expect(made).rejects.toThrow("undefined variable");
+    const plain = await renderMembers([member("{{ 1 }}{% raw %}")], "{{ members[0].name }}");
+    expect(plain).toBe("{{ 1 }}{% raw %}\n");
   });
 });

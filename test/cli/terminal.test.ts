@@ -1,8 +1,8 @@
 import { stripVTControlCharacters } from "node:util";
 import { describe, expect, test } from "vitest";
-import { hasColours } from "../../src/cli/colours.js";
 import { tableLines } from "../../src/cli/live/table.js";
 import { readKeys } from "../../src/cli/live/tty-screen.js";
+import { hasColours } from "../../src/cli/standard-output.js";
 import { until } from "../../src/kit/waiting.js";
 import { Bench } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";

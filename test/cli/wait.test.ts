@@ -3,7 +3,7 @@ import { createServer, type Socket } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { formatAddress } from "../../src/base/address.js";
 import { runProgram } from "../../src/cli/main.js";
-import { SettledCondition } from "../../src/cli/wait-conditions.js";
+import { hasSettled } from "../../src/cli/wait-conditions.js";
 import { until } from "../../src/kit/waiting.js";
 import type { SelfInfo } from "../../src/observe/member-info.js";
 import { ViewDigest } from "../../src/observe/view/view-digest.js";
@@ -168,10 +168,10 @@ describe("settled", () => {
     const agent = await RpcClient.connect({ host: "127.0.0.1", port: bench.port, authKey: "" });
     onTestFinished(() => agent.close());
     let now = 0;
-    const condition = new SettledCondition(() => now);
+    const condition = hasSettled(() => now);
     const look = async (at: number) => {
       now = at;
-      return (await condition.look(agent)).holds;
+      return (await condition(agent)).holds;
     };
     expect(await look(0)).toBe(false);
     expect(await look(1_900)).toBe(false);

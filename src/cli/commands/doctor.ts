@@ -18,6 +18,7 @@ import type { Diagnosis, PlannedAgent } from "../../doctor/examination.js";
 import { examine } from "../../doctor/examine.js";
 import { causalOrder, type Finding } from "../../doctor/finding.js";
 import type { HandlerSetup } from "../../doctor/handlers.js";
+import { orNothing } from "../asking.js";
 import { type Arguments, type Command, flags, type OptionSpec, type Terminal } from "../command.js";
 import { escapeControls, formatOption, outputFormat, toJson } from "../output.js";
 import { agentOptions, givenToAgent } from "./agent.js";
@@ -63,17 +64,15 @@ export const doctorCommand: Command = {
     gossipd doctor -service '/opt/app/bin/server --config /etc/app.yaml'`,
   run: async (args, terminal) => {
     const format = outputFormat(args);
-    const plan = await planOf(args, terminal);
-    const timeout = args.duration("timeout") ?? defaultTimeout;
     const diagnosis = await examine({
-      plan,
+      plan: await planOf(args, terminal),
       env: terminal.env,
       folder: process.cwd(),
       proxyConfigs: args.texts("proxy-config"),
       keepalived: args.text("keepalived"),
       services: args.texts("service"),
       tries: args.isOn("try"),
-      timeout,
+      timeout: args.duration("timeout") ?? defaultTimeout,
     });
     const isVerbose = args.isOn("verbose");
     terminal.out(
@@ -90,12 +89,11 @@ async function planOf(args: Arguments, terminal: Terminal): Promise<PlannedAgent
   const given = givenToAgent(args, terminal);
   const { config, faults } = await checkConfig(given);
   const { origins, settings } = config;
+  // What cannot be read here is among the faults already.
   const bind = await orNothing(() => resolveBind(settings));
-  const keyring = await orNothing(async () => loadKeyring(settings));
+  const keyring = await orNothing(() => loadKeyring(settings));
   const isDefault = origins.rpcAddr.kind === "default";
-  const rpc = isDefault
-    ? undefined
-    : await orNothing(async () => splitRpcAddress(settings.rpcAddr));
+  const rpc = isDefault ? undefined : await orNothing(() => splitRpcAddress(settings.rpcAddr));
   const isGiven = isAboutAgent(given.flags, terminal.env);
   return {
     isGiven,
@@ -134,16 +132,6 @@ function isAboutAgent(given: readonly GivenFlag[], env: Terminal["env"]): boolea
   const isSet = (name: string): boolean => name.startsWith("GOSSIPD_") && env[name] !== "";
   const names = [...given.map(({ flag }) => flag), ...Object.keys(env).filter(isSet)];
   return names.some((name) => !/rpc[-_](addr|auth)$/i.test(name));
-}
-
-/** Of what cannot be had the faults tell. */
-async function orNothing<T>(read: () => Promise<T>): Promise<T | undefined> {
-  try {
-    return await read();
-  } catch (thrown) {
-    if (!(thrown instanceof OperatorError)) throw thrown;
-    return undefined;
-  }
 }
 
 function clientHost(host: string): string {
@@ -227,7 +215,14 @@ export function diagnosisText(diagnosis: Diagnosis, verbose: boolean): string {
     for (const { about, found } of of("skipped")) lines.push(`skipped  ${about}: ${found}`);
   }
   const [well, skipped] = [of("ok").length, of("skipped").length];
-  lines.push(summary(verdictOf(diagnosis), warnings.length > 0, well, skipped, verbose));
+  const more = verbose || well + skipped === 0 ? "" : "; -verbose lists them";
+  const openings = {
+    well: warnings.length > 0 ? "Nothing else found: " : "No fault found: ",
+    unable: "Unable to tell: ",
+    faults: "",
+  };
+  const counts = `${counted(well, "check")} well, ${skipped} skipped`;
+  lines.push(`${openings[verdictOf(diagnosis)]}${counts}${more}.`);
   return `${lines.map(escapeControls).join("\n")}\n`;
 }
 
@@ -240,17 +235,4 @@ function block({ about, found, cause, remedy }: Finding, number: number | undefi
     lines.push(`${lead}${index === 0 ? "remedy:" : "       "} ${step}`);
   }
   return lines;
-}
-
-function summary(
-  verdict: DiagnosisResult,
-  warned: boolean,
-  well: number,
-  skipped: number,
-  verbose: boolean,
-): string {
-  const more = verbose || well + skipped === 0 ? "" : "; -verbose lists them";
-  const rest = `${counted(well, "check")} well, ${skipped} skipped${more}.`;
-  if (verdict === "well") return `${warned ? "Nothing else" : "No fault"} found: ${rest}`;
-  return verdict === "unable" ? `Unable to tell: ${rest}` : rest;
 }

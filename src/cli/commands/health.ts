@@ -4,7 +4,7 @@ import { type HealthFacts, verdictOn } from "../../observe/health.js";
 import { type RpcClient, UnknownTopicError } from "../../rpc/client.js";
 import { UsageError } from "../argv.js";
 import { type Command, flags } from "../command.js";
-import { connectAgent, introduce, rpcOptions } from "../rpc-options.js";
+import { introduce, rpcOptions, withAgent } from "../rpc-options.js";
 
 /** Docker and Kubernetes kill a check that takes longer, and what it would have said is lost. */
 const defaultTimeout: Millis = seconds(3);
@@ -25,15 +25,11 @@ export const healthCommand: Command = {
   run: async (args, terminal) => {
     if (args.positionals.length > 0) throw new UsageError("Only the local agent can be asked.");
     const patience = args.duration("timeout") ?? defaultTimeout;
-    const agent = await connectAgent(args, terminal, { connect: patience, answer: patience });
-    try {
-      const standing = await introduce("Error querying agent", () => lookAt(agent));
-      const { code, text } = verdictOn(standing, args.isOn("ready"));
-      terminal.out(`${text}\n`);
-      return code;
-    } finally {
-      agent.close();
-    }
+    const look = (agent: RpcClient) => introduce("Error querying agent", () => lookAt(agent));
+    const facts = await withAgent(args, terminal, look, { connect: patience, answer: patience });
+    const { code, text } = verdictOn(facts, args.isOn("ready"));
+    terminal.out(`${text}\n`);
+    return code;
   },
 };
 

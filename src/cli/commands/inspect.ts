@@ -1,15 +1,9 @@
+import { sortedByKey } from "../../base/compare-texts.js";
 import type { Stats } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { type Command, flags, type Terminal } from "../command.js";
 import { eventInfo } from "../go-syntax.js";
-import {
-  escapeControls,
-  formatOption,
-  outputFormat,
-  sortedPairs,
-  toJson,
-  toObject,
-} from "../output.js";
+import { escapeControls, formatOption, outputFormat, toJson, toObject } from "../output.js";
 import { askAgent, interrupted, introduce, rpcOptions, withAgent } from "../rpc-options.js";
 
 export const infoCommand: Command = {
@@ -26,9 +20,9 @@ export const infoCommand: Command = {
 
 function statsText(stats: Stats): string {
   let text = "";
-  for (const [section, pairs] of sortedPairs(stats)) {
+  for (const [section, pairs] of sortedByKey(stats)) {
     text += `${escapeControls(section)}:\n`;
-    for (const [key, value] of sortedPairs(pairs)) {
+    for (const [key, value] of sortedByKey(pairs)) {
       text += `\t${escapeControls(key)} = ${escapeControls(value)}\n`;
     }
   }

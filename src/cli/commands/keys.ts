@@ -1,10 +1,11 @@
 import { randomBytes } from "node:crypto";
+import { sortedByKey } from "../../base/compare-texts.js";
 import { OperatorError } from "../../base/errors.js";
 import type { KeyReport } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { UsageError } from "../argv.js";
 import { type Arguments, type Command, flags, type Terminal } from "../command.js";
-import { escapeControls, escapeWord, layOut, sortedPairs } from "../output.js";
+import { escapeControls, escapeWord, layOut } from "../output.js";
 import { rpcOptions, withAgent } from "../rpc-options.js";
 
 /** One thing that can be done with keys, and what is said about it. */
@@ -76,7 +77,7 @@ export const keysCommand: Command = {
     const { operation, key } = chosen(args);
     return await withAgent(args, terminal, async (agent) => {
       terminal.out(`==> ${operation.begins}\n`);
-      const { error, keys, messages, numNodes } = await outcome(() => operation.run(agent, key));
+      const { error, keys, messages, numNodes } = await operation.run(agent, key).catch(noReport);
       if (error !== undefined) {
         tellFailure(terminal, messages);
         throw new OperatorError(`${operation.fails}: ${error}`);
@@ -100,20 +101,14 @@ function chosen(args: Arguments): { operation: Operation; key: string } {
   return { operation: operations[name], key: args.text(name) ?? "" };
 }
 
-type Outcome = Pick<KeyReport, "error" | "keys" | "messages" | "numNodes">;
-
-/** What came of an operation, also if the agent gave no report. */
-async function outcome(run: () => Promise<KeyReport>): Promise<Outcome> {
-  try {
-    return await run();
-  } catch (thrown) {
-    if (!(thrown instanceof OperatorError)) throw thrown;
-    return { error: thrown.message, keys: new Map(), messages: new Map(), numNodes: 0 };
-  }
+/** Stands in for the report that the agent did not give. */
+function noReport(thrown: unknown): Pick<KeyReport, "error" | "keys" | "messages" | "numNodes"> {
+  if (!(thrown instanceof OperatorError)) throw thrown;
+  return { error: thrown.message, keys: new Map(), messages: new Map(), numNodes: 0 };
 }
 
 function tellFailure(terminal: Terminal, messages: ReadonlyMap<string, string>): void {
-  const rows = sortedPairs(messages).map(([node, message]) => [
+  const rows = sortedByKey(messages).map(([node, message]) => [
     "failed:",
     escapeWord(node),
     escapeControls(message),
@@ -123,5 +118,5 @@ function tellFailure(terminal: Terminal, messages: ReadonlyMap<string, string>):
 }
 
 function keyRows(keys: ReadonlyMap<string, number>, numNodes: number): string {
-  return layOut(sortedPairs(keys).map(([key, count]) => [key, `[${count}/${numNodes}]`]));
+  return layOut(sortedByKey(keys).map(([key, count]) => [key, `[${count}/${numNodes}]`]));
 }

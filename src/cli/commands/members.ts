@@ -1,19 +1,19 @@
-import { OperatorError } from "../../base/errors.js";
 import type { MemberFilter } from "../../rpc/api.js";
-import { UsageError } from "../argv.js";
-import { type Arguments, type Command, flags, type Terminal } from "../command.js";
-import { type MemberListing, membersJson, membersText, readMembers } from "../members/list.js";
-import {
-  filterOf,
-  filterOptions,
-  type MemberFormat,
-  memberFormat,
-  memberFormats,
-  showsHolds,
-  warnOfRole,
-} from "../members/options.js";
-import { adviceFor } from "../no-agent.js";
-import { askAgent, rpcOptions, withAgent } from "../rpc-options.js";
+import { parseTagPairs, UsageError } from "../argv.js";
+import { type Arguments, type Command, flags } from "../command.js";
+import { listMembers, memberFormat, memberFormats } from "../members/list.js";
+import { rpcOptions } from "../rpc-options.js";
+
+const roleWarning = "Deprecation warning: 'Role' has been replaced with 'Tags'\n";
+
+const wholeMatch = "The pattern must match the whole text.";
+
+/** Which members are meant. */
+export const filterOptions = flags({
+  "-name REGEXP": `Only members whose name matches. ${wholeMatch}`,
+  "-status REGEXP": "Only members whose status (alive, leaving, left, failed) matches.",
+  "-tag KEY=REGEXP...": `Only members with a tag KEY that matches. ${wholeMatch}`,
+});
 
 const epilogue = `Formats, all sorted by name:
 
@@ -65,103 +65,37 @@ export const membersCommand: Command = {
   ],
   epilogue,
   run: async (args, terminal) => {
-    if (args.isOn("agree")) return await showAgreement(args, terminal);
-    const role = args.text("role") ?? "";
-    if (role !== "") warnOfRole(args, terminal);
-    const { tags, ...filter } = filterOf(args);
-    const wanted = { ...filter, tags: role === "" ? tags : new Map([...tags, ["role", role]]) };
-    if (args.text("domain") !== undefined && memberFormat(args) !== "hosts")
+    const format =
+      args.text("format") ?? (args.text("template") === undefined ? "text" : "template");
+    if (args.isOn("agree")) {
+      const shownAs = textOrJson(format, "-agree");
+      if (args.isOn("watch")) throw new UsageError("-agree and -watch do not go together.");
+      const { showAgreement } = await import("../members/agreement-report.js");
+      return await showAgreement(shownAs, args, terminal);
+    }
+    // Serf prints the warning in front of the JSON as well, where it breaks every parser.
+    if (args.text("role")) terminal[format === "text" ? "out" : "err"](roleWarning);
+    const filter = filterOf(args);
+    if (args.text("domain") !== undefined && memberFormat(format) !== "hosts") {
       throw new UsageError("-domain goes with -format hosts.");
-    if (args.isOn("watch")) return await watch(wanted, args, terminal);
-    const listing = await askAgent(args, terminal, "Error retrieving members", (agent) =>
-      readMembers(agent, hostsFilter(wanted, args), showsHolds(args)),
-    );
-    await print(listing, memberFormat(args), args, terminal);
-    return 0;
+    }
+    if (!args.isOn("watch")) return await listMembers(filter, format, args, terminal);
+    const shownAs = textOrJson(format, "-watch");
+    const { watchMembers } = await import("../members/watch.js");
+    return await watchMembers(filter, shownAs, args, terminal);
   },
 };
 
-/** A member that is gone has no place in a table of hosts, unless asked for. */
-function hostsFilter(filter: MemberFilter, args: Arguments): MemberFilter {
-  return args.text("format") === "hosts" && filter.status === ""
-    ? { ...filter, status: "alive" }
-    : filter;
+/** Reads {@link filterOptions}, and `-role` where a command has it. Throws OperatorError. */
+export function filterOf(args: Arguments): MemberFilter {
+  const tags = parseTagPairs(args.texts("tag"));
+  const role = args.text("role");
+  if (role) tags.set("role", role);
+  return { name: args.text("name") ?? "", status: args.text("status") ?? "", tags };
 }
 
-async function print(
-  listing: MemberListing,
-  format: MemberFormat,
-  args: Arguments,
-  terminal: Terminal,
-): Promise<void> {
-  switch (format) {
-    case "text":
-      terminal.out(membersText(listing, args.isOn("detailed")));
-      break;
-    case "json":
-      terminal.out(membersJson(listing));
-      break;
-    case "csv": {
-      const { membersCsv } = await import("../members/csv.js");
-      terminal.out(membersCsv(listing.members));
-      break;
-    }
-    case "hosts": {
-      const { domainSuffix, membersHosts } = await import("../members/hosts.js");
-      const domain = args.text("domain");
-      const suffix = domain === undefined ? undefined : domainSuffix(domain);
-      printWithWarnings(membersHosts(listing.members, suffix), terminal);
-      break;
-    }
-    case "env": {
-      const { membersEnv } = await import("../members/env.js");
-      printWithWarnings(membersEnv(listing.members), terminal);
-      break;
-    }
-    case "template": {
-      const { memberTemplate } = await import("../members/template.js");
-      const template = await memberTemplate(args.text("template"));
-      terminal.out(template(listing.members));
-      break;
-    }
-  }
-}
-
-function printWithWarnings(
-  { text, warnings }: { readonly text: string; readonly warnings: readonly string[] },
-  terminal: Terminal,
-): void {
-  for (const warning of warnings) terminal.err(`Warning: ${warning}\n`);
-  terminal.out(text);
-}
-
-async function watch(filter: MemberFilter, args: Arguments, terminal: Terminal): Promise<number> {
-  const format = textOrJson(args, "-watch");
-  const { watchMembers } = await import("../members/watch.js");
-  return await watchMembers(filter, format, args, terminal);
-}
-
-async function showAgreement(args: Arguments, terminal: Terminal): Promise<number> {
-  const format = textOrJson(args, "-agree");
-  if (args.isOn("watch")) throw new UsageError("-agree and -watch do not go together.");
-  const { findAgreement } = await import("../view/agreement.js");
-  const { agreementJson, agreementText } = await import("../view/agreement-text.js");
-  try {
-    const found = await withAgent(args, terminal, (agent) => findAgreement(agent));
-    terminal.out(format === "json" ? agreementJson(found) : agreementText(found));
-    const isAlone = found.same.length === 1 && found.others.length === 0;
-    if (isAlone && found.silent.length > 0) return 2;
-    return found.agree ? 0 : 1;
-  } catch (thrown) {
-    if (!(thrown instanceof OperatorError)) throw thrown;
-    terminal.out(`${thrown.message}\n`);
-    terminal.err(adviceFor(thrown));
-    return 2;
-  }
-}
-
-function textOrJson(args: Arguments, flag: string): "text" | "json" {
-  const format = memberFormat(args);
+function textOrJson(given: string, flag: string): "text" | "json" {
+  const format = memberFormat(given);
   if (format === "text" || format === "json") return format;
   throw new UsageError(`${flag} goes with -format text and json.`);
 }

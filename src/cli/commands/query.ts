@@ -1,24 +1,16 @@
 import { OperatorError } from "../../base/errors.js";
 import type { QueryAnswer, RpcQuestion } from "../../rpc/api.js";
-import { askMembers } from "../../rpc/ask-members.js";
+import type { Inquiry } from "../../rpc/ask-members.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { parseTagPairs } from "../argv.js";
-import { type Arguments, type Command, flags, type Terminal } from "../command.js";
+import { membersOf, sendQuery } from "../asking.js";
+import { type Command, flags, type Terminal } from "../command.js";
 import { escapeControls, formatOption, toJson, toObject } from "../output.js";
-import { introduce, rpcOptions, unlessInterrupted, withAgent } from "../rpc-options.js";
+import { rpcOptions, unlessInterrupted, withAgent } from "../rpc-options.js";
 import { nameAndPayload } from "./event.js";
 
 /** The field of the protocol is of one byte. */
 const maxRelays = 255;
-
-/** How the answers to a query are shown. */
-interface QueryReport {
-  /** The agent has taken the query. Called again, it does nothing. */
-  begin(): void;
-  take(answer: QueryAnswer): void;
-  /** No more answers come. */
-  conclude(): void;
-}
 
 const newline = "\n".charCodeAt(0);
 
@@ -60,41 +52,18 @@ export const queryCommand: Command = {
       relayFactor,
       timeout: args.duration("timeout"),
     };
-    const early = args.isOn("early");
+    const format = args.text("format") ?? "text";
     return await withAgent(args, terminal, async (agent) => {
-      const report = reportFor(args, question, terminal);
+      if (!["text", "json"].includes(format)) throw new OperatorError(`Invalid format: ${format}`);
+      const ask = format === "json" ? askForJson : askForText;
       return await unlessInterrupted(terminal, async () => {
-        await ask(agent, question, early, report);
+        const awaited = args.isOn("early") ? await namesOfAsked(agent, question) : undefined;
+        await ask(agent, { ...question, awaited }, terminal);
         return 0;
       });
     });
   },
 };
-
-function reportFor(args: Arguments, question: RpcQuestion, terminal: Terminal): QueryReport {
-  const format = args.text("format") ?? "text";
-  if (format === "json") return new JsonReport(terminal);
-  if (format === "text") return new TextReport(terminal, question.name, question.requestAck);
-  throw new OperatorError(`Invalid format: ${format}`);
-}
-
-async function ask(
-  agent: RpcClient,
-  question: RpcQuestion,
-  early: boolean,
-  report: QueryReport,
-): Promise<void> {
-  const awaited = early ? await namesOfAsked(agent, question) : undefined;
-  await introduce("Error sending query", () =>
-    askMembers(
-      agent,
-      { ...question, awaited },
-      (answer) => report.take(answer),
-      () => report.begin(),
-    ),
-  );
-  report.conclude();
-}
 
 /** The live members that the filters of `question` let through. */
 async function namesOfAsked(agent: RpcClient, question: RpcQuestion): Promise<string[]> {
@@ -102,78 +71,42 @@ async function namesOfAsked(agent: RpcClient, question: RpcQuestion): Promise<st
   const tags = new Map(
     [...question.filterTags].map(([key, pattern]) => [key, `[\\s\\S]*(?:${pattern})[\\s\\S]*`]),
   );
-  const filter = { name: "", status: "alive", tags };
-  const members = await introduce("Error retrieving members", () => agent.membersFiltered(filter));
+  const members = await membersOf(agent, { name: "", status: "alive", tags });
   const nodes = question.filterNodes;
   return members
     .map(({ name }) => name)
     .filter((name) => nodes.length === 0 || nodes.includes(name));
 }
 
-/** One line for each answer, as it comes in, and the counts at the end. */
-class TextReport implements QueryReport {
-  readonly #terminal: Terminal;
-  readonly #name: string;
-  readonly #countAcks: boolean;
-  #begun = false;
-  #acks = 0;
-  #responses = 0;
-
-  constructor(terminal: Terminal, name: string, countAcks: boolean) {
-    this.#terminal = terminal;
-    this.#name = name;
-    this.#countAcks = countAcks;
-  }
-
-  begin(): void {
-    if (!this.#begun) this.#terminal.out(`Query '${this.#name}' dispatched\n`);
-    this.#begun = true;
-  }
-
-  /** A payload is shown as it is, but for one line end after it. */
-  take(answer: QueryAnswer): void {
-    // The first answers can be here before the agent's own is known to be.
-    this.begin();
-    const from = escapeControls(answer.from);
-    if (answer.kind === "ack") {
-      this.#acks += 1;
-      this.#terminal.out(`Ack from '${from}'\n`);
-      return;
-    }
-    this.#responses += 1;
-    const { payload } = answer;
-    const text = payload.at(-1) === newline ? payload.subarray(0, -1) : payload;
-    this.#terminal.out(Buffer.concat([Buffer.from(`Response from '${from}': `), text, lineEnd]));
-  }
-
-  conclude(): void {
-    if (this.#countAcks) this.#terminal.out(`Total Acks: ${this.#acks}\n`);
-    this.#terminal.out(`Total Responses: ${this.#responses}\n`);
-  }
+/** Prints a line for each answer as it comes in, and the counts at the end. */
+async function askForText(agent: RpcClient, inquiry: Inquiry, terminal: Terminal): Promise<void> {
+  const counts = { ack: 0, response: 0 };
+  const begin = (): void => terminal.out(`Query '${inquiry.name}' dispatched\n`);
+  await sendQuery(agent, inquiry, begin, (answer) => {
+    counts[answer.kind] += 1;
+    terminal.out(answerLine(answer));
+  });
+  if (inquiry.requestAck) terminal.out(`Total Acks: ${counts.ack}\n`);
+  terminal.out(`Total Responses: ${counts.response}\n`);
 }
 
-const lineEnd = Buffer.of(newline);
+/** A payload is shown as it is, and gets a line end if it has none. */
+function answerLine(answer: QueryAnswer): string | Buffer {
+  const from = escapeControls(answer.from);
+  if (answer.kind === "ack") return `Ack from '${from}'\n`;
+  const end = Buffer.from(answer.payload.at(-1) === newline ? "" : "\n");
+  return Buffer.concat([Buffer.from(`Response from '${from}': `), answer.payload, end]);
+}
 
-/** One object at the end. */
-class JsonReport implements QueryReport {
-  readonly #terminal: Terminal;
-  /** At most as many as the cluster has members. */
-  readonly #acks: string[] = [];
-  readonly #responses = new Map<string, string>();
-
-  constructor(terminal: Terminal) {
-    this.#terminal = terminal;
-  }
-
-  begin(): void {}
-
-  take(answer: QueryAnswer): void {
-    if (answer.kind === "ack") this.#acks.push(answer.from);
-    else this.#responses.set(answer.from, Buffer.from(answer.payload).toString());
-  }
-
-  conclude(): void {
-    const acks = this.#acks.length === 0 ? null : this.#acks;
-    this.#terminal.out(`${toJson({ Acks: acks, Responses: toObject(this.#responses) })}\n`);
-  }
+/** Prints one object at the end, with at most as many answers as the cluster has members. */
+async function askForJson(agent: RpcClient, inquiry: Inquiry, terminal: Terminal): Promise<void> {
+  const acks: string[] = [];
+  const responses = new Map<string, string>();
+  const take = (answer: QueryAnswer): void => {
+    if (answer.kind === "ack") acks.push(answer.from);
+    else responses.set(answer.from, Buffer.from(answer.payload).toString());
+  };
+  await sendQuery(agent, inquiry, () => {}, take);
+  const answers = { Acks: acks.length === 0 ? null : acks, Responses: toObject(responses) };
+  terminal.out(`${toJson(answers)}\n`);
 }

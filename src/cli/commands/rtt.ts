@@ -4,6 +4,7 @@ import { nanosPerMilli } from "../../base/units.js";
 import type { RpcCoordinate } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { UsageError } from "../argv.js";
+import { ownName } from "../asking.js";
 import type { Command } from "../command.js";
 import { quote } from "../go-syntax.js";
 import { introduce, rpcOptions, withAgent } from "../rpc-options.js";
@@ -34,11 +35,6 @@ export const rttCommand: Command = {
       return 0;
     }),
 };
-
-async function ownName(agent: RpcClient): Promise<string> {
-  const stats = await introduce("Error querying agent", () => agent.stats());
-  return stats.get("agent")?.get("name") ?? "";
-}
 
 async function coordinateOf(agent: RpcClient, node: string): Promise<RpcCoordinate> {
   const coordinate = await introduce("Error getting coordinates", () => agent.coordinate(node));

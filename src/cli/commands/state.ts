@@ -14,6 +14,7 @@ import {
 import { askMembers, collectAnswers } from "../../rpc/ask-members.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { UsageError } from "../argv.js";
+import { ownName } from "../asking.js";
 import { type Arguments, type Command, flags, type Terminal } from "../command.js";
 import { escapeControls } from "../output.js";
 import { introduce, rpcOptions, unlessInterrupted, withAgent } from "../rpc-options.js";
@@ -91,7 +92,7 @@ async function carryOut(
   args: Arguments,
   terminal: Terminal,
 ): Promise<number> {
-  const self = (await introduce("Error", () => agent.stats())).get("agent")?.get("name") ?? "";
+  const self = await ownName(agent, "Error");
   const node = args.positionals[0] ?? self;
   if (node === self) await setOwnState(agent, change.state);
   else await setStateOf(agent, node, change.state);
@@ -105,7 +106,21 @@ async function carryOut(
     }),
   );
   progress.clear();
-  return report(change, node, limit, answers, terminal);
+  if (answers.length === 0) {
+    terminal.out("No member has a tag balancer: there is nobody to wait for.\n");
+    return 0;
+  }
+  const sorted = answers.toSorted((one, other) => compareTexts(nameOf(one), nameOf(other)));
+  for (const answer of sorted)
+    terminal.out(`${nameOf(answer)}: ${describeAcknowledgement(answer, change.wanted)}\n`);
+  const missing = sorted.filter(({ done }) => !done);
+  if (missing.length === 0) {
+    terminal.out(`${escapeControls(node)} ${change.outcome}\n`);
+    return 0;
+  }
+  const names = missing.map(nameOf).join(", ");
+  terminal.out(`Not acknowledged within ${formatDuration(limit)}: ${names}\n`);
+  return 1;
 }
 
 async function setOwnState(agent: RpcClient, state: StateChange["state"]): Promise<void> {
@@ -157,30 +172,6 @@ function groupOf(agent: RpcClient): BalancerGroup {
         if (answer.kind === "response") take(answer.from, answer.payload);
       }),
   };
-}
-
-function report(
-  { outcome, wanted }: StateChange,
-  node: string,
-  limit: Millis,
-  answers: readonly Acknowledgement[],
-  terminal: Terminal,
-): number {
-  if (answers.length === 0) {
-    terminal.out("No member has a tag balancer: there is nobody to wait for.\n");
-    return 0;
-  }
-  const sorted = answers.toSorted((one, other) => compareTexts(nameOf(one), nameOf(other)));
-  for (const answer of sorted)
-    terminal.out(`${nameOf(answer)}: ${describeAcknowledgement(answer, wanted)}\n`);
-  const missing = sorted.filter(({ done }) => !done);
-  if (missing.length === 0) {
-    terminal.out(`${escapeControls(node)} ${outcome}\n`);
-    return 0;
-  }
-  const names = missing.map(nameOf).join(", ");
-  terminal.out(`Not acknowledged within ${formatDuration(limit)}: ${names}\n`);
-  return 1;
 }
 
 /** `edge on lb1` */

@@ -1,25 +1,21 @@
 import { OperatorError } from "../../base/errors.js";
 import { type Millis, seconds } from "../../base/units.js";
 import { UsageError } from "../argv.js";
-import { type Paint, painter } from "../colours.js";
-import { type Arguments, type Command, flags, type Screen, type Terminal } from "../command.js";
-import { AgentFeed, type FeedState } from "../live/agent-feed.js";
-import { LiveView, type Picture } from "../live/live-view.js";
-import { filterOf, filterOptions } from "../members/options.js";
-import { escapeControls, formatOption, outputFormat, toJson } from "../output.js";
-import { connectAgent, interrupted, rpcOptions, withAgent } from "../rpc-options.js";
-import { headLines, memberLines } from "../top/lines.js";
+import { type Arguments, type Command, flags } from "../command.js";
+import { type LiveView, showLive } from "../live/live-view.js";
+import { type Paint, painter } from "../live/table.js";
+import { formatOption, outputFormat, toJson } from "../output.js";
+import { connectAgent, rpcOptions, withAgent } from "../rpc-options.js";
+import { topPicture } from "../top/lines.js";
 import { nextOrder, type Order, orders } from "../top/order.js";
-import { type Reading, TopReader } from "../top/reading.js";
+import { type Reading, topReader } from "../top/reading.js";
+import { filterOf, filterOptions } from "./members.js";
 
 const defaultInterval: Millis = seconds(1);
 const shortestInterval: Millis = 200;
 
 /** Handlers and load balancers that have a line of their own on a screen. */
 const maxParts = 6;
-
-/** Where there is no terminal nothing is cut. */
-const endless = Number.MAX_SAFE_INTEGER;
 
 export const topCommand: Command = {
   name: "top",
@@ -42,14 +38,34 @@ export const topCommand: Command = {
   epilogue: `Keys: q, escape or ctrl-c quits, s sorts otherwise, arrows, page keys, home
 and end scroll. Colours are left out if NO_COLOR is set.`,
   run: async (args, terminal) => {
-    const order = orderOf(args);
+    let order = orderOf(args);
     const interval = args.duration("interval") ?? defaultInterval;
     if (interval < shortestInterval) throw new UsageError("-interval must be 200ms or more.");
     const format = outputFormat(args);
     const isOnce = format === "json" || args.isOn("once");
     const screen = isOnce ? undefined : await terminal.screen?.();
-    if (screen === undefined) return await printOnce(format, order, args, terminal);
-    return await new Top(screen, terminal, order).run(interval, args);
+    const read = topReader(filterOf(args));
+    const paint = painter(terminal.outColours);
+    if (screen === undefined) {
+      const reading = await withAgent(args, terminal, read);
+      terminal.out(`${format === "json" ? toJson(reading) : wholeText(reading, order, paint)}\n`);
+      return 0;
+    }
+    const view: LiveView<Reading> = {
+      connect: () => connectAgent(args, terminal),
+      read,
+      interval,
+      picture: (reading, columns, rows) => {
+        // Two thirds are for the members.
+        const most = Math.max(0, Math.min(maxParts, Math.floor(rows / 3) - 3));
+        return topPicture(reading, order, columns, paint, most);
+      },
+      onKey: (key) => {
+        if (key === "s") order = nextOrder(order);
+      },
+    };
+    await showLive(view, screen, terminal);
+    return 0;
   },
 };
 
@@ -61,99 +77,9 @@ function orderOf(args: Arguments): Order {
   throw new OperatorError(`-sort=${given}: must be trouble, name or rtt`);
 }
 
-async function printOnce(
-  format: "text" | "json",
-  order: Order,
-  args: Arguments,
-  terminal: Terminal,
-): Promise<number> {
-  const reader = new TopReader(filterOf(args));
-  const reading = await withAgent(args, terminal, (agent) => reader.read(agent));
-  if (format === "json") {
-    terminal.out(`${toJson(reading)}\n`);
-    return 0;
-  }
-  const paint = painter(terminal.outColours);
-  const now = new Date();
-  const lines = [
-    ...headLines(reading, now, endless, paint, endless),
-    ...memberLines(reading.members, order, now, endless, paint),
-  ];
-  terminal.out(`${lines.join("\n")}\n`);
-  return 0;
-}
-
-/** What is on the screen. */
-class Top {
-  readonly #screen: Screen;
-  readonly #terminal: Terminal;
-  readonly #paint: Paint;
-  #order: Order;
-  #state: FeedState<Reading> | undefined;
-
-  constructor(screen: Screen, terminal: Terminal, order: Order) {
-    this.#screen = screen;
-    this.#terminal = terminal;
-    this.#paint = painter(terminal.outColours);
-    this.#order = order;
-  }
-
-  async run(interval: Millis, args: Arguments): Promise<number> {
-    const reader = new TopReader(filterOf(args));
-    let view: LiveView | undefined;
-    let end: () => void = () => {};
-    const ended = new Promise<void>((resolve) => {
-      end = resolve;
-    });
-    const feed = new AgentFeed<Reading>({
-      connect: () => connectAgent(args, this.#terminal),
-      read: (agent) => reader.read(agent),
-      interval,
-      isPatient: false,
-      onState: (state) => {
-        this.#state = state;
-        // Not before there is something to show: an error stands where it can be read.
-        if (view === undefined) {
-          view = this.#open();
-          void view.ended.then(end);
-        } else view.draw();
-      },
-    });
-    try {
-      await Promise.race([feed.run(), ended, interrupted(this.#terminal)]);
-      return 0;
-    } finally {
-      feed.stop();
-      view?.close();
-    }
-  }
-
-  #open(): LiveView {
-    return new LiveView({
-      screen: this.#screen,
-      terminal: this.#terminal,
-      paint: this.#paint,
-      picture: (columns, rows) => this.#picture(columns, rows),
-      onKey: (key) => {
-        if (key === "s") this.#order = nextOrder(this.#order);
-      },
-    });
-  }
-
-  #picture(columns: number, rows: number): Picture {
-    const state = this.#state;
-    const keys = `q quits, s sorts (by ${this.#order}), arrows scroll`;
-    const foot =
-      state?.kind === "away"
-        ? { text: `agent away: ${escapeControls(state.reason)}`, styles: ["red"] as const }
-        : { text: keys, styles: ["dim"] as const };
-    if (state?.value === undefined) return { head: [], body: [], foot };
-    const now = new Date();
-    const { value } = state;
-    const paint = this.#paint;
-    const [titles = "", ...body] = memberLines(value.members, this.#order, now, columns, paint);
-    // Two thirds are for the members.
-    const most = Math.max(0, Math.min(maxParts, Math.floor(rows / 3) - 3));
-    return { head: [...headLines(value, now, columns, paint, most), titles], body, foot };
-  }
+/** Without a screen nothing is cut. */
+function wholeText(reading: Reading, order: Order, paint: Paint): string {
+  const endless = Number.MAX_SAFE_INTEGER;
+  const { head, body } = topPicture(reading, order, endless, paint, endless);
+  return [...head, ...body].join("\n");
 }

@@ -3,25 +3,25 @@ import { type Millis, seconds } from "../../base/units.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { UsageError } from "../argv.js";
 import { type Arguments, type Command, flags, type Terminal } from "../command.js";
-import { AgentFeed } from "../live/agent-feed.js";
-import { filterOf, filterOptions } from "../members/options.js";
+import { type FeedState, followAgent } from "../live/agent-feed.js";
 import { adviceFor } from "../no-agent.js";
 import { escapeControls } from "../output.js";
-import { connectAgent, interrupted, rpcOptions } from "../rpc-options.js";
+import { connectAgent, rpcOptions, unlessInterrupted } from "../rpc-options.js";
 import { StatusLine } from "../status-line.js";
 import {
-  AgreeCondition,
+  allAgree,
+  balancersApplied,
   type Condition,
   type ConditionState,
-  LbCondition,
-  MembersCondition,
-  SettledCondition,
+  enoughMembers,
+  hasSettled,
 } from "../wait-conditions.js";
+import { filterOf, filterOptions } from "./members.js";
 
 const defaultTimeout: Millis = seconds(60);
 
-/** How often is looked without an event. */
-const interval: Millis = 500;
+/** How often the command looks without an event. */
+const usualInterval: Millis = 500;
 
 /** The same if all members are asked each time. */
 const askingInterval: Millis = seconds(1);
@@ -61,9 +61,7 @@ export const waitCommand: Command = {
   ],
   run: async (args, terminal) => {
     if (args.positionals.length > 0) throw new UsageError("Everything is said by flags.");
-    const timeout = args.duration("timeout") ?? defaultTimeout;
-    const wait = new Wait(conditionsOf(args), timeout, args, terminal);
-    return await wait.run();
+    return await waitFor(conditionsOf(args), args, terminal);
   },
 };
 
@@ -78,140 +76,83 @@ function conditionsOf(args: Arguments): Condition[] {
   if (wanted === undefined && exactly) throw new UsageError("-exactly goes with -members.");
   if (wanted !== undefined || isFiltered) {
     const status = filter.status === "" ? "alive" : filter.status;
-    conditions.push(new MembersCondition({ ...filter, status }, wanted ?? 1, exactly));
+    conditions.push(enoughMembers({ ...filter, status }, wanted ?? 1, exactly));
   }
-  if (args.isOn("settled")) {
-    conditions.push(new SettledCondition(() => performance.now()));
-  }
-  if (args.isOn("agree")) conditions.push(new AgreeCondition());
-  if (args.isOn("lb-applied")) conditions.push(new LbCondition());
+  if (args.isOn("settled")) conditions.push(hasSettled(() => performance.now()));
+  if (args.isOn("agree")) conditions.push(allAgree);
+  if (args.isOn("lb-applied")) conditions.push(balancersApplied);
   if (conditions.length === 0) throw new UsageError("Say what to wait for.");
   return conditions;
 }
 
-/** One wait, from the first look to its end. */
-class Wait {
-  readonly #conditions: readonly Condition[];
-  readonly #timeout: Millis;
-  readonly #args: Arguments;
-  readonly #terminal: Terminal;
-  readonly #progress: StatusLine;
-  readonly #begun = performance.now();
-  /** What was found last, or why nothing was. */
-  #words = "the agent was not reached";
+/** The first condition that does not hold, or else the words of all. */
+async function lookAt(conditions: readonly Condition[], agent: RpcClient): Promise<ConditionState> {
+  const words: string[] = [];
+  for (const condition of conditions) {
+    const state = await condition(agent);
+    if (!state.holds) return state;
+    words.push(state.words);
+  }
+  return { holds: true, words: words.join(", ") };
+}
+
+async function waitFor(conditions: readonly Condition[], args: Arguments, terminal: Terminal) {
+  const timeout = args.duration("timeout") ?? defaultTimeout;
+  const interval = args.isOn("agree") || args.isOn("lb-applied") ? askingInterval : usualInterval;
+  const begun = performance.now();
+  const progress = new StatusLine(terminal);
+  let last: ConditionState = { holds: false, words: "the agent was not reached" };
   /** What helps if there was no agent the last time. */
-  #advice = "";
-  #onLook: (holds: boolean) => void = () => {};
-  #timer: NodeJS.Timeout | undefined;
-
-  constructor(
-    conditions: readonly Condition[],
-    timeout: Millis,
-    args: Arguments,
-    terminal: Terminal,
-  ) {
-    this.#conditions = conditions;
-    this.#timeout = timeout;
-    this.#args = args;
-    this.#terminal = terminal;
-    this.#progress = new StatusLine(terminal);
+  let advice = "";
+  let end = (): void => {};
+  const ended = new Promise<void>((resolve) => {
+    end = resolve;
+  });
+  const ticks = setInterval(showProgress, seconds(1));
+  const timer = timeout > 0 ? setTimeout(end, timeout) : undefined;
+  try {
+    const read = (agent: RpcClient) => lookAt(conditions, agent);
+    const exitCode = unlessInterrupted(terminal, () => ended.then(conclude));
+    return await followAgent({ connect, read, interval, isPatient: true, onState }, exitCode);
+  } catch (thrown) {
+    progress.clear();
+    throw thrown;
+  } finally {
+    clearInterval(ticks);
+    // The timer would keep the process alive after an interrupt or an error.
+    clearTimeout(timer);
   }
 
-  async run(): Promise<number> {
-    const asksAll = this.#conditions.some(
-      (one) => one instanceof AgreeCondition || one instanceof LbCondition,
-    );
-    const feed = new AgentFeed<readonly ConditionState[]>({
-      connect: () => this.#connect(),
-      read: (agent) => this.#look(agent),
-      interval: asksAll ? askingInterval : interval,
-      isPatient: true,
-      onState: (state) => {
-        if (state.kind === "here") this.#take(state.value);
-        else this.#say(state.reason, false);
-      },
-    });
-    const ticks = setInterval(() => this.#show(), seconds(1));
-    try {
-      return await Promise.race([
-        this.#untilDone(),
-        feed.run().then(() => timeOver),
-        interrupted(this.#terminal).then(() => 1),
-      ]);
-    } catch (thrown) {
-      this.#progress.clear();
-      throw thrown;
-    } finally {
-      clearInterval(ticks);
-      // Or who interrupts it, and an error, would have to wait for it as well.
-      clearTimeout(this.#timer);
-      feed.stop();
-    }
-  }
-
-  /** Neither an agent that is out of reach nor one that does not answer is waited for longer. */
-  async #connect(): Promise<RpcClient> {
-    const left = this.#timeout - (performance.now() - this.#begun);
+  /** An agent that is out of reach, or silent, gets about the time that is left. */
+  async function connect(): Promise<RpcClient> {
+    const left = timeout - (performance.now() - begun);
     const patience = Math.min(longestPatience, Math.max(shortestPatience, left));
-    const limits = { connect: patience, answer: patience };
     try {
-      const agent = await connectAgent(this.#args, this.#terminal, limits);
-      this.#advice = "";
+      const agent = await connectAgent(args, terminal, { connect: patience, answer: patience });
+      advice = "";
       return agent;
     } catch (thrown) {
-      this.#advice = adviceFor(thrown);
+      advice = adviceFor(thrown);
       throw thrown;
     }
   }
 
-  /** Conditions after one that does not hold are not looked at. */
-  async #look(agent: RpcClient): Promise<readonly ConditionState[]> {
-    const findings: ConditionState[] = [];
-    for (const condition of this.#conditions) {
-      const finding = await condition.look(agent);
-      findings.push(finding);
-      if (!finding.holds) break;
-    }
-    return findings;
+  function onState(state: FeedState<ConditionState>): void {
+    last = state.kind === "here" ? state.value : { holds: false, words: state.reason };
+    showProgress();
+    if (last.holds || timeout <= 0) end();
   }
 
-  #take(findings: readonly ConditionState[]): void {
-    const missing = findings.find(({ holds }) => !holds);
-    const words = missing?.words ?? findings.map((one) => one.words).join(", ");
-    this.#say(words, missing === undefined);
+  function showProgress(): void {
+    const passed = Math.floor((performance.now() - begun) / 1_000) * 1_000;
+    progress.show(`Waiting ${formatDuration(passed)}: ${escapeControls(last.words)}`);
   }
 
-  #say(words: string, holds: boolean): void {
-    this.#words = words;
-    this.#show();
-    this.#onLook(holds);
-  }
-
-  #show(): void {
-    const passed = Math.floor((performance.now() - this.#begun) / 1_000) * 1_000;
-    this.#progress.show(`Waiting ${formatDuration(passed)}: ${escapeControls(this.#words)}`);
-  }
-
-  async #untilDone(): Promise<number> {
-    const held = await new Promise<boolean>((resolve) => {
-      let isOver = this.#timeout <= 0;
-      this.#onLook = (holds) => {
-        if (holds || isOver) resolve(holds);
-      };
-      if (isOver) return;
-      this.#timer = setTimeout(() => {
-        isOver = true;
-        resolve(false);
-      }, this.#timeout);
-    });
-    this.#progress.clear();
-    if (held) {
-      this.#terminal.out(`${escapeControls(this.#words)}\n`);
-      return 0;
-    }
-    const limit = this.#timeout > 0 ? ` within ${formatDuration(this.#timeout)}` : "";
-    this.#terminal.out(`Not${limit}: ${escapeControls(this.#words)}\n`);
-    if (this.#advice !== "") this.#terminal.err(this.#advice);
-    return timeOver;
+  function conclude(): number {
+    progress.clear();
+    const limit = timeout > 0 ? ` within ${formatDuration(timeout)}` : "";
+    terminal.out(`${last.holds ? "" : `Not${limit}: `}${escapeControls(last.words)}\n`);
+    if (advice !== "") terminal.err(advice);
+    return last.holds ? 0 : timeOver;
   }
 }

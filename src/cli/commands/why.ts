@@ -1,13 +1,14 @@
-import { formatAddress } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
 import { hours, type Millis } from "../../base/units.js";
 import type { Account } from "../../observe/why/account.js";
 import type { RpcMember } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
+import { aliveNames, membersOf } from "../asking.js";
 import { type Command, flags } from "../command.js";
+import { addressOf } from "../members/list.js";
 import { escapeWord, formatOption, outputFormat } from "../output.js";
 import { introduce, rpcOptions, unlessInterrupted, withAgent } from "../rpc-options.js";
-import { WhyInquiry } from "../why/inquiry.js";
+import { hearMembers } from "../why/inquiry.js";
 import { isExplained, jsonReport, textReport, type WhyReport } from "../why/report.js";
 
 const defaultSince: Millis = hours(1);
@@ -37,8 +38,7 @@ export const whyCommand: Command = {
     if (since <= 0) throw new OperatorError("-since must be more than nothing, such as 10m");
     const answer = async (agent: RpcClient): Promise<number> => {
       const report = await askWhy(agent, node, since);
-      const all = args.isOn("all");
-      terminal.out(format === "json" ? jsonReport(report) : textReport(report, all));
+      terminal.out(format === "json" ? jsonReport(report) : textReport(report, args.isOn("all")));
       return isExplained(report) ? 0 : 2;
     };
     return await withAgent(args, terminal, (agent) =>
@@ -48,37 +48,26 @@ export const whyCommand: Command = {
 };
 
 async function askWhy(agent: RpcClient, node: string, since: Millis): Promise<WhyReport> {
-  const members = await introduce("Error retrieving members", () => agent.members());
-  const inquiry = new WhyInquiry(agent, node, since);
-  const hearing = await introduce("Error sending query", () => inquiry.hear(members));
+  const members = await membersOf(agent);
+  const hearing = await introduce("Error sending query", () =>
+    hearMembers(agent, aliveNames(members), node, since),
+  );
   const known = members.find(({ name }) => name === node);
   if (known === undefined && !hearing.accounts.some((account) => tellsOf(account, node))) {
     throw await unknown(node, members);
   }
-  return {
-    node,
-    status: known?.status,
-    address: known === undefined ? undefined : addressOf(known),
-    since,
-    now: Date.now(),
-    hearing,
-  };
+  const address = known && addressOf(known);
+  return { node, status: known?.status, address, since, now: Date.now(), hearing };
 }
 
 function tellsOf({ facts }: Account, node: string): boolean {
   return facts.some(({ deed }) => "node" in deed && deed.node === node);
 }
 
-function addressOf({ addr, port }: RpcMember): string {
-  return formatAddress({ ip: addr, port });
-}
-
 async function unknown(node: string, members: readonly RpcMember[]): Promise<OperatorError> {
   const { suggest } = await import("../../base/suggest.js");
-  const near = suggest(
-    node,
-    members.map(({ name }) => name),
-  );
+  const names = members.map(({ name }) => name);
+  const near = suggest(node, names);
   const hint = near === undefined ? "" : ` Did you mean ${escapeWord(near)}?`;
   return new OperatorError(
     `No member ${escapeWord(node)} is known, and nobody has records of one.${hint}`,

@@ -9,13 +9,13 @@ export type FeedState<T> =
   | { readonly kind: "away"; readonly reason: string; readonly value: T | undefined }
   | { readonly kind: "here"; readonly value: T };
 
-export interface AgentFeedParts<T> {
+export interface Feed<T> {
   readonly connect: () => Promise<RpcClient>;
   readonly read: (agent: RpcClient) => Promise<T>;
   /** How often it is read without an event. */
   readonly interval: Millis;
   /** Waits for an agent that is not there yet; otherwise the first failure is that of the feed. */
-  readonly isPatient: boolean;
+  readonly isPatient?: boolean;
   readonly onState: (state: FeedState<T>) => void;
 }
 
@@ -31,96 +31,77 @@ const shortestPause: Millis = 100;
 const reconnectPause: Millis = 500;
 
 /**
- * Reads something from an agent again and again: when it tells of a change of the members, and from time
- * to time. While the agent is away it is sought again.
+ * Reads from an agent again and again: when it tells of a change of the members, and from time to time.
+ * While the agent is away, it tries to connect again. Resolves with `until`, even if the agent does not
+ * answer just then. Rejects with OperatorError if going on makes no sense.
  */
-export class AgentFeed<T> {
-  readonly #parts: AgentFeedParts<T>;
-  #value: T | undefined;
-  #isOver = false;
-  #agent: RpcClient | undefined;
-  #wake: () => void = () => {};
-  #isWoken = false;
-
-  constructor(parts: AgentFeedParts<T>) {
-    this.#parts = parts;
+export async function followAgent<T, End>(feed: Feed<T>, until: Promise<End>): Promise<End> {
+  let value: T | undefined;
+  let agent: RpcClient | undefined;
+  let isOver = false;
+  let isWoken = false;
+  let endPause = (): void => {};
+  try {
+    return await Promise.race([until, keepVisiting().then(() => until)]);
+  } finally {
+    isOver = true;
+    wake();
+    agent?.close();
   }
 
-  /** Reads at once, though nothing was told. */
-  wake(): void {
-    this.#isWoken = true;
-    this.#wake();
-  }
-
-  /** Ends {@link run}, also if the agent does not answer just then. */
-  stop(): void {
-    this.#isOver = true;
-    this.wake();
-    this.#agent?.close();
-  }
-
-  /** Resolves after {@link stop}; rejects with OperatorError if going on makes no sense. */
-  async run(): Promise<void> {
-    while (!this.#isOver) {
+  async function keepVisiting(): Promise<void> {
+    while (!isOver) {
       try {
-        await this.#visit();
+        await visit();
       } catch (thrown) {
         if (!(thrown instanceof OperatorError)) throw thrown;
-        if (this.#isOver) return;
-        if (this.#isHopeless(thrown)) throw thrown;
-        this.#parts.onState({ kind: "away", reason: thrown.message, value: this.#value });
-        this.#isWoken = false;
-        await this.#pause(reconnectPause);
+        if (isOver) return;
+        const isFinal = finalErrors.some((text) => thrown.message.includes(text));
+        if (isFinal || (value === undefined && !feed.isPatient)) throw thrown;
+        feed.onState({ kind: "away", reason: thrown.message, value });
+        await pause(reconnectPause);
       }
     }
   }
 
-  async #visit(): Promise<void> {
-    const agent = await this.#parts.connect();
-    this.#agent = agent;
+  async function visit(): Promise<void> {
+    agent = await feed.connect();
     try {
-      if (this.#isOver) return;
+      if (isOver) return;
       // Before the first reading, or what happens in between is missed.
-      await agent.stream(memberEvents.join(","), () => this.wake());
-      const lost = agent.closed.then((reason) => {
-        throw new OperatorError(reason);
-      });
+      await agent.stream(memberEvents.join(","), wake);
+      const lost = agent.closed.then((reason) => Promise.reject(new OperatorError(reason)));
       lost.catch(() => {});
-      while (!this.#isOver) {
-        this.#isWoken = false;
-        this.#value = await this.#parts.read(agent);
-        if (this.#isOver) return;
-        this.#parts.onState({ kind: "here", value: this.#value });
-        await Promise.race([this.#untilDue(), lost]);
+      while (!isOver) {
+        isWoken = false;
+        value = await feed.read(agent);
+        if (isOver) return;
+        feed.onState({ kind: "here", value });
+        await Promise.race([untilDue(), lost]);
       }
     } finally {
-      this.#wake();
+      endPause();
       agent.close();
     }
   }
 
-  async #untilDue(): Promise<void> {
-    const { interval } = this.#parts;
-    await this.#pause(interval);
-    if (!this.#isOver) await new Promise((resolve) => setTimeout(resolve, shortestPause));
+  async function untilDue(): Promise<void> {
+    if (!isWoken) await pause(feed.interval);
+    if (!isOver) await new Promise((resolve) => setTimeout(resolve, shortestPause));
   }
 
-  /** Until a caller wakes us, or has done so already. */
-  #pause(time: Millis): Promise<void> {
-    if (this.#isWoken) return Promise.resolve();
+  function pause(time: Millis): Promise<void> {
     return new Promise((resolve) => {
       const timer = setTimeout(resolve, time);
-      this.#wake = () => {
+      endPause = () => {
         clearTimeout(timer);
         resolve();
       };
     });
   }
 
-  #isHopeless({ message }: OperatorError): boolean {
-    return (
-      finalErrors.some((text) => message.includes(text)) ||
-      (this.#value === undefined && !this.#parts.isPatient)
-    );
+  function wake(): void {
+    isWoken = true;
+    endPause();
   }
 }

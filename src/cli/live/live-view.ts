@@ -1,106 +1,83 @@
-import type { Paint } from "../colours.js";
 import type { Screen, Terminal } from "../command.js";
-import { type Cell, cut } from "./table.js";
+import { escapeControls } from "../output.js";
+import { type Feed, type FeedState, followAgent } from "./agent-feed.js";
+import { cut, painter } from "./table.js";
 
-/** What a screen shows. Lines hold no more than colours that a terminal acts upon. */
+/** What a screen shows. Its lines hold nothing that a terminal acts upon, except colours. */
 export interface Picture {
-  /** Always at the top; */
+  /** Stays at the top. */
   readonly head: readonly string[];
-  /** scrolled if there are too many; */
+  /** Scrolls if it is too long. */
   readonly body: readonly string[];
-  /** and the last line. */
-  readonly foot: Cell;
+  /** The last line, while the agent is there. */
+  readonly foot: string;
 }
 
-export interface LiveViewParts {
-  readonly screen: Screen;
-  readonly terminal: Pick<Terminal, "out">;
-  readonly paint: Paint;
-  readonly picture: (columns: number, rows: number) => Picture;
-  /** Other keys than those that scroll and end it; it is drawn anew after that. */
+/** What to read from an agent, and how to draw it. */
+export interface LiveView<T> extends Pick<Feed<T>, "connect" | "read" | "interval"> {
+  readonly picture: (value: T, columns: number, rows: number) => Picture;
+  /** Hears of each reading before it is drawn. */
+  readonly onValue?: (value: T) => void;
+  /** Hears of the keys that neither scroll nor quit; the screen is drawn again afterwards. */
   readonly onKey?: (key: string) => void;
 }
 
-/** Draws on a terminal until the user has seen enough. */
-export class LiveView {
-  /** Resolves when the user ends it. */
-  readonly ended: Promise<void>;
-  readonly #parts: LiveViewParts;
-  readonly #restore: () => void;
-  #offset = 0;
-  #end: () => void = () => {};
-  #isOpen = true;
+const quitKeys = ["q", "escape", "ctrl-c", "ctrl-d"];
 
-  /** Takes the screen over. */
-  constructor(parts: LiveViewParts) {
-    this.#parts = parts;
-    this.ended = new Promise((resolve) => {
-      this.#end = resolve;
-    });
-    this.#restore = parts.screen.open({
-      onKey: (key) => this.#handleKey(key),
-      onResize: () => this.draw(),
-    });
-    this.draw();
+/** Keeps `view` up to date on the screen until the user quits or interrupts. */
+export async function showLive<T>(view: LiveView<T>, screen: Screen, terminal: Terminal) {
+  const paint = painter(terminal.outColours);
+  let state: FeedState<T> | undefined;
+  let offset = 0;
+  let restore: (() => void) | undefined;
+  let quit = (): void => {};
+  const ended = new Promise<void>((resolve) => {
+    quit = resolve;
+  });
+  terminal.onInterrupt(quit);
+  await followAgent({ ...view, onState }, ended).finally(() => restore?.());
+
+  function onState(next: FeedState<T>): void {
+    state = next;
+    if (next.kind === "here") view.onValue?.(next.value);
+    // Not before there is something to show: an error stays where the user can read it.
+    restore ??= screen.open({ onKey, onResize: draw });
+    draw();
   }
 
-  /** Gives the screen back. */
-  close(): void {
-    this.#isOpen = false;
-    this.#restore();
+  function onKey(key: string): void {
+    if (quitKeys.includes(key)) {
+      quit();
+      return;
+    }
+    const step = scrollStep(key, Math.max(1, screen.rows - 6));
+    if (step === undefined) view.onKey?.(key);
+    else offset += step;
+    draw();
   }
 
-  draw(): void {
-    if (!this.#isOpen) return;
-    const { paint, picture, screen, terminal } = this.#parts;
+  function draw(): void {
+    if (state?.value === undefined) return;
     const { columns, rows } = screen;
-    const { head, body, foot } = picture(columns, rows);
+    const { head, body, foot } = view.picture(state.value, columns, rows);
     const room = Math.max(0, rows - head.length - 1);
-    this.#offset = Math.max(0, Math.min(this.#offset, body.length - room));
-    const shown = body.slice(this.#offset, this.#offset + room);
-    const hidden = body.length - shown.length;
-    const more =
-      hidden > 0 ? ` (${this.#offset + 1}-${this.#offset + shown.length} of ${body.length})` : "";
-    const last = paint(cut(foot.text + more, columns), ...(foot.styles ?? []));
-    const blanks = new Array<string>(Math.max(0, room - shown.length)).fill("");
+    offset = Math.max(0, Math.min(offset, body.length - room));
+    const shown = body.slice(offset, offset + room);
+    const range = body.length > room ? ` (${offset + 1}-${offset + room} of ${body.length})` : "";
+    const last =
+      state.kind === "away"
+        ? paint(cut(`agent away: ${escapeControls(state.reason)}${range}`, columns), "red")
+        : paint(cut(foot + range, columns), "dim");
+    const blanks = new Array<string>(room - shown.length).fill("");
     const lines = [...head, ...shown, ...blanks, last].slice(-rows);
     // Line by line over what is there: nothing flickers.
     terminal.out(`\x1b[H${lines.map((line) => `${line}\x1b[K`).join("\r\n")}\x1b[J`);
   }
+}
 
-  #handleKey(key: string): void {
-    const page = Math.max(1, this.#parts.screen.rows - 6);
-    switch (key) {
-      case "q":
-      case "escape":
-      case "ctrl-c":
-      case "ctrl-d":
-        this.#end();
-        return;
-      case "up":
-      case "k":
-        this.#offset -= 1;
-        break;
-      case "down":
-      case "j":
-        this.#offset += 1;
-        break;
-      case "page up":
-        this.#offset -= page;
-        break;
-      case "page down":
-      case " ":
-        this.#offset += page;
-        break;
-      case "home":
-        this.#offset = 0;
-        break;
-      case "end":
-        this.#offset = Number.MAX_SAFE_INTEGER;
-        break;
-      default:
-        this.#parts.onKey?.(key);
-    }
-    this.draw();
-  }
+/** How many lines a key scrolls down; undefined if it does not scroll. */
+function scrollStep(key: string, page: number): number | undefined {
+  const up: Record<string, number> = { up: -1, k: -1, "page up": -page, home: -Infinity };
+  const down: typeof up = { down: 1, j: 1, "page down": page, " ": page, end: Infinity };
+  return up[key] ?? down[key];
 }

@@ -1,4 +1,10 @@
-import type { Paint, Style } from "../colours.js";
+import { pad, widthOf } from "../output.js";
+
+const styleCodes = { bold: 1, dim: 2, inverse: 7, red: 31, green: 32, yellow: 33, cyan: 36 };
+export type Style = keyof typeof styleCodes;
+
+/** Puts `text` into a style, or leaves it as it is where there are none. */
+export type Paint = (text: string, ...wanted: readonly Style[]) => string;
 
 export interface Cell {
   /** Without anything that a terminal acts upon. */
@@ -19,6 +25,14 @@ const gap = "  ";
 /** A cell is not shortened to less. */
 const shortest = 12;
 
+export function painter(colours: boolean | undefined): Paint {
+  if (colours !== true) return (text) => text;
+  return (text, ...wanted) =>
+    wanted.length === 0
+      ? text
+      : `\x1b[${wanted.map((style) => styleCodes[style]).join(";")}m${text}\x1b[0m`;
+}
+
 /**
  * Lines of a table with its titles first, each cut to `width`; the last column takes what is left, and has room
  * for its {@link shortest} cells.
@@ -31,17 +45,10 @@ export function tableLines(
 ): string[] {
   const titles = columns.map(({ title }): Cell => ({ text: title, styles: ["dim"] }));
   const all = [titles, ...rows];
-  const widths = fitted(
-    columns,
-    columns.map((_, index) => Math.max(...all.map((row) => lengthOf(row[index]?.text ?? "")))),
-    width,
-  );
-  const shortTexts = widths.map((room, column) =>
-    shortened(
-      all.map((row) => row[column]?.text ?? ""),
-      room,
-    ),
-  );
+  const texts = columns.map((_, index) => all.map((row) => row[index]?.text ?? ""));
+  const fullWidths = texts.map((column) => Math.max(...column.map(widthOf)));
+  const widths = fitted(columns, fullWidths, width);
+  const shortTexts = texts.map((column, index) => shortened(column, widths[index] ?? 0));
   return all.map((row, line) => {
     let left = width;
     const cells: string[] = [];
@@ -52,7 +59,7 @@ export function tableLines(
       const short = shortTexts[index]?.[line] ?? "";
       const padded = isLast ? text : pad(short, room, columns[index]?.right === true);
       const shown = cut(padded, left);
-      left -= lengthOf(shown) + gap.length;
+      left -= widthOf(shown) + gap.length;
       cells.push(shown.trim() === "" ? shown : paint(shown, ...styles));
     }
     return cells.join(gap).trimEnd();
@@ -103,13 +110,4 @@ export function cut(text: string, width: number): string {
   if (width <= 0) return "";
   const characters = Array.from(text);
   return characters.length <= width ? text : `${characters.slice(0, width - 1).join("")}…`;
-}
-
-function pad(text: string, width: number, right: boolean): string {
-  const blanks = " ".repeat(Math.max(0, width - lengthOf(text)));
-  return right ? blanks + text : text + blanks;
-}
-
-function lengthOf(text: string): number {
-  return Array.from(text).length;
 }

@@ -1,7 +1,6 @@
-import { formatAddress } from "../../base/address.js";
-import { compareTexts } from "../../base/compare-texts.js";
+import { compareTexts, sortedByKey } from "../../base/compare-texts.js";
 import type { RpcMember } from "../../rpc/api.js";
-import { sortedPairs } from "../output.js";
+import { addressOf } from "./list.js";
 
 /** What became of one member between two lists. */
 export interface ListedChange {
@@ -45,7 +44,7 @@ function differences(before: RpcMember, after: RpcMember): string[] {
   add(before.status, after.status);
   add(addressOf(before), addressOf(after));
   const keys = new Map([...before.tags, ...after.tags]);
-  for (const [key] of sortedPairs(keys)) {
+  for (const [key] of sortedByKey(keys)) {
     const [one, other] = [before.tags.get(key), after.tags.get(key)];
     if (one === other) continue;
     if (other === undefined) parts.push(`tag ${key}=${one} removed`);
@@ -53,8 +52,4 @@ function differences(before: RpcMember, after: RpcMember): string[] {
     else parts.push(`tag ${key}=${one} -> ${other}`);
   }
   return parts;
-}
-
-function addressOf({ addr, port }: RpcMember): string {
-  return formatAddress({ ip: addr, port });
 }

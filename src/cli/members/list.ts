@@ -1,9 +1,14 @@
 import { formatAddress } from "../../base/address.js";
-import { byName } from "../../base/compare-texts.js";
+import { byName, sortedByKey } from "../../base/compare-texts.js";
+import { OperatorError } from "../../base/errors.js";
 import type { MemberFilter, RpcMember } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
+import type { Arguments, Terminal } from "../command.js";
 import { type HeldOut, heldOut, heldText } from "../lb/held-out.js";
-import { escapeControls, escapeWord, layOut, sortedPairs, toJson, toObject } from "../output.js";
+import { escapeControls, escapeWord, layOut, toJson, toObject } from "../output.js";
+import { askAgent } from "../rpc-options.js";
+
+export const memberFormats = ["text", "json", "csv", "hosts", "env", "template"] as const;
 
 /** Members as an agent knows them, and who of them is held out of load balancers. */
 export interface MemberListing {
@@ -12,13 +17,45 @@ export interface MemberListing {
   readonly held: ReadonlyMap<string, readonly HeldOut[]>;
 }
 
-export async function readMembers(
+/** Throws OperatorError if there is no such format. */
+export function memberFormat(given: string): (typeof memberFormats)[number] {
+  const format = memberFormats.find((one) => one === given);
+  if (format !== undefined) return format;
+  throw new OperatorError(`Encoding error: Invalid output format ${JSON.stringify(given)}`);
+}
+
+/** Asks the agent once and prints its members. A wrong format is told only after the agent has answered. */
+export async function listMembers(
+  filter: MemberFilter,
+  givenFormat: string,
+  args: Arguments,
+  terminal: Terminal,
+): Promise<number> {
+  // A member that is gone has no place in a table of hosts, unless asked for.
+  const status = givenFormat === "hosts" && filter.status === "" ? "alive" : filter.status;
+  const showsHolds = givenFormat === "text" || givenFormat === "json";
+  const listing = await askAgent(args, terminal, "Error retrieving members", (agent) =>
+    readListing(agent, { ...filter, status }, showsHolds),
+  );
+  const format = memberFormat(givenFormat);
+  if (format === "text") terminal.out(membersText(listing, args.isOn("detailed")));
+  else if (format === "json") terminal.out(membersJson(listing));
+  else {
+    const { formatted } = await import("./formats.js");
+    const { text, warnings } = await formatted(listing.members, format, args);
+    for (const warning of warnings) terminal.err(`Warning: ${warning}\n`);
+    terminal.out(text);
+  }
+  return 0;
+}
+
+/** `withHolds` costs another request and the reading of a file. */
+export async function readListing(
   agent: RpcClient,
   filter: MemberFilter,
   withHolds = true,
 ): Promise<MemberListing> {
-  const found = await agent.membersFiltered(filter);
-  const members = found.toSorted(byName);
+  const members = (await agent.membersFiltered(filter)).toSorted(byName);
   return { members, held: withHolds ? await heldOut(agent) : new Map() };
 }
 
@@ -41,17 +78,17 @@ export function membersText({ members, held }: MemberListing, detailed: boolean)
 
 /** Name, address, status and tags. */
 export function memberRow(member: RpcMember): string[] {
-  const tags = sortedPairs(member.tags).map(([key, value]) => `${key}=${value}`);
+  const tags = sortedByKey(member.tags).map(([key, value]) => `${key}=${value}`);
   return [
     escapeWord(member.name),
-    formatAddress({ ip: member.addr, port: member.port }),
+    addressOf(member),
     member.status,
     escapeControls(tags.join(",")),
   ];
 }
 
 /** In Serf's form. */
-export function membersJson(listing: MemberListing): string {
+function membersJson(listing: MemberListing): string {
   const list = listing.members.map((member) => memberObject(member, listing));
   return `${toJson({ members: list.length === 0 ? null : list })}\n`;
 }
@@ -59,11 +96,16 @@ export function membersJson(listing: MemberListing): string {
 export function memberObject(member: RpcMember, { held }: Pick<MemberListing, "held">): object {
   return {
     name: member.name,
-    addr: formatAddress({ ip: member.addr, port: member.port }),
+    addr: addressOf(member),
     port: member.port,
     tags: toObject(member.tags),
     status: member.status,
     protocol: { max: member.delegateMax, min: member.delegateMin, version: member.delegateCur },
     ...(held.has(member.name) ? { held: held.get(member.name) } : {}),
   };
+}
+
+/** `ip:port`. */
+export function addressOf({ addr, port }: RpcMember): string {
+  return formatAddress({ ip: addr, port });
 }

@@ -1,26 +1,24 @@
-import type { LiquidError, Template } from "liquidjs";
+import type { LiquidError } from "liquidjs";
 import { formatAddress, formatIp } from "../../base/address.js";
 import { OperatorError, reasonOf } from "../../base/errors.js";
 import { shellQuoted } from "../../base/shell-words.js";
 import { readTextFile } from "../../files/read-text.js";
 import type { RpcMember } from "../../rpc/api.js";
-import { escapeControls, sortedPairs } from "../output.js";
+import { escapeControls, jsonEscape, toObject } from "../output.js";
 
 /** Bounds of one rendering: characters of the template, milliseconds, and pieces of output. */
-const parseLimit = 1_000_000;
-const renderLimit = 5_000;
-const memoryLimit = 50_000_000;
-
-/** Makes a text from members. Throws {@link OperatorError}. */
-export type MemberTemplate = (members: readonly RpcMember[]) => string;
+const limits = { parseLimit: 1_000_000, renderLimit: 5_000, memoryLimit: 50_000_000 };
 
 /**
- * A template of LiquidJS: `given` is its text, where `\n` and `\t` mean what they do in most languages, or
+ * Renders a template of LiquidJS: `given` is its text, where `\n` and `\t` mean what they do in most languages, or
  * `@FILE`. It knows `members`, of each name, address (`ip:port`), ip, port, status and tags. What it prints
  * is escaped as in the text form, unless it went through `json`, `shell` (one word for a shell) or `raw`.
  * It reads no other files. Throws {@link OperatorError} if it is wrong.
  */
-export async function memberTemplate(given: string | undefined): Promise<MemberTemplate> {
+export async function renderMembers(
+  members: readonly RpcMember[],
+  given: string | undefined,
+): Promise<string> {
   if (given === undefined)
     throw new OperatorError("-format template needs -template TEXT or @FILE");
   const [name, text] = given.startsWith("@")
@@ -35,54 +33,33 @@ export async function memberTemplate(given: string | undefined): Promise<MemberT
     // Instead of those in the file system.
     templates: {},
     outputEscape: (value) => escapeControls(printed(value)),
-    parseLimit,
-    renderLimit,
-    memoryLimit,
+    ...limits,
   });
   engine.registerFilter("json", {
     raw: true,
     handler: (value: unknown) =>
-      JSON.stringify(value)?.replace(/[\u007f-\u009f\u2028\u2029]/g, hex),
+      JSON.stringify(value)?.replace(/[\u007f-\u009f\u2028\u2029]/g, jsonEscape),
   });
   engine.registerFilter("shell", {
     raw: true,
     handler: (value: unknown) => shellQuoted(printed(value)),
   });
-  const attempt = <T>(run: () => T): T => {
-    try {
-      return run();
-    } catch (thrown) {
-      throw new OperatorError(`${name}, ${faultIn(thrown)}`, { cause: thrown });
-    }
-  };
-  const parsed: Template[] = attempt(() => engine.parse(text));
-  return (members) => {
-    const rendered: unknown = attempt(() =>
-      engine.renderSync(parsed, { members: members.map(modelOf) }),
-    );
-    const output = String(rendered);
+  try {
+    const output = String(engine.renderSync(engine.parse(text), { members: members.map(modelOf) }));
     return output === "" || output.endsWith("\n") ? output : `${output}\n`;
-  };
+  } catch (thrown) {
+    throw new OperatorError(`${name}, ${faultIn(thrown)}`, { cause: thrown });
+  }
 }
 
 function modelOf({ name, addr, port, status, tags }: RpcMember): object {
-  return {
-    name,
-    address: formatAddress({ ip: addr, port }),
-    ip: formatIp(addr),
-    port,
-    status,
-    tags: Object.fromEntries(sortedPairs(tags)),
-  };
+  const address = formatAddress({ ip: addr, port });
+  return { name, address, ip: formatIp(addr), port, status, tags: toObject(tags) };
 }
 
 function printed(value: unknown): string {
   if (typeof value === "string") return value;
   return value === undefined || value === null ? "" : (JSON.stringify(value) ?? "");
-}
-
-function hex(character: string): string {
-  return `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`;
 }
 
 function readTemplate(path: string): string {

@@ -2,26 +2,25 @@ import type { Millis } from "../../base/units.js";
 import { ageOf } from "../../lb/report/read-status.js";
 import type { BalancerStatus } from "../../lb/report/status.js";
 import type { HandlerRun, HandlerState } from "../../observe/handler-run.js";
-import { type Paint, type Style, statusStyle } from "../colours.js";
 import { lastRunWasWell } from "../handlers/text.js";
-import { type Cell, type Column, cut, tableLines } from "../live/table.js";
+import type { Picture } from "../live/live-view.js";
+import { statusCell, statusSummary } from "../live/statuses.js";
+import { type Cell, type Column, cut, type Paint, tableLines } from "../live/table.js";
 import { escapeControls, escapeWord } from "../output.js";
 import { type Order, shownStatus, sorted, troubleFirst } from "./order.js";
 import type { MemberReading, Reading } from "./reading.js";
 
 const mebibyte = 1024 * 1024;
 
-/**
- * What stands above the table: the agent, the members in numbers, and `most` of the load balancers and
- * handlers.
- */
-export function headLines(
+/** The agent, the members in numbers, `most` of the load balancers and handlers, and the table of members. */
+export function topPicture(
   reading: Reading,
-  now: Date,
+  order: Order,
   width: number,
   paint: Paint,
   most: number,
-): string[] {
+): Picture {
+  const now = new Date();
   const { balancers, handlers } = reading;
   const parts = [
     ...troubleFirst(balancers ?? [], ({ ok }) => ok).map((one) => balancerCells(one)),
@@ -29,13 +28,16 @@ export function headLines(
   ];
   const rows = tableLines(partColumns, parts.slice(0, most), width, paint).slice(1);
   const more = parts.length - most;
-  return [
+  const [titles = "", ...body] = memberLines(reading.members, order, now, width, paint);
+  const head = [
     paint(cut(agentLine(reading, now), width), "bold"),
     cut(healthLine(reading), width),
     ...rows,
     ...(more > 0 ? [paint(`and ${more} more`, "dim")] : []),
     "",
+    titles,
   ];
+  return { head, body, foot: `q quits, s sorts (by ${order}), arrows scroll` };
 }
 
 const partColumns = ["", "", "", ""].map((title) => ({ title }));
@@ -50,16 +52,14 @@ export function memberLines(
 ): string[] {
   const isSuspecting = members.some(({ suspectedBy }) => suspectedBy.length > 0);
   const rows = sorted(members, order).map((member): Cell[] => {
-    const status = shownStatus(member);
-    const { lostProbes } = member;
     const tags = Object.entries(member.tags).map(([key, value]) => `${key}=${value}`);
     return [
       { text: escapeWord(member.name) },
       { text: member.address },
-      { text: status, styles: statusStyle(status) },
+      statusCell(shownStatus(member)),
       { text: millis(member.rttMillis) },
       { text: millis(member.lastRttMillis) },
-      { text: lostProbes === null ? "-" : String(lostProbes), styles: styleOf(lostProbes ?? 0) },
+      { text: String(member.lostProbes ?? "-"), styles: member.lostProbes ? ["yellow"] : [] },
       ...(isSuspecting ? [suspicionCell(member, now)] : []),
       { text: escapeControls(tags.join(",")), styles: ["dim"] },
     ];
@@ -81,10 +81,6 @@ const columns: readonly Column[] = [
   suspicionColumn,
   { title: "TAGS" },
 ];
-
-function styleOf(lost: number): readonly Style[] {
-  return lost > 0 ? ["yellow"] : [];
-}
 
 function suspicionCell({ suspectedBy, suspectedSince }: MemberReading, now: Date): Cell {
   if (suspectedBy.length === 0) return { text: "" };
@@ -111,14 +107,7 @@ function agentLine({ encrypted, node, self }: Reading, now: Date): string {
 }
 
 function healthLine({ health, members, self }: Reading): string {
-  const counts = new Map<string, number>();
-  for (const member of members) {
-    const status = shownStatus(member);
-    counts.set(status, (counts.get(status) ?? 0) + 1);
-  }
-  const parts = [...counts].sort().map(([status, count]) => `${count} ${status}`);
-  const noun = members.length === 1 ? "member" : "members";
-  const line = [`${members.length} ${noun}${parts.length === 0 ? "" : `: ${parts.join(", ")}`}`];
+  const line = [statusSummary(members.map(shownStatus))];
   if (health !== null) line.push(`health ${health}${health === 0 ? " (well)" : ""}`);
   if (self !== null) {
     const { p50, p99 } = self.loopDelayMillis;
@@ -145,12 +134,8 @@ function balancerCells({ condition, name, ok, pools, reason }: BalancerStatus): 
 
 function handlerCells(state: HandlerState, now: Date): Cell[] {
   const { counts, lastRun, resting, running, script, waiting } = state;
-  const doing =
-    running === null
-      ? resting === null
-        ? "idle"
-        : `retry ${resting.attempt}`
-      : `runs for ${ageOf(running.startedAt, now)}`;
+  const pause = resting === null ? "idle" : `retry ${resting.attempt}`;
+  const doing = running === null ? pause : `runs for ${ageOf(running.startedAt, now)}`;
   const queue = waiting === 0 ? "" : `, ${waiting} waiting`;
   const failed = counts.failures === 0 ? "" : `, ${counts.failures} failed`;
   return [
@@ -170,5 +155,5 @@ function lastCell(run: HandlerRun | null, now: Date): Cell {
 
 function millis(time: Millis | null): string {
   if (time === null) return "-";
-  return `${time < 10 ? time.toFixed(2) : time < 100 ? time.toFixed(1) : Math.round(time)}ms`;
+  return `${time < 100 ? time.toFixed(time < 10 ? 2 : 1) : Math.round(time)}ms`;
 }

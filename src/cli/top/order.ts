@@ -1,10 +1,9 @@
+import { compareTrouble } from "../live/statuses.js";
 import type { MemberReading } from "./reading.js";
 
 /** By what the members are sorted; what is equal is sorted by name. */
 export const orders = ["trouble", "name", "rtt"] as const;
 export type Order = (typeof orders)[number];
-
-const troubles = ["failed", "suspected", "leaving", "alive", "left"];
 
 /** `parts` in their order, but those that are not well first. */
 export function troubleFirst<Part>(
@@ -12,11 +11,6 @@ export function troubleFirst<Part>(
   isWell: (part: Part) => boolean,
 ): readonly Part[] {
   return parts.toSorted((one, other) => Number(isWell(one)) - Number(isWell(other)));
-}
-
-/** Compares what is shown as the status of two members: what needs a look goes first. */
-export function compareTrouble(one: string, other: string): number {
-  return troubles.indexOf(one) - troubles.indexOf(other);
 }
 
 /** What is shown as its status: a member that is alive may be suspected. */

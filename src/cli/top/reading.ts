@@ -6,9 +6,10 @@ import { type Millis, nanosPerMilli, seconds } from "../../base/units.js";
 import { processRuns, staleness, statusOf } from "../../lb/report/read-status.js";
 import type { BalancerStatus } from "../../lb/report/status.js";
 import type { HandlerState } from "../../observe/handler-run.js";
-import type { SelfInfo } from "../../observe/member-info.js";
-import type { MemberFilter, RpcCoordinate, RpcMember, Stats } from "../../rpc/api.js";
+import type { MemberInfo, SelfInfo } from "../../observe/member-info.js";
+import type { MemberFilter, RpcMember, Stats } from "../../rpc/api.js";
 import { type RpcClient, UnknownTopicError } from "../../rpc/client.js";
+import { aliveNames, membersOf, orNothing } from "../asking.js";
 import { toObject } from "../output.js";
 import { introduce } from "../rpc-options.js";
 
@@ -28,19 +29,11 @@ export interface Reading {
   readonly balancers: readonly BalancerStatus[] | null;
 }
 
-export interface MemberReading {
-  readonly name: string;
-  readonly address: string;
+type Measures = "rttMillis" | "lastRttMillis" | "suspectedBy" | "suspectedSince";
+
+export interface MemberReading extends Pick<MemberInfo, "name" | "address" | "tags" | Measures> {
   readonly status: string;
-  readonly tags: Readonly<Record<string, string>>;
-  /** As the network coordinates estimate it. */
-  readonly rttMillis: Millis | null;
-  /** Of the agent's last ping. */
-  readonly lastRttMillis: Millis | null;
   readonly lostProbes: number | null;
-  readonly suspectedBy: readonly string[];
-  /** ISO 8601. */
-  readonly suspectedSince: string | null;
 }
 
 /** Members whose coordinates are asked for one by one; with more of them there are no times. */
@@ -49,17 +42,10 @@ const maxCoordinates = 200;
 /** How long coordinates are good enough, which change slowly. */
 const coordinateAge: Millis = seconds(10);
 
-/** Reads what is shown, again and again. */
-export class TopReader {
-  readonly #filter: MemberFilter;
-  readonly #rtts = new Map<string, Millis>();
-  #rttsAt: number | undefined;
-
-  constructor(filter: MemberFilter) {
-    this.#filter = filter;
-  }
-
-  async read(agent: RpcClient): Promise<Reading> {
+/** Makes a function that reads what `top` shows, again and again. */
+export function topReader(filter: MemberFilter): (agent: RpcClient) => Promise<Reading> {
+  const serfMembers = serfMembersReader(filter);
+  return async (agent) => {
     const stats = await introduce("Error querying agent", () => agent.stats());
     const node = stats.get("agent")?.get("name") ?? "";
     const self = await known(() => agent.ask("self", {}));
@@ -70,67 +56,58 @@ export class TopReader {
       self: self ?? null,
       health: Number.isNaN(health) ? null : health,
       encrypted: stats.get("serf")?.get("encrypted") === "true",
-      members: await this.#members(agent, node, self !== undefined),
+      members: await (self === undefined ? serfMembers(agent, node) : ourMembers(agent, filter)),
       handlers: (self && (await known(() => agent.ask("handlers", {}))))?.handlers ?? null,
-      balancers: balancersIn(stats),
+      balancers: (await orNothing(() => balancersIn(stats))) ?? null,
     };
-  }
+  };
+}
 
-  async #members(agent: RpcClient, node: string, isOurs: boolean): Promise<MemberReading[]> {
-    if (isOurs) {
-      const { name, status, tags } = this.#filter;
-      const { members } = await introduce("Error retrieving members", () =>
-        agent.ask("members", {
-          ...(name === "" ? {} : { name }),
-          ...(status === "" ? {} : { status }),
-          tags: Object.fromEntries(tags),
-        }),
-      );
-      return [...members];
+async function ourMembers(agent: RpcClient, { name, status, tags }: MemberFilter) {
+  const wanted = {
+    ...(name === "" ? {} : { name }),
+    ...(status === "" ? {} : { status }),
+    tags: Object.fromEntries(tags),
+  };
+  return (await introduce("Error retrieving members", () => agent.ask("members", wanted))).members;
+}
+
+/** An agent of Serf tells no times, so we estimate them and keep them for a while. */
+function serfMembersReader(filter: MemberFilter) {
+  let rtts = new Map<string, Millis>();
+  let estimatedAt = Number.NEGATIVE_INFINITY;
+  return async (agent: RpcClient, node: string): Promise<MemberReading[]> => {
+    const members = await membersOf(agent, filter);
+    if (performance.now() - estimatedAt >= coordinateAge) {
+      estimatedAt = performance.now();
+      rtts = await estimateRtts(agent, node, members);
     }
-    const found = await introduce("Error retrieving members", () =>
-      agent.membersFiltered(this.#filter),
-    );
-    await this.#estimate(agent, node, found);
-    return found.toSorted(byName).map(({ name, addr, port, status, tags }) => ({
+    return members.toSorted(byName).map(({ name, addr, port, status, tags }) => ({
       name,
       address: formatAddress({ ip: addr, port }),
       status,
-      tags: toObject(tags) as Readonly<Record<string, string>>,
-      rttMillis: this.#rtts.get(name) ?? null,
+      tags: toObject(tags),
+      rttMillis: rtts.get(name) ?? null,
       lastRttMillis: null,
       lostProbes: null,
       suspectedBy: [],
       suspectedSince: null,
     }));
-  }
-
-  /** An agent of Serf tells where each member is, one by one. */
-  async #estimate(agent: RpcClient, node: string, members: readonly RpcMember[]): Promise<void> {
-    const now = performance.now();
-    if (this.#rttsAt !== undefined && now - this.#rttsAt < coordinateAge) return;
-    this.#rttsAt = now;
-    this.#rtts.clear();
-    if (members.length > maxCoordinates) return;
-    const own = await coordinateOf(agent, node);
-    if (own === undefined) return;
-    for (const { name, status } of members) {
-      if (name === node || status !== "alive") continue;
-      const other = await coordinateOf(agent, name);
-      if (other === undefined || other.vec.length !== own.vec.length) continue;
-      this.#rtts.set(name, distanceNanos(own, other) / nanosPerMilli);
-    }
-  }
+  };
 }
 
-/** Undefined if the agent cannot tell: coordinates may be switched off. */
-async function coordinateOf(agent: RpcClient, node: string): Promise<RpcCoordinate | undefined> {
-  try {
-    return await agent.coordinate(node);
-  } catch (thrown) {
-    if (thrown instanceof OperatorError) return undefined;
-    throw thrown;
+/** Asks for the coordinate of each member. The agent may have coordinates switched off. */
+async function estimateRtts(agent: RpcClient, node: string, members: readonly RpcMember[]) {
+  const rtts = new Map<string, Millis>();
+  if (members.length > maxCoordinates) return rtts;
+  const own = await orNothing(() => agent.coordinate(node));
+  if (own === undefined) return rtts;
+  for (const name of aliveNames(members).filter((one) => one !== node)) {
+    const other = await orNothing(() => agent.coordinate(name));
+    if (other === undefined || other.vec.length !== own.vec.length) continue;
+    rtts.set(name, distanceNanos(own, other) / nanosPerMilli);
   }
+  return rtts;
 }
 
 /** Undefined if the agent is one of Serf's, or too old to know. */
@@ -146,13 +123,7 @@ async function known<T>(ask: () => Promise<T>): Promise<T | undefined> {
 }
 
 function balancersIn(stats: Stats): readonly BalancerStatus[] | null {
-  try {
-    const status = statusOf(stats);
-    if (status === undefined || staleness(status, new Date(), processRuns) !== undefined)
-      return null;
-    return status.balancers;
-  } catch (thrown) {
-    if (thrown instanceof OperatorError) return null;
-    throw thrown;
-  }
+  const status = statusOf(stats);
+  const isFresh = status !== undefined && staleness(status, new Date(), processRuns) === undefined;
+  return isFresh ? status.balancers : null;
 }

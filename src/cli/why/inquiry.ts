@@ -1,13 +1,12 @@
+import { sortedByKey } from "../../base/compare-texts.js";
 import type { Millis } from "../../base/units.js";
 import type { WallTime } from "../../observe/chronicle.js";
 import { type Account, maxPages, whyQuery } from "../../observe/why/account.js";
 import { accountOf, readAnswer, whyDictionary } from "../../observe/why/answer.js";
 import type { Item } from "../../observe/why/telling.js";
-import type { RpcMember } from "../../rpc/api.js";
 import { askMembers } from "../../rpc/ask-members.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { unpackJson } from "../../rpc/packed-json.js";
-import { sortedPairs } from "../output.js";
 
 /** What the members said, and who said nothing. */
 export interface Hearing {
@@ -37,87 +36,70 @@ interface Teller {
   more: boolean;
 }
 
-/** Asks all members what they saw of one. */
-export class WhyInquiry {
-  readonly #agent: RpcClient;
-  readonly #node: string;
-  readonly #within: Millis;
-  readonly #began = Date.now();
+/** Asks all members what they saw of `node`, and waits for those that are `present`. */
+export async function hearMembers(
+  agent: RpcClient,
+  present: readonly string[],
+  node: string,
+  since: Millis,
+): Promise<Hearing> {
+  const began = Date.now();
   /** By name; at most one for each member. */
-  readonly #tellers = new Map<string, Teller>();
-  readonly #reached = new Set<string>();
-
-  constructor(agent: RpcClient, node: string, within: Millis) {
-    this.#agent = agent;
-    this.#node = node;
-    this.#within = within;
+  const tellers = new Map<string, Teller>();
+  const reached = new Set<string>();
+  await ask(0, present);
+  for (let page = 1; page < maxPages; page += 1) {
+    for (const names of grouped(withMore(tellers, node))) await ask(page, names);
   }
-
-  async hear(members: readonly RpcMember[]): Promise<Hearing> {
-    const present = members.filter(({ status }) => status === "alive").map(({ name }) => name);
-    await this.#ask(0, present, []);
-    for (let page = 1; page < maxPages; page += 1) {
-      const rest = this.#withMore();
-      if (rest.length === 0) break;
-      for (const names of grouped(rest)) await this.#ask(page, names, names);
-    }
-    const tellers = sortedPairs(this.#tellers);
-    const accounts = tellers.map(([name, { items, more, reach }]) =>
+  const quiet = present.filter((name) => !tellers.has(name));
+  return {
+    accounts: sortedByKey(tellers).map(([name, { items, more, reach }]) =>
       accountOf(name, items, reach, !more),
-    );
-    const quiet = present.filter((name) => !this.#tellers.has(name));
-    return {
-      accounts,
-      recordless: quiet.filter((name) => this.#reached.has(name)),
-      silent: quiet.filter((name) => !this.#reached.has(name)),
-    };
-  }
+    ),
+    recordless: quiet.filter((name) => reached.has(name)),
+    silent: quiet.filter((name) => !reached.has(name)),
+  };
 
-  /** Whom to ask again: the one in question knows most of itself. */
-  #withMore(): string[] {
-    return [...this.#tellers]
-      .filter(([, { more }]) => more)
-      .map(([name]) => name)
-      .sort((one, other) => Number(other === this.#node) - Number(one === this.#node))
-      .slice(0, maxAskedAgain);
-  }
-
-  /** One page of those in `filterNodes`, or of all; ends as soon as all of `expected` have said something. */
-  async #ask(
-    page: number,
-    expected: readonly string[],
-    filterNodes: readonly string[],
-  ): Promise<void> {
-    // The time in question begins where it did, however long we ask: or pages would shift.
-    const within = this.#within + (Date.now() - this.#began);
-    const text = JSON.stringify({ node: this.#node, within, page });
+  /** Asks all members for the first page, and only the `awaited` for later ones. */
+  async function ask(page: number, awaited: readonly string[]): Promise<void> {
+    // The period keeps its start however long we ask, or pages would shift.
+    const within = since + (Date.now() - began);
     const question = {
       name: whyQuery,
-      payload: text,
-      filterNodes,
-      relayFactor: expected.length > 2 && expected.length <= maxRelayed ? 2 : 0,
-      awaited: expected,
+      payload: JSON.stringify({ node, within, page }),
+      filterNodes: page === 0 ? [] : awaited,
+      relayFactor: awaited.length > 2 && awaited.length <= maxRelayed ? 2 : 0,
+      awaited,
       afterAck: answerWithin,
     };
-    await askMembers(this.#agent, question, (answer) => {
-      this.#reached.add(answer.from);
-      if (answer.kind === "response") this.#take(page, answer.from, answer.payload);
+    await askMembers(agent, question, (answer) => {
+      reached.add(answer.from);
+      if (answer.kind === "response") take(page, answer.from, answer.payload);
     });
   }
 
-  #take(page: number, from: string, payload: Uint8Array): void {
+  function take(page: number, from: string, payload: Uint8Array): void {
     const now = Date.now();
-    const answer = readAnswer(unpackJson(payload, dictionary), this.#node, now);
+    const answer = readAnswer(unpackJson(payload, dictionary), node, now);
     if (answer === undefined) return;
     const { items, more, reach } = answer;
-    const teller = this.#tellers.get(from);
+    const teller = tellers.get(from);
     if (teller === undefined) {
-      if (page === 0) this.#tellers.set(from, { items: [...items], reach: now - reach, more });
+      if (page === 0) tellers.set(from, { items: [...items], reach: now - reach, more });
     } else if (page > 0) {
       teller.items.push(...items);
       teller.more = more && items.length > 0;
     }
   }
+}
+
+/** The members to ask again. `node` goes first: it knows most of itself. */
+function withMore(tellers: ReadonlyMap<string, Teller>, node: string): string[] {
+  return [...tellers]
+    .filter(([, { more }]) => more)
+    .map(([name]) => name)
+    .sort((one, other) => Number(other === node) - Number(one === node))
+    .slice(0, maxAskedAgain);
 }
 
 /** Names in one question; it may have 1,024 bytes. */

@@ -1,35 +1,51 @@
+import { OperatorError } from "../../base/errors.js";
 import { counted } from "../../base/phrases.js";
 import type { ViewDifference } from "../../observe/view/view-difference.js";
+import type { Arguments, Terminal } from "../command.js";
+import { adviceFor } from "../no-agent.js";
 import { escapeControls, escapeWord, layOut, toJson } from "../output.js";
-import type { Agreement, OtherView } from "./agreement.js";
+import { withAgent } from "../rpc-options.js";
+import { type Agreement, findAgreement, type OtherView } from "./agreement.js";
 
 /** Differences that are shown of one view; JSON has all. */
 const maxShown = 20;
 
-export function agreementJson(agreement: Agreement): string {
-  return `${toJson(agreement)}\n`;
+/** `members -agree`. The exit code is 2 if no other member answered, or the agent could not be asked. */
+export async function showAgreement(
+  format: "text" | "json",
+  args: Arguments,
+  terminal: Terminal,
+): Promise<number> {
+  try {
+    const found = await withAgent(args, terminal, findAgreement);
+    terminal.out(format === "json" ? `${toJson(found)}\n` : agreementText(found));
+    const isAlone = found.same.length === 1 && found.others.length === 0;
+    if (isAlone && found.silent.length > 0) return 2;
+    return found.agree ? 0 : 1;
+  } catch (thrown) {
+    if (!(thrown instanceof OperatorError)) throw thrown;
+    terminal.out(`${thrown.message}\n`);
+    terminal.err(adviceFor(thrown));
+    return 2;
+  }
 }
 
 /** Who sees the same, who does not and in what, and who was not heard. */
-export function agreementText(agreement: Agreement): string {
+function agreementText(agreement: Agreement): string {
   const { agree, digest, members, node, others, same, silent } = agreement;
   const answered = same.length + others.reduce((sum, { nodes }) => sum + nodes.length, 0);
   const known = `${escapeWord(node)} knows ${counted(members, "member")}, view ${digest}`;
   const verdict = agree ? "agree" : "do not agree";
-  const most = isMost(agreement) ? "" : `; most see it otherwise than ${escapeWord(node)}`;
+  const isMost = others.every(({ nodes }) => nodes.length <= same.length);
+  const most = agree || isMost ? "" : `; most see it otherwise than ${escapeWord(node)}`;
   return [
-    `${known}\n${answered} of ${answered + silent.length} answered and ${verdict}${agree ? "" : most}\n`,
+    `${known}\n${answered} of ${answered + silent.length} answered and ${verdict}${most}\n`,
     `same here:  ${namesOf(same)}\n`,
     ...others.map(otherText),
     silent.length === 0
       ? ""
       : `no answer:  ${namesOf(silent)} (agents of Serf never answer this)\n`,
   ].join("");
-}
-
-/** Whether no larger group sees something else than the agent that was asked. */
-function isMost({ others, same }: Agreement): boolean {
-  return others.every(({ nodes }) => nodes.length <= same.length);
 }
 
 function otherText({ nodes, differences, partial }: OtherView): string {

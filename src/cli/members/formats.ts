@@ -1,0 +1,145 @@
+import { formatAddress, formatIp } from "../../base/address.js";
+import { sortedByKey } from "../../base/compare-texts.js";
+import { OperatorError } from "../../base/errors.js";
+import { shellQuoted } from "../../base/shell-words.js";
+import type { RpcMember } from "../../rpc/api.js";
+import type { Arguments } from "../command.js";
+import { escapeControls, toObject } from "../output.js";
+
+export interface Formatted {
+  readonly text: string;
+  /** What the text leaves out, and why. */
+  readonly warnings: readonly string[];
+}
+
+/** The members in one of the formats that Serf does not have, which other programs read. */
+export async function formatted(
+  members: readonly RpcMember[],
+  format: "csv" | "hosts" | "env" | "template",
+  args: Arguments,
+): Promise<Formatted> {
+  if (format === "csv") return { text: membersCsv(members), warnings: [] };
+  if (format === "hosts") return membersHosts(members, args.text("domain"));
+  if (format === "env") return membersEnv(members);
+  const { renderMembers } = await import("./template.js");
+  return { text: await renderMembers(members, args.text("template")), warnings: [] };
+}
+
+const columns = ["name", "ip", "port", "status", "protocol", "tags"] as const;
+
+/**
+ * A table for spreadsheets and programs (RFC 4180): one record on one line for each member, with a header;
+ * the tags are one cell of JSON. Control characters in names are escaped as in the text form, and a name
+ * that a spreadsheet would take for a formula has an apostrophe before it.
+ */
+export function membersCsv(members: readonly RpcMember[]): string {
+  const rows = members.map(({ name, addr, port, status, delegateCur, tags }) => [
+    harmless(escapeControls(name)),
+    formatIp(addr),
+    String(port),
+    status,
+    String(delegateCur),
+    escapeControls(JSON.stringify(toObject(tags))),
+  ]);
+  return [columns, ...rows].map((row) => `${row.map(cell).join(",")}\r\n`).join("");
+}
+
+function cell(text: string): string {
+  return /[",\r\n]|^ | $/.test(text) ? `"${text.replaceAll('"', '""')}"` : text;
+}
+
+function harmless(text: string): string {
+  return /^[=+@-]/.test(text) ? `'${text}` : text;
+}
+
+/** Names that mean something on every machine. */
+const reserved = /^(localhost|.*\.localhost|localhost\..*|broadcasthost|ip6-.*)$/;
+
+/** What a host can be called, as resolvers read it, and underscores (RFC 1123, section 2.1). */
+const hostName =
+  /^(?=.{1,253}$)[A-Za-z0-9_]([A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?(\.[A-Za-z0-9_]([A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?)*$/;
+
+/**
+ * Lines for /etc/hosts. Members choose their names themselves, so those are left out that are no host
+ * names, or that every machine gives another meaning; and those with a dot that do not lie under `domain`,
+ * as any member could call itself `www.example.com`. Names that differ in case alone are one to resolvers:
+ * of them only that in lower case counts.
+ */
+export function membersHosts(members: readonly RpcMember[], domain?: string): Formatted {
+  const suffix = domain === undefined ? undefined : domainSuffix(domain);
+  const names = members.map(({ name }) => name.toLowerCase());
+  const shared = new Set(names.filter((name, index) => names.indexOf(name) < index));
+  const warnings: string[] = [];
+  const lines: string[] = [];
+  for (const { name, addr } of members) {
+    const fault = faultOf(name, suffix, shared);
+    if (fault === undefined) lines.push(`${formatIp(addr)}\t${name}\n`);
+    else warnings.push(`${JSON.stringify(escapeControls(name))} is left out: ${fault}`);
+  }
+  return { text: lines.join(""), warnings };
+}
+
+/** `text` as the end of host names: `.example.internal` is `example.internal`. Throws {@link OperatorError}. */
+function domainSuffix(text: string): string {
+  const suffix = text.toLowerCase().replace(/^\./, "").replace(/\.$/, "");
+  if (hostName.test(suffix)) return suffix;
+  throw new OperatorError(
+    `-domain: ${JSON.stringify(text)} is no domain, such as example.internal`,
+  );
+}
+
+function faultOf(
+  name: string,
+  domain: string | undefined,
+  shared: ReadonlySet<string>,
+): string | undefined {
+  const lower = name.toLowerCase();
+  // Resolvers read 10.1 and 0x7f000001 as addresses.
+  if (!hostName.test(name) || /(^|\.)(\d+|0x[\da-f]*)$/.test(lower)) return "it is no host name";
+  if (reserved.test(lower)) return "the name has a meaning of its own";
+  if (lower.includes(".")) {
+    if (domain === undefined) return "it has a dot; -domain says under which such names may lie";
+    if (!lower.endsWith(`.${domain}`)) return `it does not lie under ${domain}`;
+  }
+  return name !== lower && shared.has(lower)
+    ? "another member has the same name, but for its case"
+    : undefined;
+}
+
+/**
+ * Assignments for a POSIX shell, to be read with `eval`: how many members there are, all their addresses,
+ * and of each its name, address and tags, numbered from 1. Every value stands between single quotes, where
+ * nothing has a meaning. Tags whose variables are spelt alike are left out but for the first.
+ */
+export function membersEnv(members: readonly RpcMember[]): Formatted {
+  const warnings: string[] = [];
+  const addresses = members.map(({ addr, port }) => formatAddress({ ip: addr, port }));
+  const lines = [
+    assignment("GOSSIPD_MEMBERS", String(members.length)),
+    assignment("GOSSIPD_ADDRESSES", addresses.join(" ")),
+  ];
+  for (const [index, { name, addr, port, status, tags }] of members.entries()) {
+    const prefix = `GOSSIPD_MEMBER_${index + 1}_`;
+    const values = new Map([
+      ["NAME", name],
+      ["IP", formatIp(addr)],
+      ["PORT", String(port)],
+      ["STATUS", status],
+    ]);
+    for (const [key, value] of sortedByKey(tags)) {
+      const variable = `TAG_${key.toUpperCase().replace(/[^A-Z0-9_]/g, "_")}`;
+      if (values.has(variable)) {
+        const tag = JSON.stringify(escapeControls(key));
+        warnings.push(
+          `tag ${tag} of ${escapeControls(name)} is left out: ${prefix}${variable} is of another`,
+        );
+      } else values.set(variable, value);
+    }
+    for (const [variable, value] of values) lines.push(assignment(prefix + variable, value));
+  }
+  return { text: lines.join(""), warnings };
+}
+
+function assignment(variable: string, value: string): string {
+  return `${variable}=${shellQuoted(value)}\n`;
+}
