@@ -6,7 +6,7 @@ const width = 80;
 /**
  * What `-h` prints for `command`. Commander declares and lays out the page; it does not parse,
  * since it knows neither `-flag=value` nor switches that only take a value after `=`, and reads
- * `-abc` as three flags. So it is only loaded here, where nobody waits for it.
+ * `-abc` as three flags. So it is loaded only here, where speed does not matter.
  */
 export function commandHelp(program: string, command: Command): string {
   const page = new HelpPage(`${program} ${command.name}`)

@@ -20,7 +20,7 @@ export async function start(): Promise<void> {
   if (process.pid === 1) (await import("./pid-one.js")).leavePidOne();
   const err = new StandardOutput(process.stderr, () => {});
   const out = new StandardOutput(process.stdout, (error) => {
-    // The reader of our output may stop early (`members | head -1`); then there is nobody left to tell.
+    // The reader of our output may stop early (`members | head -1`); that needs no message.
     if (!("code" in error && error.code === "EPIPE")) {
       err.write(`gossipd: cannot write to standard output: ${systemFault(error)}\n`);
     }

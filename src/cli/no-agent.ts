@@ -1,6 +1,6 @@
 import { OperatorError } from "../base/errors.js";
 
-/** Nobody listens where the agent should. Its message is Serf's; {@link advice} is for people, on stderr. */
+/** Nothing listens at the agent's address. The message is Serf's; {@link advice} is for people, on stderr. */
 export class NoAgentError extends OperatorError {
   readonly advice: string;
 

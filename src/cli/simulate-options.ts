@@ -1,5 +1,5 @@
 import { OperatorError } from "../base/errors.js";
-import { type Millis, seconds } from "../base/units.js";
+import { hours, type Millis, seconds } from "../base/units.js";
 import {
   type NetworkName,
   networkOf,
@@ -15,7 +15,7 @@ const profileNames: readonly ProfileName[] = ["lan", "wan", "local"];
 const networkNames = Object.keys(networks) as NetworkName[];
 const starts = ["cold", "settled"] as const;
 
-/** Below there is nobody to ask for help; above addresses run out. */
+/** A smaller group has no member to ask for help; a larger one runs out of addresses. */
 const [fewestNodes, mostNodes] = [2, 1_000_000];
 
 /** Up to so many members join at once by default: what they tell each other grows with the square. */
@@ -80,8 +80,8 @@ export const simulateOptions: readonly OptionSpec[] = [
 /** The runs that the flags ask for, by size. Throws {@link OperatorError}. */
 export function readOrders(args: Arguments): readonly SizeOrder[] {
   const sizes = nodesOf(args);
-  const seed = integer(args, "seed", 1, 0, largestSeed);
-  const repeat = integer(args, "repeat", 1, 1, mostRepetitions);
+  const seed = integer(args, "seed", 0, largestSeed);
+  const repeat = integer(args, "repeat", 1, mostRepetitions);
   const profile = word(args, "profile", profileNames, "lan");
   const common = {
     profile,
@@ -94,7 +94,9 @@ export function readOrders(args: Arguments): readonly SizeOrder[] {
     watch: args.duration("watch") === undefined ? undefined : duration(args, "watch", 0),
   };
   return sizes.map((nodes) => {
-    const order = { ...common, ...fatesOf(args, nodes), start: startOf(args, nodes) };
+    const fates = fatesOf(args, nodes);
+    const start = word(args, "start", starts, nodes <= mostColdNodes ? "cold" : "settled");
+    const order = { ...common, ...fates, start };
     const others = Array.from({ length: repeat - 1 }, (_, index) => seed + index + 1);
     return [{ ...order, seed }, ...others.map((one): ScenarioOrder => ({ ...order, seed: one }))];
   });
@@ -107,10 +109,6 @@ function nodesOf(args: Arguments): number[] {
     if (nodes >= fewestNodes && nodes <= mostNodes) return nodes;
     throw wrong(args, "nodes", `numbers from ${fewestNodes} to ${mostNodes} separated by commas`);
   });
-}
-
-function startOf(args: Arguments, nodes: number): ScenarioOrder["start"] {
-  return word(args, "start", starts, nodes <= mostColdNodes ? "cold" : "settled");
 }
 
 function conditionsOf(args: Arguments, profile: ProfileName): ScenarioOrder["conditions"] {
@@ -139,7 +137,7 @@ function fatesOf(
   args: Arguments,
   nodes: number,
 ): Pick<ScenarioOrder, "nodes" | "killed" | "hostsLost" | "leaving" | "stalled"> {
-  // The smallest groups have nobody to spare.
+  // The smallest groups have no member to spare.
   const usual = nodes < 5 ? 0 : 1;
   const fates = {
     nodes,
@@ -180,20 +178,12 @@ function shareOf(text: string): number | undefined {
 
 function duration(args: Arguments, flag: string, usual: Millis, least: Millis = 0): Millis {
   const given = args.duration(flag) ?? usual;
-  if (given >= least && given <= longest) return given;
+  if (given >= least && given <= hours(24)) return given;
   throw wrong(args, flag, `a time from ${least / 1_000}s to 24h`);
 }
 
-const longest: Millis = 24 * 3_600_000;
-
-function integer(
-  args: Arguments,
-  flag: string,
-  usual: number,
-  least: number,
-  most: number,
-): number {
-  const given = args.integer(flag) ?? usual;
+function integer(args: Arguments, flag: string, least: number, most: number): number {
+  const given = args.integer(flag) ?? 1;
   if (given >= least && given <= most) return given;
   throw wrong(args, flag, `a number from ${least} to ${most}`);
 }

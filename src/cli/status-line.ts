@@ -33,13 +33,11 @@ const barWidth = 24;
 
 /** How far a long run is, in one line of a terminal; nothing at all if there is none. */
 export class ProgressBar {
-  readonly #terminal: Terminal;
   readonly #line: StatusLine;
   readonly #patience: number;
   readonly #begun = performance.now();
 
   constructor(terminal: Terminal, patience = usualPatience) {
-    this.#terminal = terminal;
     this.#line = new StatusLine(terminal);
     this.#patience = patience;
   }
@@ -47,7 +45,7 @@ export class ProgressBar {
   /** `done` is a share, 0 to 1. */
   show(done: number, what: string): void {
     const elapsed = performance.now() - this.#begun;
-    if (this.#terminal.errColumns === undefined || elapsed < this.#patience) return;
+    if (elapsed < this.#patience) return;
     const filled = Math.min(barWidth, Math.floor(done * barWidth));
     const bar = "█".repeat(filled) + "░".repeat(barWidth - filled);
     const percent = `${Math.floor(done * 100)} %`.padStart(5);

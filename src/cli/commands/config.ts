@@ -76,10 +76,8 @@ export const configCommand: Command = {
   subcommands,
   run: async ({ positionals: [given] }) => {
     if (given === undefined) throw new UsageError("Say check or show.");
-    const near = suggest(
-      given,
-      subcommands.map(({ name }) => name),
-    );
+    const names = subcommands.map(({ name }) => name);
+    const near = suggest(given, names);
     const hint = near === undefined ? "" : `, did you mean ${near}?`;
     throw new UsageError(`There is no config ${given}${hint}`);
   },

@@ -25,10 +25,8 @@ export const lbCommand: Command = {
   run: async ({ positionals: [given] }) => {
     if (given === undefined) throw new UsageError("Say what to do.");
     const { suggest } = await import("../../base/suggest.js");
-    const near = suggest(
-      given,
-      subcommands.map(({ name }) => name),
-    );
+    const names = subcommands.map(({ name }) => name);
+    const near = suggest(given, names);
     const hint = near === undefined ? "" : `, did you mean ${near}?`;
     throw new UsageError(`There is no lb ${given}${hint}`);
   },

@@ -31,25 +31,21 @@ export const resolveCommand: Command = {
 };
 
 function textOf({ members, name, places, result, servers, some }: Resolution): string {
-  const told = members.flatMap((one) => (one.place === null ? [] : [{ ...one, place: one.place }]));
-  const rows = [
-    ...told.map(({ name: node, place, reason }) => [
-      ...cellsOf(place, node),
-      ...(reason === "" ? [] : [escapeControls(reason)]),
-    ]),
-    ...(members.length === 0 ? places.map((place) => cellsOf(place, place.target)) : []),
-    ...members
-      .filter(({ place }) => place === null)
-      .map(({ name: node, reason }) => ["-", escapeWord(node), "-", escapeControls(reason)]),
-  ];
-  const notes = [
-    ...(some === null || places.length <= some
-      ? []
-      : [`Of these ${some} by chance in each answer.`]),
-    ...(servers.length > 0 ? [] : ["This agent does not answer DNS itself: that needs -dns-addr."]),
-  ];
-  const table = rows.length === 0 ? [] : [layOut(rows)];
-  return `${[`${escapeWord(name)}: ${words[result]}`, ...table, ...notes].join("\n")}\n`;
+  const rows = members.length === 0 ? places.map((place) => cellsOf(place, place.target)) : [];
+  const leftOut: string[][] = [];
+  for (const { name: node, place, reason } of members) {
+    if (place === null) leftOut.push(["-", escapeWord(node), "-", escapeControls(reason)]);
+    else rows.push([...cellsOf(place, node), ...(reason === "" ? [] : [escapeControls(reason)])]);
+  }
+  const lines = [`${escapeWord(name)}: ${words[result]}`];
+  if (rows.length + leftOut.length > 0) lines.push(layOut([...rows, ...leftOut]));
+  if (some !== null && places.length > some) {
+    lines.push(`Of these ${some} by chance in each answer.`);
+  }
+  if (servers.length === 0) {
+    lines.push("This agent does not answer DNS itself: that needs -dns-addr.");
+  }
+  return `${lines.join("\n")}\n`;
 }
 
 const words: Readonly<Record<Resolution["result"], string>> = {

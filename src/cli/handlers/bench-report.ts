@@ -11,80 +11,63 @@ import type { Trial } from "./trial.js";
 
 /** Something that an author of handlers should know. */
 export interface Warning {
-  readonly id:
-    | "failed"
-    | "slow"
-    | "output-held"
-    | "child-left"
-    | "stdin-unread"
-    | "value-executed"
-    | "value-globbed"
-    | "value-split"
-    | "hostile-failed"
-    | "wrote-outside";
+  readonly id: string;
   readonly text: string;
 }
 
+/** Output stays open so long only if a process holds it. */
+const longHeld: Millis = 250;
+
 /** What is wrong with a script, the worst first. */
 export function warningsOf({ hostile, outside, trial }: BenchReport): readonly Warning[] {
-  const warnings: Warning[] = [];
-  const warn = (id: Warning["id"], text: string): number => warnings.push({ id, text });
-  const { executed, globbed, split } = hostile?.mishandling ?? {};
-  if (executed) {
-    warn(
-      "value-executed",
-      "runs a part of a tag's value as a command: any member could have it do anything. It evaluates the value (eval, sh -c, a template of commands); pass it on as an argument instead.",
-    );
-  }
-  if (globbed) {
-    warn(
-      "value-globbed",
-      'replaces a pattern in a tag\'s value by file names: put the variable into double quotes ("$TAGS").',
-    );
-  }
-  if (split) {
-    warn(
-      "value-split",
-      `splits a tag's value at blanks: put the variable into double quotes ("$TAGS"), and read lines with IFS="$(printf '\\t')" read -r NAME IP ROLE TAGS, as tabs stand between the columns.`,
-    );
-  }
-  if (trial.failure !== null && !isCutOff(trial))
-    warn("failed", `fails: ${trial.failure}${hint(trial)}`);
-  if (isCutOff(trial) || trial.heldMillis >= longHeld) {
-    warn(
-      "output-held",
-      `leaves something behind that holds its output open, for ${formatDuration(trial.heldMillis)} here: the agent waits for that, until handler_timeout. Redirect the output of what goes on in the background (>/dev/null 2>&1).`,
-    );
-  }
-  for (const { name, pid } of trial.leftBehind) {
-    warn(
-      "child-left",
-      `leaves a process behind: ${name} (${pid}), which was ended now. The agent lets it live; with every event there may be one more.`,
-    );
-  }
-  if ((trial.unreadBytes ?? 0) > 0 && trial.failure === null) {
-    warn(
-      "stdin-unread",
-      `leaves ${trial.unreadBytes} bytes of its standard input unread: members are told there, several in one run.`,
-    );
-  }
-  if (hostile !== undefined && trial.failure === null && hostile.trial.failure !== null) {
-    warn(
-      "hostile-failed",
-      `fails if one member has a strange tag (${hostile.trial.failure}), for all other members as well: skip what is not usable and go on.`,
-    );
-  }
+  const { executed = false, globbed = false, split = false } = hostile?.mishandling ?? {};
+  const succeeded = trial.failure === null;
+  // The script itself ended well, and yet its run had to be ended.
+  const isCutOff = trial.isTimedOut && trial.exitStatus === 0;
+  const failed = !succeeded && !isCutOff;
+  const leftInput = succeeded && (trial.unreadBytes ?? 0) > 0;
+  const failedHostile = succeeded && hostile !== undefined && hostile.trial.failure !== null;
   const took = trial.tookMillis - trial.heldMillis;
-  if (trial.failure === null && took > runLimits.slowAfter) {
-    warn("slow", `takes ${formatDuration(took)}: events wait and are merged meanwhile.`);
-  }
-  if (outside.length > 0) {
-    warn(
-      "wrote-outside",
-      `writes outside of the folders that are watched: ${outside.join(", ")}. Name their folders with -watch-dir to see what.`,
-    );
-  }
-  return warnings;
+  const isSlow = succeeded && took > runLimits.slowAfter;
+  return [
+    executed && {
+      id: "value-executed",
+      text: "runs a part of a tag's value as a command: any member could have it do anything. It evaluates the value (eval, sh -c, a template of commands); pass it on as an argument instead.",
+    },
+    globbed && {
+      id: "value-globbed",
+      text: 'replaces a pattern in a tag\'s value by file names: put the variable into double quotes ("$TAGS").',
+    },
+    split && {
+      id: "value-split",
+      text: `splits a tag's value at blanks: put the variable into double quotes ("$TAGS"), and read lines with IFS="$(printf '\\t')" read -r NAME IP ROLE TAGS, as tabs stand between the columns.`,
+    },
+    failed && { id: "failed", text: `fails: ${trial.failure}${hint(trial)}` },
+    (isCutOff || trial.heldMillis >= longHeld) && {
+      id: "output-held",
+      text: `leaves something behind that holds its output open, for ${formatDuration(trial.heldMillis)} here: the agent waits for that, until handler_timeout. Redirect the output of what goes on in the background (>/dev/null 2>&1).`,
+    },
+    ...trial.leftBehind.map(({ name, pid }) => ({
+      id: "child-left",
+      text: `leaves a process behind: ${name} (${pid}), which was ended now. The agent lets it live; with every event there may be one more.`,
+    })),
+    leftInput && {
+      id: "stdin-unread",
+      text: `leaves ${trial.unreadBytes} bytes of its standard input unread: members are told there, several in one run.`,
+    },
+    failedHostile && {
+      id: "hostile-failed",
+      text: `fails if one member has a strange tag (${hostile.trial.failure}), for all other members as well: skip what is not usable and go on.`,
+    },
+    isSlow && {
+      id: "slow",
+      text: `takes ${formatDuration(took)}: events wait and are merged meanwhile.`,
+    },
+    outside.length > 0 && {
+      id: "wrote-outside",
+      text: `writes outside of the folders that are watched: ${outside.join(", ")}. Name their folders with -watch-dir to see what.`,
+    },
+  ].filter((warning) => warning !== false);
 }
 
 /** The report for people. */
@@ -102,11 +85,8 @@ export async function benchText(
     lines.push(`With hostile tags: exit status ${hostile.trial.exitStatus ?? "none"}; `);
     lines.push(putBackText(hostile.putBack));
   }
-  if (warnings.length === 0) lines.push("Warnings: none\n");
-  else {
-    lines.push("Warnings:\n");
-    for (const { text } of warnings) lines.push(`  - It ${escapeControls(text)}\n`);
-  }
+  lines.push(warnings.length === 0 ? "Warnings: none\n" : "Warnings:\n");
+  for (const { text } of warnings) lines.push(`  - It ${escapeControls(text)}\n`);
   return lines.join("");
 }
 
@@ -137,14 +117,6 @@ export function givenText(environment: Environment, stdin: Bytes): string {
   return `Environment, beside what the agent itself was given:\n${own.join("")}${input}`;
 }
 
-/** So long output is open only if a process holds it. */
-const longHeld: Millis = 250;
-
-/** It ended by itself and well, and yet had to be told to end. */
-function isCutOff({ exitStatus, isTimedOut }: Trial): boolean {
-  return isTimedOut && exitStatus === 0;
-}
-
 function hint({ exitStatus, isTimedOut }: Trial): string {
   if (isTimedOut) return ", as it took longer than -timeout";
   if (exitStatus === 126) return ", which says that it is not executable (chmod +x)";
@@ -157,7 +129,7 @@ async function fileText({ after, before, change, path }: ChangedFile): Promise<s
   const isKnown =
     (before !== undefined || change === "created") && (after !== undefined || change === "removed");
   if (!isKnown || change === "mode changed") return head;
-  // Nobody else needs it.
+  // Loaded late: no other part of the report needs it.
   const { createTwoFilesPatch, FILE_HEADERS_ONLY } = await import("diff");
   const patch = createTwoFilesPatch(
     change === "created" ? "/dev/null" : path,

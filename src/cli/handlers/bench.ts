@@ -12,7 +12,7 @@ import {
 import { tmpdir } from "node:os";
 import { delimiter, isAbsolute, join, relative, resolve } from "node:path";
 import { shellQuoted } from "../../base/shell-words.js";
-import type { Bytes, Millis } from "../../base/units.js";
+import type { Millis } from "../../base/units.js";
 import {
   handlerEnvironment,
   handlerInput,
@@ -23,9 +23,9 @@ import type { Member, SerfEvent } from "../../serf/events.js";
 import { isExecutable, placesOf } from "../../system/paths.js";
 import type { Environment } from "../../system/process-group.js";
 import { type ChangedFile, changesBetween, folderState } from "./folder-state.js";
-import { made } from "./members-file.js";
+import { sampleMember } from "./members-file.js";
 import { type PutBack, putBack } from "./put-back.js";
-import { type Trial, tryOut } from "./trial.js";
+import { type Trial, type TrialInput, tryOut } from "./trial.js";
 
 /** What a script is tried out with. */
 export interface BenchTask {
@@ -42,21 +42,22 @@ export interface BenchTask {
   readonly hostile: boolean;
 }
 
-/** What a script is given. */
-export interface ScriptInput {
-  readonly environment: Environment;
-  readonly stdin: Bytes;
-}
-
 export interface BenchReport {
   readonly trial: Trial;
   readonly files: readonly ChangedFile[];
   /** Paths that it wrote to and that are in none of the folders. */
   readonly outside: readonly string[];
   /** Undefined if that was not tried. */
-  readonly hostile:
-    | { readonly trial: Trial; readonly mishandling: Mishandling; readonly putBack: PutBack }
-    | undefined;
+  readonly hostile: HostileRun | undefined;
+}
+
+interface HostileRun {
+  readonly trial: Trial;
+  /** What the script did to a hostile value that no script should. */
+  readonly mishandling: Readonly<Record<"executed" | "globbed" | "split", boolean>>;
+  readonly putBack: PutBack;
+  /** The commands that it called, each with its arguments. */
+  readonly commands: readonly (readonly string[])[];
 }
 
 /** Larger scripts are not searched for commands and paths. */
@@ -78,14 +79,19 @@ const globbedName = "x7globbed";
 const executedName = "x7executed";
 
 /** Exactly what the agent would give to the script. */
-export function givenTo({ environment, rpcAddress, self, told }: BenchTask): ScriptInput {
+export function givenTo({
+  environment,
+  rpcAddress,
+  self,
+  told,
+}: BenchTask): Pick<TrialInput, "environment" | "stdin"> {
   return {
     environment: handlerEnvironment(told, self, inheritedEnvironment(environment, rpcAddress)),
     stdin: handlerInput(told),
   };
 }
 
-/** What a script is given beside what the agent itself has, which may be nobody's business. */
+/** The variables that the agent adds. Those that a script inherits are left out: they may be secret. */
 export function ownVariables(task: BenchTask): Environment {
   const { SERF_RPC_ADDR } = givenTo(task).environment;
   return { ...handlerEnvironment(task.told, task.self, {}), SERF_RPC_ADDR };
@@ -98,18 +104,13 @@ export async function runBench(task: BenchTask): Promise<BenchReport> {
   const begunAt = Date.now();
   const trial = await tryOut({ script, timeout, ...givenTo(task) });
   const files = changesBetween(before, folderState(folders));
-  const texts = scriptTexts(task);
+  const texts = scriptTexts(script);
   const hostile = task.hostile ? await runHostile(task, texts) : undefined;
   const words = [...texts, ...(hostile?.commands ?? []).flat()];
   return { trial, files, outside: writtenOutside(words, folders, begunAt), hostile };
 }
 
-async function runHostile(
-  task: BenchTask,
-  texts: readonly string[],
-): Promise<
-  (NonNullable<BenchReport["hostile"]> & { commands: readonly (readonly string[])[] }) | undefined
-> {
+async function runHostile(task: BenchTask, texts: string[]): Promise<HostileRun | undefined> {
   const { folders, script, timeout, told } = task;
   if (!("members" in told)) return undefined;
   const root = mkdtempSync(join(tmpdir(), "gossipd-handlers-test-"));
@@ -118,13 +119,12 @@ async function runHostile(
     mkdirSync(bait);
     writeFileSync(join(bait, globbedName), "");
     const value = hostileValue(bait);
-    const { environment, stdin } = givenTo({
-      ...task,
-      told: { ...told, members: withHostileMembers(told.members, value) },
-    });
+    const members = withHostileMembers(told.members, value);
+    const { environment, stdin } = givenTo({ ...task, told: { ...told, members } });
     const path = environment.PATH ?? "/usr/local/bin:/usr/bin:/bin";
-    const record = new CommandRecord(join(root, "commands"), texts, path);
-    const recorded = { ...environment, PATH: `${record.folder}${delimiter}${path}` };
+    const standIns = join(root, "commands");
+    makeStandIns(standIns, texts, path);
+    const recorded = { ...environment, PATH: `${standIns}${delimiter}${path}` };
     const before = folderState(folders);
     const trial = await tryOut({ script, timeout, stdin, environment: recorded });
     // A file's time has fractions of a millisecond.
@@ -133,13 +133,12 @@ async function runHostile(
     const back = putBack({ before, after, endedAt, isOwn: bearsTraces });
     const changes = changesBetween(before, after);
     const written = changes.flatMap(({ after: text = "", path: file }) => [file, text]);
-    const commands = record.calls();
-    const mishandling = findMishandling(
-      value,
-      [trial.output, ...written],
-      commands,
-      readdirSync(bait),
-    );
+    const commands = recordedCalls(standIns);
+    const mishandling = findMishandling(value, bait, [
+      trial.output,
+      ...written,
+      ...commands.flat(),
+    ]);
     return { trial, mishandling, putBack: back, commands };
   } finally {
     rmSync(root, { recursive: true, force: true });
@@ -147,7 +146,7 @@ async function runHostile(
 }
 
 /** The command line, and the files that it names. */
-function scriptTexts({ script }: BenchTask): readonly string[] {
+function scriptTexts(script: string): string[] {
   const files = script.split(/[\s;|&()<>"'`]+/).flatMap((word) => {
     if (!word.includes("/")) return [];
     try {
@@ -184,48 +183,30 @@ function isIn(folder: string, path: string): boolean {
 }
 
 /**
- * Records which commands a script calls with which arguments: a folder to be put in front of PATH, with a
- * command for each word of the script that is one on PATH. Each notes its arguments and gives its place to the real
- * one. What a script calls by its full path is not seen.
+ * Makes a `folder` for the front of PATH, with a stand-in for each word of `texts` that is a program on `path`.
+ * A stand-in records its arguments and then becomes the real program. Calls by a full path are not seen.
  */
-class CommandRecord {
-  /** For PATH. */
-  readonly folder: string;
-  readonly #record: string;
-
-  /** `folder` is made. `texts`: the command line and, if that is known, what the script's file holds. */
-  constructor(folder: string, texts: readonly string[], path: string) {
-    this.folder = folder;
-    this.#record = `${folder}.record`;
-    mkdirSync(folder);
-    const words = new Set(texts.flatMap((text) => text.match(/[A-Za-z][\w.+-]*/g) ?? []));
-    const found = [...words].flatMap((word) => {
-      const real = programOn(path, word);
-      return real === undefined ? [] : [{ word, real }];
-    });
-    for (const { real, word } of found.slice(0, maxCommands)) {
-      const file = join(folder, word);
-      const note = `printf '%s\\0' ${shellQuoted(word)} "$@" '' >>${shellQuoted(this.#record)}`;
-      writeFileSync(file, `#!/bin/sh\n${note}\nexec ${shellQuoted(real)} "$@"\n`);
-      chmodSync(file, 0o755);
-    }
-  }
-
-  /** The commands so far, each with its arguments. */
-  calls(): readonly (readonly string[])[] {
-    if (!existsSync(this.#record)) return [];
-    const text = readFileSync(this.#record).subarray(0, maxRecordBytes).toString("utf8");
-    const calls: string[][] = [[]];
-    for (const word of text.split("\0")) {
-      if (word === "") calls.push([]);
-      else calls.at(-1)?.push(word);
-    }
-    return calls.filter((call) => call.length > 0);
+function makeStandIns(folder: string, texts: readonly string[], path: string): void {
+  mkdirSync(folder);
+  const words = new Set(texts.flatMap((text) => text.match(/[A-Za-z][\w.+-]*/g) ?? []));
+  const found = [...words].flatMap((word) => {
+    const real = placesOf(word, path).find((file) => file.startsWith("/") && isExecutable(file));
+    return real === undefined ? [] : [{ word, real }];
+  });
+  for (const { real, word } of found.slice(0, maxCommands)) {
+    const file = join(folder, word);
+    const note = `printf '%s\\0' ${shellQuoted(word)} "$@" '' >>${shellQuoted(`${folder}.record`)}`;
+    writeFileSync(file, `#!/bin/sh\n${note}\nexec ${shellQuoted(real)} "$@"\n`);
+    chmodSync(file, 0o755);
   }
 }
 
-function programOn(path: string, name: string): string | undefined {
-  return placesOf(name, path).find((file) => file.startsWith("/") && isExecutable(file));
+/** What the stand-ins in `folder` have recorded. An empty word ends a call. */
+function recordedCalls(folder: string): HostileRun["commands"] {
+  if (!existsSync(`${folder}.record`)) return [];
+  const text = readFileSync(`${folder}.record`).toString("utf8", 0, maxRecordBytes);
+  const calls = text.split("\0\0").map((call) => call.split("\0").filter((word) => word !== ""));
+  return calls.filter((call) => call.length > 0);
 }
 
 /**
@@ -239,7 +220,7 @@ function hostileValue(bait: string): string {
 
 /** `members`, and beside them for each tag that they have one with a hostile value in it, and one more. */
 function withHostileMembers(members: readonly Member[], value: string): readonly Member[] {
-  const [model = made("x7", [192, 0, 2, 7], {})] = members;
+  const [model = sampleMember("x7", [192, 0, 2, 7], {})] = members;
   const keys = new Set(members.flatMap(({ tags }) => [...tags.keys()]));
   const hostile = [...keys, "x7tag"].map((key, index) => ({
     ...model,
@@ -257,25 +238,13 @@ function bearsTraces({ after = "", before = "" }: ChangedFile): boolean {
   return added.length > 0 && added.every((line) => traces.some((trace) => line.includes(trace)));
 }
 
-/** What a script did to a hostile value that none should. */
-interface Mishandling {
-  readonly executed: boolean;
-  readonly globbed: boolean;
-  readonly split: boolean;
-}
-
 /** Looks for traces in all that a script wrote, and in the arguments of the commands that it called. */
-function findMishandling(
-  value: string,
-  texts: readonly string[],
-  commands: readonly (readonly string[])[],
-  baitFiles: readonly string[],
-): Mishandling {
-  const everything = [...texts, ...commands.flat()].map((text) => text.replaceAll(value, ""));
+function findMishandling(value: string, bait: string, texts: string[]): HostileRun["mishandling"] {
+  const everything = texts.map((text) => text.replaceAll(value, ""));
   // A script that takes blanks out or encodes them leaves something else behind the first word.
   const broken = new RegExp(`${first}(?=[\\s"',]|$)`, "m");
   return {
-    executed: baitFiles.includes(executedName),
+    executed: readdirSync(bait).includes(executedName),
     globbed: everything.some((text) => text.includes(globbedName)),
     split: everything.some((text) => broken.test(text)),
   };

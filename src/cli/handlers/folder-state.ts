@@ -1,4 +1,5 @@
-import { lstatSync, readdirSync, readFileSync } from "node:fs";
+import { isUtf8 } from "node:buffer";
+import { lstatSync, readdirSync, readFileSync, type Stats } from "node:fs";
 import { join } from "node:path";
 import { OperatorError } from "../../base/errors.js";
 
@@ -8,16 +9,13 @@ const maxFiles = 5_000;
 /** A larger file is only known by its size and time. */
 const maxFileBytes = 1_048_576;
 
-/** Folders in which nobody's configuration is. */
+/** Folders that hold no configuration. */
 const skipped: ReadonlySet<string> = new Set([".git", "node_modules"]);
 
-export interface FileState {
-  readonly mode: number;
-  readonly size: number;
-  readonly inode: number;
-  readonly changedAt: number;
-  /** Of the change of its content, name, mode or owner; nobody can set it. */
-  readonly touchedAt: number;
+/** They tell which file it is and when it was touched. Every change moves `ctimeMs`, and no program can set it. */
+const stampFields = ["ino", "size", "mtimeMs", "ctimeMs"] as const;
+
+export interface FileState extends Pick<Stats, (typeof stampFields)[number] | "mode"> {
   /** Undefined if it is too large or cannot be read. */
   readonly content: Buffer | undefined;
 }
@@ -62,28 +60,14 @@ export function changesBetween(before: FolderState, after: FolderState): readonl
   return paths.flatMap((path) => changeOf(path, before.get(path), after.get(path)) ?? []);
 }
 
-/** Which file it is, and when it was last touched. */
-export type FileStamp = Pick<FileState, "inode" | "size" | "changedAt" | "touchedAt">;
-
-/** Undefined if there is nothing at `path`, or nothing that may be seen. */
-export function stampOf(path: string): FileStamp | undefined {
+/** True if the file at `path` is still as `seen`, or still missing. One that we may not see counts as missing. */
+export function isUntouched(path: string, seen: FileState | undefined): boolean {
   try {
-    const { ctimeMs: touchedAt, ino: inode, mtimeMs: changedAt, size } = lstatSync(path);
-    return { inode, size, changedAt, touchedAt };
+    const now = lstatSync(path);
+    return stampFields.every((field) => now[field] === seen?.[field]);
   } catch {
-    return undefined;
+    return seen === undefined;
   }
-}
-
-/** True if nobody touched a file between two moments, or it was at neither. */
-export function isSameFile(one: FileStamp | undefined, other: FileStamp | undefined): boolean {
-  if (one === undefined || other === undefined) return one === other;
-  return (
-    one.inode === other.inode &&
-    one.size === other.size &&
-    one.changedAt === other.changedAt &&
-    one.touchedAt === other.touchedAt
-  );
 }
 
 function entriesOf(folder: string, isGiven: boolean) {
@@ -99,37 +83,26 @@ function entriesOf(folder: string, isGiven: boolean) {
 
 function fileState(path: string): FileState {
   try {
-    const { ctimeMs: touchedAt, ino: inode, mode, mtimeMs: changedAt, size } = lstatSync(path);
-    const content = size <= maxFileBytes ? readFileSync(path) : undefined;
-    return { mode, size, inode, changedAt, touchedAt, content };
+    const stats = lstatSync(path);
+    return { ...stats, content: stats.size <= maxFileBytes ? readFileSync(path) : undefined };
   } catch {
-    return { mode: 0, size: 0, inode: 0, changedAt: 0, touchedAt: 0, content: undefined };
+    return { mode: 0, size: 0, ino: 0, mtimeMs: 0, ctimeMs: 0, content: undefined };
   }
 }
 
-function changeOf(
-  path: string,
-  before: FileState | undefined,
-  after: FileState | undefined,
-): ChangedFile | undefined {
+function changeOf(path: string, before?: FileState, after?: FileState): ChangedFile | undefined {
   const texts = { before: textOf(before), after: textOf(after) };
   if (before === undefined) return { path, change: "created", ...texts };
   if (after === undefined) return { path, change: "removed", ...texts };
-  const isKnown = before.content !== undefined && after.content !== undefined;
   const isSame =
-    isKnown && before.content !== undefined && after.content !== undefined
+    before.content !== undefined && after.content !== undefined
       ? before.content.equals(after.content)
-      : before.size === after.size && before.changedAt === after.changedAt;
+      : before.size === after.size && before.mtimeMs === after.mtimeMs;
   if (!isSame) return { path, change: "changed", ...texts };
   return before.mode === after.mode ? undefined : { path, change: "mode changed", ...texts };
 }
 
 /** Undefined for what is no UTF-8. */
 function textOf(file: FileState | undefined): string | undefined {
-  if (file?.content === undefined) return undefined;
-  try {
-    return new TextDecoder("utf-8", { fatal: true }).decode(file.content);
-  } catch {
-    return undefined;
-  }
+  return file?.content && isUtf8(file.content) ? new TextDecoder().decode(file.content) : undefined;
 }

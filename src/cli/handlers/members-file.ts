@@ -5,20 +5,21 @@ import { parseFirstJson } from "../../base/json-value.js";
 import { readTextFile } from "../../files/read-text.js";
 import type { Member } from "../../serf/events.js";
 
-const statuses: ReadonlySet<unknown> = new Set<Member["status"]>([
-  "alive",
-  "leaving",
-  "left",
-  "failed",
-]);
+const statuses: readonly Member["status"][] = ["alive", "leaving", "left", "failed"];
 
-/** Scripts are not told of them. */
-const versions = { min: 1, max: 5, current: 5 };
+const defaultPort = 7946;
 
-/** For those who have no file: two members as of web servers. */
+/** Some hundred bytes for each member. */
+const maxBytes = 16 * 1_048_576;
+
+/** Scripts are not told of versions. */
+const range = { min: 1, max: 5, current: 5 };
+const versions = { protocol: range, delegate: range };
+
+/** The members without a file: two web servers. */
 export const sampleMembers: readonly Member[] = [
-  made("web1", [192, 0, 2, 1], { role: "web", port: "8080" }),
-  made("web2", [192, 0, 2, 2], { role: "web", port: "8080", zone: "b" }),
+  sampleMember("web1", [192, 0, 2, 1], { role: "web", port: "8080" }),
+  sampleMember("web2", [192, 0, 2, 2], { role: "web", port: "8080", zone: "b" }),
 ];
 
 /**
@@ -33,64 +34,36 @@ export function readMembers(path: string): readonly Member[] {
   return list.map((one, index) => readMember(one, `${path}: member ${index + 1}`));
 }
 
-/** A member as a test needs it. */
-export function made(
-  name: string,
-  ip: readonly number[],
-  tags: Readonly<Record<string, string>>,
-): Member {
-  return {
-    name,
-    address: { ip: Uint8Array.from(ip), port: 7946 },
-    tags: new Map(Object.entries(tags)),
-    status: "alive",
-    protocol: versions,
-    delegate: versions,
-  };
+export function sampleMember(name: string, ip: number[], tags: Record<string, string>): Member {
+  const address = { ip: Uint8Array.from(ip), port: defaultPort };
+  return { name, address, tags: new Map(Object.entries(tags)), status: "alive", ...versions };
 }
 
-const defaultPort = 7946;
-
-/** Some hundred bytes for each member. */
-const maxBytes = 16 * 1_048_576;
-
 function parsed(path: string): unknown {
-  let text: string;
   try {
-    text = readTextFile(path, maxBytes);
+    return parseFirstJson(readTextFile(path, maxBytes));
   } catch (error) {
     throw new OperatorError(`${path}: ${reasonOf(error)}`, { cause: error });
-  }
-  try {
-    return parseFirstJson(text);
-  } catch (error) {
-    if (!(error instanceof OperatorError)) throw error;
-    throw new OperatorError(`${path}: ${error.message}`, { cause: error });
   }
 }
 
 function readMember(value: unknown, where: string): Member {
   if (!isObject(value)) throw new OperatorError(`${where}: expected an object`);
-  const { name, status = "alive", tags = {} } = value;
+  const { name, status: given = "alive", tags = {} } = value;
   if (typeof name !== "string" || name === "") throw new OperatorError(`${where}: has no name`);
-  if (!statuses.has(status)) {
+  const status = statuses.find((one) => one === given);
+  if (status === undefined) {
     throw new OperatorError(`${where}: status is none of alive, leaving, left and failed`);
   }
   if (!isObject(tags) || !Object.values(tags).every((one) => typeof one === "string")) {
     throw new OperatorError(`${where}: tags is no object of texts`);
   }
-  return {
-    name,
-    address: addressOf(value, where),
-    tags: new Map(Object.entries(tags as Record<string, string>)),
-    status: status as Member["status"],
-    protocol: versions,
-    delegate: versions,
-  };
+  const pairs = Object.entries(tags as Record<string, string>);
+  return { name, address: addressOf(value, where), tags: new Map(pairs), status, ...versions };
 }
 
-function addressOf({ addr, ip, port }: Fields, where: string): Member["address"] {
-  const text = typeof ip === "string" ? ip : typeof addr === "string" ? addr : "";
+function addressOf({ addr, ip, port }: Record<string, unknown>, where: string): Member["address"] {
+  const text = [ip, addr].find((one) => typeof one === "string") ?? "";
   const [, bracketed, plain, behind] = /^(?:\[([^\]]+)\]|([^:]+)):(\d+)$/.exec(text) ?? [];
   const bytes = parseIp(bracketed ?? plain ?? text);
   if (bytes === undefined) throw new OperatorError(`${where}: has no address (addr or ip)`);
@@ -100,5 +73,3 @@ function addressOf({ addr, ip, port }: Fields, where: string): Member["address"]
   }
   return { ip: bytes, port: number };
 }
-
-type Fields = Readonly<Record<string, unknown>>;

@@ -14,8 +14,7 @@ import {
   changesBetween,
   type FileState,
   type FolderState,
-  isSameFile,
-  stampOf,
+  isUntouched,
 } from "./folder-state.js";
 
 /** What became of the files that changed while a script ran whose changes are not to stay. */
@@ -44,38 +43,34 @@ export function putBack({ after, before, endedAt, isOwn }: RunChanges): PutBack 
   const done: string[] = [];
   const left: { path: string; reason: string }[] = [];
   let keptIn: string | null = null;
-  const keep = (path: string): void => {
-    keptIn ??= mkdtempSync(join(tmpdir(), "gossipd-kept-"));
-    copyFileSync(path, join(keptIn, `${done.length}-${basename(path)}`));
-  };
-  for (const change of changesBetween(before, after)) {
-    const { path } = change;
-    const [old, changed] = [before.get(path), after.get(path)];
-    const reason =
-      obstacle(change, old, changed, endedAt) ??
-      attempt(() => {
-        if (changed !== undefined && change.change !== "mode changed" && !isOwn(change)) keep(path);
-        replace(path, old, changed);
-      });
-    if (reason === undefined) done.push(path);
-    else left.push({ path, reason });
+  for (const file of changesBetween(before, after)) {
+    const reason = undo(file);
+    if (reason === undefined) done.push(file.path);
+    else left.push({ path: file.path, reason });
   }
   return { done, left, keptIn };
-}
 
-/** Why a file cannot be put back. */
-function obstacle(
-  { change, path }: ChangedFile,
-  old: FileState | undefined,
-  changed: FileState | undefined,
-  endedAt: number,
-): string | undefined {
-  const isKnown = [old, changed].every((one) => one === undefined || one.content !== undefined);
-  if (!isKnown && change !== "mode changed") return "larger than 1 MiB, or cannot be read";
-  const now = stampOf(path);
-  const isLate = changed !== undefined && changed.touchedAt > endedAt;
-  if (isLate || !isSameFile(changed, now)) return "changed after the script's end";
-  return undefined;
+  /** Puts one file back, or says why it cannot. */
+  function undo(file: ChangedFile): string | undefined {
+    const { change, path } = file;
+    const [old, changed] = [before.get(path), after.get(path)];
+    const isKnown = [old, changed].every((one) => one === undefined || one.content !== undefined);
+    if (!isKnown && change !== "mode changed") return "larger than 1 MiB, or cannot be read";
+    const isLate = changed !== undefined && changed.ctimeMs > endedAt;
+    if (isLate || !isUntouched(path, changed)) return "changed after the script's end";
+    try {
+      if (changed !== undefined && change !== "mode changed" && !isOwn(file)) {
+        keptIn ??= mkdtempSync(join(tmpdir(), "gossipd-kept-"));
+        copyFileSync(path, join(keptIn, `${done.length}-${basename(path)}`));
+      }
+      replace(path, old, changed);
+      return undefined;
+    } catch (error) {
+      const { code } = error as NodeJS.ErrnoException;
+      if (code === undefined) throw error;
+      return code === "EEXIST" ? "something else is in its place" : `cannot be put back (${code})`;
+    }
+  }
 }
 
 function replace(path: string, old: FileState | undefined, changed: FileState | undefined): void {
@@ -91,16 +86,4 @@ function replace(path: string, old: FileState | undefined, changed: FileState | 
     writeFileSync(path, old.content);
   }
   if ((lstatSync(path).mode & 0o7777) !== (old.mode & 0o7777)) chmodSync(path, old.mode & 0o7777);
-}
-
-/** What went wrong. */
-function attempt(action: () => void): string | undefined {
-  try {
-    action();
-    return undefined;
-  } catch (error) {
-    const { code } = error as NodeJS.ErrnoException;
-    if (code === undefined) throw error;
-    return code === "EEXIST" ? "something else is in its place" : `cannot be put back (${code})`;
-  }
 }

@@ -41,16 +41,15 @@ export function logText(runs: readonly HandlerRun[], withOutput: boolean, now: n
 }
 
 /** What running something again came to. */
-export function rerunText({ count, event, leftOut, nodes, run, script }: Rerun): string {
-  const about = `${event}${membersText(nodes, count)}`;
-  const begun = `Ran '${escapeControls(script)}' again for ${escapeControls(about)}\n`;
+export function rerunText(rerun: Rerun): string {
+  const { leftOut, run, script } = rerun;
+  const begun = `Ran '${escapeControls(script)}' again for ${whatText(rerun)}\n`;
   const without =
     leftOut.length === 0
       ? ""
       : `Left out, because that holds no more of them: ${leftOut.map(escapeWord).join(", ")}\n`;
   if (run === null) return `${begun}${without}It has not ended yet; see handlers log.\n`;
-  const took = run.tookMillis === null ? "" : ` in ${formatDuration(run.tookMillis)}`;
-  return `${begun}${without}Run ${run.id}: ${resultText(run)}${took}\n${outputText(run.output)}`;
+  return `${begun}${without}Run ${run.id}: ${timedResult(run)}\n${outputText(run.output)}`;
 }
 
 /** An output below what it belongs to: each line by itself, so that none can forge what stands around it. */
@@ -65,8 +64,7 @@ function rowsOf(state: HandlerState, now: number): [string, string][] {
   const { failures, givenUp, retries, runs, timeouts } = counts;
   const rows: [string, string][] = [["now", nowText(state, now)]];
   if (lastRun !== null) {
-    const took = lastRun.tookMillis === null ? "" : ` in ${formatDuration(lastRun.tookMillis)}`;
-    const text = `${lastRun.id}: ${whatText(lastRun)}: ${resultText(lastRun)}${took}, ${ago(lastRun.startedAt, now)}`;
+    const text = `${lastRun.id}: ${whatText(lastRun)}: ${timedResult(lastRun)}, ${ago(lastRun.startedAt, now)}`;
     rows.push(["last run", text]);
     const isWell = lastRun.result === "ok";
     if (!isWell)
@@ -112,16 +110,16 @@ function repeatText({ attempt, cause }: HandlerRun): string {
   return cause === "retry" ? `try ${attempt}` : cause;
 }
 
-function whatText({ count, event, nodes }: HandlerRun): string {
-  return escapeControls(`${event}${membersText(nodes, count)}`);
+function timedResult(run: HandlerRun): string {
+  return resultText(run) + (run.tookMillis === null ? "" : ` in ${formatDuration(run.tookMillis)}`);
 }
 
-/** The first few names. */
-function membersText(nodes: readonly string[], count: number): string {
-  if (count === 0) return "";
+/** The event, with the first few of its members. */
+function whatText({ count, event, nodes }: HandlerRun | Rerun): string {
+  if (count === 0) return escapeControls(event);
   const named = nodes.slice(0, 3).map(escapeWord);
   const others = count - named.length;
-  return ` ${named.join(",")}${others > 0 ? ` and ${others} more` : ""}`;
+  return `${escapeControls(event)} ${named.join(",")}${others > 0 ? ` and ${others} more` : ""}`;
 }
 
 function ago(at: string, now: number): string {

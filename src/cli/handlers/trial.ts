@@ -7,7 +7,7 @@ import { runLimits, ScriptRun } from "../../handler/handler-runner.js";
 import type { Environment } from "../../system/process-group.js";
 import { allProcesses } from "../../system/processes.js";
 
-/** A pipe holds so much on Linux; more is given as the agent does, and nobody can tell then what was read. */
+/** A pipe holds so much on Linux; more is given as the agent does, and then we cannot tell what was read. */
 const pipeBytes = 60_000;
 
 export interface TrialInput {
@@ -66,7 +66,7 @@ export async function tryOut({ environment, script, stdin, timeout }: TrialInput
   }
 }
 
-/** A pipe with `stdin` in it and nobody who writes any more. Undefined where there are no named pipes. */
+/** A pipe with `stdin` in it and no writer left. Undefined where there are no named pipes. */
 function openPipe(
   stdin: Bytes,
 ): { readonly forScript: number; readonly forUs: number } | undefined {

@@ -1,3 +1,4 @@
+import { constants } from "node:os";
 import type { Screen, ScreenUser } from "../command.js";
 
 /** The alternate screen, without a cursor and without wrapping of long lines; and back. */
@@ -5,13 +6,10 @@ const enter = "\x1b[?1049h\x1b[?25l\x1b[?7l\x1b[H\x1b[2J";
 const leave = "\x1b[?7h\x1b[?25h\x1b[?1049l";
 
 /** Signals that end a process; without a handler of ours the terminal would stay as it is then. */
-const endings = { SIGTERM: 15, SIGHUP: 1, SIGQUIT: 3 } as const;
-
-/** A key that was pressed: `q`, `ctrl-c`, or a name such as `up`. */
-type Key = string;
+const endings = ["SIGTERM", "SIGHUP", "SIGQUIT"] as const;
 
 /** What terminals send for keys that are no characters (ECMA-48, xterm's in both cursor modes). */
-const names: Readonly<Record<string, Key>> = {
+const names: Readonly<Record<string, string>> = {
   "\x1b[A": "up",
   "\x1bOA": "up",
   "\x1b[B": "down",
@@ -52,7 +50,7 @@ export function ttyScreen(): Screen | undefined {
     get rows() {
       return stdout.rows || 24;
     },
-    open: (user) => open(user),
+    open,
   };
 }
 
@@ -66,7 +64,7 @@ function open({ onKey, onResize }: ScreenUser): () => void {
     stdin.setRawMode(false);
     stdout.off("resize", onResize);
     process.off("exit", close).off("SIGCONT", resume);
-    for (const [signal, handler] of handlers) process.off(signal, handler);
+    for (const signal of endings) process.off(signal, end);
     stdout.write(leave);
   };
   // The shell that stopped us has taken the terminal over in between.
@@ -78,14 +76,11 @@ function open({ onKey, onResize }: ScreenUser): () => void {
   const takeKeys = (text: string): void => {
     for (const key of readKeys(text)) onKey(key);
   };
-  const handlers = Object.entries(endings).map(([signal, number]) => {
-    const end = (): void => {
-      close();
-      process.exit(128 + number);
-    };
-    return [signal, end] as const;
-  });
-  for (const [signal, handler] of handlers) process.on(signal, handler);
+  const end = (signal: NodeJS.Signals): void => {
+    close();
+    process.exit(128 + constants.signals[signal]);
+  };
+  for (const signal of endings) process.on(signal, end);
   process.on("exit", close).on("SIGCONT", resume);
   stdout.on("resize", onResize);
   stdin.setRawMode(true);
@@ -95,7 +90,7 @@ function open({ onKey, onResize }: ScreenUser): () => void {
 }
 
 /** The keys in what came from a terminal at once; sequences that we do not know are left out. */
-export function readKeys(text: string): Key[] {
+export function readKeys(text: string): string[] {
   return (text.match(sequence) ?? []).flatMap((part) => {
     const name = names[part];
     if (name !== undefined) return [name];
