@@ -1,6 +1,6 @@
 // One table: `npm run bench:refusal -- [--members N] [--seeds N] [--only TEXT]`.
 import { parseArgs } from "node:util";
-import { type Detection, type DetectionOptions, detect } from "#sim/detection.js";
+import { type Detection, type DetectionOptions, detect } from "./detection.js";
 
 const { values } = parseArgs({
   options: {

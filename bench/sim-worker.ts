@@ -1,6 +1,6 @@
 import { parentPort } from "node:worker_threads";
-import { explain, planOf } from "#sim/report.js";
-import { simulate } from "#sim/trial.js";
+import { explain, planOf } from "#sim/trial/report.js";
+import { simulate } from "#sim/trial/trial.js";
 
 /** What became of one seed. */
 export interface SeedResult {

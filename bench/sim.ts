@@ -2,9 +2,9 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { availableParallelism } from "node:os";
 import { performance } from "node:perf_hooks";
 import { parseArgs } from "node:util";
-import type { TrialPlan } from "#sim/plan.js";
-import { explain, formatPlan, planOf, withSteps } from "#sim/report.js";
-import { simulate } from "#sim/trial.js";
+import type { TrialPlan } from "#sim/trial/plan.js";
+import { explain, formatPlan, planOf, withSteps } from "#sim/trial/report.js";
+import { simulate } from "#sim/trial/trial.js";
 import { Ordered } from "./sim-order.js";
 import { simulateMany } from "./sim-pool.js";
 

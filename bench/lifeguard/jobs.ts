@@ -7,7 +7,7 @@ import {
   paperCells,
   runInterval,
   runThreshold,
-} from "#sim/lifeguard.js";
+} from "./experiment.js";
 
 /** One simulated run. */
 export interface Job {

@@ -3,7 +3,7 @@ import { appendFileSync, existsSync, readFileSync } from "node:fs";
 import { availableParallelism } from "node:os";
 import { parseArgs } from "node:util";
 import { Worker } from "node:worker_threads";
-import type { Anomaly } from "#sim/lifeguard.js";
+import type { Anomaly } from "./experiment.js";
 import {
   type ConfigurationName,
   configurationNames,

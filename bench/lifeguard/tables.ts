@@ -1,4 +1,4 @@
-import type { Anomaly, DetectionLatency, IntervalCounts } from "#sim/lifeguard.js";
+import type { Anomaly, DetectionLatency, IntervalCounts } from "./experiment.js";
 import { type ConfigurationName, configurationNames, type JobResult } from "./jobs.js";
 import { paperFigures, paperRuns, paperTuning } from "./paper.js";
 

@@ -1,7 +1,7 @@
 import { parseArgs } from "node:util";
-import { distributionOf } from "#sim/quantiles.js";
-import { type RumourKind, runRumours } from "#sim/rumours.js";
-import { memberlistWays, runStorm, type StormOptions } from "#sim/storm.js";
+import { distributionOf } from "#sim/scenario/quantiles.js";
+import { type RumourKind, runRumours } from "./rumours.js";
+import { memberlistWays, runStorm, type StormOptions } from "./storm.js";
 
 export const stormUsage = `       npm run bench -- storm [--members 10,50,100] [--groups 5,6,8,9,10,50] [--seeds N] [--rumours N]
 `;

@@ -1,7 +1,7 @@
 import type { Millis } from "../base/units.js";
 import type { Conditions } from "../sim/network.js";
-import type { Scenario } from "../sim/scenario.js";
-import type { SizeSummary } from "../sim/scenario-summary.js";
+import type { Scenario } from "../sim/scenario/scenario.js";
+import type { SizeSummary } from "../sim/scenario/summary.js";
 import type { profiles } from "../swim/config.js";
 
 export type ProfileName = keyof typeof profiles;

@@ -1,5 +1,5 @@
-import type { Curve } from "../sim/quantiles.js";
-import type { SizeSummary } from "../sim/scenario-summary.js";
+import type { Curve } from "../sim/scenario/quantiles.js";
+import type { SizeSummary } from "../sim/scenario/summary.js";
 import type { SizeResult } from "./job.js";
 import { count } from "./units.js";
 

@@ -1,8 +1,8 @@
 import { parentPort, workerData } from "node:worker_threads";
 import { assert } from "../base/errors.js";
-import type { ScenarioReport } from "../sim/scenario.js";
-import { runScenario } from "../sim/scenario-run.js";
-import { summarise } from "../sim/scenario-summary.js";
+import { runScenario } from "../sim/scenario/run.js";
+import type { ScenarioReport } from "../sim/scenario/scenario.js";
+import { summarise } from "../sim/scenario/summary.js";
 import { profiles } from "../swim/config.js";
 import type { ScenarioOrder, SizeOrder, SizeResult, WorkerMessage } from "./job.js";
 

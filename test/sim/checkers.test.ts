@@ -10,8 +10,8 @@ import {
   IncarnationCheck,
   Violation,
   type Watched,
-} from "../../src/sim/checkers.js";
-import { MemberSequence } from "../../src/sim/watch.js";
+} from "../../src/sim/trial/checkers.js";
+import { MemberSequence } from "../../src/sim/trial/watch.js";
 import { SwimCounters } from "../../src/swim/counters.js";
 import type { SwimMember } from "../../src/swim/member.js";
 import { encodeText } from "../../src/wire/text.js";

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
+import { type DetectionOptions, detect } from "../../bench/detection.js";
 import { seconds } from "../../src/base/units.js";
-import { type DetectionOptions, detect } from "../../src/sim/detection.js";
 import { seeds } from "../support/seeds.js";
 
 type Case = Omit<DetectionOptions, "seed" | "members" | "refusals">;

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { History } from "../../src/sim/history.js";
-import { drawPlan } from "../../src/sim/plan.js";
-import { simulate } from "../../src/sim/trial.js";
+import { drawPlan } from "../../src/sim/trial/plan.js";
+import { simulate } from "../../src/sim/trial/trial.js";
 import { World } from "../../src/sim/world.js";
 import { seeds } from "../support/seeds.js";
 

@@ -4,7 +4,7 @@ import {
   type LifeguardConfiguration,
   runInterval,
   runThreshold,
-} from "../../src/sim/lifeguard.js";
+} from "../../bench/lifeguard/experiment.js";
 
 /** The paper has 128 members; a quarter shows the same in seconds. */
 const size = 32;

@@ -3,8 +3,8 @@ import type { Instant } from "../../src/base/units.js";
 import type { SerfEvent, SerfOutput } from "../../src/serf/events.js";
 import { Serf } from "../../src/serf/serf.js";
 import type { Holdings, SerfStats } from "../../src/serf/stats.js";
-import type { TrialPlan } from "../../src/sim/plan.js";
-import { simulate } from "../../src/sim/trial.js";
+import type { TrialPlan } from "../../src/sim/trial/plan.js";
+import { simulate } from "../../src/sim/trial/trial.js";
 import type { SwimMember } from "../../src/swim/member.js";
 
 type Parts = ConstructorParameters<typeof Serf>;

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { seconds } from "../../src/base/units.js";
-import { runReunion } from "../../src/sim/reunion.js";
 import { seeds } from "../support/seeds.js";
+import { runReunion } from "./reunion.js";
 
 test.for(seeds(12))(
   "members that were stopped and started find each other again (SEED=%i)",

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
-import { runRumours } from "../../src/sim/rumours.js";
-import { memberlistWays } from "../../src/sim/storm.js";
+import { runRumours } from "../../bench/storm/rumours.js";
+import { memberlistWays } from "../../bench/storm/storm.js";
 
 describe.for(["event", "tags", "leave"] as const)(
   "of a group of nine at rest, with news of kind %s,",

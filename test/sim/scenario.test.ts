@@ -1,10 +1,10 @@
 import { describe, expect, test } from "vitest";
 import { seconds } from "../../src/base/units.js";
 import { quietConditions } from "../../src/sim/network.js";
-import { curveOf, distributionOf, quantile, rangeOf } from "../../src/sim/quantiles.js";
-import type { Scenario, ScenarioReport } from "../../src/sim/scenario.js";
-import { runScenario } from "../../src/sim/scenario-run.js";
-import { summarise } from "../../src/sim/scenario-summary.js";
+import { curveOf, distributionOf, quantile, rangeOf } from "../../src/sim/scenario/quantiles.js";
+import { runScenario } from "../../src/sim/scenario/run.js";
+import type { Scenario, ScenarioReport } from "../../src/sim/scenario/scenario.js";
+import { summarise } from "../../src/sim/scenario/summary.js";
 import { profiles } from "../../src/swim/config.js";
 
 const plain: Scenario = {

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { memberlistWays as byChance, runStorm } from "../../src/sim/storm.js";
+import { memberlistWays as byChance, runStorm } from "../../bench/storm/storm.js";
 import { memberlistThoroughness } from "../../src/swim/config.js";
 import { seeds } from "../support/seeds.js";
 

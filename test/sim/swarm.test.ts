@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { explain, planOf } from "../../src/sim/report.js";
-import { simulate } from "../../src/sim/trial.js";
+import { explain, planOf } from "../../src/sim/trial/report.js";
+import { simulate } from "../../src/sim/trial/trial.js";
 import { planNamed } from "../support/plans.js";
 
 const { SEED } = process.env;

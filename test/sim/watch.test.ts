@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 import { minutes, seconds } from "../../src/base/units.js";
-import { acquainted, disagreement } from "../../src/sim/agreement.js";
 import type { Process } from "../../src/sim/process.js";
-import { Disturbances, Watch } from "../../src/sim/watch.js";
+import { acquainted, disagreement } from "../../src/sim/trial/agreement.js";
+import { Disturbances, Watch } from "../../src/sim/trial/watch.js";
 import { World } from "../../src/sim/world.js";
 import { profiles } from "../../src/swim/config.js";
 

@@ -1,4 +1,4 @@
-import type { Instant, Millis } from "../base/units.js";
+import type { Instant, Millis } from "../../base/units.js";
 import type { FalseAlarmReport } from "./false-alarms.js";
 import type { ExcusedAlarms } from "./onlooker.js";
 import {

@@ -1,14 +1,14 @@
-import { SeededRandom, shuffle } from "../base/random.js";
-import { type Instant, type Millis, seconds } from "../base/units.js";
-import type { SerfEvent } from "../serf/events.js";
+import { SeededRandom, shuffle } from "#base/random.js";
+import { type Instant, type Millis, seconds } from "#base/units.js";
+import type { SerfEvent } from "#serf/events.js";
+import type { Process } from "#sim/process.js";
+import { type NodeConfig, type Observer, World, type WorldNode } from "#sim/world.js";
 import {
   type LifeguardParts,
   memberlistThoroughness,
   profiles,
   wholeThoroughness,
-} from "../swim/config.js";
-import type { Process } from "./process.js";
-import { type NodeConfig, type Observer, World, type WorldNode } from "./world.js";
+} from "#swim/config.js";
 
 /** What of Lifeguard is on, and how patient it is. */
 export interface LifeguardConfiguration {

@@ -1,7 +1,7 @@
-import { type Address, formatAddress, sameAddress } from "../base/address.js";
-import type { Member } from "../serf/events.js";
-import type { Process } from "./process.js";
-import type { WorldNode } from "./world.js";
+import { type Address, formatAddress, sameAddress } from "../../base/address.js";
+import type { Member } from "../../serf/events.js";
+import type { Process } from "../process.js";
+import type { WorldNode } from "../world.js";
 
 /** What has to be so in the end. */
 export interface Expectation {

@@ -1,13 +1,13 @@
-import type { Address } from "../base/address.js";
-import type { Bytes, Instant, Millis } from "../base/units.js";
-import type { SerfEvent } from "../serf/events.js";
-import type { Serf } from "../serf/serf.js";
-import type { SnapshotState } from "../serf/snapshot.js";
-import type { Holdings } from "../serf/stats.js";
-import { isGone, type SwimMember } from "../swim/member.js";
-import type { LamportTime } from "../wire/serf-messages.js";
-import type { RemoteState } from "../wire/swim-messages.js";
-import { decodeText } from "../wire/text.js";
+import type { Address } from "../../base/address.js";
+import type { Bytes, Instant, Millis } from "../../base/units.js";
+import type { SerfEvent } from "../../serf/events.js";
+import type { Serf } from "../../serf/serf.js";
+import type { SnapshotState } from "../../serf/snapshot.js";
+import type { Holdings } from "../../serf/stats.js";
+import { isGone, type SwimMember } from "../../swim/member.js";
+import type { LamportTime } from "../../wire/serf-messages.js";
+import type { RemoteState } from "../../wire/swim-messages.js";
+import { decodeText } from "../../wire/text.js";
 
 /** What is looked at of a process. */
 export interface Watched {

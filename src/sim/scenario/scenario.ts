@@ -1,8 +1,8 @@
-import type { Instant, Millis } from "../base/units.js";
-import type { SerfConfig } from "../serf/config.js";
-import type { Timing } from "../swim/config.js";
+import type { Instant, Millis } from "../../base/units.js";
+import type { SerfConfig } from "../../serf/config.js";
+import type { Timing } from "../../swim/config.js";
+import type { Conditions } from "../network.js";
 import type { FalseAlarmReport } from "./false-alarms.js";
-import type { Conditions } from "./network.js";
 import type { ExcusedAlarms, JoinReport } from "./onlooker.js";
 import type { Fates } from "./roles.js";
 import type { SpreadReport, SpreadsReport } from "./spread.js";

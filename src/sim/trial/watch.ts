@@ -1,7 +1,9 @@
-import { type Address, sameAddress } from "../base/address.js";
-import type { Bytes, Instant, Millis } from "../base/units.js";
-import type { MemberEventKind, SerfEvent } from "../serf/events.js";
-import type { Timing } from "../swim/config.js";
+import { type Address, sameAddress } from "../../base/address.js";
+import type { Bytes, Instant, Millis } from "../../base/units.js";
+import type { MemberEventKind, SerfEvent } from "../../serf/events.js";
+import type { Timing } from "../../swim/config.js";
+import type { Process } from "../process.js";
+import type { Observer, World } from "../world.js";
 import {
   type Bounds,
   ClockCheck,
@@ -12,8 +14,6 @@ import {
   IncarnationCheck,
   Violation,
 } from "./checkers.js";
-import type { Process } from "./process.js";
-import type { Observer, World } from "./world.js";
 
 /** Groups larger than this are looked at now and then only: a look costs as much as the group is large. */
 const smallGroup = 40;

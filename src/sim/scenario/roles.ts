@@ -1,4 +1,4 @@
-import { type Random, shuffle } from "../base/random.js";
+import { type Random, shuffle } from "../../base/random.js";
 import type { SpreadAudience } from "./spread.js";
 
 /** How many members have which fate; all others stay. */

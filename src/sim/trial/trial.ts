@@ -1,16 +1,16 @@
-import { assert, reasonOf } from "../base/errors.js";
-import { SeededRandom } from "../base/random.js";
-import { type Instant, type Millis, seconds } from "../base/units.js";
-import { profiles } from "../swim/config.js";
+import { assert, reasonOf } from "../../base/errors.js";
+import { SeededRandom } from "../../base/random.js";
+import { type Instant, type Millis, seconds } from "../../base/units.js";
+import { profiles } from "../../swim/config.js";
+import { DriftingClock, type Process } from "../process.js";
+import { type NodeConfig, World, type WorldNode, type WorldOptions } from "../world.js";
 import { acquainted, disagreement } from "./agreement.js";
 import { identityOf, Violation } from "./checkers.js";
 import { describeStep, nodeName, nodesOf, type TrialStep } from "./faults.js";
 import { KeyCustody } from "./key-custody.js";
 import { Operator, type Saying } from "./operator.js";
 import type { TrialPlan } from "./plan.js";
-import { DriftingClock, type Process } from "./process.js";
 import { Disturbances, Watch } from "./watch.js";
-import { type NodeConfig, World, type WorldNode, type WorldOptions } from "./world.js";
 
 /** How one simulation ended. */
 export interface TrialOutcome {

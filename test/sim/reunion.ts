@@ -1,9 +1,9 @@
-import { assert } from "../base/errors.js";
-import type { Log } from "../base/log.js";
-import { intBelow, type Random, SeededRandom, shuffle } from "../base/random.js";
-import { type Instant, type Millis, minutes, seconds } from "../base/units.js";
-import type { SeedSource } from "../serf/seeds.js";
-import { World, type WorldNode } from "./world.js";
+import { assert } from "../../src/base/errors.js";
+import type { Log } from "../../src/base/log.js";
+import { intBelow, type Random, SeededRandom, shuffle } from "../../src/base/random.js";
+import { type Instant, type Millis, minutes, seconds } from "../../src/base/units.js";
+import type { SeedSource } from "../../src/serf/seeds.js";
+import { World, type WorldNode } from "../../src/sim/world.js";
 
 export interface ReunionReport {
   readonly members: number;

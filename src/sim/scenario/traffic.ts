@@ -1,5 +1,5 @@
-import type { Instant, Millis } from "../base/units.js";
-import type { World } from "./world.js";
+import type { Instant, Millis } from "../../base/units.js";
+import type { World } from "../world.js";
 
 /** What IPv4 and UDP put around each packet. */
 const packetHeaderBytes = 28;

@@ -1,15 +1,15 @@
-import { assert } from "../base/errors.js";
-import { intBelow, SeededRandom } from "../base/random.js";
-import { type Instant, type Millis, seconds } from "../base/units.js";
-import { minSuspicion } from "../swim/scaling.js";
-import { encodeText } from "../wire/text.js";
+import { assert } from "../../base/errors.js";
+import { intBelow, SeededRandom } from "../../base/random.js";
+import { type Instant, type Millis, seconds } from "../../base/units.js";
+import { minSuspicion } from "../../swim/scaling.js";
+import { encodeText } from "../../wire/text.js";
+import type { Process } from "../process.js";
+import { World, type WorldNode } from "../world.js";
 import { Onlooker } from "./onlooker.js";
-import type { Process } from "./process.js";
 import { drawRoles, type Roles } from "./roles.js";
 import type { PhaseName, Progress, Scenario, ScenarioReport, TrafficSample } from "./scenario.js";
 import { reportSpreads, Spread, type SpreadsReport } from "./spread.js";
 import { TrafficMeter, trafficBetween } from "./traffic.js";
-import { World, type WorldNode } from "./world.js";
 
 /** One run of a group in virtual time, measured. */
 export function runScenario(scenario: Scenario, progress: Progress = () => {}): ScenarioReport {

@@ -1,9 +1,9 @@
-import { intBelow, SeededRandom } from "../base/random.js";
-import { type Instant, type Millis, seconds } from "../base/units.js";
-import type { SerfEvent } from "../serf/events.js";
-import { type NetworkFault, quietConditions } from "./network.js";
-import type { Process } from "./process.js";
-import { World, type WorldNode } from "./world.js";
+import { intBelow, SeededRandom } from "#base/random.js";
+import { type Instant, type Millis, seconds } from "#base/units.js";
+import type { SerfEvent } from "#serf/events.js";
+import { type NetworkFault, quietConditions } from "#sim/network.js";
+import type { Process } from "#sim/process.js";
+import { World, type WorldNode } from "#sim/world.js";
 
 /** What is done to a group to learn how soon it sees what is true, and how often what is not. */
 type Ordeal =

@@ -1,9 +1,9 @@
-import { assert } from "../base/errors.js";
-import { SeededRandom } from "../base/random.js";
-import { type Instant, type Millis, minutes, seconds } from "../base/units.js";
-import { memberlistThoroughness } from "../swim/config.js";
-import { quietConditions } from "./network.js";
-import { type NodeConfig, type Observer, World } from "./world.js";
+import { assert } from "#base/errors.js";
+import { SeededRandom } from "#base/random.js";
+import { type Instant, type Millis, minutes, seconds } from "#base/units.js";
+import { quietConditions } from "#sim/network.js";
+import { type NodeConfig, type Observer, World } from "#sim/world.js";
+import { memberlistThoroughness } from "#swim/config.js";
 
 /** Of a member that spreads what is new as memberlist does, and so Serf. */
 export const memberlistWays: NodeConfig = { thoroughness: memberlistThoroughness };

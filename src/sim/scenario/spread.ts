@@ -1,4 +1,4 @@
-import type { Instant, Millis } from "../base/units.js";
+import type { Instant, Millis } from "../../base/units.js";
 import { type Curve, curveOf, quantile } from "./quantiles.js";
 
 /** Who is to hear of things: the members that are there from the beginning to the end. */

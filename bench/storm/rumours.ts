@@ -1,11 +1,11 @@
-import { assert } from "../base/errors.js";
-import { intBelow, SeededRandom } from "../base/random.js";
-import { type Instant, type Millis, seconds } from "../base/units.js";
-import type { SerfEvent } from "../serf/events.js";
-import { profiles } from "../swim/config.js";
-import { quietConditions } from "./network.js";
-import type { Process } from "./process.js";
-import { type NodeConfig, World, type WorldNode } from "./world.js";
+import { assert } from "#base/errors.js";
+import { intBelow, SeededRandom } from "#base/random.js";
+import { type Instant, type Millis, seconds } from "#base/units.js";
+import type { SerfEvent } from "#serf/events.js";
+import { quietConditions } from "#sim/network.js";
+import type { Process } from "#sim/process.js";
+import { type NodeConfig, World, type WorldNode } from "#sim/world.js";
+import { profiles } from "#swim/config.js";
 
 /** What is told: a user event, new tags, or that a member leaves. */
 export type RumourKind = "event" | "tags" | "leave";

@@ -1,4 +1,4 @@
-import type { Instant, Millis } from "../base/units.js";
+import type { Instant, Millis } from "../../base/units.js";
 
 export interface FalseAlarmReport {
   /** Members that were here and well, and that a member declared failed. */

@@ -1,9 +1,9 @@
-import { intBelow, type Random, SeededRandom } from "../base/random.js";
-import { hours, type Instant, type Millis, seconds } from "../base/units.js";
-import type { SerfConfig } from "../serf/config.js";
-import type { DiskFate } from "./disk.js";
+import { intBelow, type Random, SeededRandom } from "../../base/random.js";
+import { hours, type Instant, type Millis, seconds } from "../../base/units.js";
+import type { SerfConfig } from "../../serf/config.js";
+import type { DiskFate } from "../disk.js";
+import type { Conditions, Links, NetworkFault } from "../network.js";
 import type { Comeback, OperatorAction, ProcessFault, TrialStep } from "./faults.js";
-import type { Conditions, Links, NetworkFault } from "./network.js";
 
 /** All that decides a simulation. */
 export interface TrialPlan {

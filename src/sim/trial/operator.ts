@@ -1,14 +1,14 @@
-import { OperatorError } from "../base/errors.js";
-import { intBelow, type Random } from "../base/random.js";
-import { type Bytes, type Instant, type Millis, seconds } from "../base/units.js";
-import type { KeyChange } from "../serf/key-answers.js";
-import { plainQuestion } from "../serf/queries.js";
-import type { LamportTime } from "../wire/serf-messages.js";
-import { encodeText } from "../wire/text.js";
+import { OperatorError } from "../../base/errors.js";
+import { intBelow, type Random } from "../../base/random.js";
+import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
+import type { KeyChange } from "../../serf/key-answers.js";
+import { plainQuestion } from "../../serf/queries.js";
+import type { LamportTime } from "../../wire/serf-messages.js";
+import { encodeText } from "../../wire/text.js";
+import type { Process } from "../process.js";
+import type { World, WorldNode } from "../world.js";
 import { Violation } from "./checkers.js";
 import type { OperatorAction } from "./faults.js";
-import type { Process } from "./process.js";
-import type { World, WorldNode } from "./world.js";
 
 /** A process that could not join tries again after this. */
 const retryInterval: Millis = seconds(5);

@@ -1,11 +1,11 @@
-import type { Instant, Millis } from "../base/units.js";
-import type { MemberEventKind, SerfEvent } from "../serf/events.js";
+import type { Instant, Millis } from "../../base/units.js";
+import type { MemberEventKind, SerfEvent } from "../../serf/events.js";
+import type { Process } from "../process.js";
+import type { Observer, World } from "../world.js";
 import { FalseAlarms } from "./false-alarms.js";
-import type { Process } from "./process.js";
 import { type Curve, curveOf, quantile } from "./quantiles.js";
 import type { Roles } from "./roles.js";
 import type { Spread } from "./spread.js";
-import type { Observer, World } from "./world.js";
 
 /** How soon views were complete, which all members joined at the same moment. */
 export interface JoinReport {
