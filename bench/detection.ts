@@ -49,7 +49,7 @@ export interface Detection {
   /** Sent by all while watched: datagrams, and connections begun. */
   readonly packets: number;
   readonly dials: number;
-  /** Most connections to one node within a second. */
+  /** Suspicions that a refusal ended early. */
   readonly shortened: number;
 }
 
@@ -97,13 +97,7 @@ class DetectionRun {
     if (members > largestJoin) world.populate(names);
     else for (const node of names.map((name) => world.add(name))) this.#start(node);
     world.run(calmTime);
-    world.observer = {
-      touched: () => {},
-      sent: () => {},
-      started: () => {},
-      stopped: () => {},
-      told: (process, event) => this.#hear(process, event),
-    };
+    world.observer = { told: (process, event) => this.#hear(process, event) };
     const before = this.#count();
     world.network.conditions = { ...world.network.conditions, loss };
     if (refusing > 0) {
@@ -189,9 +183,7 @@ class DetectionRun {
     const others = world.nodes.filter((other) => other !== node && other.process?.runs === true);
     const process = world.start(node);
     const other = others[intBelow(this.#random, Math.max(1, others.length))];
-    if (other === undefined) return;
-    const targets = [{ address: other.address, name: "" }];
-    world.feed(process, (now) => process.serf.join(now, targets, true, () => {}));
+    if (other !== undefined) process.join([other], true);
   }
 
   #hear(process: Process, event: SerfEvent): void {

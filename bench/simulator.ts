@@ -77,11 +77,11 @@ function measure({ begin, members, virtualSeconds }: Run): Cost {
   const { system, user } = process.cpuUsage(before);
   globalThis.gc?.();
   const { external, heapUsed } = process.memoryUsage();
-  const all = [...world.processes()].map(({ serf }) => serf);
+  const all = world.processes().map(({ serf }) => serf);
   return {
     cpuSeconds: (user + system) / 1e6,
     heapMegabytes: (heapUsed + external) / 1_048_576,
-    packets: all.reduce((sum, { swimCounters }) => sum + swimCounters.packetsSent, 0),
+    packets: world.total("packetsSent"),
     smallestView: Math.min(...all.map((serf) => serf.instances().alive)),
   };
 }
@@ -89,10 +89,7 @@ function measure({ begin, members, virtualSeconds }: Run): Cost {
 function storm(world: World, names: readonly string[]): void {
   const nodes = names.map((name) => world.add(name));
   for (const node of nodes) {
-    const { serf } = world.start(node);
-    const targets = [{ address: world.node(0).address, name: "" }];
-    const started = node.process;
-    if (node.index === 0 || started === undefined) continue;
-    world.feed(started, (now) => serf.join(now, targets, true, () => {}));
+    const process = world.start(node);
+    if (node.index > 0) process.join([world.node(0)], true);
   }
 }

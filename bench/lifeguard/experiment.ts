@@ -136,17 +136,6 @@ class Experiment implements Observer {
     return this.#detections.get(name) ?? [];
   }
 
-  total(counter: "packetsSent" | "packetBytesSent" | "streamBytesSent"): number {
-    let sum = 0;
-    for (const { serf } of this.world.processes()) sum += serf.swimCounters[counter];
-    return sum;
-  }
-
-  touched(): void {}
-  sent(): void {}
-  started(): void {}
-  stopped(): void {}
-
   told(process: Process, event: SerfEvent): void {
     if (event.kind !== "member-failed") return;
     const healthy = !this.#impairedNames.has(process.name);
@@ -179,8 +168,8 @@ export function runInterval(
     experiment.end();
   }
   const { fp, fpMinus } = experiment;
-  const messages = experiment.total("packetsSent");
-  const bytes = experiment.total("packetBytesSent") + experiment.total("streamBytesSent");
+  const messages = world.total("packetsSent");
+  const bytes = world.total("packetBytesSent") + world.total("streamBytesSent");
   return { fp, fpMinus, messages, bytes };
 }
 

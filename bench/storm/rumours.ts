@@ -3,7 +3,6 @@ import { intBelow, SeededRandom } from "#base/random.js";
 import { type Instant, type Millis, seconds } from "#base/units.js";
 import type { SerfEvent } from "#serf/events.js";
 import { quietConditions } from "#sim/network.js";
-import type { Process } from "#sim/process.js";
 import { type NodeConfig, World, type WorldNode } from "#sim/world.js";
 import { profiles } from "#swim/config.js";
 
@@ -70,13 +69,7 @@ class Group {
       },
     });
     for (let index = 0; index < members; index += 1) this.#world.add(`n${index}`);
-    this.#world.observer = {
-      told: ({ name }, event) => this.#note(name, event),
-      touched: () => {},
-      sent: () => {},
-      started: () => {},
-      stopped: () => {},
-    };
+    this.#world.observer = { told: ({ name }, event) => this.#note(name, event) };
   }
 
   /** All know all, by exchanges if need be, and nothing waits to be told. */
@@ -94,11 +87,12 @@ class Group {
     const { members } = this.#options;
     const node = this.#world.node(intBelow(this.#random, members));
     const at = this.#world.now;
-    const sentBefore = this.#sent();
+    const sentBefore = this.#world.total("packetsSent");
     this.#heard.clear();
     this.#say(node, `r${number}`);
     this.#world.run(patience);
-    this.#packets += (this.#sent() - sentBefore) / members - (2 * patience) / seconds(1);
+    this.#packets +=
+      (this.#world.total("packetsSent") - sentBefore) / members - (2 * patience) / seconds(1);
     this.#heard.add(node.name);
     if (this.#heard.size < members) this.#missed += 1;
     this.#times.push(this.#lastAt - at);
@@ -120,18 +114,18 @@ class Group {
     switch (this.#options.kind) {
       case "event":
         this.#isIt = (event) => event.kind === "user" && event.name === rumour;
-        this.#world.feed(process, (now) => serf.userEvent(now, rumour, new Uint8Array(), false));
+        process.feed((now) => serf.userEvent(now, rumour, new Uint8Array(), false));
         return;
       case "tags":
         this.#isIt = (event) =>
           event.kind === "member-update" &&
           event.members.some(({ tags }) => tags.get("r") === rumour);
-        this.#world.feed(process, (now) => serf.setTags(now, new Map([["r", rumour]]), () => {}));
+        process.feed((now) => serf.setTags(now, new Map([["r", rumour]]), () => {}));
         return;
       case "leave":
         this.#isIt = (event) =>
           event.kind === "member-leave" && event.members.some(({ name }) => name === node.name);
-        this.#world.feed(process, (now) => serf.leave(now, () => {}));
+        process.feed((now) => serf.leave(now, () => {}));
     }
   }
 
@@ -148,27 +142,14 @@ class Group {
     this.#world.run(seconds(3));
   }
 
-  #start(node: WorldNode): Process {
-    const { others } = this.#options;
-    const mixed = node.index % 2 === 0 && others !== undefined ? { config: others } : {};
-    const process = this.#world.start(node, mixed);
+  #start(node: WorldNode): void {
+    const { others = {} } = this.#options;
+    this.#world.start(node, node.index % 2 === 0 ? { config: others } : {});
     this.#join(node);
-    return process;
   }
 
-  #join(node: WorldNode): void {
-    const { process } = node;
-    assert(process !== undefined, "it has been started");
-    const { address } = this.#world.node(node.index === 0 ? 1 : 0);
+  #join({ index, process }: WorldNode): void {
     if (this.#world.node(1).process === undefined) return;
-    this.#world.feed(process, (now) =>
-      process.serf.join(now, [{ address, name: "" }], false, () => {}),
-    );
-  }
-
-  #sent(): number {
-    let sent = 0;
-    for (const { serf } of this.#world.processes()) sent += serf.swimCounters.packetsSent;
-    return sent;
+    process?.join([this.#world.node(index === 0 ? 1 : 0)]);
   }
 }

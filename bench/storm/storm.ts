@@ -86,9 +86,7 @@ class Storm {
       this.#world.at(starts[node.index] ?? 0, () => {
         const mixed = node.index % 2 === 0 && others !== undefined ? { config: others } : {};
         const process = this.#world.start(node, mixed);
-        if (node === first) return;
-        const target = { address: first.address, name: "" };
-        this.#world.feed(process, (now) => process.serf.join(now, [target], false, () => {}));
+        if (node !== first) process.join([first]);
       });
     }
   }
@@ -144,9 +142,6 @@ class Storm {
       told: (_process, event) => {
         if (event.kind === "member-failed") this.falseFailures += event.members.length;
       },
-      sent: () => {},
-      started: () => {},
-      stopped: () => {},
     };
   }
 }

@@ -16,10 +16,6 @@ export class EventQueue<Item> {
   #length = 0;
   #order = 0;
 
-  get length(): number {
-    return this.#length;
-  }
-
   /** When the next item is due; infinite if there is none. */
   get nextAt(): Instant {
     return this.#length === 0 ? Number.POSITIVE_INFINITY : (this.#times[0] as number);

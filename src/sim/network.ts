@@ -53,7 +53,7 @@ export type NetworkFault =
   /** These nodes refuse connections, as with a listener that is gone. */
   | { readonly kind: "refusal"; readonly nodes: readonly number[] };
 
-export type Protocol = "udp" | "tcp";
+type Protocol = "udp" | "tcp";
 
 /** What waits longer than this at a full link is dropped. */
 const longestQueue: Millis = 500;
@@ -86,8 +86,6 @@ export class Network {
   readonly #random: Random;
   /** As many as the plan has. */
   #active: ActiveFault[] = [];
-  /** True while any fault spoils datagrams. */
-  #corrupts = false;
   /** By node: when all is sent that waits at a full link. */
   readonly #freeAt = new Map<number, Instant>();
   /** What {@link datagram} found; the array is used again. */
@@ -102,24 +100,21 @@ export class Network {
     const links = "from" in fault ? fault : { from: fault.nodes, to: fault.nodes, both: false };
     const sets = { from: new Set(links.from), to: new Set(links.to) };
     this.#active.push({ fault, begin: now, both: links.both, ...sets });
-    this.#noteActive();
   }
 
   end(fault: NetworkFault): void {
     this.#active = this.#active.filter((active) => active.fault !== fault);
-    this.#noteActive();
   }
 
   /** Everything that is wrong ends. */
   heal(): void {
     this.#active = [];
-    this.#noteActive();
     this.conditions = { ...this.conditions, loss: 0, duplication: 0, reordering: 0 };
   }
 
   /** `payload` as it arrives: seldom other than it was sent. */
   spoiled(from: number, to: number, payload: Bytes): Bytes {
-    if (!this.#corrupts || !this.#happens(this.#rate("corruption", from, to))) return payload;
+    if (!this.#happens(this.#rate("corruption", from, to))) return payload;
     if (this.#happens(0.3)) return payload.slice(0, intBelow(this.#random, payload.length));
     const spoiled = payload.slice();
     for (let left = 1 + intBelow(this.#random, 8); left > 0; left -= 1) {
@@ -136,15 +131,10 @@ export class Network {
     const { duplication } = this.conditions;
     const copies = this.#happens(duplication + this.#rate("duplication", from, to)) ? 2 : 1;
     for (let copy = 0; copy < copies; copy += 1) {
-      const delay = this.#delayOf(now, from, to, bytes, "udp");
+      const delay = this.segment(now, from, to, bytes, "udp");
       if (delay !== undefined) arrivals.push(now + delay + this.#overtaken(from, to));
     }
     return arrivals;
-  }
-
-  /** How long a segment takes; undefined if it gets lost and has to be sent again. */
-  segment(now: Instant, from: number, to: number, bytes: number): Millis | undefined {
-    return this.#delayOf(now, from, to, bytes, "tcp");
   }
 
   /** True if `node` takes no connections. */
@@ -152,12 +142,13 @@ export class Network {
     return this.#active.some(({ fault, to }) => fault.kind === "refusal" && to.has(node));
   }
 
-  #delayOf(
+  /** How long one packet takes; undefined if it gets lost. */
+  segment(
     now: Instant,
     from: number,
     to: number,
     bytes: number,
-    protocol: Protocol,
+    protocol: Protocol = "tcp",
   ): Millis | undefined {
     const { jitter, latency, loss, tail } = this.conditions;
     // Always as many draws, so that a fault that is left out changes as little as possible.
@@ -203,10 +194,6 @@ export class Network {
       time = Math.max(time, fault.time);
     }
     return this.#happens(rate) ? time * this.#random.next() : 0;
-  }
-
-  #noteActive(): void {
-    this.#corrupts = this.#active.some(({ fault }) => fault.kind === "corruption");
   }
 
   #rate(kind: "corruption" | "duplication", from: number, to: number): number {

@@ -7,12 +7,7 @@ import { type MembershipRecord, memberOf, versionsOf } from "../serf/membership-
 import { encodeOwnTags } from "../serf/tags.js";
 import { type MemberRecord, type SwimMember, stateOf } from "../swim/member.js";
 import type { MemberStore, PreparedEntries, Ring } from "../swim/member-store.js";
-import {
-  EncodedList,
-  type KnownValues,
-  type ListChange,
-  ListFinder,
-} from "../wire/encoded-list.js";
+import { EncodedList, type ListChange, ListFinder } from "../wire/encoded-list.js";
 import { encodeStatusLtime } from "../wire/serf-codec.js";
 import { encodeMemberState } from "../wire/stream.js";
 
@@ -57,15 +52,12 @@ export class Roster {
   /** For one member of the roster. */
   store(): MemberStore {
     const records = new Overlay(this.#byName);
-    const states = new SharedEntries<MemberRecord>(
-      {
-        list: this.#states,
-        placeOf: this.placeOf,
-        encode: (record) => encodeMemberState(stateOf(record)),
-        isShared: (record, place) => sameClaim(record, this.records[place]),
-      },
-      records,
-    );
+    const states = sharedEntries(records, {
+      list: this.#states,
+      placeOf: this.placeOf,
+      encode: (record) => encodeMemberState(stateOf(record)),
+      isShared: (record, place) => sameClaim(record, this.records[place]),
+    });
     return { records, ring: new RosterRing(this, records), states };
   }
 }
@@ -120,15 +112,12 @@ export class SerfRoster {
   /** For one member of the roster. */
   stores(): SerfStores {
     const membership = new Overlay<MembershipRecord>(this.#membership);
-    const ltimes = new SharedEntries<MembershipRecord>(
-      {
-        list: this.#ltimes,
-        placeOf: this.#swim.placeOf,
-        encode: ({ statusLtime }, name) => encodeStatusLtime(name, statusLtime),
-        isShared: ({ statusLtime }, place) => statusLtime === place + 1,
-      },
-      membership,
-    );
+    const ltimes = sharedEntries(membership, {
+      list: this.#ltimes,
+      placeOf: this.#swim.placeOf,
+      encode: ({ statusLtime }, name) => encodeStatusLtime(name, statusLtime),
+      isShared: ({ statusLtime }, place) => statusLtime === place + 1,
+    });
     return {
       swim: this.#swim.store(),
       membership,
@@ -145,7 +134,7 @@ class RosterRing implements Ring {
   readonly #roster: Roster;
   /** What we hold ourselves stands for what the roster has of the same name. */
   readonly #records: Overlay<MemberRecord>;
-  /** Who is at which place, where that is not as in the roster; emptied with every round. */
+  /** Which member is at which place, where that is not as in the roster; emptied with every round. */
   readonly #moved = new Map<number, MemberRecord>();
 
   constructor(roster: Roster, records: Overlay<MemberRecord>) {
@@ -184,7 +173,7 @@ class RosterRing implements Ring {
     }
     this.#moved.clear();
     this.length = this.#roster.records.length;
-    // From the end on, so that who takes a place that became free is not gone as well.
+    // From the end on, so that the member that takes a free place is not gone as well.
     for (const place of gone.reverse()) this.#remove(place);
     for (const record of added) this.push(record);
   }
@@ -205,44 +194,31 @@ class RosterRing implements Ring {
  * What a member says of all others in a push/pull, and what it need not read of what they say: as long as
  * no member believes anything else, both are one piece of memory and one comparison.
  */
-class SharedEntries<Held> implements PreparedEntries {
-  readonly #entries: Entries<Held>;
-  readonly #records: Overlay<Held>;
-
-  constructor(entries: Entries<Held>, records: Overlay<Held>) {
-    this.#entries = entries;
-    this.#records = records;
-  }
-
-  encoded(): Bytes[] {
-    const { encode, list, placeOf } = this.#entries;
-    const pieces = list.withChanges(this.#changes());
-    for (const [name, record] of this.#records.ownEntries()) {
-      if (placeOf(name) === undefined) pieces.push(encode(record, name));
-    }
-    return pieces;
-  }
-
-  known(): KnownValues {
-    const { list, placeOf } = this.#entries;
-    return new ListFinder(
-      list,
-      placeOf,
-      this.#changes().map(({ place }) => place),
-    );
-  }
-
-  #changes(): ListChange[] {
-    const { encode, isShared, placeOf } = this.#entries;
+function sharedEntries<Held>(records: Overlay<Held>, entries: Entries<Held>): PreparedEntries {
+  const { encode, isShared, list, placeOf } = entries;
+  const ownChanges = (): ListChange[] => {
     const changes: ListChange[] = [];
-    for (const [name, record] of this.#records.ownEntries()) {
+    for (const [name, record] of records.ownEntries()) {
       const place = placeOf(name);
       if (place === undefined || isShared(record, place)) continue;
       changes.push({ place, bytes: encode(record, name) });
     }
-    for (const name of this.#records.goneNames()) {
+    for (const name of records.goneNames()) {
       changes.push({ place: placeOf(name) ?? 0, bytes: nothing });
     }
     return changes.sort((one, other) => one.place - other.place);
-  }
+  };
+  return {
+    encoded: () => {
+      const pieces = list.withChanges(ownChanges());
+      for (const [name, record] of records.ownEntries()) {
+        if (placeOf(name) === undefined) pieces.push(encode(record, name));
+      }
+      return pieces;
+    },
+    known: () => {
+      const changed = ownChanges().map(({ place }) => place);
+      return new ListFinder(list, placeOf, changed);
+    },
+  };
 }

@@ -11,20 +11,16 @@ test("hundreds of events a second reach every member, soon after they were said"
   const processes = world.populate(Array.from({ length: size }, (_, index) => `n${index}`));
   const heard = new Map(processes.map(({ name }) => [name, new Set<string>()]));
   world.observer = {
-    touched: () => {},
-    sent: () => {},
     told: ({ name }, event) => {
       if (event.kind === "user") heard.get(name)?.add(event.name);
     },
-    started: () => {},
-    stopped: () => {},
   };
   world.run(seconds(1));
   const [speaker] = processes;
   for (let number = 0; number < perSecond * duration; number += 1) {
     world.at(world.now + seconds(number / perSecond), () => {
       if (speaker === undefined) return;
-      world.feed(speaker, (now) => speaker.serf.userEvent(now, `e${number}`, nothing, false));
+      speaker.feed((now) => speaker.serf.userEvent(now, `e${number}`, nothing, false));
     });
   }
   world.run(seconds(duration + 2));

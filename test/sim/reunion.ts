@@ -1,8 +1,7 @@
-import { assert } from "../../src/base/errors.js";
-import type { Log } from "../../src/base/log.js";
 import { intBelow, type Random, SeededRandom, shuffle } from "../../src/base/random.js";
 import { type Instant, type Millis, minutes, seconds } from "../../src/base/units.js";
 import type { SeedSource } from "../../src/serf/seeds.js";
+import { silent } from "../../src/sim/process.js";
 import { World, type WorldNode } from "../../src/sim/world.js";
 
 export interface ReunionReport {
@@ -80,11 +79,7 @@ class Reunion {
 
   /** An operator has it join by hand, and later leave; what is started there then is something else. */
   #part(node: WorldNode): void {
-    const process = this.#world.start(node);
-    const [first] = this.#nodes;
-    assert(first !== undefined, "there are members");
-    const target = { address: first.address, name: "" };
-    this.#world.feed(process, (now) => process.serf.join(now, [target], false, () => {}));
+    this.#world.start(node).join([this.#world.node(0)]);
     this.#world.run(seconds(5));
     this.#end(node, "leave");
     this.#world.run(seconds(10));
@@ -126,9 +121,7 @@ class Reunion {
       return;
     }
     const end = (): void => this.#world.crash(node);
-    this.#world.feed(process, (now) =>
-      process.serf.leave(now, () => this.#world.at(this.#world.now, end)),
-    );
+    process.feed((now) => process.serf.leave(now, () => this.#world.at(this.#world.now, end)));
   }
 
   #startAfter(node: WorldNode, wait: Millis): void {
@@ -139,7 +132,7 @@ class Reunion {
       this.#tell(`${node.name}: start`);
       this.#lastChange = when;
       const process = this.#world.start(node, { elsewhere: this.#random.next() < 0.2 });
-      this.#world.feed(process, (now) =>
+      process.feed((now) =>
         process.serf.joinSeeds(now, {
           awaited: this.#graph[node.index]?.map((group) => this.#sourceOf(group)) ?? [],
           others: [],
@@ -188,7 +181,6 @@ class Reunion {
 const nobody = { ip: Uint8Array.of(10, 0xff, 0xff, 1), port: 7_946 };
 
 const ignore = (): void => {};
-const silent: Log = { trace: ignore, debug: ignore, info: ignore, warn: ignore, error: ignore };
 
 /** For each member its seeds; one stands for several members if it is a name with several addresses. */
 type SeedGraph = readonly (readonly (readonly number[])[])[];

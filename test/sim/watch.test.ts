@@ -23,7 +23,7 @@ function watched(size: number): Watched {
   const processes = Array.from({ length: size }, (_, index) => {
     const process = world.start(world.add(`n${index + 1}`));
     const targets = [{ address: world.node(0).address, name: "" }];
-    if (index > 0) world.feed(process, (now) => process.serf.join(now, targets, true, () => {}));
+    if (index > 0) process.feed((now) => process.serf.join(now, targets, true, () => {}));
     return process;
   });
   world.run(seconds(5));
@@ -37,7 +37,7 @@ test("a view in which an incarnation falls is found at the next claim", () => {
   const [, second, third] = processes;
   if (second === undefined || third === undefined) return;
   const tell = (value: string): void => {
-    world.feed(third, (now) => third.serf.setTags(now, new Map([["role", value]]), () => {}));
+    third.feed((now) => third.serf.setTags(now, new Map([["role", value]]), () => {}));
     world.run(seconds(5));
   };
   tell("web");
@@ -90,7 +90,7 @@ test("a table with more names than there are is found", () => {
   const another = world.start(world.add("n3"));
   const targets = [{ address: world.node(0).address, name: "" }];
   const run = (): void => {
-    world.feed(another, (now) => another.serf.join(now, targets, true, () => {}));
+    another.feed((now) => another.serf.join(now, targets, true, () => {}));
     world.run(seconds(5));
   };
   expect(run).toThrow("has 3 of at most 2 members");
@@ -128,7 +128,7 @@ test.for<{ what: string; spoil: (watched: Watched) => void; text: string }>([
   group.world.observer = undefined;
   spoil(group);
   const { nodes } = group.world;
-  const here = [...group.world.processes()];
+  const here = group.world.processes();
   expect(disagreement({ here, nodes, tags: noTags })).toBe(text);
 });
 
@@ -156,7 +156,7 @@ test("groups that know nothing of each other are told apart", () => {
   const stranger = world.start(world.add("n4"));
   world.crash(world.node(2));
   const moved = world.start(world.node(2), { elsewhere: true });
-  const groups = acquainted([...world.processes()]);
+  const groups = acquainted(world.processes());
   expect(groups.map((group) => group.map(({ name }) => name).toSorted())).toEqual([
     ["n1", "n2"],
     [moved.name],
@@ -168,7 +168,7 @@ test("two live processes of one name are no agreement", () => {
   const { world, processes } = watched(2);
   world.observer = undefined;
   world.start(world.add("n2"));
-  const here = [...world.processes()];
+  const here = world.processes();
   expect(disagreement({ here, nodes: world.nodes, tags: noTags })).toBe(
     "2 processes have the name n2",
   );

@@ -1,16 +1,12 @@
 import { describe, expect, test } from "vitest";
 import { minutes, seconds } from "../../src/base/units.js";
 import type { SerfEvent } from "../../src/serf/events.js";
-import { DriftingClock, type Process } from "../../src/sim/process.js";
-import { type Observer, type StartOptions, World, type WorldNode } from "../../src/sim/world.js";
+import type { Process } from "../../src/sim/process.js";
+import { type StartOptions, World, type WorldNode } from "../../src/sim/world.js";
 
 /** Who was told what: `n1 member-failed n2`. */
 class Told {
   readonly lines: string[] = [];
-
-  touched(): void {}
-  sent(): void {}
-  started(): void {}
 
   told(process: Process, event: SerfEvent): void {
     const names = "members" in event ? event.members.map(({ name }) => name) : [event.name];
@@ -21,14 +17,6 @@ class Told {
     this.lines.push(`${process.name} stopped: ${reason}`);
   }
 }
-
-const quiet: Observer = {
-  touched: () => {},
-  sent: () => {},
-  told: () => {},
-  started: () => {},
-  stopped: () => {},
-};
 
 interface Group {
   readonly world: World;
@@ -43,16 +31,16 @@ function group(size: number, options: StartOptions = {}): Group {
   const nodes = Array.from({ length: size }, (_, index) => world.add(`n${index + 1}`));
   for (const node of nodes) {
     const process = world.start(node, options);
-    if (node.index > 0) join(world, process, world.node(0));
+    if (node.index > 0) join(process, world.node(0));
   }
   world.run(seconds(5));
   told.lines.length = 0;
   return { world, told, nodes };
 }
 
-function join(world: World, process: Process, target: WorldNode): string[] {
+function join(process: Process, target: WorldNode): string[] {
   const reasons: string[] = [];
-  world.feed(process, (now) =>
+  process.feed((now) =>
     process.serf.join(now, [{ address: target.address, name: "" }], false, ({ failures }) => {
       reasons.push(...failures.map(({ reason }) => reason));
       if (failures.length === 0) reasons.push("joined");
@@ -81,7 +69,7 @@ test("who crashes is found to have failed, and comes back at its place", () => {
   world.crash(node);
   world.run(minutes(1));
   expect(told.lines.toSorted()).toEqual([1, 2, 3].map((index) => `n${index} member-failed n4`));
-  join(world, world.start(node), world.node(0));
+  join(world.start(node), world.node(0));
   world.run(seconds(20));
   for (const one of nodes) expect(view(one)).toEqual(alive(4));
 });
@@ -93,7 +81,7 @@ test("who comes back elsewhere is found there", () => {
   world.crash(node);
   const process = world.start(node, { elsewhere: true });
   expect(process.address).not.toEqual(before);
-  join(world, process, world.node(0));
+  join(process, world.node(0));
   world.run(minutes(1));
   for (const one of nodes) {
     expect(view(one)).toEqual(alive(4));
@@ -145,7 +133,7 @@ describe("a process that stands still", () => {
     const { world } = group(2);
     const node = world.add("n3");
     world.pause(world.node(0));
-    const reasons = join(world, world.start(node), world.node(0));
+    const reasons = join(world.start(node), world.node(0));
     world.run(seconds(9));
     expect(reasons).toEqual([]);
     world.run(seconds(2));
@@ -206,7 +194,7 @@ describe("a process that is blocked", () => {
     const { world } = group(2);
     const node = world.add("n3");
     world.block(world.node(0));
-    const reasons = join(world, world.start(node), world.node(0));
+    const reasons = join(world.start(node), world.node(0));
     world.run(seconds(5));
     expect(reasons).toEqual([]);
     world.unblock(world.node(0));
@@ -219,7 +207,7 @@ describe("a connection", () => {
   test("to where no process listens is refused", () => {
     const { world } = group(2);
     world.crash(world.node(0));
-    const reasons = join(world, world.start(world.add("n3")), world.node(0));
+    const reasons = join(world.start(world.add("n3")), world.node(0));
     world.run(100);
     expect(reasons).toEqual([expect.stringContaining("connection refused")]);
   });
@@ -228,11 +216,11 @@ describe("a connection", () => {
     const { world } = group(2);
     const [first] = world.nodes as [WorldNode];
     world.crash(first, "kept", true);
-    const reasons = join(world, world.start(world.add("n3")), first);
+    const reasons = join(world.start(world.add("n3")), first);
     world.run(seconds(11));
     expect(reasons).toEqual(["i/o timeout"]);
     world.start(first);
-    expect(join(world, world.start(world.add("n4")), first)).toEqual([]);
+    expect(join(world.start(world.add("n4")), first)).toEqual([]);
     world.run(seconds(1));
     expect(view(first)).toHaveProperty("n4", "alive");
   });
@@ -240,7 +228,7 @@ describe("a connection", () => {
   test("to where a fault refuses it is refused, and the group lives by datagrams", () => {
     const { world, told } = group(3);
     world.network.begin(world.now, { kind: "refusal", nodes: [0, 1, 2] });
-    const reasons = join(world, world.start(world.add("n4")), world.node(0));
+    const reasons = join(world.start(world.add("n4")), world.node(0));
     world.run(minutes(2));
     expect(reasons).toEqual([expect.stringContaining("connection refused")]);
     expect(told.lines).toEqual(["n4 member-join n4"]);
@@ -251,7 +239,7 @@ describe("a connection", () => {
     const cut = { kind: "partition", period: 0, from: [0], to: [2], both: true } as const;
     world.network.begin(world.now, cut);
     const node = world.add("n3");
-    const reasons = join(world, world.start(node), world.node(0));
+    const reasons = join(world.start(node), world.node(0));
     world.run(seconds(2));
     expect(reasons).toEqual([]);
     world.network.end(cut);
@@ -283,9 +271,9 @@ test("clocks that go wrong by a hundredth, and show anything, make nobody fail",
   const told = new Told();
   world.observer = told;
   for (const [index, rate] of [0.99, 1, 1.01].entries()) {
-    const clock = new DriftingClock(1_000_000 * index, rate);
+    const clock = { offset: 1_000_000 * index, rate };
     const process = world.start(world.add(`n${index + 1}`), { clock });
-    if (index > 0) join(world, process, world.node(0));
+    if (index > 0) join(process, world.node(0));
   }
   world.run(minutes(5));
   expect(told.lines.filter((line) => !line.includes("member-join"))).toEqual([]);
@@ -318,7 +306,6 @@ describe("a populated world", () => {
     const world = new World({ seed: 1 });
     const probed = new Map<string, number>();
     world.observer = {
-      ...quiet,
       sent: (process, payload) => {
         if (payload[0] === 0) probed.set(process.name, (probed.get(process.name) ?? 0) + 1);
       },
@@ -348,11 +335,11 @@ describe("a populated world", () => {
   test("takes in who joins, and who comes back", () => {
     const world = new World({ seed: 1 });
     world.populate(names(5));
-    join(world, world.start(world.add("n6")), world.node(0));
+    join(world.start(world.add("n6")), world.node(0));
     world.crash(world.node(1));
     world.run(minutes(1));
     expect(view(world.node(4))).toEqual({ ...alive(6), n2: "failed" });
-    join(world, world.start(world.node(1)), world.node(0));
+    join(world.start(world.node(1)), world.node(0));
     world.run(minutes(1));
     for (const node of world.nodes) expect(view(node)).toEqual(alive(6));
   });
@@ -360,7 +347,7 @@ describe("a populated world", () => {
   test("forgets who left long ago", () => {
     const world = new World({ seed: 1, config: { tombstoneTimeout: minutes(2) } });
     const [, second] = world.populate(names(4));
-    if (second !== undefined) world.feed(second, (now) => second.serf.leave(now, () => {}));
+    if (second !== undefined) second.feed((now) => second.serf.leave(now, () => {}));
     world.run(seconds(20));
     world.crash(world.node(1));
     world.run(minutes(20));

@@ -114,7 +114,7 @@ class ScenarioRun {
       const process = world.start(node);
       this.#meter.count(1);
       if (seed === undefined || node === seed) continue;
-      world.feed(process, (now) =>
+      process.feed((now) =>
         process.serf.join(now, [{ address: seed.address, name: "" }], false, () => {}),
       );
     }
@@ -143,7 +143,7 @@ class ScenarioRun {
     const spread = new Spread(this.#world.now, this.#roles.audience, source.node);
     this.#onlooker.userEvents.set(name, spread);
     const payload = encodeText("payload");
-    this.#world.feed(source, (now) => source.serf.userEvent(now, name, payload, false));
+    source.feed((now) => source.serf.userEvent(now, name, payload, false));
     this.#advance(longestNews, () => spread.isComplete);
     return spread;
   }
@@ -154,7 +154,7 @@ class ScenarioRun {
     const spread = new Spread(this.#world.now, this.#roles.audience, source.node);
     this.#onlooker.updates.set(source.node, spread);
     const tags = new Map([["role", "simulated"]]);
-    this.#world.feed(source, (now) => source.serf.setTags(now, tags, () => {}));
+    source.feed((now) => source.serf.setTags(now, tags, () => {}));
     this.#advance(longestNews, () => spread.isComplete);
     return spread;
   }
@@ -170,7 +170,7 @@ class ScenarioRun {
       const { process } = node;
       if (process === undefined) continue;
       this.#onlooker.leaves.set(index, new Spread(world.now, audience, index));
-      world.feed(process, (now) =>
+      process.feed((now) =>
         process.serf.leave(now, () => world.at(world.now, () => this.#end(node, false))),
       );
     }

@@ -112,7 +112,7 @@ export class KeyCustody {
 
   /** Tells the group until all have done it; those that are down do not count. */
   #advance(rotation: Rotation): void {
-    const here = [...this.#world.processes()].filter(this.#staying);
+    const here = this.#world.processes().filter(this.#staying);
     while (here.every((process) => hasDone(rotation, this.#keysOf(process)))) {
       rotation.phase += 1;
       if (phases[rotation.phase] !== undefined) continue;

@@ -149,11 +149,11 @@ export class Operator {
     const { serf } = process;
     const text = `${this.said.length} ${padding}`;
     const ltime = serf.stats().eventTime;
-    const listeners = [...this.#world.processes()].filter(
-      (one) => (this.#joined.get(one) ?? Number.POSITIVE_INFINITY) <= ltime,
-    );
+    const listeners = this.#world
+      .processes()
+      .filter((one) => (this.#joined.get(one) ?? Number.POSITIVE_INFINITY) <= ltime);
     this.said.push({ name, text, ltime, coalesce, listeners });
-    this.#world.feed(process, (now) => serf.userEvent(now, name, encodeText(text), coalesce));
+    process.feed((now) => serf.userEvent(now, name, encodeText(text), coalesce));
   }
 
   /** As `-retry-join` does: until a member answers, or we have met one in another way. */
@@ -226,7 +226,7 @@ export class Operator {
     const promised: Promised = { what, by: process, since: this.#world.now, times: 0 };
     this.#promised.push(promised);
     try {
-      this.#world.feed(process, (now) =>
+      process.feed((now) =>
         command(now, () => {
           promised.times += 1;
           if (promised.times === 1) return;

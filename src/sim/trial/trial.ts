@@ -2,8 +2,8 @@ import { assert, reasonOf } from "../../base/errors.js";
 import { SeededRandom } from "../../base/random.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import { profiles } from "../../swim/config.js";
-import { DriftingClock, type Process } from "../process.js";
-import { type NodeConfig, World, type WorldNode, type WorldOptions } from "../world.js";
+import type { Process } from "../process.js";
+import { type NodeConfig, type StartOptions, World, type WorldNode } from "../world.js";
 import { acquainted, disagreement } from "./agreement.js";
 import { identityOf, Violation } from "./checkers.js";
 import { describeStep, nodeName, nodesOf, type TrialStep } from "./faults.js";
@@ -42,12 +42,13 @@ const pairsInterval: Millis = seconds(5);
 const introduceInterval: Millis = seconds(60);
 
 /** Runs a plan: trouble first, then everything heals, and all have to agree. */
-export function simulate(plan: TrialPlan, newSerf?: WorldOptions["newSerf"]): TrialOutcome {
+export function simulate(plan: TrialPlan, newSerf?: StartOptions["newSerf"]): TrialOutcome {
   return new Trial(plan, newSerf).run();
 }
 
 class Trial {
   readonly #plan: TrialPlan;
+  readonly #newSerf: StartOptions["newSerf"];
   readonly #world: World;
   readonly #watch: Watch;
   readonly #operator: Operator;
@@ -58,12 +59,13 @@ class Trial {
   /** Names that were in use when all was healed. */
   readonly #namesHealed = new Set<string>();
 
-  constructor(plan: TrialPlan, newSerf: WorldOptions["newSerf"]) {
+  constructor(plan: TrialPlan, newSerf: StartOptions["newSerf"]) {
     this.#plan = plan;
+    this.#newSerf = newSerf;
     const { conditions, encrypted, profile, seed, settings, steps } = plan;
     const timing = profiles[profile];
     const config: NodeConfig = { timing, ...settings };
-    const world = new World({ seed, conditions, config, ...(newSerf && { newSerf }) });
+    const world = new World({ seed, conditions, config });
     this.#world = world;
     this.#operator = new Operator(world, new SeededRandom(seed, 0xf003));
     if (encrypted) {
@@ -209,13 +211,14 @@ class Trial {
   #start(node: WorldNode, elsewhere: boolean): void {
     const { introduced, offset, rate, rejoins, snapshot } = this.#planOf(node);
     if (node.process?.up === true || this.#isTooAmbiguous(node)) return;
-    const clock = new DriftingClock(offset, rate);
+    const clock = { offset, rate };
     const keyring = this.#keys?.ringFor(node.index);
     const process = this.#world.start(node, {
       snapshot,
       rejoins,
       elsewhere,
       clock,
+      newSerf: this.#newSerf,
       config: { keyring },
       saveKeyring: (keys) => this.#keys?.save(node.index, keys),
     });
@@ -225,7 +228,7 @@ class Trial {
 
   /** Who bears a name is found out by a vote: at most one name is not clear at a time. */
   #isTooAmbiguous({ name }: WorldNode): boolean {
-    const names = [...this.#world.processes()].map((process) => process.name);
+    const names = this.#world.processes().map((process) => process.name);
     if (!names.includes(name)) return false;
     return new Set(names).size < names.length;
   }
@@ -263,7 +266,7 @@ class Trial {
   }
 
   #staying(): Process[] {
-    return [...this.#world.processes()].filter((process) => !this.#operator.isLeaving(process));
+    return this.#world.processes().filter((process) => !this.#operator.isLeaving(process));
   }
 
   #agree(): Millis {
@@ -290,7 +293,7 @@ class Trial {
 
   #difference(): string | undefined {
     const { nodes } = this.#world;
-    const here = [...this.#world.processes()];
+    const here = this.#world.processes();
     for (const process of here) {
       if (this.#operator.isLeaving(process)) return `${process.name} has not left`;
     }

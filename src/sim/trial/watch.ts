@@ -91,7 +91,7 @@ export class Watch implements Observer {
     if (look === undefined) return;
     look.lastAt = now;
     if (nodes.length > smallGroup && this.#touches % nodes.length !== 0) return;
-    look.incarnations.look(process.clock.at(now), process);
+    look.incarnations.look(process.now, process);
     look.clocks.look(process);
     checkBounds(process, this.#options.bounds);
     checkSelf(process);
@@ -138,7 +138,7 @@ export class Watch implements Observer {
     const { now } = this.#world;
     const { disturbances, timing } = this.#options;
     const patience = 2 * calmTime(timing);
-    const here = [...this.#world.processes()];
+    const here = this.#world.processes();
     const spared = here.filter(
       ({ node, startedAt }) =>
         now - startedAt >= patience && disturbances.spares(node, now, patience),
