@@ -6,7 +6,7 @@ import type { profiles } from "../swim/config.js";
 
 export type ProfileName = keyof typeof profiles;
 
-/** One run; the profile is named, so that who asks for it needs nothing of the core. */
+/** One run; the profile is named, so that the command needs nothing of the core. */
 export type ScenarioOrder = Omit<Scenario, "timing"> & { readonly profile: ProfileName };
 
 /** Runs of one size, with different seeds; at least one. */
@@ -53,7 +53,7 @@ export const networks: Readonly<Record<NetworkName, Delays>> = {
   wan: { latency: 40, jitter: 80, tail: 0.005 },
 };
 
-/** Where the profiles are made for. */
+/** The network that each profile is made for. */
 export const networkOf: Readonly<Record<ProfileName, NetworkName>> = {
   lan: "lan",
   wan: "wan",

@@ -33,7 +33,7 @@ export interface Series {
 /** What is drawn over time has so many points. */
 const points = 400;
 
-const seconds: Axis = { label: "seconds", unit: "s", log: false };
+const seconds = (label: string): Axis => ({ label, unit: "s", log: false });
 const percent = (label: string): Axis => ({ label, unit: "%", log: false });
 
 /** All plots that the results have something to show for. */
@@ -41,13 +41,10 @@ export function plotsOf(results: readonly SizeResult[]): Plot[] {
   const summaries = results.map(({ summary }) => summary);
   return [
     joinPlot(summaries),
-    knownPlot(summaries),
-    distributionPlot(summaries),
+    ...crashPlots(summaries),
     newsPlot(summaries),
     trafficPlot(summaries),
-    ...(new Set(summaries.map(({ nodes }) => nodes)).size > 1
-      ? [bandwidthPlot(summaries), scalingPlot(summaries)]
-      : []),
+    ...sizePlots(summaries),
   ].filter(({ series }) => series.length > 0);
 }
 
@@ -55,7 +52,7 @@ function joinPlot(summaries: readonly SizeSummary[]): Plot {
   return overTime(
     "Convergence after all join at once",
     "Share of the members whose view has everybody.",
-    { ...seconds, label: "seconds since all joined through one member" },
+    seconds("seconds since all joined through one member"),
     percent("complete views, %"),
     summaries.flatMap(({ join, nodes }, colour) =>
       join === undefined ? [] : [curveLine(`${count(nodes)} members`, colour, join.curve)],
@@ -63,45 +60,34 @@ function joinPlot(summaries: readonly SizeSummary[]): Plot {
   );
 }
 
-function knownPlot(summaries: readonly SizeSummary[]): Plot {
-  return overTime(
-    "Who knows of a crash",
-    "Share of the living members that see a crashed one as failed, over all that crashed.",
-    { ...seconds, label: "seconds since the crash" },
-    percent("members that know, %"),
-    summaries.flatMap(({ hostsLost, killed, nodes }, colour) => [
-      ...(killed.first.count === 0
-        ? []
-        : [curveLine(`${count(nodes)}, process killed`, colour, killed.curve)]),
-      ...(hostsLost.first.count === 0
-        ? []
-        : [curveLine(`${count(nodes)}, host lost`, colour, hostsLost.curve, true)]),
-    ]),
-  );
-}
-
-function distributionPlot(summaries: readonly SizeSummary[]): Plot {
-  const lines = summaries.flatMap(({ hostsLost, killed, nodes }, colour) =>
-    [
-      { ...killed, what: "process killed", dashed: false },
-      { ...hostsLost, what: "host lost", dashed: true },
-    ].flatMap(({ all, allTimes, dashed, what }) => {
-      if (all.count === 0) return [];
-      return [
-        { label: `${count(nodes)}, ${what}`, colour, dashed, times: allTimes, of: all.count },
-      ];
-    }),
-  );
-  return overTime(
-    "Detection times",
-    "Share of the crashed members that everybody knew to have failed by then.",
-    { ...seconds, label: "seconds since the crash" },
-    percent("crashed members known to all, %"),
-    lines.map(({ of, times, ...line }) => ({
-      ...line,
-      points: times.map((at, index) => [at / 1_000, ((index + 1) / of) * 100]),
-    })),
-  );
+function crashPlots(summaries: readonly SizeSummary[]): Plot[] {
+  const crashes = summaries
+    .flatMap(({ hostsLost, killed, nodes }, colour) => [
+      { label: `${count(nodes)}, process killed`, colour, dashed: false, ends: killed },
+      { label: `${count(nodes)}, host lost`, colour, dashed: true, ends: hostsLost },
+    ])
+    .filter(({ ends }) => ends.all.count > 0);
+  return [
+    overTime(
+      "Who knows of a crash",
+      "Share of the living members that see a crashed one as failed, over all that crashed.",
+      seconds("seconds since the crash"),
+      percent("members that know, %"),
+      crashes.map(({ colour, dashed, ends, label }) =>
+        curveLine(label, colour, ends.curve, dashed),
+      ),
+    ),
+    overTime(
+      "Detection times",
+      "Share of the crashed members that everybody knew to have failed by then.",
+      seconds("seconds since the crash"),
+      percent("crashed members known to all, %"),
+      crashes.map(({ ends: { all, allTimes }, ...line }) => ({
+        ...line,
+        points: allTimes.map((at, index) => [at / 1_000, ((index + 1) / all.count) * 100]),
+      })),
+    ),
+  ];
 }
 
 function newsPlot(summaries: readonly SizeSummary[]): Plot {
@@ -119,7 +105,7 @@ function newsPlot(summaries: readonly SizeSummary[]): Plot {
   return overTime(
     summaries.length === 1 ? "How news spread" : "How a user event spreads",
     "Share of the members that have heard of it.",
-    { ...seconds, label: "seconds since it was said" },
+    seconds("seconds since it was said"),
     percent("members that know, %"),
     lines,
   );
@@ -127,17 +113,15 @@ function newsPlot(summaries: readonly SizeSummary[]): Plot {
 
 /** Sizes take different times, so each is drawn as far as it went. */
 function trafficPlot(summaries: readonly SizeSummary[]): Plot {
-  const ends = summaries.map(({ timeline }) => timeline.at(-1)?.at ?? 0);
-  const xs = Array.from({ length: points + 1 }, (_, index) => {
-    return ((index / points) * Math.max(...ends)) / 1_000;
-  });
+  const end = Math.max(...summaries.map(({ timeline }) => timeline.at(-1)?.at ?? 0));
+  const xs = Array.from({ length: points + 1 }, (_, index) => ((index / points) * end) / 1_000);
   const [only] = summaries;
   const phases = summaries.length === 1 ? (only?.phases ?? []) : [];
   const told = phases.map(({ at, name }) => `${name} ${Math.round(at / 1_000)} s`).join(", ");
   return {
     title: "Traffic over time",
     note: `What a member sends on average, UDP and TCP${told === "" ? "" : `; phases: ${told}`}.`,
-    x: { ...seconds, label: "seconds of virtual time" },
+    x: seconds("seconds of virtual time"),
     y: { label: "bytes per second and member", unit: "B/s", log: true },
     xs,
     series: summaries.map(({ nodes, timeline }, colour) => ({
@@ -155,69 +139,54 @@ function trafficPlot(summaries: readonly SizeSummary[]): Plot {
   };
 }
 
-const bySize: Axis = { label: "members", unit: "members", log: true };
+type Measure = (summary: SizeSummary) => { readonly median: number | undefined } | undefined;
 
-function bandwidthPlot(summaries: readonly SizeSummary[]): Plot {
+/** What changes with the size of the group; nothing if there is only one size. */
+function sizePlots(summaries: readonly SizeSummary[]): Plot[] {
   const sorted = summaries.toSorted((one, other) => one.nodes - other.nodes);
-  const line = (
-    label: string,
-    colour: number,
-    value: (summary: SizeSummary) => number | undefined,
-  ): Series => ({
-    label,
-    colour,
-    dashed: false,
-    stepped: false,
-    ys: sorted.map((summary) => value(summary) ?? null),
-  });
-  return {
-    title: "Bandwidth by number of members",
-    note: "What a member sends while nothing happens.",
-    x: bySize,
-    y: { label: "bytes per second and member", unit: "B/s", log: false },
-    xs: sorted.map(({ nodes }) => nodes),
-    series: [
-      line("UDP", 0, ({ steady }) => steady.udpBytes.median),
-      line("TCP", 1, ({ steady }) => steady.tcpBytes.median),
-    ],
-  };
-}
-
-function scalingPlot(summaries: readonly SizeSummary[]): Plot {
-  const sorted = summaries.toSorted((one, other) => one.nodes - other.nodes);
-  const line = (
-    label: string,
-    colour: number,
-    value: (summary: SizeSummary) => number | undefined,
-  ): Series[] => {
-    const ys = sorted.map((summary) => {
-      const millis = value(summary);
-      return millis === undefined ? null : millis / 1_000;
+  const xs = sorted.map(({ nodes }) => nodes);
+  if (new Set(xs).size < 2) return [];
+  const x: Axis = { label: "members", unit: "members", log: true };
+  const medians = (unit: number, lines: Readonly<Record<string, Measure>>): Series[] =>
+    Object.entries(lines).flatMap(([label, measure], colour) => {
+      const ys = sorted
+        .map(measure)
+        .map((of) => (of?.median === undefined ? null : of.median / unit));
+      return ys.every((y) => y === null)
+        ? []
+        : { label, colour, dashed: false, stepped: false, ys };
     });
-    if (ys.every((y) => y === null)) return [];
-    return [{ label, colour, dashed: false, stepped: false, ys }];
-  };
-  return {
-    title: "Times by number of members",
-    note: "Until everybody knows; medians.",
-    x: bySize,
-    y: { label: "seconds", unit: "s", log: true },
-    xs: sorted.map(({ nodes }) => nodes),
-    series: [
-      ...line("join", 0, ({ join }) => join?.all.median),
-      ...line("process killed", 1, ({ killed }) => killed.all.median),
-      ...line("host lost", 2, ({ hostsLost }) => hostsLost.all.median),
-      ...line("user event", 3, ({ userEvent }) => userEvent.all.median),
-      ...line("leave", 4, ({ leaves }) => leaves.all.median),
-    ],
-  };
+  return [
+    {
+      title: "Bandwidth by number of members",
+      note: "What a member sends while nothing happens.",
+      x,
+      y: { label: "bytes per second and member", unit: "B/s", log: false },
+      xs,
+      series: medians(1, {
+        UDP: ({ steady }) => steady.udpBytes,
+        TCP: ({ steady }) => steady.tcpBytes,
+      }),
+    },
+    {
+      title: "Times by number of members",
+      note: "Until everybody knows; medians.",
+      x,
+      y: { label: "seconds", unit: "s", log: true },
+      xs,
+      series: medians(1_000, {
+        join: ({ join }) => join?.all,
+        "process killed": ({ killed }) => killed.all,
+        "host lost": ({ hostsLost }) => hostsLost.all,
+        "user event": ({ userEvent }) => userEvent.all,
+        leave: ({ leaves }) => leaves.all,
+      }),
+    },
+  ];
 }
 
 /** Points of a line: seconds and what there is from then on. */
-interface Line {
-  readonly label: string;
-  readonly colour: number;
-  readonly dashed: boolean;
+interface Line extends Pick<Series, "label" | "colour" | "dashed"> {
   readonly points: readonly (readonly [number, number])[];
 }
 

@@ -66,6 +66,7 @@ function leaveCells({ curve, missed }: DetectionSummary): string[] {
 const quantiles = ["median", "p90", "p99", "max"] as const;
 
 function crashTable(summaries: readonly SizeSummary[]): Table {
+  const heads = (until: string) => [`${until}: median`, ...quantiles.slice(1)];
   const row = (nodes: number, what: string, { all, first, missed }: DetectionSummary): string[] => {
     const cells = [first, all].flatMap((one) => quantiles.map((name) => time(one[name])));
     return [count(nodes), what, count(first.count), ...cells, count(missed)];
@@ -73,16 +74,7 @@ function crashTable(summaries: readonly SizeSummary[]): Table {
   return {
     title: "Crashes, until they are known as failures",
     note: "First: until one other member knows; all: until every member does that stayed. Medians and more over those that crashed: processes whose hosts say that nobody listens, and hosts that say nothing.",
-    columns: [
-      "members",
-      "crashed",
-      "number",
-      "first: median",
-      ...quantiles.slice(1),
-      "all: median",
-      ...quantiles.slice(1),
-      "missed",
-    ],
+    columns: ["members", "crashed", "number", ...heads("first"), ...heads("all"), "missed"],
     rows: summaries.flatMap(({ hostsLost, killed, nodes }) => [
       ...(killed.first.count === 0 ? [] : [row(nodes, "process", killed)]),
       ...(hostsLost.first.count === 0 ? [] : [row(nodes, "host", hostsLost)]),
@@ -163,21 +155,16 @@ export function headlinesOf(results: readonly SizeResult[]): Headline[] {
     .toSorted((one, other) => other.nodes - one.nodes);
   if (largest === undefined) return [];
   const { falseAlarms, hostsLost, join, killed, leaves, nodes, steady, userEvent } = largest;
-  const lines: (Headline | undefined)[] = [
+  const known = (what: string, { all }: DetectionSummary): Headline[] =>
+    all.count === 0 ? [] : [{ label: `all know of ${what}`, value: time(all.median) }];
+  return [
     { label: "members", value: count(nodes) },
-    join && { label: "all have joined", value: time(join.all.median) },
-    killed.all.count === 0
-      ? undefined
-      : { label: "all know of a killed process", value: time(killed.all.median) },
-    hostsLost.all.count === 0
-      ? undefined
-      : { label: "all know of a lost host", value: time(hostsLost.all.median) },
+    ...(join === undefined ? [] : [{ label: "all have joined", value: time(join.all.median) }]),
+    ...known("a killed process", killed),
+    ...known("a lost host", hostsLost),
     { label: "an event has reached all", value: time(userEvent.all.median) },
-    leaves.all.count === 0
-      ? undefined
-      : { label: "all know of a leave", value: time(leaves.all.median) },
+    ...known("a leave", leaves),
     { label: "steady UDP per member", value: `${bytes(steady.udpBytes.median)}/s` },
     { label: "well, and declared failed", value: count(falseAlarms.members) },
   ];
-  return lines.filter((line) => line !== undefined);
 }

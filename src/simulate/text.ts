@@ -11,16 +11,12 @@ export function toText(heading: string, tables: readonly Table[]): string {
 function tableText({ columns, note, rows, title }: Table): string {
   const lines = [columns, ...rows];
   const widths = columns.map((_, column) =>
-    Math.max(...lines.map((line) => Array.from(line[column] ?? "").length)),
+    Math.max(...lines.map((line) => line[column]?.length ?? 0)),
   );
   const laidOut = lines.map((line) =>
-    line.map((cell, column) => padStart(cell, widths[column] ?? 0)).join("  "),
+    line.map((cell, column) => cell.padStart(widths[column] ?? 0)).join("  "),
   );
   return [title.toUpperCase(), ...wrap(note), ...laidOut].join("\n");
-}
-
-function padStart(text: string, length: number): string {
-  return " ".repeat(Math.max(0, length - Array.from(text).length)) + text;
 }
 
 function wrap(text: string): string[] {

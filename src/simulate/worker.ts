@@ -1,28 +1,26 @@
 import { parentPort, workerData } from "node:worker_threads";
 import { assert } from "../base/errors.js";
-import { runScenario } from "../sim/scenario/run.js";
-import type { ScenarioReport } from "../sim/scenario/scenario.js";
+import { sumOf } from "../sim/scenario/quantiles.js";
+import { runScenario, type ScenarioReport } from "../sim/scenario/run.js";
 import { summarise } from "../sim/scenario/summary.js";
 import { profiles } from "../swim/config.js";
 import type { ScenarioOrder, SizeOrder, SizeResult, WorkerMessage } from "./job.js";
 
-/** How often is told how far we are, in milliseconds of real time. */
+/** How often the worker tells how far it is, in milliseconds of real time. */
 const tellInterval = 100;
 
 const orders = workerData as readonly SizeOrder[];
-const total = sum(orders.flat().map(workOf));
+const total = sumOf(orders.flat(), workOf);
 let finished = 0;
 let toldAt = 0;
 let mostMemory = 0;
 
 tell({ kind: "result", results: orders.map(runSize) });
 
-function runSize(size: SizeOrder): SizeResult {
+function runSize([first, ...others]: SizeOrder): SizeResult {
   const before = process.cpuUsage();
   mostMemory = 0;
-  const [first, ...others] = size;
-  const reports: [ScenarioReport, ...ScenarioReport[]] = [runOne(first)];
-  for (const order of others) reports.push(runOne(order));
+  const reports = [runOne(first), ...others.map(runOne)] as const;
   const { system, user } = process.cpuUsage(before);
   return {
     summary: summarise(reports),
@@ -31,9 +29,9 @@ function runSize(size: SizeOrder): SizeResult {
 }
 
 function runOne(order: ScenarioOrder): ScenarioReport {
-  const { nodes, profile, seed, ...rest } = order;
+  const { nodes, profile, seed } = order;
   const work = workOf(order);
-  const report = runScenario({ ...rest, nodes, seed, timing: profiles[profile] }, (share) => {
+  const report = runScenario({ ...order, timing: profiles[profile] }, (share) => {
     const now = performance.now();
     if (now - toldAt < tellInterval) return;
     toldAt = now;
@@ -54,8 +52,4 @@ function tell(message: WorkerMessage): void {
 /** How much there is to do in a run, in no unit: when all join at once, all hear of all. */
 function workOf({ nodes, start }: ScenarioOrder): number {
   return start === "cold" ? nodes + nodes ** 2 / 100 : nodes;
-}
-
-function sum(values: readonly number[]): number {
-  return values.reduce((whole, value) => whole + value, 0);
 }

@@ -19,15 +19,10 @@ export function curveOf(sorted: ArrayLike<number>, total = sorted.length): Curve
   return Array.from({ length: 101 }, (_, percent) => quantile(sorted, percent / 100, total));
 }
 
-/** The middle of what several runs gave, with the least and the most. */
-export interface Range {
-  readonly median: number | undefined;
-  readonly least: number | undefined;
-  readonly most: number | undefined;
-}
+export type Range = ReturnType<typeof rangeOf>;
 
-/** What never came counts as longer than anything. */
-export function rangeOf(values: readonly (number | undefined)[]): Range {
+/** The middle of several runs, with the least and the most; what never came counts as longer than anything. */
+export function rangeOf(values: readonly (number | undefined)[]) {
   const sorted = sortedTimes(values);
   return {
     median: quantile(sorted, 0.5, values.length),
@@ -37,16 +32,7 @@ export function rangeOf(values: readonly (number | undefined)[]): Range {
 }
 
 /** How the values of many lie; `missing` never came, and count as longer than anything. */
-export interface Distribution {
-  readonly count: number;
-  readonly missing: number;
-  readonly median: number | undefined;
-  readonly p90: number | undefined;
-  readonly p99: number | undefined;
-  readonly max: number | undefined;
-}
-
-export function distributionOf(values: readonly (number | undefined)[]): Distribution {
+export function distributionOf(values: readonly (number | undefined)[]) {
   const sorted = sortedTimes(values);
   const count = values.length;
   return {
@@ -62,4 +48,8 @@ export function distributionOf(values: readonly (number | undefined)[]): Distrib
 /** Those that came, the least first. */
 export function sortedTimes(values: readonly (number | undefined)[]): number[] {
   return values.filter((value) => value !== undefined).sort((one, other) => one - other);
+}
+
+export function sumOf<Item>(items: readonly Item[], amount: (item: Item) => number): number {
+  return items.reduce((sum, item) => sum + amount(item), 0);
 }

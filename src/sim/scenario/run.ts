@@ -6,17 +6,23 @@ import { encodeText } from "../../wire/text.js";
 import type { Process } from "../process.js";
 import { World, type WorldNode } from "../world.js";
 import { Onlooker } from "./onlooker.js";
-import { drawRoles, type Roles } from "./roles.js";
-import type { PhaseName, Progress, Scenario, ScenarioReport, TrafficSample } from "./scenario.js";
-import { reportSpreads, Spread, type SpreadsReport } from "./spread.js";
-import { TrafficMeter, trafficBetween } from "./traffic.js";
+import { drawRoles, type Scenario } from "./scenario.js";
+import { reportSpreads, Spread } from "./spread.js";
+import { TrafficMeter, type TrafficRate } from "./traffic.js";
+
+export type ScenarioReport = ReturnType<ScenarioRun["run"]>;
+
+type PhaseName = "join" | "settle" | "steady" | "event" | "tags" | "leave" | "faults";
+
+/** Hears now and then the share that is done, 0 to 1. */
+type Progress = (done: number) => void;
 
 /** One run of a group in virtual time, measured. */
 export function runScenario(scenario: Scenario, progress: Progress = () => {}): ScenarioReport {
   return new ScenarioRun(scenario, progress).run();
 }
 
-/** How often is looked whether a phase is over. */
+/** How often the run looks whether a phase is over. */
 const stepTime: Millis = 100;
 const sampleTime = seconds(1);
 
@@ -27,10 +33,10 @@ const longestJoin = seconds(180);
 const longestSettling = seconds(60);
 const shortestSettling = seconds(5);
 
-/** News that have not reached everybody by then go on unwatched, to be heard of late. */
+/** News that have not reached all members by then go on unwatched, to be heard of late. */
 const longestNews = seconds(20);
 
-/** After everybody knows, false alarms get so long to be raised. */
+/** After all members know, false alarms get so long to be raised. */
 const afterglow = seconds(5);
 
 /** What one run of a scenario does, in order, and what it measures. */
@@ -39,14 +45,13 @@ class ScenarioRun {
   readonly #progress: Progress;
   readonly #world: World;
   readonly #random: SeededRandom;
-  readonly #roles: Roles;
+  readonly #roles;
   readonly #onlooker: Onlooker;
   readonly #meter: TrafficMeter;
   readonly #phases: { name: PhaseName; at: Instant }[] = [];
-  readonly #timeline: TrafficSample[] = [];
-  /** What was sent until the latest sample. */
-  #sampled;
-  #sampledAt: Instant = 0;
+  /** What was sent per member and second in the time before `at`. */
+  readonly #timeline: ({ at: Instant } & TrafficRate)[] = [];
+  readonly #sample: () => TrafficRate;
 
   constructor(scenario: Scenario, progress: Progress) {
     const { compression, conditions, nodes, refusals, seed, start, timing } = scenario;
@@ -60,45 +65,44 @@ class ScenarioRun {
     if (start === "settled") this.#world.populate(names);
     else for (const name of names) this.#world.add(name);
     this.#roles = drawRoles(scenario, this.#random);
-    this.#onlooker = new Onlooker(this.#world, this.#roles);
+    this.#onlooker = new Onlooker(this.#world, this.#roles.stalled);
     this.#world.observer = this.#onlooker;
     this.#meter = new TrafficMeter(this.#world);
-    this.#sampled = this.#meter.totals();
+    this.#sample = this.#meter.measure();
   }
 
-  run(): ScenarioReport {
-    const { nodes, seed, start, steady } = this.#scenario;
+  run() {
+    const { nodes, seed, start } = this.#scenario;
     const onlooker = this.#onlooker;
-    const begin = this.#meter.totals();
+    const overallTraffic = this.#meter.measure();
+    this.#meter.count(nodes);
     if (start === "cold") this.#join();
-    else this.#meter.count(nodes);
     this.#settle();
     this.#begin("steady");
-    const before = this.#meter.totals();
-    this.#advance(steady);
-    const after = this.#meter.totals();
+    const steadyTraffic = this.#meter.measure();
+    this.#advance(this.#scenario.steady);
+    const steady = steadyTraffic();
     const userEvent = this.#tellEvent();
     const tags = this.#changeTags();
     this.#leave();
     this.#strike();
     this.#watch();
     this.#progress(1);
-    const endsOf = (members: readonly number[]): SpreadsReport =>
+    const endsOf = (members: readonly number[]) =>
       reportSpreads(members.flatMap((member) => onlooker.ends.get(member) ?? []));
     return {
       nodes,
       seed,
       start,
-      join: start === "cold" ? onlooker.joinReport() : undefined,
+      join: start === "cold" ? onlooker.join.report() : undefined,
       userEvent: userEvent.report(),
       tags: tags.report(),
       leaves: reportSpreads([...onlooker.leaves.values()]),
       killed: endsOf(this.#roles.killed),
       hostsLost: endsOf(this.#roles.hostsLost),
-      falseAlarms: onlooker.falseAlarms.report(),
-      excusedAlarms: onlooker.excusedAlarms(),
-      steady: trafficBetween(before, after),
-      overall: trafficBetween(begin, this.#meter.totals()),
+      ...onlooker.alarmReport(),
+      steady,
+      overall: overallTraffic(),
       timeline: this.#timeline,
       phases: this.#phases,
       virtualTime: this.#world.now,
@@ -108,42 +112,29 @@ class ScenarioRun {
   /** All at once, as after a power cut: the hardest way to begin. */
   #join(): void {
     this.#begin("join");
-    const world = this.#world;
-    const [seed] = world.nodes;
-    for (const node of world.nodes) {
-      const process = world.start(node);
-      this.#meter.count(1);
-      if (seed === undefined || node === seed) continue;
-      process.feed((now) =>
-        process.serf.join(now, [{ address: seed.address, name: "" }], false, () => {}),
-      );
+    for (const node of this.#world.nodes) {
+      const process = this.#world.start(node);
+      if (node.index > 0) process.join([this.#world.node(0)]);
     }
-    this.#advance(longestJoin, () => this.#onlooker.isJoined);
+    this.#advance(longestJoin, () => this.#onlooker.join.isComplete);
   }
 
-  /** Until nobody has anything left to say. */
+  /** Until no member has anything left to say. */
   #settle(): void {
     this.#begin("settle");
     this.#advance(shortestSettling);
     const end = this.#world.now + longestSettling;
-    while (this.#world.now < end && this.#hasBroadcasts()) this.#advance(sampleTime);
-  }
-
-  #hasBroadcasts(): boolean {
-    for (const { serf } of this.#world.processes()) {
-      if (serf.queuedClaims > 0 || serf.stats().intentQueue > 0) return true;
-    }
-    return false;
+    const gossips = ({ serf }: Process) => serf.queuedClaims > 0 || serf.stats().intentQueue > 0;
+    while (this.#world.now < end && this.#world.processes().some(gossips))
+      this.#advance(sampleTime);
   }
 
   #tellEvent(): Spread {
     this.#begin("event");
-    const name = "simulated";
     const source = this.#pick();
     const spread = new Spread(this.#world.now, this.#roles.audience, source.node);
-    this.#onlooker.userEvents.set(name, spread);
-    const payload = encodeText("payload");
-    source.feed((now) => source.serf.userEvent(now, name, payload, false));
+    this.#onlooker.userEvent = spread;
+    source.feed((now) => source.serf.userEvent(now, "simulated", encodeText("payload"), false));
     this.#advance(longestNews, () => spread.isComplete);
     return spread;
   }
@@ -174,8 +165,7 @@ class ScenarioRun {
         process.serf.leave(now, () => world.at(world.now, () => this.#end(node, false))),
       );
     }
-    const spreads = [...this.#onlooker.leaves.values()];
-    this.#advance(longestNews, () => spreads.every((spread) => spread.isComplete));
+    this.#advance(longestNews, () => areComplete(this.#onlooker.leaves));
   }
 
   /** Processes are killed, hosts are lost, others stand still. */
@@ -210,11 +200,7 @@ class ScenarioRun {
     const until = this.#world.now + Math.max(killSpread, stalled.length > 0 ? stallTime : 0);
     const { ends } = this.#onlooker;
     const total = killed.length + hostsLost.length;
-    const isKnown = (): boolean => {
-      if (this.#world.now < until || ends.size < total) return false;
-      for (const spread of ends.values()) if (!spread.isComplete) return false;
-      return true;
-    };
+    const isKnown = () => this.#world.now >= until && ends.size >= total && areComplete(ends);
     this.#advance(longestWatch(this.#scenario), isKnown);
     this.#advance(afterglow);
   }
@@ -243,23 +229,17 @@ class ScenarioRun {
     const end = world.now + limit;
     while (world.now < end && !isOver()) {
       world.run(Math.min(stepTime, end - world.now));
-      if (world.now >= this.#sampledAt + sampleTime) this.#sample();
-      this.#tellProgress();
+      if (world.now >= (this.#timeline.at(-1)?.at ?? 0) + sampleTime) {
+        this.#timeline.push({ at: world.now, ...this.#sample() });
+      }
+      // Phases end when they are over, so the share is a guess that comes nearer and nearer to 1.
+      this.#progress(1 - Math.exp((-2 * world.now) / expectedTime(this.#scenario)));
     }
   }
+}
 
-  #sample(): void {
-    const totals = this.#meter.totals();
-    this.#sampledAt = this.#world.now;
-    this.#timeline.push({ at: this.#world.now, ...trafficBetween(this.#sampled, totals) });
-    this.#sampled = totals;
-  }
-
-  /** Phases end when they are over, so the share is a guess that comes nearer and nearer to 1. */
-  #tellProgress(): void {
-    const elapsed = this.#world.now / expectedTime(this.#scenario);
-    this.#progress(1 - Math.exp(-2 * elapsed));
-  }
+function areComplete(spreads: ReadonlyMap<number, Spread>): boolean {
+  return [...spreads.values()].every((spread) => spread.isComplete);
 }
 
 /** How long faults are watched at most: the longest suspicion that there can be, and some probes. */

@@ -1,48 +1,31 @@
-import type { Instant, Millis } from "../../base/units.js";
-import { type Curve, curveOf, quantile } from "./quantiles.js";
+import type { Instant } from "../../base/units.js";
+import { curveOf, quantile, sumOf } from "./quantiles.js";
 
-/** Who is to hear of things: the members that are there from the beginning to the end. */
-export interface SpreadAudience {
-  /** By node: 1 if it belongs to it. */
-  readonly flags: Uint8Array;
-  readonly count: number;
-}
+export type SpreadReport = ReturnType<Spread["report"]>;
+export type SpreadsReport = ReturnType<typeof reportSpreads>;
 
-/** How soon something was known; undefined where it did not come so far while the group was watched. */
-export interface SpreadReport {
-  /** How many should have heard of it, and how many of them did not. */
-  readonly audience: number;
-  readonly missed: number;
-  readonly first: Millis | undefined;
-  readonly half: Millis | undefined;
-  /** 99 % of the audience. */
-  readonly most: Millis | undefined;
-  readonly all: Millis | undefined;
-  readonly curve: Curve;
-}
-
-/** One piece of news on its way: who has heard of it, and how long after it began. */
+/** One piece of news on its way: which members have heard of it, and how long after it began. */
 export class Spread {
-  /** When it happened. */
-  readonly begun: Instant;
+  readonly #begun: Instant;
+  /** By node: 1 while it is still to hear. */
   readonly #left: Uint8Array;
   /** In the order of hearing, so it is sorted; as many as are in the audience. */
   readonly #times: Float64Array;
   #reached = 0;
 
-  /** `source` knows it by itself. */
-  constructor(begun: Instant, { count, flags }: SpreadAudience, source: number) {
-    this.begun = begun;
-    this.#left = flags.slice();
-    this.#times = new Float64Array(count - (flags[source] ?? 0));
-    this.#left[source] = 0;
+  /** `audience` has a 1 for each node that is to hear; `source` knows the news by itself. */
+  constructor(begun: Instant, audience: Uint8Array, source?: number) {
+    this.#begun = begun;
+    this.#left = audience.slice();
+    if (source !== undefined) this.#left[source] = 0;
+    this.#times = new Float64Array(this.#left.reduce((count, flag) => count + flag, 0));
   }
 
   get isComplete(): boolean {
     return this.#reached === this.#times.length;
   }
 
-  /** When each heard of it, counted from {@link begun}; sorted. */
+  /** When each heard of it, counted from its beginning; sorted. */
   get times(): Float64Array {
     return this.#times.subarray(0, this.#reached);
   }
@@ -50,11 +33,12 @@ export class Spread {
   hear(now: Instant, node: number): void {
     if (this.#left[node] !== 1) return;
     this.#left[node] = 0;
-    this.#times[this.#reached] = now - this.begun;
+    this.#times[this.#reached] = now - this.#begun;
     this.#reached += 1;
   }
 
-  report(): SpreadReport {
+  /** A time is undefined if the news did not come so far while the group was watched. */
+  report() {
     const { times } = this;
     const audience = this.#times.length;
     return {
@@ -69,21 +53,14 @@ export class Spread {
   }
 }
 
-/** What became of several members that went in the same way, or of several pieces of news. */
-export interface SpreadsReport {
-  /** By member: when the first other heard of it, and when all had. */
-  readonly first: readonly (Millis | undefined)[];
-  readonly all: readonly (Millis | undefined)[];
-  /** Members that should have heard of one of them by the end and had not, counted for each. */
-  readonly missed: number;
-  /** Over all pairs of a member that went and one that should hear of it. */
-  readonly curve: Curve;
-}
-
-export function reportSpreads(spreads: readonly Spread[]): SpreadsReport {
+/**
+ * The news of several members that went in the same way. `first` and `all` are by member; `missed` and
+ * `curve` are over all pairs of a member that went and one that should hear of it.
+ */
+export function reportSpreads(spreads: readonly Spread[]) {
   const reports = spreads.map((spread) => spread.report());
-  const audience = reports.reduce((sum, report) => sum + report.audience, 0);
-  const missed = reports.reduce((sum, report) => sum + report.missed, 0);
+  const audience = sumOf(reports, (report) => report.audience);
+  const missed = sumOf(reports, (report) => report.missed);
   const times = new Float64Array(audience - missed);
   let filled = 0;
   for (const spread of spreads) {

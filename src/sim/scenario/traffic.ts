@@ -15,11 +15,6 @@ export interface TrafficRate {
   readonly pushPulls: number;
 }
 
-/** All that was sent so far, and for how long members were there for it, over all members. */
-interface Totals extends TrafficRate {
-  readonly memberTime: Millis;
-}
-
 /** How much all members send; it is asked rarely, since it looks at every member. */
 export class TrafficMeter {
   readonly #world: World;
@@ -39,28 +34,35 @@ export class TrafficMeter {
     this.#up += change;
   }
 
-  totals(): Totals {
+  /** Each call of the result tells the traffic since the call before, the first since now. */
+  measure(): () => TrafficRate {
+    let after = this.#totals();
+    return () => {
+      const before = after;
+      after = this.#totals();
+      const memberSeconds = Math.max(1, after.memberTime - before.memberTime) / 1_000;
+      return byFigure((figure) => (after[figure] - before[figure]) / memberSeconds);
+    };
+  }
+
+  #totals() {
     this.count(0);
-    let [packets, udpBytes, tcpBytes, pushPulls] = [0, 0, 0, 0];
-    for (const { process } of this.#world.nodes) {
-      if (process === undefined) continue;
-      const counters = process.serf.swimCounters;
-      packets += counters.packetsSent;
-      udpBytes += counters.packetBytesSent + counters.packetsSent * packetHeaderBytes;
-      tcpBytes += counters.streamBytesSent;
-      pushPulls += counters.pushPulls;
-    }
-    return { memberTime: this.#memberTime, packets, udpBytes, tcpBytes, pushPulls };
+    const packets = this.#world.total("packetsSent");
+    return {
+      memberTime: this.#memberTime,
+      packets,
+      udpBytes: this.#world.total("packetBytesSent") + packets * packetHeaderBytes,
+      tcpBytes: this.#world.total("streamBytesSent"),
+      pushPulls: this.#world.total("pushPulls"),
+    };
   }
 }
 
-/** What was sent between two moments, per member and second. */
-export function trafficBetween(before: Totals, after: Totals): TrafficRate {
-  const memberSeconds = Math.max(1, after.memberTime - before.memberTime) / 1_000;
+export function byFigure<Value>(of: (figure: keyof TrafficRate) => Value) {
   return {
-    packets: (after.packets - before.packets) / memberSeconds,
-    udpBytes: (after.udpBytes - before.udpBytes) / memberSeconds,
-    tcpBytes: (after.tcpBytes - before.tcpBytes) / memberSeconds,
-    pushPulls: (after.pushPulls - before.pushPulls) / memberSeconds,
+    packets: of("packets"),
+    udpBytes: of("udpBytes"),
+    tcpBytes: of("tcpBytes"),
+    pushPulls: of("pushPulls"),
   };
 }
