@@ -1,5 +1,6 @@
 import { parentPort } from "node:worker_threads";
-import { explain, planOf } from "#sim/trial/report.js";
+import { drawPlan } from "#sim/trial/plan.js";
+import { explain } from "#sim/trial/report.js";
 import { simulate } from "#sim/trial/trial.js";
 
 /** What became of one seed. */
@@ -12,7 +13,7 @@ export interface SeedResult {
 }
 
 parentPort?.on("message", (seed: number) => {
-  const plan = planOf(seed, undefined);
+  const plan = drawPlan(seed);
   const { digest, failure } = simulate(plan);
   const result: SeedResult = {
     seed,

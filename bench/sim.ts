@@ -2,8 +2,8 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { availableParallelism } from "node:os";
 import { performance } from "node:perf_hooks";
 import { parseArgs } from "node:util";
-import type { TrialPlan } from "#sim/trial/plan.js";
-import { explain, formatPlan, planOf, withSteps } from "#sim/trial/report.js";
+import { drawPlan, type TrialPlan } from "#sim/trial/plan.js";
+import { explain, formatPlan, withSteps } from "#sim/trial/report.js";
 import { simulate } from "#sim/trial/trial.js";
 import { Ordered } from "./sim-order.js";
 import { simulateMany } from "./sim-pool.js";
@@ -75,7 +75,7 @@ function readPlan(seed: string | undefined, file: string | undefined): Arguments
     return { whole: JSON.parse(readFileSync(file, "utf8")) as TrialPlan, which: `--plan ${file}` };
   }
   if (seed === undefined) return undefined;
-  return { whole: planOf(numberOf(seed, 0), undefined), which: `--seed ${seed}` };
+  return { whole: drawPlan(numberOf(seed, 0)), which: `--seed ${seed}` };
 }
 
 function numberOf(text: string, least: number): number {

@@ -2,16 +2,16 @@ import { expect, test } from "vitest";
 import type { Member, MemberEventKind, UserEvent } from "../../src/serf/events.js";
 import type { Holdings } from "../../src/serf/stats.js";
 import {
-  ClockCheck,
   checkBounds,
   checkPacket,
   checkSelf,
+  clockCheck,
   DeliveryCheck,
-  IncarnationCheck,
+  incarnationCheck,
+  sequenceCheck,
   Violation,
   type Watched,
 } from "../../src/sim/trial/checkers.js";
-import { MemberSequence } from "../../src/sim/trial/watch.js";
 import { SwimCounters } from "../../src/swim/counters.js";
 import type { SwimMember } from "../../src/swim/member.js";
 import { encodeText } from "../../src/wire/text.js";
@@ -92,30 +92,29 @@ test.for([
   { what: "of a member that died long ago", before: { state: "dead" }, now: 31_000, falls: true },
   { what: "of a member that moved", before: { address: elsewhere }, now: 1, falls: true },
 ] as const)("an incarnation may fall or not: $what", ({ before, now, falls }) => {
-  const check = new IncarnationCheck(30_000);
   const process = new Broken();
+  const check = incarnationCheck(process, 30_000);
   process.hold("b", { incarnation: 7, ...before });
-  check.look(0, process);
+  check(0);
   process.hold("b", { incarnation: 6 });
-  const look = (): void => check.look(now, process);
+  const look = (): void => check(now);
   if (falls) expect(look).not.toThrow();
   else expect(look).toThrow("a held b");
 });
 
 test.for(["memberTime", "eventTime", "queryTime"] as const)("the clock %s only grows", (clock) => {
-  const check = new ClockCheck();
   const process = new Broken();
-  check.look(process);
+  const check = clockCheck(process);
+  check();
   process.stats = { ...quiet, [clock]: 6 };
-  check.look(process);
+  check();
   process.stats = quiet;
-  expect(() => check.look(process)).toThrow(Violation);
+  expect(check).toThrow(Violation);
 });
 
 test("a clock goes on from what the disk remembers", () => {
-  const check = new ClockCheck();
-  check.recovered({ alive: new Map(), clock: 6, eventClock: 0, queryClock: 0 });
-  expect(() => check.look(new Broken())).toThrow("a: 6, 0, 0 became 5, 5, 5");
+  const recovered = { alive: new Map(), clock: 6, eventClock: 0, queryClock: 0 };
+  expect(clockCheck(new Broken(), recovered)).toThrow("a: 6, 0, 0 became 5, 5, 5");
 });
 
 test.for([
@@ -213,10 +212,9 @@ test.for<{ kinds: MemberEventKind[]; last: MemberEventKind; fine: boolean; moved
   { kinds: ["member-join", "member-leave"], last: "member-reap", fine: true },
   { kinds: ["member-join", "member-failed", "member-reap"], last: "member-failed", fine: false },
 ])("after $kinds a $last makes sense: $fine", ({ kinds, last, fine, moved }) => {
-  const sequence = new MemberSequence("a");
-  for (const kind of kinds) sequence.told({ kind, members: [member()] });
-  const told = (): void =>
-    sequence.told({ kind: last, members: [member(moved ? elsewhere : here)] });
+  const check = sequenceCheck("a");
+  for (const kind of kinds) check({ kind, members: [member()] });
+  const told = (): void => check({ kind: last, members: [member(moved ? elsewhere : here)] });
   if (fine) expect(told).not.toThrow();
   else expect(told).toThrow(`a was told ${last} of b`);
 });

@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
-import { explain, planOf } from "../../src/sim/trial/report.js";
+import { drawPlan } from "../../src/sim/trial/plan.js";
+import { explain } from "../../src/sim/trial/report.js";
 import { simulate } from "../../src/sim/trial/trial.js";
 import { planNamed } from "../support/plans.js";
 
@@ -45,7 +46,7 @@ test.for(first)(
   },
   (from) => {
     for (let seed = from; seed < from + count; seed += 1) {
-      const plan = planOf(seed, undefined);
+      const plan = drawPlan(seed);
       const { counts, failure } = simulate(plan);
       for (const [name, count] of Object.entries(counts)) {
         happened.set(name, (happened.get(name) ?? 0) + count);

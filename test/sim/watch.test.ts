@@ -2,23 +2,23 @@ import { expect, test } from "vitest";
 import { minutes, seconds } from "../../src/base/units.js";
 import type { Process } from "../../src/sim/process.js";
 import { acquainted, disagreement } from "../../src/sim/trial/agreement.js";
-import { Disturbances, Watch } from "../../src/sim/trial/watch.js";
+import { Watch } from "../../src/sim/trial/watch.js";
 import { World } from "../../src/sim/world.js";
 import { profiles } from "../../src/swim/config.js";
 
 interface Watched {
   readonly world: World;
   readonly watch: Watch;
-  readonly disturbances: Disturbances;
+  readonly disturbances: Watch["disturbances"];
   readonly processes: readonly Process[];
 }
 
 /** Members that have joined the first one, under watch. */
 function watched(size: number): Watched {
   const world = new World({ seed: 3 });
-  const disturbances = new Disturbances();
   const bounds = { names: size, messages: 10 };
-  const watch = new Watch(world, { timing: profiles.lan, bounds, disturbances });
+  const watch = new Watch(world, profiles.lan, bounds);
+  const { disturbances } = watch;
   world.observer = watch;
   const processes = Array.from({ length: size }, (_, index) => {
     const process = world.start(world.add(`n${index + 1}`));

@@ -2,10 +2,13 @@ import { type Address, formatAddress, sameAddress } from "../../base/address.js"
 import type { Member } from "../../serf/events.js";
 import type { Process } from "../process.js";
 import type { WorldNode } from "../world.js";
+import { identityOf } from "./checkers.js";
+import type { Saying } from "./operator.js";
+import type { Watch } from "./watch.js";
 
 /** What has to be so in the end. */
-export interface Expectation {
-  /** Who is here, and wants to stay. */
+interface Expectation {
+  /** The processes that are up and want to stay. */
   readonly here: readonly Process[];
   readonly nodes: readonly WorldNode[];
   readonly tags: ReadonlyMap<Process, ReadonlyMap<string, string>>;
@@ -75,10 +78,46 @@ function describeGone(
 }
 
 /**
- * The processes that know of each other, directly or through others, in groups: within one nobody needs
- * to be told where the others are, between two nobody could find out. A member seen as left is looked
- * for by nobody, and who is held elsewhere is not found. A process `remembers` for a while after it was
- * started: it looks for those that its disk tells of.
+ * Once a member that is still here was told of an event, all must be that were here all the time, unless
+ * more was said since than members remember.
+ */
+export function unheard(
+  here: readonly Process[],
+  said: readonly Saying[],
+  { lives }: Watch,
+  eventBuffer: number,
+): string | undefined {
+  const latest = Math.max(0, ...here.map(({ serf }) => serf.stats().eventTime));
+  for (const { coalesce, listeners, ltime, name, text } of said) {
+    const heard = (process: Process) => {
+      const delivery = lives.get(process)?.delivery;
+      return (
+        delivery?.wasTold(identityOf(name, text)) ||
+        (coalesce && delivery?.wasToldSince(name, ltime))
+      );
+    };
+    if (ltime < latest - eventBuffer || !here.some(heard)) continue;
+    const missed = listeners.find((process) => process.up && !heard(process));
+    if (missed !== undefined) return `${missed.name} was not told ${name}`;
+  }
+  return undefined;
+}
+
+/** Once nothing happens any more, all has been said as often as it is going to be. */
+export function unsaid(here: readonly Process[]): string | undefined {
+  if (here.length < 2) return undefined;
+  for (const { name, serf } of here) {
+    const { eventQueue, intentQueue, queryQueue } = serf.stats();
+    const waiting = serf.queuedClaims + eventQueue + intentQueue + queryQueue;
+    if (waiting > 0) return `${name} still has ${waiting} messages to gossip`;
+  }
+  return undefined;
+}
+
+/**
+ * The processes that know of each other, directly or through others, in groups: only an operator can bring
+ * two groups together. No member looks for one that has left, or finds one that has moved. A process
+ * `remembers` for a while after its start: it looks for the members that its disk tells of.
  */
 export function acquainted(
   processes: readonly Process[],

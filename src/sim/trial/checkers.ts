@@ -1,15 +1,13 @@
-import type { Address } from "../../base/address.js";
+import { type Address, sameAddress } from "../../base/address.js";
 import type { Bytes, Instant, Millis } from "../../base/units.js";
-import type { SerfEvent } from "../../serf/events.js";
+import type { MemberEventKind, SerfEvent } from "../../serf/events.js";
 import type { Serf } from "../../serf/serf.js";
 import type { SnapshotState } from "../../serf/snapshot.js";
-import type { Holdings } from "../../serf/stats.js";
 import { isGone, type SwimMember } from "../../swim/member.js";
 import type { LamportTime } from "../../wire/serf-messages.js";
-import type { RemoteState } from "../../wire/swim-messages.js";
 import { decodeText } from "../../wire/text.js";
 
-/** What is looked at of a process. */
+/** What the checks read of a process. */
 export interface Watched {
   readonly name: string;
   readonly serf: Pick<
@@ -19,85 +17,49 @@ export interface Watched {
 }
 
 /** What a view held of one member when it was looked at last. */
-interface Seen {
-  incarnation: number;
-  state: RemoteState;
-  changedAt: Instant;
-  address: Address;
-}
+type Seen = Pick<SwimMember, "address" | "changedAt" | "incarnation" | "state">;
 
 /**
  * Incarnations never fall in a view. They may where the rules say that an old claim counts again: of a
  * member that moved, and of one that was gone for longer than members gossip to the dead.
  */
-export class IncarnationCheck {
-  readonly #seen = new Map<string, Seen>();
-  readonly #graceTime: Millis;
-  #claims = -1;
-
-  constructor(graceTime: Millis) {
-    this.#graceTime = graceTime;
-  }
-
-  /** `now` is what the process takes for the time. */
-  look(now: Instant, { name, serf }: Watched): void {
-    const { aliveClaims, deadClaims, refutations, suspectClaims } = serf.swimCounters;
+export function incarnationCheck(process: Watched, graceTime: Millis): (now: Instant) => void {
+  const seen = new Map<string, Seen>();
+  let claimsSeen = -1;
+  return (now) => {
+    const { aliveClaims, deadClaims, refutations, suspectClaims } = process.serf.swimCounters;
     const claims = aliveClaims + deadClaims + refutations + suspectClaims;
-    if (claims === this.#claims) return;
-    this.#claims = claims;
-    for (const member of serf.swimMembers()) this.#compare(now, name, member);
-  }
-
-  #compare(now: Instant, viewer: string, member: SwimMember): void {
-    const { address, changedAt, incarnation, name, state } = member;
-    const seen = this.#seen.get(name);
-    if (seen === undefined) {
-      this.#seen.set(name, { address, changedAt, incarnation, state });
-      return;
-    }
-    if (incarnation < seen.incarnation && !this.#mayFall(now, member, seen)) {
+    if (claims === claimsSeen) return;
+    claimsSeen = claims;
+    for (const { address, changedAt, incarnation, name, state } of process.serf.swimMembers()) {
+      const was = seen.get(name);
+      seen.set(name, { address, changedAt, incarnation, state });
+      if (was === undefined || incarnation >= was.incarnation || address !== was.address) continue;
+      const wasGone = was.state === "dead" || was.state === "left";
+      if (wasGone && now - was.changedAt > graceTime) continue;
       throw new Violation(
         "incarnations never fall",
-        `${viewer} held ${name} ${seen.state} at ${seen.incarnation}, now ${state} at ${incarnation}`,
+        `${process.name} held ${name} ${was.state} at ${was.incarnation}, now ${state} at ${incarnation}`,
       );
     }
-    seen.incarnation = incarnation;
-    seen.state = state;
-    seen.changedAt = changedAt;
-    seen.address = address;
-  }
-
-  #mayFall(now: Instant, member: SwimMember, seen: Seen): boolean {
-    if (member.address !== seen.address) return true;
-    const wasGone = seen.state === "dead" || seen.state === "left";
-    return wasGone && now - seen.changedAt > this.#graceTime;
-  }
+  };
 }
 
 /** Lamport clocks only grow, also over the end of a process whose disk remembers them. */
-export class ClockCheck {
-  #member = 0;
-  #event = 0;
-  #query = 0;
-
-  recovered({ clock, eventClock, queryClock }: SnapshotState): void {
-    this.#member = clock;
-    this.#event = eventClock;
-    this.#query = queryClock;
-  }
-
-  look({ name, serf }: Watched): void {
-    const { eventTime, memberTime, queryTime } = serf.stats();
-    if (memberTime < this.#member || eventTime < this.#event || queryTime < this.#query) {
+export function clockCheck(process: Watched, recovered?: SnapshotState): () => void {
+  let { clock = 0, eventClock = 0, queryClock = 0 } = recovered ?? {};
+  return () => {
+    const { eventTime, memberTime, queryTime } = process.serf.stats();
+    if (memberTime < clock || eventTime < eventClock || queryTime < queryClock) {
       throw new Violation(
         "Lamport clocks only grow",
-        `${name}: ${this.#member}, ${this.#event}, ${this.#query} became ${memberTime}, ${eventTime}, ${queryTime}`,
+        `${process.name}: ${clock}, ${eventClock}, ${queryClock} became ${memberTime}, ${eventTime}, ${queryTime}`,
       );
     }
-    this.#member = memberTime;
-    this.#event = eventTime;
-    this.#query = queryTime;
-  }
+    clock = memberTime;
+    eventClock = eventTime;
+    queryClock = queryTime;
+  };
 }
 
 /** What a process may hold at most, in a group whose names and messages are counted. */
@@ -108,7 +70,7 @@ export interface Bounds {
   readonly messages: number;
 }
 
-/** Tables hold no names that nobody bears, and queues no more than was said. */
+/** Tables hold no names that no member bears, and queues no more than was said. */
 export function checkBounds({ name, serf }: Watched, { messages, names }: Bounds): void {
   const { eventQueue, members, queryQueue } = serf.stats();
   const check = (what: string, count: number, most: number): void => {
@@ -122,32 +84,24 @@ export function checkBounds({ name, serf }: Watched, { messages, names }: Bounds
   check("queued events", eventQueue, messages);
   check("queued queries", queryQueue, messages + names);
   const holdings = serf.holdings();
-  for (const [what, most] of mostHeld) check(what, holdings[what], most(names, messages));
-}
-
-/** Names in a group, and what was said in it, let each member hold so much at most. */
-const mostHeld: readonly (readonly [
-  keyof Holdings,
-  (names: number, messages: number) => number,
-])[] = [
   // Those of a probe, of pings for others, and of questions.
-  ["pendingAcks", (names) => 44 + 4 * names],
+  check("pendingAcks", holdings.pendingAcks, 44 + 4 * names);
   // Two of an inquiry, and of each of 16 looks at who claims a name; a few about our own.
-  ["questions", (names) => 36 + 2 * names],
-  ["inquiries", (names) => names],
+  check("questions", holdings.questions, 36 + 2 * names);
+  check("inquiries", holdings.inquiries, names);
   // A probe, a push/pull, joins, two to find out about a name; and the same of all others.
-  ["openStreams", (names) => 44 + 4 * names],
+  check("openStreams", holdings.openStreams, 44 + 4 * names);
   // One of each stream until its time is over, three of a suspicion, one of a query.
-  ["timers", (names) => 100 + 12 * names],
-  ["coordinates", (names) => names],
-  ["intents", (names) => names],
-  ["eventBytes", (_, messages) => Math.min(8 * 1_048_576, 640 * messages)],
-  ["queriesRemembered", (names, messages) => messages + names],
-  ["queriesRunning", (names, messages) => messages + names],
-  ["queriesOpen", (names, messages) => messages + names],
+  check("timers", holdings.timers, 100 + 12 * names);
+  check("coordinates", holdings.coordinates, names);
+  check("intents", holdings.intents, names);
+  check("eventBytes", holdings.eventBytes, Math.min(8 * 1_048_576, 640 * messages));
+  check("queriesRemembered", holdings.queriesRemembered, messages + names);
+  check("queriesRunning", holdings.queriesRunning, messages + names);
+  check("queriesOpen", holdings.queriesOpen, messages + names);
   // What was told last, and what is to be told.
-  ["namesTold", (names) => 2 * names],
-];
+  check("namesTold", holdings.namesTold, 2 * names);
+}
 
 /** A member sees itself as alive until it leaves. */
 export function checkSelf({ name, serf }: Watched): void {
@@ -213,6 +167,38 @@ export class DeliveryCheck {
   wasToldSince(name: string, ltime: LamportTime): boolean {
     return (this.#latest.get(name) ?? -1) >= ltime;
   }
+}
+
+type Presence = "unknown" | "here" | "left" | "failed";
+
+/** What a member must have been for each event to make sense, and what it is afterwards. */
+const transitions: Readonly<Record<MemberEventKind, { from: Presence[]; to: Presence }>> = {
+  "member-join": { from: ["unknown", "left", "failed"], to: "here" },
+  "member-update": { from: ["here"], to: "here" },
+  "member-failed": { from: ["here"], to: "failed" },
+  // An operator may say so of a member that failed.
+  "member-leave": { from: ["here", "failed"], to: "left" },
+  "member-reap": { from: ["left", "failed"], to: "unknown" },
+};
+
+/** The member events of one process follow {@link transitions}, and only a join changes an address. */
+export function sequenceCheck(viewer: string): (event: SerfEvent) => void {
+  /** As many as there are names. */
+  const known = new Map<string, { presence: Presence; address: Address }>();
+  return (event) => {
+    if (!("members" in event)) return;
+    const { from, to } = transitions[event.kind];
+    for (const { address, name } of event.members) {
+      const was = known.get(name) ?? { presence: "unknown", address };
+      known.set(name, { presence: to, address });
+      const isInPlace = event.kind === "member-join" || sameAddress(was.address, address);
+      if (isInPlace && from.includes(was.presence)) continue;
+      throw new Violation(
+        "what is told of members makes sense",
+        `${viewer} was told ${event.kind} of ${name}, which was ${was.presence}`,
+      );
+    }
+  };
 }
 
 /** The group did what it must never do, or did not do what it must. The simulation ends with it. */

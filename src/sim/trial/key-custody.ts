@@ -5,6 +5,7 @@ import type { KeyChange } from "../../serf/key-answers.js";
 import { Keyring } from "../../wire/keyring.js";
 import type { Process } from "../process.js";
 import type { World } from "../world.js";
+import type { Operator } from "./operator.js";
 
 /** Before an operation that some have not done is tried again. */
 const retryInterval: Millis = seconds(5);
@@ -12,24 +13,24 @@ const retryInterval: Millis = seconds(5);
 /** The member that was asked to tell the group may have ended: after this another one is. */
 const patience: Millis = seconds(30);
 
-/** What is done one after the other, each to all, when another key is to be used. */
-const phases = ["install", "use", "remove"] as const satisfies readonly KeyChange[];
+/** Keys by their numbers, the one in use first. */
+type Keys = readonly number[];
 
-interface Rotation {
-  readonly key: Bytes;
-  readonly former: Bytes;
-  /** Who tells the group, if it can. */
+/** What all members have to do before a rotation goes on. */
+interface KeyOrder {
+  readonly change: KeyChange;
+  readonly key: number;
+  /** The node that tells the group, if it can. */
   readonly node: number;
-  phase: number;
+  /** The rings that are of use meanwhile. A member that starts with another one is given the first. */
+  readonly useful: readonly [Keys, ...Keys[]];
 }
 
-/** What is to be done with the keys of the group through one of its members. */
-export type KeyCommand = (
-  process: Process,
-  change: KeyChange,
-  key: Bytes,
-  done: () => void,
-) => void;
+const hasDone: Readonly<Record<KeyChange, (keys: Keys, key: number) => boolean>> = {
+  install: (keys, key) => keys.includes(key),
+  use: (keys, key) => keys[0] === key,
+  remove: (keys, key) => !keys.includes(key),
+};
 
 /**
  * The keys of an encrypted group and its operator, who keeps to the rule: a key is used when all have
@@ -38,168 +39,106 @@ export type KeyCommand = (
  */
 export class KeyCustody {
   readonly #world: World;
-  readonly #command: KeyCommand;
-  /** False for those that leave. */
-  readonly #staying: (process: Process) => boolean;
-  /** By node: the keys on its disk. */
-  readonly #files = new Map<number, readonly Bytes[]>();
-  readonly #rings = new Map<Process, Keyring>();
-  /** Nodes of which the disk takes nothing. */
+  readonly #operator: Operator;
+  /** By node: the keys on its disk, and the ring of its latest process. */
+  readonly #files = new Map<number, Keys>();
+  readonly #rings = new Map<number, Keyring>();
+  /** Nodes whose disks take nothing. */
   readonly full = new Set<number>();
-  /** Those that wait for their turn; as many as the plan has. */
-  readonly #waiting: { readonly key: Bytes; readonly node: number }[] = [];
-  #primary: Bytes;
-  #rotation: Rotation | undefined;
+  /** The first is under way; three for each rotation of the plan. */
+  readonly #orders: KeyOrder[] = [];
+  /** The only key once all orders are done. */
+  #wanted = 0;
 
-  constructor(world: World, staying: (process: Process) => boolean, command: KeyCommand) {
+  constructor(world: World, operator: Operator) {
     this.#world = world;
-    this.#staying = staying;
-    this.#command = command;
-    this.#primary = keyOf(0);
+    this.#operator = operator;
   }
 
   /** The ring that the node starts with: its own if that is of use. */
   ringFor(node: number): Keyring {
-    const file = this.#files.get(node);
-    const keys = file !== undefined && this.#isUseful(file) ? file : this.#currentKeys();
+    const useful: KeyOrder["useful"] = this.#orders[0]?.useful ?? [[this.#wanted]];
+    const saved = namesOf(this.#files.get(node));
+    const keys = useful.find((one) => namesOf(one) === saved) ?? useful[0];
+    const ring = new Keyring(keys.map(bytesOf));
     this.#files.set(node, keys);
-    return new Keyring(keys);
-  }
-
-  /** `ring` is that of `process` from now on. */
-  handOver(process: Process, ring: Keyring): void {
-    this.#rings.set(process, ring);
+    this.#rings.set(node, ring);
+    return ring;
   }
 
   save(node: number, keys: readonly Bytes[]): void {
     if (this.full.has(node)) throw new OperatorError("no space left on device");
-    this.#files.set(node, keys);
+    this.#files.set(node, keys.map(numberOf));
   }
 
   /** From now on the group is to use another key, when what was wanted before is done. */
   rotate(node: number, key: number): void {
-    this.#waiting.push({ node, key: keyOf(key) });
-    if (this.#rotation === undefined) this.#next();
+    const former = this.#wanted;
+    if (key === former) return;
+    this.#wanted = key;
+    const wasIdle = this.#orders.length === 0;
+    const installed = [former, key];
+    const used = [key, former];
+    this.#orders.push(
+      { node, change: "install", key, useful: [installed, [former]] },
+      { node, change: "use", key, useful: [used, installed] },
+      { node, change: "remove", key: former, useful: [[key], used] },
+    );
+    if (wasIdle) this.#advance();
   }
 
   /** What is not as it was wanted; undefined if all is. */
   difference(here: readonly Process[]): string | undefined {
-    if (this.#rotation !== undefined) return `not all have done ${this.#change(this.#rotation)}`;
-    for (const process of here) {
-      const keys = this.#keysOf(process);
-      if (keys.length !== 1 || !sameBytes(keys[0] as Bytes, this.#primary)) {
-        return `${process.name} has the keys ${keys.map(nameOf)}, wanted is ${nameOf(this.#primary)}`;
-      }
-      const saved = this.#files.get(process.node) ?? [];
-      if (saved.map(nameOf).join() !== keys.map(nameOf).join()) {
-        return `${process.name} has the keys ${keys.map(nameOf)}, on its disk are ${saved.map(nameOf)}`;
-      }
+    const [order] = this.#orders;
+    if (order !== undefined) return `not all have done ${order.change}`;
+    const wanted = namesOf([this.#wanted]);
+    for (const { name, node } of here) {
+      const [keys, saved] = [namesOf(this.#keysOf(node)), namesOf(this.#files.get(node))];
+      if (keys !== wanted) return `${name} has the keys ${keys}, wanted is ${wanted}`;
+      if (keys !== saved) return `${name} has the keys ${keys}, on its disk are ${saved}`;
     }
     return undefined;
   }
 
-  #next(): void {
-    const wanted = this.#waiting.shift();
-    if (wanted === undefined) return;
-    const { key, node } = wanted;
-    if (sameBytes(key, this.#primary)) {
-      this.#next();
-      return;
-    }
-    this.#rotation = { key, node, former: this.#primary, phase: 0 };
-    this.#advance(this.#rotation);
-  }
-
-  /** Tells the group until all have done it; those that are down do not count. */
-  #advance(rotation: Rotation): void {
-    const here = this.#world.processes().filter(this.#staying);
-    while (here.every((process) => hasDone(rotation, this.#keysOf(process)))) {
-      rotation.phase += 1;
-      if (phases[rotation.phase] !== undefined) continue;
-      this.#rotation = undefined;
-      this.#primary = rotation.key;
-      this.#next();
-      return;
-    }
+  /** Tells the group until all have done it; members that are down or leave do not count. */
+  #advance(): void {
+    const here = this.#operator.staying();
+    const isDone = ({ change, key }: KeyOrder) =>
+      here.every(({ node }) => hasDone[change](this.#keysOf(node), key));
+    while (this.#orders[0] !== undefined && isDone(this.#orders[0])) this.#orders.shift();
+    const [order] = this.#orders;
+    if (order === undefined) return;
     let isOver = false;
     const again = (wait: Millis): void => {
       this.#world.at(this.#world.now + wait, () => {
-        if (!isOver) this.#advance(rotation);
+        if (!isOver) this.#advance();
         isOver = true;
       });
     };
     const able = here.filter(({ runs }) => runs);
-    const process = able.find(({ node }) => node === rotation.node) ?? able[0];
+    const process = able.find(({ node }) => node === order.node) ?? able[0];
     again(process === undefined ? retryInterval : patience);
     if (process === undefined) return;
-    const change = this.#change(rotation);
-    const key = change === "remove" ? rotation.former : rotation.key;
-    this.#command(process, change, key, () => again(retryInterval));
+    this.#operator.changeKeys(process, order.change, bytesOf(order.key), () =>
+      again(retryInterval),
+    );
   }
 
-  #change({ phase }: Rotation): KeyChange {
-    return phases[phase] ?? "remove";
-  }
-
-  #keysOf(process: Process): readonly Bytes[] {
-    return this.#rings.get(process)?.keys() ?? [];
-  }
-
-  /** True if all that are here and this one understand each other, and it has no key from long ago. */
-  #isUseful(keys: readonly Bytes[]): boolean {
-    const rotation = this.#rotation;
-    if (rotation === undefined) return keys.length === 1 && startsWith(keys, this.#primary);
-    const { former, key, phase } = rotation;
-    if (keys.some((one) => !includes([former, key], one))) return false;
-    switch (phases[phase]) {
-      case "install":
-        return startsWith(keys, former);
-      case "use":
-        return includes(keys, former) && includes(keys, key);
-      default:
-        return startsWith(keys, key);
-    }
-  }
-
-  #currentKeys(): readonly Bytes[] {
-    const rotation = this.#rotation;
-    if (rotation === undefined) return [this.#primary];
-    const { former, key, phase } = rotation;
-    switch (phases[phase]) {
-      case "install":
-        return [former, key];
-      case "use":
-        return [key, former];
-      default:
-        return [key];
-    }
+  #keysOf(node: number): Keys {
+    return this.#rings.get(node)?.keys().map(numberOf) ?? [];
   }
 }
 
-function hasDone({ former, key, phase }: Rotation, keys: readonly Bytes[]): boolean {
-  switch (phases[phase]) {
-    case "install":
-      return includes(keys, key);
-    case "use":
-      return startsWith(keys, key);
-    default:
-      return !includes(keys, former);
-  }
+function bytesOf(key: number): Bytes {
+  return Uint8Array.from({ length: 16 }, (_, index) => (index + 16 * key) & 0xff);
 }
 
-function startsWith([first]: readonly Bytes[], key: Bytes): boolean {
-  return first !== undefined && sameBytes(first, key);
+/** Not a number for a key that the operator never gave. */
+function numberOf(bytes: Bytes): number {
+  const key = (bytes[0] ?? 0) / 16;
+  return sameBytes(bytes, bytesOf(key)) ? key : Number.NaN;
 }
 
-function includes(keys: readonly Bytes[], key: Bytes): boolean {
-  return keys.some((one) => sameBytes(one, key));
-}
-
-function keyOf(number: number): Bytes {
-  return Uint8Array.from({ length: 16 }, (_, index) => (index + 16 * number) & 0xff);
-}
-
-/** For those who read what went wrong. */
-function nameOf([first = 0]: Bytes): string {
-  return `k${first / 16}`;
+function namesOf(keys: Keys = []): string {
+  return keys.map((key) => `k${key}`).join();
 }

@@ -1,19 +1,21 @@
 import { OperatorError } from "../../base/errors.js";
-import { intBelow, type Random } from "../../base/random.js";
+import type { Random } from "../../base/random.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
 import type { KeyChange } from "../../serf/key-answers.js";
 import { plainQuestion } from "../../serf/queries.js";
+import type { JoinResult } from "../../swim/join.js";
 import type { LamportTime } from "../../wire/serf-messages.js";
 import { encodeText } from "../../wire/text.js";
 import type { Process } from "../process.js";
 import type { World, WorldNode } from "../world.js";
 import { Violation } from "./checkers.js";
 import type { OperatorAction } from "./faults.js";
+import { pick } from "./plan.js";
 
 /** A process that could not join tries again after this. */
 const retryInterval: Millis = seconds(5);
 
-/** Those that a process tries to join at once: in the beginning one that was started before it. */
+/** How many nodes a process tries to join at once; in its first life, nodes with lower numbers. */
 const joinTargets = 2;
 
 /** A user event, and who has to hear of it. */
@@ -23,16 +25,8 @@ export interface Saying {
   readonly ltime: LamportTime;
   /** True if one of the same name that was said later does instead. */
   readonly coalesce: boolean;
-  /** Those who have no reason to take it for something from before they joined. */
+  /** The processes that have no reason to take it for something from before they joined. */
   readonly listeners: readonly Process[];
-}
-
-/** Something that a process waits for. */
-interface Promised {
-  readonly what: string;
-  readonly by: Process;
-  readonly since: Instant;
-  times: number;
 }
 
 /** A member that reaches no other tries for ever, and each attempt may take a while. */
@@ -45,21 +39,22 @@ export class Operator {
   readonly said: Saying[] = [];
   readonly #world: World;
   readonly #random: Random;
-  readonly #promised: Promised[] = [];
+  /** Commands that have not ended. */
+  readonly #pending = new Set<{ what: string; by: Process; since: Instant }>();
   /**
    * The event clocks of those that have joined another, or were the first, at that moment: they want
    * to hear of nothing that was said before.
    */
   readonly #joined = new Map<Process, LamportTime>();
-  readonly #isLeaving = new Set<Process>();
+  readonly leaving = new Set<Process>();
 
   constructor(world: World, random: Random) {
     this.#world = world;
     this.#random = random;
   }
 
-  isLeaving(process: Process): boolean {
-    return this.#isLeaving.has(process);
+  staying(): Process[] {
+    return this.#world.processes().filter((process) => !this.leaving.has(process));
   }
 
   /** Takes over a process that has just been started; without `introduced` it finds others itself. */
@@ -70,30 +65,22 @@ export class Operator {
 
   leave(node: WorldNode): void {
     const { process } = node;
-    if (process?.runs !== true || this.isLeaving(process)) return;
-    this.#isLeaving.add(process);
-    this.#feed(process, "leave", (now, done) =>
-      process.serf.leave(now, () => {
-        done();
-        // The process ends when what it still wants to say is on its way.
-        this.#world.at(this.#world.now, () => this.#world.crash(node));
-      }),
-    );
+    if (process?.runs !== true || this.leaving.has(process)) return;
+    this.leaving.add(process);
+    // The process ends when what it still wants to say is on its way.
+    const end = () => this.#world.at(this.#world.now, () => this.#world.crash(node));
+    this.#command(process, "leave", (now, done) => process.serf.leave(now, done), end);
   }
 
   /** Has `process` tell the group to do something with a key. */
   changeKeys(process: Process, change: KeyChange, key: Bytes, then: () => void): void {
-    this.#feed(process, `${change}-key`, (now, done) =>
-      process.serf.keys(now, change, key, () => {
-        done();
-        then();
-      }),
-    );
+    const { serf } = process;
+    this.#command(process, `${change}-key`, (now, done) => serf.keys(now, change, key, done), then);
   }
 
   act(action: Exclude<OperatorAction, { readonly kind: "rotation" | "twin" }>): void {
     const { process } = this.#world.node(action.node);
-    if (process?.runs !== true || this.isLeaving(process)) return;
+    if (process?.runs !== true || this.leaving.has(process)) return;
     const { serf } = process;
     switch (action.kind) {
       case "event":
@@ -110,14 +97,14 @@ export class Operator {
       case "tags": {
         const tags = new Map([["tag", action.value]]);
         this.tags.set(process, tags);
-        this.#feed(process, "tags", (now, done) => serf.setTags(now, tags, done));
+        this.#command(process, "tags", (now, done) => serf.setTags(now, tags, done));
         return;
       }
       case "force-leave": {
         const { name } = this.#world.node(action.target);
         // A member declared to have left before it joins may join at a Lamport time from before.
         if (!serf.members().some((member) => member.name === name)) return;
-        this.#feed(process, "force-leave", (now, done) =>
+        this.#command(process, "force-leave", (now, done) =>
           serf.forceLeave(now, name, action.prune, done),
         );
       }
@@ -125,22 +112,18 @@ export class Operator {
   }
 
   /** Has `process` join another one, which must succeed. */
-  introduce(process: Process, { address }: Process): void {
-    const targets = [{ address, name: "" }];
-    this.#feed(process, "join", (now, done) =>
-      process.serf.join(now, targets, true, ({ contacted }) => {
-        done();
-        if (contacted > 0) return;
-        throw new Violation("joins succeed when all is well", `${process.name} reached nobody`);
-      }),
-    );
+  introduce(process: Process, other: Process): void {
+    this.#contact(process, [other], true, ({ contacted }) => {
+      if (contacted > 0) return;
+      throw new Violation("joins succeed when all is well", `${process.name} reached nobody`);
+    });
   }
 
   /** A command for whose end a living member still waits. */
-  unkept(here: readonly Process[]): string | undefined {
-    for (const { by, since, times, what } of this.#promised) {
+  unkept(): string | undefined {
+    for (const { by, since, what } of this.#pending) {
       if (what === "join" && this.#world.now - since < joinTime) continue;
-      if (times === 0 && here.includes(by)) return `${what} of ${by.name} has not ended`;
+      if (by.up) return `${what} of ${by.name} has not ended`;
     }
     return undefined;
   }
@@ -162,28 +145,31 @@ export class Operator {
     const others = this.#world.nodes.filter(({ index }) =>
       lives === 1 ? index < process.node : index !== process.node,
     );
-    if (!process.up || this.isLeaving(process)) return;
-    if (others.length === 0) {
-      this.#joined.set(process, process.serf.stats().eventTime);
-      return;
+    if (!process.up || this.leaving.has(process)) return;
+    const succeed = () => this.#joined.set(process, process.serf.stats().eventTime);
+    const retry = () => this.#world.at(this.#world.now + retryInterval, () => this.#join(process));
+    if (others.length === 0) succeed();
+    else if (process.paused) retry();
+    else {
+      const targets = Array.from({ length: joinTargets }, () => pick(this.#random, others));
+      this.#contact(process, targets, false, ({ contacted }) =>
+        contacted > 0 ? succeed() : retry(),
+      );
     }
-    if (process.paused) {
-      this.#world.at(this.#world.now + retryInterval, () => this.#join(process));
-      return;
-    }
-    const targets = Array.from({ length: joinTargets }, () => {
-      const other = others[intBelow(this.#random, others.length)] as WorldNode;
-      return { address: other.address, name: "" };
-    });
-    this.#feed(process, "join", (now, done) =>
-      process.serf.join(now, targets, false, ({ contacted }) => {
-        done();
-        if (contacted > 0) {
-          this.#joined.set(process, process.serf.stats().eventTime);
-          return;
-        }
-        this.#world.at(this.#world.now + retryInterval, () => this.#join(process));
-      }),
+  }
+
+  #contact(
+    process: Process,
+    others: readonly Pick<Process, "address">[],
+    replay: boolean,
+    then: (result: JoinResult) => void,
+  ): void {
+    const targets = others.map(({ address }) => ({ address, name: "" }));
+    this.#command(
+      process,
+      "join",
+      (now, done) => process.serf.join(now, targets, replay, done),
+      then,
     );
   }
 
@@ -194,12 +180,8 @@ export class Operator {
       if (isOver)
         throw new Violation("queries end once", `${name}: ${from} answered after the end`);
     };
-    const question = {
-      ...plainQuestion(name, encodeText("?")),
-      requestAck: true,
-      relayFactor,
-    };
-    this.#feed(process, "query", (now, done) => {
+    const question = { ...plainQuestion(name, encodeText("?")), requestAck: true, relayFactor };
+    this.#command(process, "query", (now, done) => {
       process.serf.query(now, question, {
         handleAck: (_, from) => check(from),
         handleResponse: (_, from) => {
@@ -217,26 +199,25 @@ export class Operator {
     });
   }
 
-  /** Gives a command whose end is told once, and must be. */
-  #feed(
+  /** Gives a command that has to end, and only once. */
+  #command<Result extends unknown[]>(
     process: Process,
     what: string,
-    command: (now: Instant, done: (error?: string | undefined) => void) => void,
+    give: (now: Instant, done: (...result: Result) => void) => void,
+    then?: (...result: Result) => void,
   ): void {
-    const promised: Promised = { what, by: process, since: this.#world.now, times: 0 };
-    this.#promised.push(promised);
+    const command = { what, by: process, since: this.#world.now };
+    this.#pending.add(command);
+    const done = (...result: Result): void => {
+      if (this.#pending.delete(command)) then?.(...result);
+      else throw new Violation("commands end once", `${what} of ${process.name} ended twice`);
+    };
     try {
-      process.feed((now) =>
-        command(now, () => {
-          promised.times += 1;
-          if (promised.times === 1) return;
-          throw new Violation("commands end once", `${what} of ${process.name} ended twice`);
-        }),
-      );
+      process.feed((now) => give(now, done));
     } catch (thrown) {
       // Refused, as an operator would have been told.
       if (!(thrown instanceof OperatorError)) throw thrown;
-      promised.times = 1;
+      this.#pending.delete(command);
     }
   }
 }

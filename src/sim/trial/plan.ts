@@ -1,9 +1,8 @@
 import { intBelow, type Random, SeededRandom } from "../../base/random.js";
 import { hours, type Instant, type Millis, seconds } from "../../base/units.js";
-import type { SerfConfig } from "../../serf/config.js";
 import type { DiskFate } from "../disk.js";
-import type { Conditions, Links, NetworkFault } from "../network.js";
-import type { Comeback, OperatorAction, ProcessFault, TrialStep } from "./faults.js";
+import type { Conditions, Links } from "../network.js";
+import type { Fault, TrialStep } from "./faults.js";
 
 /** All that decides a simulation. */
 export interface TrialPlan {
@@ -19,20 +18,14 @@ export interface TrialPlan {
 }
 
 /** What all members are configured with alike; plans from before there was evidence do not name it. */
-type Settings = Pick<
-  SerfConfig,
-  "eventBuffer" | "coalescePeriod" | "userCoalescePeriod" | "reconnectTimeout" | "tombstoneTimeout"
-> &
-  Evidence;
-
-type Evidence = Partial<Pick<SerfConfig, "refusals" | "isolation">>;
+type Settings = ReturnType<typeof drawSettings> & Partial<ReturnType<typeof drawEvidence>>;
 
 interface NodePlan {
   readonly startAt: Instant;
   readonly snapshot: boolean;
   /** True: it remembers the others also after it has left. */
   readonly rejoins: boolean;
-  /** False: if it remembers others nobody tells it whom to join. */
+  /** False: if it remembers others the operator does not tell it whom to join. */
   readonly introduced: boolean;
   /** How fast its clock runs; 1 is right. */
   readonly rate: number;
@@ -94,9 +87,15 @@ export function drawPlan(seed: number): TrialPlan {
     settings: { ...drawSettings(random), ...drawEvidence(new SeededRandom(seed, 0xe71)) },
     nodes: Array.from({ length: size }, () => drawNode(random, drift)),
     trouble,
-    steps: Array.from({ length: count }, (_, index) =>
-      drawStep(new SeededRandom(seed, 0xb000 + index), { index, kinds, size, trouble }),
-    ),
+    steps: Array.from({ length: count }, (_, index) => {
+      // Each from chance of its own, so that one more or less does not change the others.
+      const own = new SeededRandom(seed, 0xb000 + index);
+      const kind = pick(own, kinds);
+      const begin = intBelow(own, trouble);
+      const lasting = isAction(kind) ? 0 : 100 + Math.floor(trouble * own.next() * own.next());
+      const end = Math.min(begin + lasting, trouble);
+      return { ...drawFault(own, kind, index, size), begin, end };
+    }),
   };
 }
 
@@ -107,17 +106,17 @@ export function drawPlan(seed: number): TrialPlan {
 const onlyEncrypted: ReadonlySet<Kind> = new Set<Kind>(["corruption", "full-disk", "rotation"]);
 
 /** What goes beyond memberlist: as agents have it in most groups, and without it in some. */
-function drawEvidence(random: Random): Evidence {
+function drawEvidence(random: Random) {
   return { refusals: chance(random, 0.9), isolation: chance(random, 0.9) };
 }
 
-function drawSettings(random: Random): Settings {
+function drawSettings(random: Random) {
   const forgets = chance(random, 0.1);
   return {
     // With the fewest, so much is said that what is late is too old.
-    eventBuffer: pick(random, [2, 16, 512, 512]),
-    coalescePeriod: pick(random, [0, 3_000]),
-    userCoalescePeriod: pick(random, [0, 3_000]),
+    eventBuffer: pick<number>(random, [2, 16, 512, 512]),
+    coalescePeriod: pick<Millis>(random, [0, 3_000]),
+    userCoalescePeriod: pick<Millis>(random, [0, 3_000]),
     reconnectTimeout: forgets ? seconds(40 + intBelow(random, 60)) : hours(24),
     tombstoneTimeout: forgets ? seconds(40 + intBelow(random, 60)) : hours(24),
   };
@@ -135,73 +134,42 @@ function drawNode(random: Random, drift: number): NodePlan {
   };
 }
 
-interface StepFrame {
-  readonly index: number;
-  readonly kinds: readonly Kind[];
-  readonly size: number;
-  readonly trouble: Millis;
+function isAction(kind: Kind): boolean {
+  return ["event", "burst", "query", "tags", "force-leave", "rotation", "twin"].includes(kind);
 }
 
-/** Each from chance of its own, so that one more or less does not change the others. */
-function drawStep(random: Random, { index, kinds, size, trouble }: StepFrame): TrialStep {
-  const kind = pick(random, kinds);
-  const begin = intBelow(random, trouble);
-  const lasting = isAction(kind) ? 0 : 100 + Math.floor(trouble * random.next() * random.next());
-  const span = { begin, end: Math.min(begin + lasting, trouble) };
+const comebacks = ["never", "same", "same", "elsewhere"] as const;
+
+function drawFault(random: Random, kind: Kind, index: number, size: number): Fault {
   const node = intBelow(random, size);
   switch (kind) {
     case "event": {
       const coalesce = chance(random, 0.3);
       const name = coalesce ? `wave-${intBelow(random, 2)}` : `event-${index}`;
-      return { kind, node, name, bytes: intBelow(random, 300), coalesce, ...span };
+      return { kind, node, name, bytes: intBelow(random, 300), coalesce };
     }
-    case "burst": {
-      const count = pick(random, [20, 100, 700]);
-      return { kind, node, name: `burst-${index}`, count, ...span };
-    }
+    case "burst":
+      return { kind, node, name: `burst-${index}`, count: pick(random, [20, 100, 700]) };
     case "rotation":
-      return { kind, node, key: 1 + intBelow(random, 3), ...span };
+      return { kind, node, key: 1 + intBelow(random, 3) };
     case "twin":
-      return { kind, node, ...span };
-    case "query":
-      return { kind, node, name: `query-${index}`, relayFactor: intBelow(random, 3), ...span };
-    case "tags":
-      return { kind, node, value: `v${index}`, ...span };
-    case "force-leave":
-      return { kind, node, target: intBelow(random, size), prune: chance(random, 0.3), ...span };
-    case "crash":
-    case "leave":
-    case "pause":
-    case "block":
-    case "full-disk":
-      return { ...drawProcessFault(random, kind, node), ...span };
-    default:
-      return { ...drawNetworkFault(random, kind, size), ...span };
-  }
-}
-
-function isAction(kind: Kind): kind is OperatorAction["kind"] {
-  return ["event", "burst", "query", "tags", "force-leave", "rotation", "twin"].includes(kind);
-}
-
-function drawProcessFault(random: Random, kind: ProcessFault["kind"], node: number): ProcessFault {
-  const comeback = pick<Comeback>(random, ["never", "same", "same", "elsewhere"]);
-  switch (kind) {
     case "pause":
     case "block":
     case "full-disk":
       return { kind, node };
+    case "query":
+      return { kind, node, name: `query-${index}`, relayFactor: intBelow(random, 3) };
+    case "tags":
+      return { kind, node, value: `v${index}` };
+    case "force-leave":
+      return { kind, node, target: intBelow(random, size), prune: chance(random, 0.3) };
     case "leave":
-      return { kind, node, comeback };
+      return { kind, node, comeback: pick(random, comebacks) };
     case "crash": {
+      const comeback = pick(random, comebacks);
       const disk = pick<DiskFate>(random, ["kept", "torn", "lost"]);
       return { kind, node, comeback, disk, hostEnds: chance(random, 0.3) };
     }
-  }
-}
-
-function drawNetworkFault(random: Random, kind: NetworkFault["kind"], size: number): NetworkFault {
-  switch (kind) {
     case "partition": {
       const period = chance(random, 0.3) ? 200 + intBelow(random, 10_000) : 0;
       return { kind, period, ...drawLinks(random, size) };
@@ -239,15 +207,9 @@ function drawLinks(random: Random, size: number): Links {
   const one = rest[intBelow(random, Math.max(1, rest.length))];
   const others = one !== undefined && chance(random, 0.3) ? [one] : rest;
   const both = chance(random, 0.6);
-  switch (intBelow(random, 4)) {
-    case 0:
-    case 1:
-      return { from: some, to: others, both };
-    case 2:
-      return { from: some, to: [...some, ...others], both };
-    default:
-      return { from: [...some, ...others], to: some, both };
-  }
+  const all = [...some, ...others];
+  const apart = { from: some, to: others, both };
+  return pick(random, [apart, apart, { from: some, to: all, both }, { from: all, to: some, both }]);
 }
 
 /** Some of all, at least one, and the others. */
@@ -256,9 +218,7 @@ function drawGroup(random: Random, size: number): [number[], number[]] {
   const some: number[] = [];
   const others: number[] = [];
   for (let node = 0; node < size; node += 1) (chance(random, share) ? some : others).push(node);
-  const [first] = others;
-  if (some.length === 0 && first !== undefined) some.push(others.shift() ?? first);
-  return [some, others];
+  return [some.length > 0 ? some : others.splice(0, 1), others];
 }
 
 function drawConditions(random: Random): Conditions {
@@ -278,6 +238,6 @@ function chance(random: Random, share: number): boolean {
   return random.next() < share;
 }
 
-function pick<T>(random: Random, choices: readonly T[]): T {
+export function pick<T>(random: Random, choices: readonly T[]): T {
   return choices[intBelow(random, choices.length)] as T;
 }

@@ -1,5 +1,5 @@
 import { describeStep } from "./faults.js";
-import { drawPlan, type TrialPlan } from "./plan.js";
+import type { TrialPlan } from "./plan.js";
 import { simulate, type TrialOutcome } from "./trial.js";
 
 /** The last lines of the history that are shown with a failure. */
@@ -11,17 +11,6 @@ export function withSteps(plan: TrialPlan, numbers: readonly number[] | undefine
   return { ...plan, steps: plan.steps.filter((_, number) => numbers.includes(number)) };
 }
 
-/** The plan of a seed, of which only the steps with these numbers are made; all if undefined. */
-export function planOf(seed: number, numbers: readonly number[] | undefined): TrialPlan {
-  return withSteps(drawPlan(seed), numbers);
-}
-
-/** The numbers of the fewest steps of a plan that still break `rule`. */
-function fewestSteps(plan: TrialPlan, rule: string): readonly number[] {
-  const all = plan.steps.map((_, number) => number);
-  return minimise(all, (numbers) => simulate(withSteps(plan, numbers)).failure?.rule === rule);
-}
-
 /**
  * What is told of a plan that failed: the rule, the fewest steps, what happened, and the command;
  * `which` is how the plan is named in it.
@@ -31,7 +20,9 @@ export function explain(
   failure: NonNullable<TrialOutcome["failure"]>,
   which = `--seed ${plan.seed}`,
 ): string {
-  const numbers = fewestSteps(plan, failure.rule);
+  const stillFails = (numbers: readonly number[]) =>
+    simulate(withSteps(plan, numbers)).failure?.rule === failure.rule;
+  const numbers = minimise([...plan.steps.keys()], stillFails);
   const fewest = withSteps(plan, numbers);
   const outcome = simulate(fewest);
   const { conditions, encrypted, nodes, profile, settings } = plan;
@@ -42,10 +33,7 @@ export function explain(
     `seed ${plan.seed}: ${failure.rule}: ${outcome.failure?.message ?? failure.message}`,
     `  ${nodes.length} members, ${profile}${encrypted ? ", encrypted" : ""}; ${place.join(", ")}`,
     `  of ${plan.steps.length} steps these ${numbers.length} are enough:`,
-    ...numbers.map((number, index) => {
-      const step = fewest.steps[index];
-      return `  ${number}: ${step === undefined ? "" : describeStep(step)}`;
-    }),
+    ...fewest.steps.map((step, index) => `  ${numbers[index]}: ${describeStep(step)}`),
     "  what happened last:",
     ...outcome.lines.slice(-shownLines).map((line) => `    ${line}`),
     `  again: npm run sim -- ${which} --steps ${numbers.join(",") || "none"}`,

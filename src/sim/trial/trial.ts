@@ -3,14 +3,14 @@ import { SeededRandom } from "../../base/random.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import { profiles } from "../../swim/config.js";
 import type { Process } from "../process.js";
-import { type NodeConfig, type StartOptions, World, type WorldNode } from "../world.js";
-import { acquainted, disagreement } from "./agreement.js";
-import { identityOf, Violation } from "./checkers.js";
-import { describeStep, nodeName, nodesOf, type TrialStep } from "./faults.js";
+import { type StartOptions, World, type WorldNode } from "../world.js";
+import { acquainted, disagreement, unheard, unsaid } from "./agreement.js";
+import { Violation } from "./checkers.js";
+import { type Comeback, describeStep, nodeName, nodesOf, type TrialStep } from "./faults.js";
 import { KeyCustody } from "./key-custody.js";
-import { Operator, type Saying } from "./operator.js";
+import { Operator } from "./operator.js";
 import type { TrialPlan } from "./plan.js";
-import { Disturbances, Watch } from "./watch.js";
+import { Watch } from "./watch.js";
 
 /** How one simulation ended. */
 export interface TrialOutcome {
@@ -53,32 +53,19 @@ class Trial {
   readonly #watch: Watch;
   readonly #operator: Operator;
   readonly #keys: KeyCustody | undefined;
-  readonly #disturbances = new Disturbances();
-  /** Those that are started when the plan wants another process of a name. */
-  readonly #twins = new Map<TrialStep, WorldNode>();
-  /** Names that were in use when all was healed. */
-  readonly #namesHealed = new Set<string>();
 
   constructor(plan: TrialPlan, newSerf: StartOptions["newSerf"]) {
     this.#plan = plan;
     this.#newSerf = newSerf;
     const { conditions, encrypted, profile, seed, settings, steps } = plan;
     const timing = profiles[profile];
-    const config: NodeConfig = { timing, ...settings };
-    const world = new World({ seed, conditions, config });
+    const world = new World({ seed, conditions, config: { timing, ...settings } });
     this.#world = world;
     this.#operator = new Operator(world, new SeededRandom(seed, 0xf003));
-    if (encrypted) {
-      this.#keys = new KeyCustody(
-        world,
-        (process) => !this.#operator.isLeaving(process),
-        (...command) => this.#operator.changeKeys(...command),
-      );
-    }
+    if (encrypted) this.#keys = new KeyCustody(world, this.#operator);
     // Each return elsewhere asks all a few times where they hold the one that returned.
     const messages = 20 * (steps.length + plan.nodes.length) + countSaid(steps);
-    const bounds = { names: plan.nodes.length, messages };
-    this.#watch = new Watch(world, { timing, bounds, disturbances: this.#disturbances });
+    this.#watch = new Watch(world, timing, { names: plan.nodes.length, messages });
     world.observer = this.#watch;
   }
 
@@ -87,8 +74,7 @@ class Trial {
     let healedAfter = 0;
     try {
       this.#arrange();
-      this.#world.runUntil(this.#plan.trouble);
-      this.#heal();
+      this.#endure();
       healedAfter = this.#agree();
     } catch (thrown) {
       const rule = thrown instanceof Violation ? thrown.rule : "nothing throws";
@@ -97,186 +83,119 @@ class Trial {
     }
     const { digest, lines } = this.#world.history;
     const { falseAlarms } = this.#watch;
-    const counts = { ...sumCounters(this.#watch.lives()), falseAlarms };
+    const counts = { ...sumCounters(this.#watch.lives.keys()), falseAlarms };
     return { digest, failure, healedAfter, lines, counts };
   }
 
   #arrange(): void {
     const world = this.#world;
+    const { disturbances } = this.#watch;
     const { nodes, steps, trouble } = this.#plan;
-    nodes.forEach((_, index) => {
-      world.add(nodeName(index));
-    });
-    for (const node of world.nodes.slice()) {
-      const { startAt } = this.#planOf(node);
-      world.at(startAt, () => this.#start(node, false));
+    for (const [index, { startAt }] of nodes.entries()) {
+      const node = world.add(nodeName(index));
+      world.at(startAt, () => this.#start(node));
     }
     for (const step of steps) {
-      if (step.kind === "twin") this.#twins.set(step, world.add(nodeName(step.node)));
-      world.at(step.begin, () => this.#begin(step));
-      if (step.end > step.begin) world.at(step.end, () => this.#end(step));
+      const [begin, end] = this.#prepare(step);
+      const lasts = step.end > step.begin;
+      world.at(step.begin, () => {
+        world.history.line(world.now, `begins: ${describeStep(step)}`);
+        if (lasts) disturbances.begin(nodesOf(step));
+        if (step.kind === "crash" || step.kind === "twin") disturbances.strike(world.now);
+        begin();
+      });
+      if (!lasts) continue;
+      world.at(step.end, () => {
+        world.history.line(world.now, `ends: ${describeStep(step)}`);
+        disturbances.end(world.now, nodesOf(step));
+        end?.();
+      });
     }
     for (let at = pairsInterval; at < trouble; at += pairsInterval) {
       world.at(at, () => this.#watch.lookAtPairs());
     }
-    if (this.#isFaulty) this.#disturbances.begin(nodes.map((_, node) => node));
   }
 
-  /** True if things get lost also while nothing is wrong. */
-  get #isFaulty(): boolean {
-    const { duplication, loss, reordering } = this.#plan.conditions;
-    return loss + duplication + reordering > 0;
-  }
-
-  #begin(step: TrialStep): void {
-    const { history, network, now } = this.#world;
-    history.line(now, `begins: ${describeStep(step)}`);
-    if (step.end > step.begin) this.#disturbances.begin(nodesOf(step));
+  #prepare(step: TrialStep): [begin: () => void, end?: () => void] {
+    const world = this.#world;
+    if (!("node" in step)) {
+      return [() => world.network.begin(world.now, step), () => world.network.end(step)];
+    }
+    const node = world.node(step.node);
+    const comeBack = (where: Comeback) => () => {
+      if (where !== "never") this.#start(node, where === "elsewhere");
+    };
     switch (step.kind) {
       case "crash":
-        this.#disturbances.strike(now);
-        this.#world.crash(this.#world.node(step.node), step.disk, step.hostEnds);
-        return;
+        return [() => world.crash(node, step.disk, step.hostEnds), comeBack(step.comeback)];
       case "leave":
-        this.#operator.leave(this.#world.node(step.node));
-        return;
+        return [() => this.#operator.leave(node), comeBack(step.comeback)];
       case "pause":
-        this.#world.pause(this.#world.node(step.node));
-        return;
+        return [() => world.pause(node), () => world.resume(node)];
       case "block":
-        this.#world.block(this.#world.node(step.node));
-        return;
+        return [() => world.block(node), () => world.unblock(node)];
       case "full-disk":
-        this.#keys?.full.add(step.node);
-        return;
+        return [() => this.#keys?.full.add(step.node), () => this.#keys?.full.delete(step.node)];
       case "rotation":
-        this.#keys?.rotate(step.node, step.key);
-        return;
-      case "twin":
-        this.#startTwin(step);
-        return;
-      case "event":
-      case "burst":
-      case "query":
-      case "tags":
-      case "force-leave":
-        this.#operator.act(step);
-        return;
-      default:
-        network.begin(now, step);
-    }
-  }
-
-  #end(step: TrialStep): void {
-    const { history, network, now } = this.#world;
-    history.line(now, `ends: ${describeStep(step)}`);
-    this.#disturbances.end(now, nodesOf(step));
-    switch (step.kind) {
-      case "crash":
-      case "leave": {
-        const node = this.#world.node(step.node);
-        if (node.process?.up === true || step.comeback === "never") return;
-        this.#start(node, step.comeback === "elsewhere");
-        return;
+        return [() => this.#keys?.rotate(step.node, step.key)];
+      case "twin": {
+        const twin = world.add(node.name);
+        return [() => this.#start(twin)];
       }
-      case "pause":
-        this.#world.resume(this.#world.node(step.node));
-        return;
-      case "block":
-        this.#world.unblock(this.#world.node(step.node));
-        return;
-      case "full-disk":
-        this.#keys?.full.delete(step.node);
-        return;
-      case "event":
-      case "burst":
-      case "query":
-      case "tags":
-      case "force-leave":
-      case "rotation":
-      case "twin":
-        return;
       default:
-        network.end(step);
+        return [() => this.#operator.act(step)];
     }
   }
 
-  #startTwin(step: TrialStep): void {
-    const node = this.#twins.get(step);
-    if (node === undefined) return;
-    this.#disturbances.strike(this.#world.now);
-    this.#start(node, false);
-  }
-
-  #start(node: WorldNode, elsewhere: boolean): void {
-    const { introduced, offset, rate, rejoins, snapshot } = this.#planOf(node);
-    if (node.process?.up === true || this.#isTooAmbiguous(node)) return;
-    const clock = { offset, rate };
-    const keyring = this.#keys?.ringFor(node.index);
+  #start(node: WorldNode, elsewhere = false): void {
+    if (node.process?.up === true) return;
+    // A vote finds out which process bears a name: at most one name is in doubt at a time.
+    const names = this.#world.processes().map(({ name }) => name);
+    if (names.includes(node.name) && new Set(names).size < names.length) return;
+    // By name, so that a twin is like its original.
+    const plan = this.#plan.nodes.find((_, index) => nodeName(index) === node.name);
+    assert(plan !== undefined, "all nodes are of the plan");
+    const { introduced, offset, rate, rejoins, snapshot } = plan;
     const process = this.#world.start(node, {
       snapshot,
       rejoins,
       elsewhere,
-      clock,
+      clock: { offset, rate },
       newSerf: this.#newSerf,
-      config: { keyring },
+      config: { keyring: this.#keys?.ringFor(node.index) },
       saveKeyring: (keys) => this.#keys?.save(node.index, keys),
     });
-    if (keyring !== undefined) this.#keys?.handOver(process, keyring);
     this.#operator.tend(process, introduced);
   }
 
-  /** Who bears a name is found out by a vote: at most one name is not clear at a time. */
-  #isTooAmbiguous({ name }: WorldNode): boolean {
-    const names = this.#world.processes().map((process) => process.name);
-    if (!names.includes(name)) return false;
-    return new Set(names).size < names.length;
-  }
-
-  /** All that is wrong ends. */
-  #heal(): void {
+  /** The time of trouble passes, and then all that is wrong ends. */
+  #endure(): void {
     const world = this.#world;
-    const { now } = world;
-    world.history.line(now, "all heals");
+    const { disturbances } = this.#watch;
+    const { conditions, nodes, trouble } = this.#plan;
+    const isFaulty = conditions.loss + conditions.duplication + conditions.reordering > 0;
+    if (isFaulty) disturbances.begin([...nodes.keys()]);
+    world.runUntil(trouble);
+    world.history.line(world.now, "all heals");
     world.network.heal();
-    if (this.#isFaulty)
-      this.#disturbances.end(
-        now,
-        this.#plan.nodes.map((_, node) => node),
-      );
-    this.#disturbances.strike(now);
+    if (isFaulty) disturbances.end(world.now, [...nodes.keys()]);
+    disturbances.strike(world.now);
     this.#keys?.full.clear();
     for (const node of world.nodes) {
       world.resume(node);
       world.unblock(node);
     }
-    for (const { name } of this.#staying()) this.#namesHealed.add(name);
-  }
-
-  /** Groups that know nothing of each other are told, as by an operator. */
-  #introduce(): void {
-    const { reconnectTimeout } = this.#plan.settings;
-    const remembers = ({ startedAt }: Process): boolean =>
-      this.#world.now - startedAt < reconnectTimeout;
-    const groups = acquainted(this.#staying(), remembers);
-    const [first, ...others] = groups.map(([process]) => process);
-    for (const process of others) {
-      if (first !== undefined && process !== undefined) this.#operator.introduce(process, first);
-    }
-  }
-
-  #staying(): Process[] {
-    return this.#world.processes().filter((process) => !this.#operator.isLeaving(process));
   }
 
   #agree(): Millis {
     const world = this.#world;
     const begin = world.now;
     const patience = this.#plan.profile === "wan" ? wanHealTime : healTime;
+    const names = this.#operator.staying().map(({ name }) => name);
     let introduceAt = begin;
     let since: Instant | undefined;
     for (;;) {
-      const text = this.#difference();
+      const text = this.#difference(names);
       if (text !== undefined) since = undefined;
       else since ??= world.now;
       if (since !== undefined && world.now - since >= steadyTime) return since - begin;
@@ -291,62 +210,35 @@ class Trial {
     }
   }
 
-  #difference(): string | undefined {
-    const { nodes } = this.#world;
-    const here = this.#world.processes();
-    for (const process of here) {
-      if (this.#operator.isLeaving(process)) return `${process.name} has not left`;
+  /** Groups that know nothing of each other are told, as by an operator. */
+  #introduce(): void {
+    const { reconnectTimeout } = this.#plan.settings;
+    const remembers = ({ startedAt }: Process): boolean =>
+      this.#world.now - startedAt < reconnectTimeout;
+    const groups = acquainted(this.#operator.staying(), remembers);
+    const [first, ...others] = groups.map(([process]) => process);
+    for (const process of others) {
+      if (first !== undefined && process !== undefined) this.#operator.introduce(process, first);
     }
-    if (isUndecided(here)) return undefined;
+  }
+
+  /** `names` were in use when all healed: a member that gives one up leaves it to another. */
+  #difference(names: readonly string[]): string | undefined {
+    const { leaving, said, tags } = this.#operator;
+    const here = this.#world.processes();
+    const leaver = here.find((process) => leaving.has(process));
+    if (leaver !== undefined) return `${leaver.name} has not left`;
+    // Two processes of one name both stay if no other member is there to vote.
+    if (here.length === 2 && here[0]?.name === here[1]?.name) return undefined;
+    const lost = names.find((name) => !here.some((process) => process.name === name));
+    if (lost !== undefined) return `nobody has the name ${lost} any more`;
     return (
-      this.#lostName(here) ??
-      disagreement({ here, nodes, tags: this.#operator.tags }) ??
-      this.#unheard(here) ??
-      this.#operator.unkept(here) ??
+      disagreement({ here, nodes: this.#world.nodes, tags }) ??
+      unheard(here, said, this.#watch, this.#plan.settings.eventBuffer) ??
+      this.#operator.unkept() ??
       this.#keys?.difference(here) ??
       unsaid(here)
     );
-  }
-
-  /** A member that gives up a name leaves it to another. */
-  #lostName(here: readonly Process[]): string | undefined {
-    const names = new Set(here.map(({ name }) => name));
-    for (const name of this.#namesHealed) {
-      if (!names.has(name)) return `nobody has the name ${name} any more`;
-    }
-    return undefined;
-  }
-
-  /**
-   * Once a member that is still here was told of an event, all must be that were here all the time, unless
-   * more was said since than members remember.
-   */
-  #unheard(here: readonly Process[]): string | undefined {
-    const times = here.map(({ serf }) => serf.stats().eventTime);
-    const rememberedFrom = Math.max(0, ...times) - this.#plan.settings.eventBuffer;
-    for (const saying of this.#operator.said) {
-      if (saying.ltime < rememberedFrom) continue;
-      if (!here.some((process) => this.#heard(process, saying))) continue;
-      for (const process of saying.listeners) {
-        if (!process.up || this.#heard(process, saying)) continue;
-        return `${process.name} was not told ${saying.name}`;
-      }
-    }
-    return undefined;
-  }
-
-  #heard(process: Process, { coalesce, ltime, name, text }: Saying): boolean {
-    const delivery = this.#watch.delivery(process);
-    if (delivery?.wasTold(identityOf(name, text)) === true) return true;
-    return coalesce && delivery?.wasToldSince(name, ltime) === true;
-  }
-
-  #planOf({ index, name }: WorldNode): TrialPlan["nodes"][number] {
-    const { nodes } = this.#plan;
-    // A twin is as the one that it is the twin of.
-    const plan = nodes[index] ?? nodes.find((_, number) => nodeName(number) === name);
-    assert(plan !== undefined, "all nodes are of the plan");
-    return plan;
   }
 }
 
@@ -355,22 +247,6 @@ function countSaid(steps: readonly TrialStep[]): number {
   const bursts = steps.map((step) => (step.kind === "burst" ? step.count : 0));
   const rotations = steps.filter(({ kind }) => kind === "rotation").length;
   return bursts.reduce((sum, count) => sum + count, 0) + 1_000 * rotations;
-}
-
-/** Two of one name and nobody else: whom nobody votes for or against, and who was there before, stays. */
-function isUndecided(here: readonly Process[]): boolean {
-  return here.length === 2 && here[0]?.name === here[1]?.name;
-}
-
-/** Once nothing happens any more, all has been said as often as it is going to be. */
-function unsaid(here: readonly Process[]): string | undefined {
-  if (here.length < 2) return undefined;
-  for (const { name, serf } of here) {
-    const { eventQueue, intentQueue, queryQueue } = serf.stats();
-    const waiting = serf.queuedClaims + eventQueue + intentQueue + queryQueue;
-    if (waiting > 0) return `${name} still has ${waiting} messages to gossip`;
-  }
-  return undefined;
 }
 
 function sumCounters(lives: Iterable<Process>): Record<string, number> {
