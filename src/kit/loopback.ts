@@ -1,5 +1,5 @@
 import { createSocket } from "node:dgram";
-import { once } from "node:events";
+import { type EventEmitter, once } from "node:events";
 import { createServer } from "node:net";
 import { OperatorError } from "../base/errors.js";
 
@@ -55,31 +55,17 @@ export async function freePort(ip: string): Promise<number> {
 }
 
 async function isFree(ip: string, port: number): Promise<boolean> {
-  return (await bindsTcp(ip, port)) && (await bindsUdp(ip, port));
+  if (!(await binds(createServer().listen(port, ip)))) return false;
+  return binds(createSocket("udp4").bind(port, ip));
 }
 
-async function bindsTcp(ip: string, port: number): Promise<boolean> {
-  const server = createServer();
+async function binds(server: EventEmitter & { close(): unknown }): Promise<boolean> {
   try {
-    server.listen(port, ip);
     await once(server, "listening");
   } catch {
     return false;
   }
   server.close();
   await once(server, "close");
-  return true;
-}
-
-async function bindsUdp(ip: string, port: number): Promise<boolean> {
-  const socket = createSocket("udp4");
-  try {
-    socket.bind(port, ip);
-    await once(socket, "listening");
-  } catch {
-    return false;
-  }
-  socket.close();
-  await once(socket, "close");
   return true;
 }
