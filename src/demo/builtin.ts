@@ -1,32 +1,138 @@
-import { writeFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
+import { createServer, type IncomingMessage, request, type ServerResponse } from "node:http";
+import { isIPv4 } from "node:net";
 import { join } from "node:path";
-import { shellQuoted } from "../base/shell-words.js";
-import { Program } from "../kit/program.js";
-import { ask, type DemoProxy, type Listen, startBound } from "./load-balancer.js";
-import { demoProgram, packageRoot, type Workshop } from "./workshop.js";
+import { reasonOf } from "../base/errors.js";
+import type { Millis } from "../base/units.js";
+import { askStatus, type DemoProxy, type Listen } from "./load-balancer.js";
+import { packageRoot, startServer, type Workshop } from "./workshop.js";
+
+/** How long a backend may take to answer. */
+const answerTimeout: Millis = 5_000;
+
+/** A web node as a balancer knows it. */
+export interface Backend {
+  readonly name: string;
+  readonly ip: string;
+  readonly port: number;
+}
 
 /** Starts the built-in balancer as a process of its own. */
 export async function startBuiltin(workshop: Workshop, listen: Listen): Promise<DemoProxy> {
   const { ip, port, statusPort } = listen;
   const list = workshop.file("backends");
   writeFileSync(list, "");
-  const args = [demoProgram, "balancer", ip, String(port), String(statusPort), list];
-  const child = new Program("built-in balancer", [process.execPath, ...args], { leadsGroup: true });
-  await child.becomes("is ready", () => child.stdout.includes("listening"), startBound);
+  const child = await startServer("built-in balancer", ["balancer", ip, port, statusPort, list]);
   return {
     title: "The demo's own balancer",
-    handler: {
-      command: `*=${shellQuoted(join(packageRoot, "src", "demo", "builtin.sh"))}`,
-      env: {
-        BACKENDS: join(packageRoot, "handlers", "backends.sh"),
-        BALANCER_LIST: list,
-        BALANCER_PID: String(child.pid),
-      },
+    handler: "src/demo/builtin.sh",
+    env: {
+      BACKENDS: join(packageRoot, "handlers", "backends.sh"),
+      BALANCER_LIST: list,
+      BALANCER_PID: String(child.pid),
     },
     written: list,
-    served: async () => {
-      const text = await ask(ip, statusPort, "/");
-      return text?.split("\n").filter((line) => line !== "");
-    },
+    served: async () => (await askStatus(listen))?.split("\n").filter((line) => line !== ""),
   };
+}
+
+/**
+ * The built-in balancer: HTTP to one backend after the other.
+ *
+ * It keeps no connection to a backend, so that a backend that is taken out has only requests under
+ * way, and these are finished. A backend that refuses the connection costs no request: the next one
+ * is asked. One that breaks off later does, since it may have acted on the request.
+ */
+export class BuiltinBalancer {
+  /** They get the requests from now on. */
+  backends: readonly Backend[] = [];
+  #next = 0;
+  readonly server = createServer((incoming, response) => {
+    const start = this.#next++ % Math.max(1, this.backends.length);
+    forward([...this.backends.slice(start), ...this.backends.slice(0, start)], incoming, response);
+  });
+}
+
+function forward(
+  turns: readonly Backend[],
+  incoming: IncomingMessage,
+  response: ServerResponse,
+): void {
+  const [backend, ...others] = turns;
+  if (backend === undefined) {
+    incoming.resume();
+    refuse(response, 503, "no backend");
+    return;
+  }
+  const outgoing = request({
+    host: backend.ip,
+    port: backend.port,
+    method: incoming.method,
+    path: incoming.url,
+    headers: { ...incoming.headers, connection: "close" },
+    agent: false,
+    timeout: answerTimeout,
+  });
+  outgoing.once("socket", (socket) => socket.once("connect", () => incoming.pipe(outgoing)));
+  outgoing.once("response", (answer) => passBack(answer, response));
+  outgoing.once("timeout", () => outgoing.destroy(new Error("no answer")));
+  outgoing.once("error", (error: NodeJS.ErrnoException) => {
+    if (error.syscall === "connect") forward(others, incoming, response);
+    else refuse(response, 502, error.message);
+  });
+  // A client that goes away takes its request with it.
+  response.once("close", () => {
+    if (!response.writableFinished) outgoing.destroy();
+  });
+}
+
+function passBack(answer: IncomingMessage, response: ServerResponse): void {
+  const { connection: _, "keep-alive": __, ...headers } = answer.headers;
+  response.writeHead(answer.statusCode ?? 502, headers);
+  answer.pipe(response);
+  answer.once("error", () => response.destroy());
+}
+
+function refuse(response: ServerResponse, status: number, why: string): void {
+  if (response.headersSent) response.destroy();
+  else response.writeHead(status, { "content-type": "text/plain" }).end(`${why}\n`);
+}
+
+/**
+ * The process `main.js balancer IP PORT STATUS-PORT LIST`: serves on PORT the backends of the file
+ * LIST, which SIGHUP has it read again, and tells on STATUS-PORT which these are.
+ */
+export function runBalancer(args: readonly string[]): void {
+  const [ip = "", port = "", statusPort = "", list = ""] = args;
+  const balancer = new BuiltinBalancer();
+  const read = () => {
+    try {
+      balancer.backends = parseBackendList(readFileSync(list, "utf8"));
+    } catch (error) {
+      process.stdout.write(`kept the backends as they were: ${reasonOf(error)}\n`);
+    }
+  };
+  read();
+  process.on("SIGHUP", read);
+  const status = createServer((_, response) => {
+    response.end(`${balancer.backends.map((one) => `${one.ip}:${one.port}`).join("\n")}\n`);
+  });
+  status.listen(Number(statusPort), ip, () => {
+    balancer.server.listen(Number(port), ip, () => process.stdout.write("listening\n"));
+  });
+}
+
+/**
+ * The backends of a list with one `NAME IP PORT` per line. Throws on the first line that is none: a
+ * balancer that is told nonsense keeps what it has.
+ */
+export function parseBackendList(text: string): Backend[] {
+  const lines = text.split("\n").filter((line) => line !== "");
+  return lines.map((line) => {
+    const [name = "", ip = "", port = "", ...rest] = line.split(" ");
+    const number = Number(port);
+    const valid = name !== "" && isIPv4(ip) && /^\d+$/.test(port) && number > 0 && number < 65_536;
+    if (!valid || rest.length > 0) throw new Error(`not a backend: ${JSON.stringify(line)}`);
+    return { name, ip, port: number };
+  });
 }

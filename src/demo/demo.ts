@@ -1,33 +1,27 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import type { ReadStream } from "node:tty";
 import { OperatorError } from "../base/errors.js";
 import type { Millis } from "../base/units.js";
 import { freePort, hasManyAddresses } from "../kit/loopback.js";
-import { killAll, stopAll } from "../kit/program.js";
 import { startBuiltin } from "./builtin.js";
-import { Cluster, type DemoStep } from "./cluster.js";
+import { Cluster } from "./cluster.js";
+import type { DemoStep } from "./expectation.js";
 import { startHaproxy } from "./haproxy.js";
 import { Interactive } from "./interactive.js";
-import { Load, type RequestOutcome } from "./load.js";
+import { startLoad } from "./load.js";
 import type { DemoProxy, Listen } from "./load-balancer.js";
+import { followFile } from "./news.js";
 import { startNginx } from "./nginx.js";
 import type { DemoOptions, ProxyName } from "./options.js";
-import type { Phase } from "./phase.js";
 import { summary, verdict } from "./report.js";
 import type { DemoScreen } from "./screen.js";
 import { Stage, titleOf } from "./stage.js";
-import { keyWords } from "./wish.js";
-import { Workshop } from "./workshop.js";
-import { followFile, type LineChanges } from "./written-file.js";
+import type { Workshop } from "./workshop.js";
+
+/** The keys, by words that begin with them: for the line at the bottom. */
+const keyWords = ["add", "stop", "kill", "return", "help", "quit"] as const;
 
 /** The length of all bars together. */
 const blocks = 16;
-
-/** How long the processes get to end by themselves. */
-const endBound: Millis = 2_000;
-
-/** How often the line at the bottom is brought up to date. */
-const statusEvery: Millis = 500;
 
 /** Twelve clients make a few hundred requests in a second: enough to notice, and a small load. */
 const clients = { fresh: 6, kept: 6, pause: 30 } as const;
@@ -38,110 +32,57 @@ const watchFor: Millis = 2_500;
 /** The web nodes at the start. */
 export const firstNodes = ["web1", "web2", "web3"] as const;
 
-/** One run: everything is started, shown, and taken away again. */
-export class Demo {
-  readonly #options: DemoOptions;
-  readonly #screen: DemoScreen;
-  #workshop: Workshop | undefined;
-  #ending = false;
-  /** What is to be undone, the last first. At most one for each part of the demo. */
-  readonly #undo: (() => void)[] = [];
+/**
+ * One run: starts everything and shows it. Resolves with the exit code; throws OperatorError if something
+ * does not start. `atEnd` is given what has to be undone, however the demo ends.
+ */
+export async function runDemo(
+  options: DemoOptions,
+  workshop: Workshop,
+  screen: DemoScreen,
+  atEnd: (undo: () => void) => void,
+): Promise<number> {
+  const isDistinct = await hasManyAddresses();
+  if (!isDistinct) screen.tell("demo", "only 127.0.0.1 here: nodes differ by their ports");
+  const ip = "127.0.0.1";
+  const [port, statusPort] = [await freePort(ip), await freePort(ip)];
+  const listen = { ip, port, statusPort };
+  const proxy = await startLoadBalancer(options.proxy, workshop, listen, screen);
+  screen.tell("balancer", `${proxy.title} is on http://${ip}:${port}`);
+  const stopFollowing = followFile(proxy.written, ({ added, removed }) => {
+    for (const line of removed) screen.tell("handler", screen.paint(`- ${line}`, "red"));
+    for (const line of added) screen.tell("handler", screen.paint(`+ ${line}`, "green"));
+  });
+  atEnd(stopFollowing);
+  const cluster = new Cluster(workshop, screen, isDistinct);
+  await cluster.startBalancerAgent(proxy);
+  const stage = new Stage(cluster, proxy, screen);
+  atEnd(() => stage.close());
+  await stage.open(firstNodes);
+  const stopLoad = startLoad({
+    ip,
+    port,
+    ...clients,
+    onOutcome: (one) => stage.handleOutcome(one),
+  });
+  atEnd(stopLoad);
 
-  constructor(options: DemoOptions, screen: DemoScreen) {
-    this.#options = options;
-    this.#screen = screen;
+  const scripted = options.script || !process.stdin.isTTY;
+  if (scripted && !options.script) {
+    screen.tell("demo", "no terminal to press keys on: this is what --script shows");
   }
+  const interactive = scripted ? undefined : new Interactive(cluster, stage, screen);
+  const clearStatus = screen.keepStatus(() => statusLine(cluster, stage, interactive, screen));
+  atEnd(clearStatus);
+  if (interactive) await interactive.run(process.stdin, atEnd);
+  else await runScript(stage, scriptedSteps(workshop.hasOwnAgent), screen);
+  clearStatus();
+  await stopLoad();
 
-  /** Resolves with the exit code. Throws OperatorError if something does not start. */
-  async run(input: ReadStream): Promise<number> {
-    const { agent, proxy: wanted } = this.#options;
-    const workshop = new Workshop(agent);
-    this.#workshop = workshop;
-    const isDistinct = await hasManyAddresses();
-    if (!isDistinct) this.#tell("demo", "only 127.0.0.1 here: nodes differ by their ports");
-    const ip = "127.0.0.1";
-    const [port, statusPort] = [await freePort(ip), await freePort(ip)];
-    const listen = { ip, port, statusPort };
-    const proxy = await startLoadBalancer(wanted, workshop, listen, this.#tell);
-    this.#tell("balancer", `${proxy.title} is on http://${ip}:${port}`);
-    this.#undo.push(followFile(proxy.written, (changes) => this.#tellChanges(changes)));
-    const cluster = new Cluster({
-      workshop,
-      addressOf: (host) => (isDistinct ? `127.0.0.${host}` : ip),
-      proxy,
-      leaveSignal: agent === undefined ? "SIGTERM" : "SIGINT",
-      killedReturn: agent === undefined,
-      tell: this.#tell,
-    });
-    await cluster.startBalancerAgent();
-    const stage = new Stage(cluster, proxy, this.#tell);
-    this.#undo.push(() => stage.close());
-    await stage.open(firstNodes);
-    const onOutcome = (outcome: RequestOutcome) => stage.handleOutcome(outcome);
-    const load = new Load({ ip, port, ...clients, onOutcome });
-    this.#undo.push(() => load.stop());
-    load.start();
-    const scripted = this.#options.script || !input.isTTY;
-    await this.#play(cluster, stage, scripted ? undefined : input);
-    await load.stop();
-    const right = this.#conclude(stage.phases);
-    return right || !scripted ? 0 : 1;
-  }
-
-  /** Ends all processes, and takes away what the demo made. */
-  async end(): Promise<void> {
-    this.#undoAll();
-    await stopAll(endBound);
-    this.#workshop?.remove();
-  }
-
-  /** The same without waiting, for a process that is about to exit. */
-  endNow(): void {
-    this.#undoAll();
-    killAll();
-    this.#workshop?.remove();
-  }
-
-  #undoAll(): void {
-    this.#ending = true;
-    for (let undo = this.#undo.pop(); undo !== undefined; undo = this.#undo.pop()) undo();
-  }
-
-  async #play(cluster: Cluster, stage: Stage, input: ReadStream | undefined): Promise<void> {
-    if (input === undefined && !this.#options.script) {
-      this.#tell("demo", "no terminal to press keys on: this is what --script shows");
-    }
-    const interactive = input && new Interactive(cluster, stage, this.#screen);
-    const show = () => this.#screen.status(statusLine(cluster, stage, interactive, this.#screen));
-    const timer = setInterval(show, statusEvery);
-    const clear = () => {
-      clearInterval(timer);
-      this.#screen.status([]);
-    };
-    this.#undo.push(clear);
-    if (interactive) await interactive.run(input, (restore) => this.#undo.push(restore));
-    else await runScript(stage, scriptedSteps(cluster.killedReturn), this.#tell);
-    clear();
-  }
-
-  #conclude(phases: readonly Phase[]): boolean {
-    const { right, lines } = verdict(phases);
-    this.#screen.line("");
-    for (const line of summary(phases)) this.#screen.line(line);
-    this.#screen.line("");
-    for (const line of lines) this.#screen.line(this.#screen.paint(line, right ? "green" : "red"));
-    return right;
-  }
-
-  readonly #tell = (who: string, text: string): void => {
-    // What the processes say when they are ended is not part of the show.
-    if (!this.#ending) this.#screen.tell(who, text);
-  };
-
-  #tellChanges({ added, removed }: LineChanges): void {
-    for (const line of removed) this.#tell("handler", this.#screen.paint(`- ${line}`, "red"));
-    for (const line of added) this.#tell("handler", this.#screen.paint(`+ ${line}`, "green"));
-  }
+  const { right, lines } = verdict(stage.phases);
+  for (const line of ["", ...summary(stage.phases), ""]) screen.line(line);
+  for (const line of lines) screen.line(screen.paint(line, right ? "green" : "red"));
+  return right || !scripted ? 0 : 1;
 }
 
 /** Starts the proxy called `name`. Throws OperatorError if it is not installed or does not start. */
@@ -149,7 +90,7 @@ async function startLoadBalancer(
   name: ProxyName,
   workshop: Workshop,
   listen: Listen,
-  tell: (who: string, text: string) => void,
+  screen: DemoScreen,
 ): Promise<DemoProxy> {
   const installed = (wanted: ProxyName) =>
     name === wanted || name === "auto" ? workshop.find(wanted) : undefined;
@@ -161,7 +102,7 @@ async function startLoadBalancer(
     throw new OperatorError(`--proxy ${name}: ${name} is not installed`);
   }
   if (name === "auto")
-    tell("demo", "neither haproxy nor nginx is installed: taking its own balancer");
+    screen.tell("demo", "neither haproxy nor nginx is installed: taking its own balancer");
   return startBuiltin(workshop, listen);
 }
 
@@ -170,10 +111,10 @@ async function startLoadBalancer(
  * call, how many requests were lost in all, and the keys. `choice` is undefined without keys.
  */
 function statusLine(
-  cluster: Pick<Cluster, "running">,
-  stage: Pick<Stage, "takeRecent" | "phases">,
-  choice: { readonly chosen: string | undefined } | undefined,
-  screen: Pick<DemoScreen, "paint" | "paintName">,
+  cluster: Cluster,
+  stage: Stage,
+  choice: Interactive | undefined,
+  screen: DemoScreen,
 ): string[] {
   const recent = stage.takeRecent();
   const names = new Set([...cluster.running, ...[...recent.answeredBy.keys()].sort()]);
@@ -207,14 +148,14 @@ export function scriptedSteps(killedReturn: boolean): readonly DemoStep[] {
 async function runScript(
   stage: Stage,
   steps: readonly DemoStep[],
-  tell: (who: string, text: string) => void,
+  screen: DemoScreen,
 ): Promise<void> {
   await sleep(watchFor);
   for (const step of steps) {
-    if (stage.phases.at(-1)?.settledAfter === undefined) return;
-    tell("script", titleOf(step));
+    if (stage.phases.at(-1)?.watch.settledAfter === undefined) return;
+    screen.tell("script", titleOf(step));
     const { tally } = await stage.perform(step);
     await sleep(watchFor);
-    tell("clients", `${tally.answered} answers, ${tally.lost} requests lost`);
+    screen.tell("clients", `${tally.answered} answers, ${tally.lost} requests lost`);
   }
 }

@@ -3,31 +3,21 @@ import type { Instant, Millis } from "../base/units.js";
 /** What the balancer should serve: the address (`ip:port`) of each web node, by name. */
 export type ExpectedServers = ReadonlyMap<string, string>;
 
-/** What is done to the cluster. */
-export type ClusterChange =
-  | { readonly kind: "add"; readonly name: string; readonly address: string }
-  | { readonly kind: "stop"; readonly name: string }
-  | { readonly kind: "kill"; readonly name: string }
-  | { readonly kind: "return"; readonly name: string; readonly address: string };
-
-/** What the balancer should serve once it has followed `change`. */
-export function after(expected: ExpectedServers, change: ClusterChange): ExpectedServers {
-  const next = new Map(expected);
-  switch (change.kind) {
-    case "add":
-    case "return":
-      next.set(change.name, change.address);
-      return next;
-    case "stop":
-    case "kill":
-      next.delete(change.name);
-      return next;
-  }
+/** What is done to a web node. All but a kill are planned: the node can say what is coming. */
+export interface DemoStep {
+  readonly kind: "add" | "stop" | "kill" | "return";
+  readonly name: string;
 }
 
-/** True if nobody needs to notice: the node could say what was coming. */
-export function isPlanned(change: ClusterChange): boolean {
-  return change.kind !== "kill";
+/** A step, with the address of the node if it starts. */
+export type ClusterChange = DemoStep & { readonly address?: string };
+
+/** What the balancer should serve once it has followed a change. */
+export function after(expected: ExpectedServers, change: ClusterChange): ExpectedServers {
+  const next = new Map(expected);
+  if (change.address === undefined) next.delete(change.name);
+  else next.set(change.name, change.address);
+  return next;
 }
 
 /** How long Serf's lan profile may take to do its part; the times are those of its parameters. */
@@ -46,9 +36,9 @@ const handlerBound: Millis = 3_000;
  * the suspicion, which is at its minimum once the others have confirmed it (SWIM section 4.3,
  * Lifeguard).
  */
-export function settleBound(change: ClusterChange, members: number): Millis {
+export function settleBound(kind: DemoStep["kind"], members: number): Millis {
   const follow = lan.coalesce + handlerBound;
-  if (isPlanned(change)) return follow + 6_000;
+  if (kind !== "kill") return follow + 6_000;
   const rounds = 2 * members - 3 + 1;
   const suspicion = lan.suspicionFactor * Math.max(1, Math.log10(members)) * lan.probe;
   return rounds * lan.probe + suspicion + follow;

@@ -1,11 +1,10 @@
 import { execFileSync } from "node:child_process";
 import { existsSync, writeFileSync } from "node:fs";
 import { connect } from "node:net";
-import { join } from "node:path";
-import { shellQuoted } from "../base/shell-words.js";
+import { text as readText } from "node:stream/consumers";
 import { Program } from "../kit/program.js";
-import { type DemoProxy, type Listen, startBound } from "./load-balancer.js";
-import { packageRoot, type Workshop } from "./workshop.js";
+import { answerBound, type DemoProxy, type Listen } from "./load-balancer.js";
+import { startBound, type Workshop } from "./workshop.js";
 
 /** Starts the HAProxy at `program`, master and worker, from a configuration of the demo's own. */
 export async function startHaproxy(
@@ -28,20 +27,16 @@ export async function startHaproxy(
   await child.becomes("is ready", () => existsSync(stats) && existsSync(pidFile), startBound);
   return {
     title: `HAProxy ${versionOf(program)}`,
-    handler: {
-      command: `*=${shellQuoted(join(packageRoot, "handlers", "haproxy.sh"))}`,
-      env: {
-        HAPROXY_CFG: config,
-        HAPROXY_SERVER_OPTIONS: "check",
-        HAPROXY_MASTER_SOCKET: master,
-        HAPROXY_PID_FILE: pidFile,
-      },
+    handler: "handlers/haproxy.sh",
+    env: {
+      HAPROXY_CFG: config,
+      HAPROXY_SERVER_OPTIONS: "check",
+      HAPROXY_MASTER_SOCKET: master,
+      HAPROXY_PID_FILE: pidFile,
     },
     written: config,
-    served: async () => {
-      const text = await askSocket(stats, "show servers state web");
-      return text === undefined ? undefined : readServersState(text);
-    },
+    served: () =>
+      askSocket(stats, "show servers state web").then(readServersState, () => undefined),
   };
 }
 
@@ -105,16 +100,7 @@ function versionOf(program: string): string {
 }
 
 /** The answer of a stats socket, on a connection of its own: an old one may lead to an old worker. */
-function askSocket(path: string, command: string): Promise<string | undefined> {
-  return new Promise((resolve) => {
-    let text = "";
-    const socket = connect(path, () => socket.end(`${command}\n`));
-    socket.setTimeout(1_000, () => socket.destroy());
-    socket.setEncoding("utf8").on("data", (chunk) => {
-      text += chunk;
-    });
-    socket.once("error", () => resolve(undefined));
-    socket.once("end", () => resolve(text));
-    socket.once("close", () => resolve(undefined));
-  });
+function askSocket(path: string, command: string): Promise<string> {
+  const socket = connect(path, () => socket.end(`${command}\n`));
+  return readText(socket.setTimeout(answerBound, () => socket.destroy()));
 }

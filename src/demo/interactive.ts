@@ -1,11 +1,39 @@
 import type { ReadStream } from "node:tty";
 import { reasonOf } from "../base/errors.js";
 import type { Millis } from "../base/units.js";
-import type { Cluster, DemoStep } from "./cluster.js";
+import { pause } from "../kit/waiting.js";
+import type { Cluster } from "./cluster.js";
+import type { DemoStep } from "./expectation.js";
 import { formatSeconds } from "./report.js";
 import type { DemoScreen } from "./screen.js";
 import type { Stage } from "./stage.js";
-import { digits, keyLines, nodeName, readWish } from "./wish.js";
+
+/** A digit chooses a node, so there are no more nodes than these. */
+const nodeNames = Array.from("123456789", (digit) => `web${digit}`);
+
+/** What a key asks for: a step, another choice, the end, or nothing that can be done. */
+type KeyWish =
+  | { readonly kind: "step"; readonly step: DemoStep }
+  | { readonly kind: "choose"; readonly name: string }
+  | { readonly kind: "help" }
+  | { readonly kind: "quit" }
+  | { readonly kind: "impossible"; readonly why: string };
+
+/** What the meaning of a key depends on. */
+type DemoSituation = Pick<Cluster, "running" | "gone"> & {
+  readonly chosen: string | undefined;
+  /** The name for the next node that is added; undefined if each number has a node, or one that may return. */
+  readonly nextName: string | undefined;
+};
+
+/** The keys, explained. */
+const keyLines = [
+  "a  add a web node",
+  "s  stop the chosen one: its agent leaves, then its server stops",
+  "k  kill -9 the chosen one, agent and server",
+  "r  return the one that went last, at another address",
+  "1-9  choose web1 to web9    h  this help    q  quit",
+];
 
 /** Steps that may wait for the one that is going on. */
 const waitingLimit = 5;
@@ -16,9 +44,8 @@ const quitBound: Millis = 1_000;
 /** Does what the keys say, one step after the other, until the user quits. */
 export class Interactive {
   #chosen: string | undefined;
-  /** Nodes that are to be added and do not run yet. */
-  readonly #awaited = new Set<string>();
-  #waiting = 0;
+  /** The step that is going on, and those that wait for it. */
+  readonly #waiting: DemoStep[] = [];
   #steps: Promise<void> = Promise.resolve();
   readonly #cluster: Cluster;
   readonly #stage: Stage;
@@ -42,31 +69,21 @@ export class Interactive {
     await new Promise<void>((resolve) => {
       onTerminal(readKeys(input, (key) => this.#handle(key, resolve)));
     });
-    await Promise.race([this.#steps, new Promise((resolve) => setTimeout(resolve, quitBound))]);
+    await Promise.race([this.#steps, pause(quitBound)]);
   }
 
   #handle(key: string, quit: () => void): void {
     const { running, gone } = this.#cluster;
-    const taken = new Set([...running, ...gone, ...this.#awaited]);
-    const nextName = digits.map(nodeName).find((name) => !taken.has(name));
+    const awaited = this.#waiting.filter(({ kind }) => kind === "add").map(({ name }) => name);
+    const taken = new Set([...running, ...gone, ...awaited]);
+    const nextName = nodeNames.find((name) => !taken.has(name));
     const wish = readWish(key, { running, gone, chosen: this.chosen, nextName });
-    switch (wish?.kind) {
-      case "quit":
-        quit();
-        break;
-      case "help":
-        this.#showKeys();
-        break;
-      case "choose":
-        this.#chosen = wish.name;
-        break;
-      case "impossible":
-        this.#screen.tell("you", `cannot: ${wish.why}`);
-        break;
-      case "step":
-        this.#enqueue(wish.step);
-        break;
-    }
+    if (wish === undefined) return;
+    if (wish.kind === "quit") quit();
+    else if (wish.kind === "help") this.#showKeys();
+    else if (wish.kind === "choose") this.#chosen = wish.name;
+    else if (wish.kind === "step") this.#enqueue(wish.step);
+    else this.#screen.tell("you", `cannot: ${wish.why}`);
   }
 
   #showKeys(): void {
@@ -74,14 +91,12 @@ export class Interactive {
   }
 
   #enqueue(step: DemoStep): void {
-    if (this.#waiting >= waitingLimit) return;
-    if (step.kind === "add") this.#awaited.add(step.name);
-    this.#waiting += 1;
+    if (this.#waiting.length >= waitingLimit) return;
+    this.#waiting.push(step);
     this.#screen.tell("you", `${step.kind} ${step.name}`);
     this.#steps = this.#steps.then(async () => {
       await this.#perform(step);
-      this.#awaited.delete(step.name);
-      this.#waiting -= 1;
+      this.#waiting.shift();
     });
   }
 
@@ -93,7 +108,7 @@ export class Interactive {
     try {
       const phase = await this.#stage.perform(step);
       const { answered, lost } = phase.tally;
-      const settled = `settled after ${formatSeconds(phase.settledAfter)}`;
+      const settled = `settled after ${formatSeconds(phase.watch.settledAfter)}`;
       this.#screen.tell("clients", `${settled}: ${answered} answers, ${lost} requests lost`);
     } catch (error) {
       this.#screen.tell(step.name, reasonOf(error));
@@ -112,4 +127,24 @@ function readKeys(input: ReadStream, onKey: (key: string) => void): () => void {
     input.off("data", handle).pause();
     input.setRawMode(false);
   };
+}
+
+/** What the user wants with `key`; undefined if the key means nothing. Ctrl-C and Ctrl-D quit. */
+export function readWish(key: string, situation: DemoSituation): KeyWish | undefined {
+  const { running, gone, chosen, nextName } = situation;
+  const step = (kind: DemoStep["kind"], name: string | undefined, why: string): KeyWish =>
+    name === undefined ? { kind: "impossible", why } : { kind: "step", step: { kind, name } };
+  if (["q", "\x03", "\x04"].includes(key)) return { kind: "quit" };
+  if (key === "h" || key === "?") return { kind: "help" };
+  if (key === "a") return step("add", nextName, "no number is free: return a node that is gone");
+  if (key === "r") {
+    return step("return", gone.at(-1), "nobody is gone who could return: stop a node first");
+  }
+  if (key === "s" || key === "k") {
+    const why = "one must remain: without any, there is nothing to show";
+    return step(key === "s" ? "stop" : "kill", running.length < 2 ? undefined : chosen, why);
+  }
+  const name = `web${key}`;
+  if (running.includes(name)) return { kind: "choose", name };
+  return nodeNames.includes(name) ? { kind: "impossible", why: `${name} does not run` } : undefined;
 }

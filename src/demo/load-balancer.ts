@@ -1,9 +1,8 @@
-import { request } from "node:http";
 import type { Millis } from "../base/units.js";
+import { exchange } from "./load.js";
 
-/** How long a proxy may take to start, and to answer a question about itself. */
-export const startBound: Millis = 10_000;
-const answerBound: Millis = 1_000;
+/** How long a proxy may take to answer a question about itself. */
+export const answerBound: Millis = 1_000;
 
 /** Where a proxy listens. */
 export interface Listen {
@@ -18,8 +17,9 @@ export interface Listen {
 export interface DemoProxy {
   /** `HAProxy 2.6.12`. */
   readonly title: string;
-  /** The event handler for the agent beside it, and the environment that the handler needs. */
-  readonly handler: { readonly command: string; readonly env: Readonly<Record<string, string>> };
+  /** The event handler for the agent beside it, by its path in the package, and its environment. */
+  readonly handler: string;
+  readonly env: Readonly<Record<string, string>>;
   /** The file that the handler writes. */
   readonly written: string;
   /**
@@ -29,20 +29,9 @@ export interface DemoProxy {
   served(): Promise<readonly string[] | undefined>;
 }
 
-/** The body of `GET path`, on a connection of its own; undefined if there is no answer in time. */
-export function ask(ip: string, port: number, path: string): Promise<string | undefined> {
-  return new Promise((resolve) => {
-    const asked = request({ host: ip, port, path, agent: false, timeout: answerBound });
-    asked.once("timeout", () => asked.destroy());
-    asked.once("error", () => resolve(undefined));
-    asked.once("close", () => resolve(undefined));
-    asked.once("response", (response) => {
-      let text = "";
-      response.setEncoding("utf8").on("data", (chunk: string) => {
-        text += chunk;
-      });
-      response.once("end", () => resolve(response.statusCode === 200 ? text : undefined));
-    });
-    asked.end();
-  });
+/** What the status port says, on a connection of its own; undefined if there is no answer in time. */
+export async function askStatus({ ip, statusPort }: Listen): Promise<string | undefined> {
+  const options = { host: ip, port: statusPort, agent: false };
+  const answer = await exchange(options, answerBound).catch(() => undefined);
+  return answer?.status === 200 ? answer.body : undefined;
 }

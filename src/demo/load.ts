@@ -1,11 +1,12 @@
-import { Agent, type IncomingMessage, request } from "node:http";
+import { Agent, type RequestOptions, request } from "node:http";
+import { text } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Instant, Millis } from "../base/units.js";
 
 /** How long a client waits for an answer before it counts the request as lost. */
 const patience: Millis = 5_000;
 
-export interface LoadOptions {
+interface LoadOptions {
   readonly ip: string;
   readonly port: number;
   /** Clients that open a connection for each request. */
@@ -18,87 +19,60 @@ export interface LoadOptions {
 }
 
 /** What became of one request. */
-export type RequestOutcome =
-  | {
-      readonly kind: "answered";
-      readonly began: Instant;
-      readonly took: Millis;
-      readonly by: string;
-    }
-  | { readonly kind: "lost"; readonly began: Instant; readonly took: Millis; readonly why: string };
+export type RequestOutcome = { readonly began: Instant; readonly took: Millis } & RequestFate;
+
+type RequestFate =
+  | { readonly kind: "answered"; readonly by: string }
+  | { readonly kind: "lost"; readonly why: string };
 
 /**
  * A stream of requests. A client never repeats a request: what fails is lost, as its user would see
  * it. Like every real client it looks whether its kept connection was closed before it uses it
  * again. Every fourth request is a POST, which a balancer may not repeat either.
+ *
+ * Returns what stops it, and resolves when the last request has its answer or is lost.
  */
-export class Load {
-  readonly #options: LoadOptions;
-  readonly #clients: Promise<void>[] = [];
-  #running = true;
-
-  constructor(options: LoadOptions) {
-    this.#options = options;
-  }
-
-  start(): void {
-    const { fresh, kept } = this.#options;
-    for (let index = 0; index < fresh; index += 1) this.#clients.push(this.#run(false));
-    for (let index = 0; index < kept; index += 1) this.#clients.push(this.#run(true));
-  }
-
-  /** Resolves when the last request has its answer, or is lost. */
-  async stop(): Promise<void> {
-    this.#running = false;
-    await Promise.all(this.#clients);
-  }
-
-  async #run(keepAlive: boolean): Promise<void> {
-    const { pause, onOutcome } = this.#options;
-    const agent = new Agent({ keepAlive, maxSockets: 1 });
-    for (let turn = 1; this.#running; turn += 1) {
-      onOutcome(await this.#ask(agent, turn % 4 === 0 ? "POST" : "GET"));
+export function startLoad(options: LoadOptions): () => Promise<void> {
+  const { fresh, ip: host, kept, onOutcome, pause, port } = options;
+  let running = true;
+  const clients = Array.from({ length: fresh + kept }, async (_, index) => {
+    const agent = new Agent({ keepAlive: index >= fresh, maxSockets: 1 });
+    for (let turn = 1; running; turn += 1) {
+      const began = performance.now();
+      const fate = await ask({ host, port, agent, method: turn % 4 === 0 ? "POST" : "GET" });
+      onOutcome({ ...fate, began, took: performance.now() - began });
       await sleep(pause * (0.5 + Math.random()));
     }
     agent.destroy();
-  }
+  });
+  return async () => {
+    running = false;
+    await Promise.all(clients);
+  };
+}
 
-  #ask(agent: Agent, method: string): Promise<RequestOutcome> {
-    const { ip: host, port } = this.#options;
-    const began = performance.now();
-    return new Promise((resolve) => {
-      const lose = (why: string) =>
-        resolve({ kind: "lost", began, took: performance.now() - began, why });
-      const asked = request({ host, port, method, agent, path: "/" });
-      const timer = setTimeout(() => {
-        lose(`${method} without an answer`);
-        asked.destroy();
-      }, patience);
-      asked.once("close", () => clearTimeout(timer));
-      asked.once("error", (error: NodeJS.ErrnoException) =>
-        lose(`${method} ${error.code ?? error.message}`),
-      );
-      asked.once("response", (response) => {
-        readName(response).then(
-          (by) => {
-            if (response.statusCode !== 200) return lose(`${method} status ${response.statusCode}`);
-            resolve({ kind: "answered", began, took: performance.now() - began, by });
-          },
-          (error: NodeJS.ErrnoException) => lose(`${method} ${error.code ?? error.message}`),
-        );
-      });
-      asked.end(method === "POST" ? "a few bytes" : undefined);
+function ask(options: RequestOptions): Promise<RequestFate> {
+  const lost = (why: string): RequestFate => ({ kind: "lost", why: `${options.method} ${why}` });
+  return exchange(options, patience).then(
+    ({ body, status }) =>
+      status === 200 ? { kind: "answered", by: body.trim() } : lost(`status ${status}`),
+    (error: NodeJS.ErrnoException) => lost(error.code ?? error.message),
+  );
+}
+
+/** One request and all of its answer; rejects if that takes longer than `limit`. */
+export function exchange(options: RequestOptions, limit: Millis) {
+  return new Promise<{ status: number | undefined; body: string }>((resolve, reject) => {
+    const asked = request(options, (response) => {
+      text(response).then((body) => resolve({ status: response.statusCode, body }), reject);
     });
-  }
+    const timer = setTimeout(() => asked.destroy(new Error("without an answer")), limit);
+    asked.on("error", reject).once("close", () => clearTimeout(timer));
+    asked.end(options.method === "POST" ? "a few bytes" : undefined);
+  });
 }
 
-async function readName(response: IncomingMessage): Promise<string> {
-  let text = "";
-  for await (const chunk of response.setEncoding("utf8")) text += chunk;
-  return text.trim();
-}
-
-/** Who answered how many requests, and what became of the others. */
+/** Which node answered how many requests, and what became of the others. */
 export class RequestTally {
   /** At most one entry per node of the demo. */
   readonly answeredBy = new Map<string, number>();

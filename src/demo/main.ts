@@ -1,11 +1,17 @@
 import { constants } from "node:os";
 import { inspect } from "node:util";
 import { OperatorError } from "../base/errors.js";
-import { runBalancer } from "./balancer.js";
-import { Demo } from "./demo.js";
-import { helpText, parseOptions } from "./options.js";
+import type { Millis } from "../base/units.js";
+import { killAll, stopAll } from "../kit/program.js";
+import { runBalancer } from "./builtin.js";
+import { runDemo } from "./demo.js";
+import { type DemoOptions, helpText, parseOptions } from "./options.js";
 import { DemoScreen } from "./screen.js";
 import { runWebServer } from "./web-server.js";
+import { Workshop } from "./workshop.js";
+
+/** How long the processes get to end by themselves. */
+const endBound: Millis = 2_000;
 
 /** Runs the demo, or one of the two kinds of process that the demo starts from this same file. */
 async function main(args: readonly string[]): Promise<void> {
@@ -13,39 +19,47 @@ async function main(args: readonly string[]): Promise<void> {
   if (role === "web-server") return runWebServer(rest);
   if (role === "balancer") return runBalancer(rest);
   const options = parseOptions(args);
-  if (options.help) {
-    process.stdout.write(helpText);
-    return;
-  }
-  const demo = new Demo(options, new DemoScreen(process.stdout));
-  const interrupted = endWithProcess(demo);
-  try {
-    process.exitCode = await demo.run(process.stdin);
-  } catch (error) {
-    // What fails because a signal is ending the demo is not worth a word.
-    if (!interrupted()) throw error;
-  } finally {
-    await demo.end();
-  }
+  if (options.help) process.stdout.write(helpText);
+  else await runAndTidy(options);
 }
 
-/**
- * A signal ends the demo in order, a second one at once; whatever else ends it, it leaves nothing
- * behind. Returns what tells whether a signal has come.
- */
-function endWithProcess(demo: Demo): () => boolean {
+/** A signal ends the demo in order, a second one at once; whatever ends it, it leaves nothing behind. */
+async function runAndTidy(options: DemoOptions): Promise<void> {
+  const screen = new DemoScreen(process.stdout);
+  /** The last first. At most one for each part of the demo. */
+  const undos: (() => void)[] = [];
+  const undoAll = () => {
+    screen.muted = true;
+    for (const undo of undos.splice(0)) undo();
+  };
+  const end = () => {
+    undoAll();
+    return stopAll(endBound);
+  };
   let signals = 0;
   for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) {
     process.on(signal, async () => {
       signals += 1;
-      if (signals === 1) await demo.end();
+      if (signals === 1) await end();
       process.exit(128 + constants.signals[signal]);
     });
   }
-  process.once("exit", () => demo.endNow());
-  // Nobody reads any more (`| head`): there is nobody left to show anything to.
+  const workshop = new Workshop(options.agent);
+  process.once("exit", () => {
+    undoAll();
+    killAll();
+    workshop.remove();
+  });
+  // The reader has gone (`| head`).
   process.stdout.once("error", () => process.exit(1));
-  return () => signals > 0;
+  try {
+    process.exitCode = await runDemo(options, workshop, screen, (undo) => undos.unshift(undo));
+  } catch (error) {
+    // What fails because a signal is ending the demo is not worth a word.
+    if (signals === 0) throw error;
+  } finally {
+    await end();
+  }
 }
 
 main(process.argv.slice(2)).catch((error: unknown) => {

@@ -1,10 +1,8 @@
 import { spawnSync } from "node:child_process";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
-import { shellQuoted } from "../base/shell-words.js";
 import { Program } from "../kit/program.js";
-import { ask, type DemoProxy, type Listen, startBound } from "./load-balancer.js";
-import { packageRoot, type Workshop } from "./workshop.js";
+import { askStatus, type DemoProxy, type Listen } from "./load-balancer.js";
+import { startBound, type Workshop } from "./workshop.js";
 
 /** In a row, so many answers must come from the same worker: for a moment the old one answers too. */
 const looks = 5;
@@ -25,12 +23,10 @@ export async function startNginx(
   await child.becomes("is ready", () => existsSync(pidFile), startBound);
   return {
     title: `nginx ${/nginx\/(\S+)/.exec(build)?.[1] ?? ""}`,
-    handler: {
-      command: `*=${shellQuoted(join(packageRoot, "handlers", "nginx.sh"))}`,
-      env: { NGINX_CFG: config, NGINX_PID_FILE: pidFile },
-    },
+    handler: "handlers/nginx.sh",
+    env: { NGINX_CFG: config, NGINX_PID_FILE: pidFile },
     written: config,
-    served: new Workers(listen, config).served,
+    served: followWorkers(listen, config),
   };
 }
 
@@ -38,25 +34,16 @@ export async function startNginx(
  * What nginx really serves: it cannot tell, but its worker tells its process id. A worker that was
  * not there before was started by a reload, with the file as it is; the others have what they had.
  */
-class Workers {
+function followWorkers(listen: Listen, config: string): DemoProxy["served"] {
   /** By the worker's process id. One entry per reload, a few dozen in a long run. */
-  readonly #loaded = new Map<string, readonly string[]>();
-  readonly #listen: Listen;
-  readonly #config: string;
-
-  constructor(listen: Listen, config: string) {
-    this.#listen = listen;
-    this.#config = config;
-  }
-
-  readonly served = async (): Promise<readonly string[] | undefined> => {
-    const { ip, statusPort } = this.#listen;
+  const loaded = new Map<string, readonly string[]>();
+  return async () => {
     const workers = new Set<string | undefined>();
-    for (let look = 0; look < looks; look += 1) workers.add(await ask(ip, statusPort, "/"));
+    for (let look = 0; look < looks; look += 1) workers.add(await askStatus(listen));
     const [worker] = workers;
     if (worker === undefined || workers.size > 1) return undefined;
-    const servers = this.#loaded.get(worker) ?? readServers(readFileSync(this.#config, "utf8"));
-    this.#loaded.set(worker, servers);
+    const servers = loaded.get(worker) ?? readServers(readFileSync(config, "utf8"));
+    loaded.set(worker, servers);
     return servers;
   };
 }

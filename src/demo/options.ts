@@ -5,14 +5,7 @@ import { OperatorError, reasonOf } from "../base/errors.js";
 const proxyNames = ["auto", "haproxy", "nginx", "builtin"] as const;
 export type ProxyName = (typeof proxyNames)[number];
 
-export interface DemoOptions {
-  readonly help: boolean;
-  /** Run the fixed sequence, judge it and exit. */
-  readonly script: boolean;
-  readonly proxy: ProxyName;
-  /** The program to run as agent and client; undefined is this repository's own. */
-  readonly agent: string | undefined;
-}
+export type DemoOptions = ReturnType<typeof parseOptions>;
 
 export const helpText = `Usage: npm run demo -- [options]
 
@@ -35,12 +28,11 @@ Options:
 `;
 
 /** Throws OperatorError on what it does not know. */
-export function parseOptions(args: readonly string[]): DemoOptions {
-  const { help, script, proxy, agent } = parse(args);
-  if (!isProxyName(proxy)) {
-    throw new OperatorError(`--proxy ${proxy}: must be one of ${proxyNames.join(", ")}`);
-  }
-  return { help, script, proxy, agent };
+export function parseOptions(args: readonly string[]) {
+  const given = parse(args);
+  const proxy = proxyNames.find((name) => name === given.proxy);
+  if (proxy !== undefined) return { ...given, proxy };
+  throw new OperatorError(`--proxy ${given.proxy}: must be one of ${proxyNames.join(", ")}`);
 }
 
 function parse(args: readonly string[]) {
@@ -53,12 +45,8 @@ function parse(args: readonly string[]) {
         proxy: { type: "string", default: "auto" },
         agent: { type: "string" },
       },
-    }).values as { help: boolean; script: boolean; proxy: string; agent: string | undefined };
+    }).values;
   } catch (error) {
     throw new OperatorError(`${reasonOf(error)}\nSee npm run demo -- --help`);
   }
-}
-
-function isProxyName(name: string): name is ProxyName {
-  return (proxyNames as readonly string[]).includes(name);
 }

@@ -1,17 +1,23 @@
 import type { WriteStream } from "node:tty";
 import { stripVTControlCharacters } from "node:util";
+import type { Millis } from "../base/units.js";
 
 const styles = { bold: 1, dim: 2, inverse: 7, red: 31, green: 32, yellow: 33, blue: 34, cyan: 36 };
-export type LineStyle = keyof typeof styles;
+type LineStyle = keyof typeof styles;
 
-/** Styles for those that tell of the cluster; web nodes get one of the others by their number. */
+/** A web node gets one of these by its number. */
 const nodeStyles: readonly LineStyle[] = ["green", "yellow", "blue", "cyan"];
+
+/** How often the line at the bottom is brought up to date. */
+const statusEvery: Millis = 500;
 
 /**
  * What the user sees: lines that tell what happens, and on a terminal a line at the bottom that says
  * how things are. Into a pipe or a file go the lines alone, without colours.
  */
 export class DemoScreen {
+  /** True once the demo ends: what its processes say then is not part of the show. */
+  muted = false;
   readonly #out: WriteStream;
   readonly #isTerminal: boolean;
   readonly #began = performance.now();
@@ -22,10 +28,9 @@ export class DemoScreen {
     this.#isTerminal = out.isTTY === true;
   }
 
-  paint(text: string, ...wanted: LineStyle[]): string {
+  paint(text: string, style: LineStyle): string {
     if (!this.#isTerminal || process.env.NO_COLOR) return text;
-    const codes = wanted.map((style) => styles[style]).join(";");
-    return `\x1b[${codes}m${text}\x1b[0m`;
+    return `\x1b[${styles[style]}m${text}\x1b[0m`;
   }
 
   /** `text` in the colour of the node called `name`. */
@@ -36,6 +41,7 @@ export class DemoScreen {
 
   /** One thing that happened, and to whom. */
   tell(who: string, text: string): void {
+    if (this.muted) return;
     const time = ((performance.now() - this.#began) / 1_000).toFixed(1).padStart(6);
     const gap = " ".repeat(Math.max(1, 10 - who.length));
     this.line(`${this.paint(time, "dim")}  ${this.paintName(who)}${gap}${text}`);
@@ -45,8 +51,17 @@ export class DemoScreen {
     this.#out.write(`${this.#clear()}${text}\n${this.#status}`);
   }
 
+  /** Keeps the line at the bottom up to date; returns what takes it away. */
+  keepStatus(parts: () => readonly string[]): () => void {
+    const timer = setInterval(() => this.#showStatus(parts()), statusEvery);
+    return () => {
+      clearInterval(timer);
+      this.#showStatus([]);
+    };
+  }
+
   /** Replaces the line at the bottom with as many of `parts` as fit; nothing without a terminal. */
-  status(parts: readonly string[]): void {
+  #showStatus(parts: readonly string[]): void {
     if (!this.#isTerminal) return;
     let fitting = parts.length;
     while (visibleLength(parts.slice(0, fitting)) >= (this.#out.columns || 80)) fitting -= 1;

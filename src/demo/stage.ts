@@ -1,12 +1,18 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Instant, Millis } from "../base/units.js";
 import { holds } from "../kit/waiting.js";
-import type { Cluster, DemoStep } from "./cluster.js";
-import { ExpectationWatch, isPlanned, settleBound } from "./expectation.js";
+import type { Cluster } from "./cluster.js";
+import {
+  after,
+  type DemoStep,
+  ExpectationWatch,
+  type ExpectedServers,
+  settleBound,
+} from "./expectation.js";
 import { type RequestOutcome, RequestTally } from "./load.js";
 import type { DemoProxy } from "./load-balancer.js";
-import { Phase, phaseOf } from "./phase.js";
-import { formatSeconds } from "./report.js";
+import { formatSeconds, Phase, phaseOf } from "./report.js";
+import type { DemoScreen } from "./screen.js";
 
 /** How often the balancer is asked what it serves. */
 const lookEvery: Millis = 200;
@@ -29,44 +35,32 @@ export class Stage {
   readonly #lastAnswer = new Map<string, Instant>();
   readonly #cluster: Cluster;
   readonly #proxy: DemoProxy;
-  readonly #tell: (who: string, text: string) => void;
+  readonly #screen: DemoScreen;
+  #expected: ExpectedServers = new Map();
   #observing = true;
 
-  constructor(cluster: Cluster, proxy: DemoProxy, tell: (who: string, text: string) => void) {
+  constructor(cluster: Cluster, proxy: DemoProxy, screen: DemoScreen) {
     this.#cluster = cluster;
     this.#proxy = proxy;
-    this.#tell = tell;
+    this.#screen = screen;
   }
 
   /** Starts the first nodes, all at once, and looks at the balancer from then on. */
   async open(names: readonly string[]): Promise<void> {
-    const before = this.#cluster.expected;
-    const steps = names.map((name) => ({ kind: "add", name }) as const);
-    const plans = await Promise.all(steps.map((step) => this.#cluster.plan(step)));
-    const began = performance.now();
-    const bound = settleBound({ kind: "add", name: "", address: "" }, names.length + 1);
-    const watch = new ExpectationWatch(before, this.#cluster.expected, began, bound);
-    const phase = new Phase(`${names.length} nodes`, true, watch);
-    this.phases.push(phase);
+    const starts = await Promise.all(names.map((name) => this.#expect({ kind: "add", name })));
+    const phase = this.#beginPhase(`${names.length} nodes`, "add");
     this.#observe();
-    await Promise.all(plans.map((plan) => this.#cluster.begin(plan)));
+    await Promise.all(starts.map((start) => start()));
     await this.#settle(phase);
   }
 
   /** Carries out `step`; resolves when the balancer has followed, or had the time to. */
   async perform(step: DemoStep): Promise<Phase> {
-    const before = this.#cluster.expected;
-    const members = this.#cluster.members;
-    const plan = await this.#cluster.plan(step);
-    const { change } = plan;
-    const bound = settleBound(change, members);
-    const watch = new ExpectationWatch(before, this.#cluster.expected, performance.now(), bound);
-    const phase = new Phase(titleOf(step), isPlanned(change), watch);
-    this.phases.push(phase);
-    await this.#cluster.begin(plan);
+    const carryOut = await this.#expect(step);
+    const phase = this.#beginPhase(titleOf(step), step.kind);
+    await carryOut();
     await this.#settle(phase);
-    if (change.kind === "stop") await this.#untilQuiet(change.name);
-    await this.#cluster.finish(plan);
+    if (step.kind === "stop") await this.#stopWhenQuiet(step.name);
     return phase;
   }
 
@@ -89,6 +83,27 @@ export class Stage {
     this.#observing = false;
   }
 
+  /** Expects the outcome of `step` from now on; returns what carries it out. */
+  async #expect(step: DemoStep): Promise<() => Promise<void>> {
+    const { kind, name } = step;
+    if (kind === "stop" || kind === "kill") {
+      this.#expected = after(this.#expected, step);
+      return () => (kind === "stop" ? this.#cluster.leave(name) : this.#cluster.kill(name));
+    }
+    const { address, start } = await this.#cluster.place(name);
+    this.#expected = after(this.#expected, { ...step, address });
+    return start;
+  }
+
+  #beginPhase(title: string, kind: DemoStep["kind"]): Phase {
+    const before = this.phases.at(-1)?.watch.expected ?? new Map();
+    const bound = settleBound(kind, this.#cluster.running.length + 1);
+    const watch = new ExpectationWatch(before, this.#expected, performance.now(), bound);
+    const phase = new Phase(title, kind !== "kill", watch);
+    this.phases.push(phase);
+    return phase;
+  }
+
   async #observe(): Promise<void> {
     while (this.#observing) {
       const served = await this.#proxy.served();
@@ -96,15 +111,14 @@ export class Stage {
       if (!this.#observing || phase === undefined) return;
       const known = phase.watch.faults.length;
       phase.watch.observe(performance.now(), served);
-      for (const fault of phase.watch.faults.slice(known)) this.#tell("WRONG", fault);
+      for (const fault of phase.watch.faults.slice(known)) this.#screen.tell("WRONG", fault);
       await sleep(lookEvery);
     }
   }
 
-  async #settle(phase: Phase): Promise<void> {
-    const { watch } = phase;
+  async #settle({ watch }: Phase): Promise<void> {
     if (!(await holds(() => watch.settledAt !== undefined, watch.bound + 1_000))) return;
-    this.#tell(
+    this.#screen.tell(
       "balancer",
       `serves what it should, ${formatSeconds(watch.settledAfter)} after the change began`,
     );
@@ -112,27 +126,20 @@ export class Stage {
 
   #tellLoss(why: string): void {
     const lost = this.phases.at(-1)?.tally.lost ?? 0;
-    if (lost <= lossesTold) this.#tell("client", `lost a request: ${why}`);
-    if (lost === lossesTold) this.#tell("client", "the next losses are only counted");
+    if (lost <= lossesTold) this.#screen.tell("client", `lost a request: ${why}`);
+    if (lost === lossesTold) this.#screen.tell("client", "the next losses are only counted");
   }
 
-  async #untilQuiet(name: string): Promise<void> {
+  async #stopWhenQuiet(name: string): Promise<void> {
     const quiet = () => performance.now() - (this.#lastAnswer.get(name) ?? 0) > quietAfter;
-    if (await holds(quiet, quietBound)) this.#tell(name, "is sent nothing any more");
-    else this.#tell(name, `is still sent requests after ${formatSeconds(quietBound)}`);
+    if (await holds(quiet, quietBound)) this.#screen.tell(name, "is sent nothing any more");
+    else this.#screen.tell(name, `is still sent requests after ${formatSeconds(quietBound)}`);
+    await this.#cluster.stopServer(name);
   }
 }
 
 /** A phase's title, by what is done in it. */
 export function titleOf({ kind, name }: DemoStep): string {
-  switch (kind) {
-    case "add":
-      return `add ${name}`;
-    case "stop":
-      return `stop ${name}`;
-    case "kill":
-      return `kill -9 ${name}`;
-    case "return":
-      return `return ${name} elsewhere`;
-  }
+  if (kind === "kill") return `kill -9 ${name}`;
+  return kind === "return" ? `return ${name} elsewhere` : `${kind} ${name}`;
 }

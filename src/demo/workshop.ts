@@ -4,13 +4,15 @@ import { delimiter, join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { OperatorError } from "../base/errors.js";
 import { shellQuoted } from "../base/shell-words.js";
+import type { Millis } from "../base/units.js";
+import { Program } from "../kit/program.js";
 import { findInPath } from "../system/paths.js";
 
 /** Where this package is, whose handlers and agent the demo runs. */
 export const packageRoot = fileURLToPath(new URL("../..", import.meta.url));
 
-/** What to run for the demo's own kinds of process. */
-export const demoProgram = join(packageRoot, "dist", "demo", "main.js");
+/** How long a server or a proxy may take to start. */
+export const startBound: Millis = 10_000;
 
 /** Where system programs are that a user's PATH may lack. */
 const systemFolders = ["/usr/local/sbin", "/usr/sbin", "/sbin", "/opt/homebrew/bin"];
@@ -24,6 +26,8 @@ export class Workshop {
   /** The program that is agent and client. */
   readonly gossipd: string;
   readonly path: string;
+  /** False if another program, such as Serf, stands in for gossipd. */
+  readonly hasOwnAgent: boolean;
 
   /** `agent` replaces this package's own program. Throws OperatorError if there is none. */
   constructor(agent: string | undefined) {
@@ -38,6 +42,7 @@ export class Workshop {
     if (agent === undefined && !existsSync(own)) {
       throw new OperatorError(`${own}: not there; run npm run build first`);
     }
+    this.hasOwnAgent = agent === undefined;
     this.folder = mkdtempSync(join(tmpdir(), "gossipd-demo-"));
     mkdirSync(join(this.folder, "bin"));
     this.gossipd = join(this.folder, "bin", "gossipd");
@@ -68,4 +73,15 @@ export class Workshop {
       }
     }
   }
+}
+
+/** Starts one of the demo's own servers as a process, and waits until it listens. */
+export async function startServer(
+  title: string,
+  args: readonly (string | number)[],
+): Promise<Program> {
+  const command = [process.execPath, join(packageRoot, "dist/demo/main.js"), ...args.map(String)];
+  const server = new Program(title, command, { leadsGroup: true });
+  await server.becomes("is ready", () => server.stdout.includes("listening"), startBound);
+  return server;
 }

@@ -2,8 +2,8 @@ import { once } from "node:events";
 import type { Server } from "node:http";
 import type { AddressInfo } from "node:net";
 import { afterEach, expect, test } from "vitest";
-import { type Backend, BuiltinBalancer } from "../../src/demo/balancer.js";
-import { Load, RequestTally } from "../../src/demo/load.js";
+import { type Backend, BuiltinBalancer } from "../../src/demo/builtin.js";
+import { RequestTally, startLoad } from "../../src/demo/load.js";
 import { createWebServer } from "../../src/demo/web-server.js";
 
 const ip = "127.0.0.1";
@@ -34,7 +34,7 @@ async function requestsThrough(balancer: BuiltinBalancer) {
   const port = await listen(balancer.server);
   const tally = new RequestTally();
   const waiting = new Set<() => void>();
-  const load = new Load({
+  const stop = startLoad({
     ip,
     port,
     fresh: 3,
@@ -45,7 +45,6 @@ async function requestsThrough(balancer: BuiltinBalancer) {
       for (const look of waiting) look();
     },
   });
-  load.start();
   const until = (isSo: () => boolean) =>
     new Promise<void>((resolve) => {
       const look = () => {
@@ -60,7 +59,7 @@ async function requestsThrough(balancer: BuiltinBalancer) {
     const enough = answersBy(name) + count;
     return until(() => answersBy(name) >= enough);
   };
-  return { tally, load, more, until, answersBy };
+  return { tally, stop, more, until, answersBy };
 }
 
 test("no request is lost while backends come and go", async () => {
@@ -70,18 +69,18 @@ test("no request is lost while backends come and go", async () => {
     await webServer("web3"),
   ];
   const balancer = new BuiltinBalancer();
-  balancer.use([one.backend, two.backend]);
-  const { tally, load, more, answersBy } = await requestsThrough(balancer);
+  balancer.backends = [one.backend, two.backend];
+  const { tally, stop, more, answersBy } = await requestsThrough(balancer);
   await Promise.all([more("web1"), more("web2")]);
-  balancer.use([one.backend, two.backend, three.backend]);
+  balancer.backends = [one.backend, two.backend, three.backend];
   await more("web3");
-  balancer.use([one.backend, three.backend]);
+  balancer.backends = [one.backend, three.backend];
   two.server.close();
   await more("web1");
   const afterwards = answersBy("web2");
   await more("web3");
   expect(answersBy("web2")).toBe(afterwards);
-  await load.stop();
+  await stop();
   expect(Object.fromEntries(tally.lostBecause)).toEqual({});
 });
 
@@ -90,18 +89,18 @@ test("a backend that refuses connections costs no request", async () => {
   dead.server.close();
   await once(dead.server, "close");
   const balancer = new BuiltinBalancer();
-  balancer.use([dead.backend, one.backend]);
-  const { tally, load, more } = await requestsThrough(balancer);
+  balancer.backends = [dead.backend, one.backend];
+  const { tally, stop, more } = await requestsThrough(balancer);
   await more("web1", 60);
-  await load.stop();
+  await stop();
   expect(Object.fromEntries(tally.lostBecause)).toEqual({});
 });
 
 test("without a backend every request is refused, and counted as lost", async () => {
   const balancer = new BuiltinBalancer();
-  const { tally, load, until } = await requestsThrough(balancer);
+  const { tally, stop, until } = await requestsThrough(balancer);
   await until(() => tally.lost >= 30);
-  await load.stop();
+  await stop();
   expect([...tally.lostBecause.keys()].sort()).toEqual(["GET status 503", "POST status 503"]);
   expect(tally.answered).toBe(0);
 });
@@ -109,13 +108,13 @@ test("without a backend every request is refused, and counted as lost", async ()
 test("a request whose backend breaks off is lost, and only that", async () => {
   const [one, two] = [await webServer("web1"), await webServer("web2")];
   const balancer = new BuiltinBalancer();
-  balancer.use([one.backend, two.backend]);
-  const { tally, load, more } = await requestsThrough(balancer);
+  balancer.backends = [one.backend, two.backend];
+  const { tally, stop, more } = await requestsThrough(balancer);
   await more("web2");
   two.server.close();
   two.server.closeAllConnections();
   await more("web1", 60);
-  await load.stop();
+  await stop();
   expect(tally.lost).toBeLessThanOrEqual(6);
   for (const why of tally.lostBecause.keys()) expect(why).toMatch(/^(GET|POST) status 502$/);
 });

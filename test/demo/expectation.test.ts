@@ -41,10 +41,9 @@ test.for([
 });
 
 test("a crash has more time than a planned change, and more in a larger group", () => {
-  const crash = { kind: "kill", name: "web1" } as const;
-  expect(settleBound(crash, 5)).toBe(8_000 + 4_000 + 6_000);
-  expect(settleBound(crash, 9)).toBeGreaterThan(settleBound(crash, 5));
-  expect(settleBound({ kind: "stop", name: "web1" }, 5)).toBe(12_000);
+  expect(settleBound("kill", 5)).toBe(8_000 + 4_000 + 6_000);
+  expect(settleBound("kill", 9)).toBeGreaterThan(settleBound("kill", 5));
+  expect(settleBound("stop", 5)).toBe(12_000);
 });
 
 describe("a watch over the stop of web2", () => {

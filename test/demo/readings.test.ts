@@ -1,10 +1,9 @@
 import { expect, test } from "vitest";
-import { readComplaint, readNews } from "../../src/demo/agent.js";
-import { parseBackendList } from "../../src/demo/balancer.js";
+import { parseBackendList } from "../../src/demo/builtin.js";
 import { readServersState } from "../../src/demo/haproxy.js";
+import { lineChanges, readComplaint, readNews } from "../../src/demo/news.js";
 import { readServers } from "../../src/demo/nginx.js";
 import { parseOptions } from "../../src/demo/options.js";
-import { lineChanges } from "../../src/demo/written-file.js";
 
 const stamp = "    2026/11/21 10:37:00";
 

@@ -1,8 +1,7 @@
 import { expect, test } from "vitest";
 import { ExpectationWatch, type ExpectedServers } from "../../src/demo/expectation.js";
 import type { RequestOutcome } from "../../src/demo/load.js";
-import { Phase, phaseOf } from "../../src/demo/phase.js";
-import { summary, verdict } from "../../src/demo/report.js";
+import { Phase, phaseOf, summary, verdict } from "../../src/demo/report.js";
 
 const nodes: ExpectedServers = new Map([["web1", "127.0.0.11:1001"]]);
 

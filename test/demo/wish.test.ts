@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { readWish } from "../../src/demo/wish.js";
+import { readWish } from "../../src/demo/interactive.js";
 
 const situation = { running: ["web1", "web3"], gone: ["web2"], chosen: "web3", nextName: "web4" };
 

@@ -1,0 +1,67 @@
+// What the demo learns of the balancer's agent: from its log, and from the file that its handler writes.
+import { readFileSync } from "node:fs";
+import type { Millis } from "../base/units.js";
+
+const lookEvery: Millis = 100;
+
+const happenings: Readonly<Record<string, string>> = {
+  Join: "joined",
+  Leave: "left",
+  Failed: "failed",
+  Update: "was updated",
+  Reap: "was forgotten",
+};
+
+/** The member event of a log line; the same line from gossipd and from Serf. */
+export function readNews(line: string): { what: string; name: string } | undefined {
+  const [, kind = "", name = ""] = /serf: EventMember(\w+)(?: \(forced\))?: (\S+)/.exec(line) ?? [];
+  const what = happenings[kind];
+  return what === undefined ? undefined : { what, name };
+}
+
+/** What a log line says of a handler that had something to complain of; undefined for all others. */
+export function readComplaint(line: string): string | undefined {
+  const output = /agent: Event '[^']*' script output: (.+)$/.exec(line)?.[1];
+  if (output !== undefined) return output.replaceAll("\\n", " ").trim() || undefined;
+  const status = /agent: Error invoking script .*: (exit status \d+|signal: \w+)/.exec(line)?.[1];
+  return status === undefined ? undefined : `failed: ${status}`;
+}
+
+type LineChanges = ReturnType<typeof lineChanges>;
+
+/** The lines that one text has and the other has not, without the blanks around them. */
+export function lineChanges(before: string, now: string) {
+  const old = linesOf(before);
+  const fresh = linesOf(now);
+  return {
+    added: fresh.filter((line) => !old.includes(line)),
+    removed: old.filter((line) => !fresh.includes(line)),
+  };
+}
+
+/** Follows the file that a handler writes; tells of each change. Returns what ends it. */
+export function followFile(file: string, onChange: (changes: LineChanges) => void): () => void {
+  let before = readOrEmpty(file);
+  const timer = setInterval(() => {
+    const now = readOrEmpty(file);
+    if (now === before) return;
+    onChange(lineChanges(before, now));
+    before = now;
+  }, lookEvery);
+  return () => clearInterval(timer);
+}
+
+function linesOf(text: string): string[] {
+  return text
+    .split("\n")
+    .map((line) => line.trim())
+    .filter((line) => line !== "");
+}
+
+function readOrEmpty(file: string): string {
+  try {
+    return readFileSync(file, "utf8");
+  } catch {
+    return "";
+  }
+}
