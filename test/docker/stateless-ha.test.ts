@@ -287,8 +287,8 @@ describe.for([
       lost: report.lost.length,
       of: report.total,
     });
-    expectServed(report);
     await docker("start", container);
+    expectServed(report);
     await inStep(holder);
     if (by === "gossipd") {
       // While it warms up it wants nothing yet, and the command ends with 1 because the two differ.

@@ -62,6 +62,20 @@ test("a planned move has two holders for a moment and never none", async () => {
   expect(await group.until("the other has it", () => group.serves)).toBeLessThan(1_000);
 });
 
+test("a move soon after another has no gap either: the old holder ceases to announce", async () => {
+  const gaps: Record<number, number> = {};
+  for (let pause = 2_000; pause <= 5_000; pause += 100) {
+    const group = await settled();
+    group.machine("lb2").virtualIp?.prefer("lb2");
+    await group.advance(pause);
+    group.setTag("lb2", "state", "draining");
+    const gap = await group.downtime(3_000);
+    if (gap > 0) gaps[pause] = gap;
+    expect(group.holders).toBe("lb1");
+  }
+  expect(gaps).toEqual({});
+});
+
 test.for(["draining", "maint", "starting"])(
   "a node that is %s gives it to another without a gap, and keeps it if there is none",
   async (state) => {

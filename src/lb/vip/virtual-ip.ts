@@ -55,9 +55,9 @@ export class VirtualIp {
   update(view: View): void {
     const before = this.#parts.address.isHere() ? this.#otherHolders().length : 0;
     this.#view = view;
-    // Another has let go of it: a machine that asked for it meanwhile may have heard the wrong one.
-    if (before > 0 && this.#otherHolders().length < before) void this.#parts.address.announce();
     this.reconsider();
+    // Another has let go of it: a machine that asked for it meanwhile may have heard the wrong one.
+    if (before > 0 && this.#otherHolders().length < before) this.#announceAgain();
   }
 
   /** Something of what counts may have changed: the members, or the proxies. */
@@ -190,10 +190,13 @@ export class VirtualIp {
     const { address, host } = this.#parts;
     for (const cancel of this.#cancelRepeats) cancel();
     void address.announce();
-    const again = (): void => {
-      if (address.isHere()) void address.announce();
-    };
-    this.#cancelRepeats = repeats.map((delay) => host.after(delay, again));
+    this.#cancelRepeats = repeats.map((delay) => host.after(delay, () => this.#announceAgain()));
+  }
+
+  /** Not against a newer claim: that would call clients back to an address that is about to go. */
+  #announceAgain(): void {
+    const { address } = this.#parts;
+    if (address.isHere() && this.#election.holder === undefined) void address.announce();
   }
 
   async #drop(reason: string): Promise<void> {
