@@ -2,6 +2,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { OperatorError, reasonOf } from "../../base/errors.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import { isListening } from "../../system/listeners.js";
+import { ignores } from "../../system/process-group.js";
 import { startedAt, variablesOf } from "../../system/processes.js";
 import type { ProxyObservation, ProxyPlan, ServedServer } from "../model.js";
 import { FileRefused, ProxyBusy } from "../proxy.js";
@@ -108,6 +109,8 @@ async function stateOf(
  * what counts is that the old one is told to stop, and ceases to listen.
  */
 async function bySignal(paths: ReloadPaths, master: number, end: Instant): Promise<number> {
+  // A master that starts itself anew ignores the signal for a moment, as when a rollback follows a failed reload.
+  while (ignores(master, "SIGUSR2") && paths.now() < end) await sleep(pollInterval);
   const before = (await familyOf(master))?.workers ?? [];
   const past = await waitingWith(master);
   try {
