@@ -1,4 +1,4 @@
-import { writeFileSync } from "node:fs";
+import { statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { until } from "../../src/kit/waiting.js";
@@ -20,6 +20,12 @@ const reloadedByOther = async ({ masterSocket }: HaproxyPlace, worker: number): 
   });
 };
 
+/** HAProxy tells its start in whole seconds: only a start in a later second shows that it has read the file. */
+async function secondOfFileOver({ config }: HaproxyPlace): Promise<void> {
+  const next = (Math.floor(statSync(config).mtimeMs / 1_000) + 1) * 1_000;
+  await until("the second of the file is over", () => Date.now() > next);
+}
+
 real("a reload by an operator is noticed, and asks for nothing", async () => {
   const [one, two] = [await webServer("web1", 11), await webServer("web2", 12)];
   const haproxy = await running();
@@ -29,7 +35,7 @@ real("a reload by an operator is noticed, and asks for nothing", async () => {
   const desired = desiredOf([first, { ...second, admission: "drain" }]);
   await rig.settle(desired);
   const before = await rig.observe();
-  await until("its second is over", () => Date.now() % 1_000 < 100);
+  await secondOfFileOver(haproxy.place);
   await reloadedByOther(haproxy.place, (await haproxy.master()).worker);
   const after = await rig.observe();
   expect(after.process).not.toBe(before.process);
@@ -100,7 +106,7 @@ real("comments that are not in UTF-8 ask for no reload", async () => {
   const desired = desiredOf([memberOf(web)]);
   await rig.settle(desired);
   writeFileSync(file, `# M\xfcller\n${rig.text}`, "latin1");
-  await until("its second is over", () => Date.now() % 1_000 < 100);
+  await secondOfFileOver(haproxy.place);
   await reloadedByOther(haproxy.place, (await haproxy.master()).worker);
   const store = await ConfigStore.open({ file, folder: join(folder, "state"), backups: 1 });
   const text = (await store.read()) ?? "";
@@ -134,6 +140,7 @@ real("a killed worker takes its master along, and the next start is taken as it 
   await expect(rig.proxy.reload(desired, rig.text)).rejects.toThrow(
     /master socket .*: nobody listens/,
   );
+  await secondOfFileOver(haproxy.place);
   await haproxy.run();
   const after = await rig.observe();
   expect(after.trouble).toBeUndefined();
