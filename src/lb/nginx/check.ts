@@ -3,7 +3,7 @@ import { tmpdir } from "node:os";
 import { basename, dirname, join, resolve } from "node:path";
 import { OperatorError } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
-import { behindLinks, readBytes, realDisk } from "../file/disk.js";
+import { behindLinks, diskError, readBytes, realDisk } from "../file/disk.js";
 import { programFailure, runProgram } from "../run-program.js";
 
 export interface NginxCheck {
@@ -22,6 +22,12 @@ export interface NginxCheck {
  * main file, for what is named relative to it. Throws OperatorError with nginx's words.
  */
 export async function checkNginx(question: NginxCheck): Promise<void> {
+  await testStaged(question).catch((error: NodeJS.ErrnoException) => {
+    throw diskError(`cannot check ${question.file}`, error, error.path && ` (${error.path})`);
+  });
+}
+
+async function testStaged(question: NginxCheck): Promise<void> {
   const file = await behindLinks(realDisk, question.file);
   const mainFile = await behindLinks(realDisk, question.mainFile);
   if (file === mainFile && dirname(question.staged) === dirname(mainFile)) {

@@ -12,7 +12,7 @@ import {
   sharesPaths,
 } from "../../system/processes.js";
 import type { NginxConfig } from "../config/config.js";
-import { behindLinks, readBytes, realDisk } from "../file/disk.js";
+import { behindLinks, diskError, readBytes, realDisk } from "../file/disk.js";
 import { programFailure, runProgram } from "../run-program.js";
 import type { ProcessSearch } from "../sought-process.js";
 import { loads } from "./check.js";
@@ -85,7 +85,9 @@ export async function findInstallation(
 }
 
 async function readText(path: string): Promise<string> {
-  const bytes = await readBytes(realDisk, path);
+  const bytes = await readBytes(realDisk, path).catch((error: unknown) => {
+    throw diskError(`cannot read ${path}`, error);
+  });
   if (bytes === undefined) throw new OperatorError(`there is no file ${path}`);
   return decodeAnyText(bytes).text;
 }
