@@ -7,7 +7,7 @@ import type { LbConfig } from "../lb/config/config.js";
 import { guessKind, readLbConfig } from "../lb/config/config-file.js";
 import { serversOf } from "../lb/haproxy/config-servers.js";
 import { ConfigText } from "../lb/haproxy/config-text.js";
-import { lbMember } from "../lb/lb-member.js";
+import { lbMember } from "../lb/model.js";
 import { readStatus, statusFileIn } from "../lb/report/read-status.js";
 import type { Setup } from "../observe/setup.js";
 import type { RpcMember } from "../rpc/api.js";

@@ -1,5 +1,6 @@
+import { formatIp } from "../base/address.js";
 import { compareTexts } from "../base/compare-texts.js";
-import type { Instant, Millis } from "../base/units.js";
+import type { Bytes, Instant, Millis } from "../base/units.js";
 
 /** A member of the cluster as the load balancer's part sees it: from the agent, or over its RPC. */
 export interface LbMember {
@@ -196,4 +197,20 @@ export function getsLess(one: Server, other: Server): boolean {
 export function serversIn(desired: Desired, pool: string): Map<string, Server> {
   const servers = desired.pools.find(({ name }) => name === pool)?.servers ?? [];
   return new Map(servers.map((server) => [serverKey(server), server]));
+}
+
+const statuses = ["alive", "leaving", "left", "failed"] as const;
+
+/** What the RPC tells of a member, as far as a load balancer needs it. */
+interface ReportedMember extends Pick<LbMember, "name" | "tags"> {
+  readonly addr: Bytes;
+  readonly port: number;
+  readonly status: string;
+}
+
+/** A member as the load balancer's part sees it. Over RPC nothing is known of suspicions. */
+export function lbMember({ name, addr, port, tags, status }: ReportedMember): LbMember {
+  const ip = formatIp(addr);
+  const known = statuses.find((one) => one === status) ?? "none";
+  return { name, ip, gossipPort: port, tags, status: known, suspected: false };
 }

@@ -4,9 +4,8 @@ import type { Fields, Log } from "../../base/log.js";
 import { longestTimer, type Millis } from "../../base/units.js";
 import type { LbConfig } from "../../lb/config/config.js";
 import type { LbHost } from "../../lb/host.js";
-import { lbMember } from "../../lb/lb-member.js";
 import type { LoadBalancer } from "../../lb/load-balancer.js";
-import type { View } from "../../lb/model.js";
+import { lbMember, type View } from "../../lb/model.js";
 import type { Stats } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
 

@@ -5,7 +5,7 @@ import type { Instant } from "../../base/units.js";
 import { asFault, unlessFault } from "../../system/faults.js";
 import { listenersOf } from "../../system/listeners.js";
 import type { BalancerConfig, HaproxyConfig } from "../config/config.js";
-import { KnownText } from "../file/known-text.js";
+import { KnownText } from "../file/disk.js";
 import { replaceBlocks, withBlocksOf } from "../file/marker.js";
 import type { Desired, ProxyObservation, ProxyPlan, Step } from "../model.js";
 import type { Manner } from "../probe.js";

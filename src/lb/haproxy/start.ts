@@ -11,7 +11,7 @@ import {
   sharesPaths,
   variablesOf,
 } from "../../system/processes.js";
-import { KnownText } from "../file/known-text.js";
+import { KnownText } from "../file/disk.js";
 import { SoughtProcess } from "../sought-process.js";
 import { type ConfigSurroundings, unixPath } from "./config-text.js";
 import { isHaproxy } from "./process-table.js";

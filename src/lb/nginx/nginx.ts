@@ -5,7 +5,7 @@ import type { Instant, Millis } from "../../base/units.js";
 import { asFault, unlessFault } from "../../system/faults.js";
 import { startedAt } from "../../system/processes.js";
 import type { BalancerConfig, NginxConfig } from "../config/config.js";
-import { KnownText } from "../file/known-text.js";
+import { KnownText } from "../file/disk.js";
 import { findBlocks, markersOf, replaceBlocks, withBlocksOf } from "../file/marker.js";
 import { renderTemplate } from "../file/template.js";
 import {

@@ -1,14 +1,13 @@
 import { compareTexts } from "../../base/compare-texts.js";
-import type { Instant } from "../../base/units.js";
+import { type Instant, type Millis, minutes } from "../../base/units.js";
 import { type Applied, maxNamed } from "../../observe/deed.js";
 import type { LbHost } from "../host.js";
 import type { Round, RoundResult, SyncParts } from "../machine/round.js";
 import type { Sync } from "../machine/sync.js";
-import type { ProxyObservation } from "../model.js";
+import type { MemberRefusal, ProxyObservation } from "../model.js";
 import type { Decision } from "../policy/decision.js";
 import type { Audit } from "./audit.js";
 import { PoolTable } from "./pool-status.js";
-import { RefusalLog } from "./refusal-log.js";
 import type { BalancerCondition, BalancerStatus, LastRound, NextAction } from "./status.js";
 import { unservedIn, unservedText, waitingIn } from "./unserved.js";
 
@@ -245,4 +244,42 @@ function conditionOf(result: RoundResult | undefined): BalancerCondition {
 function resultWord({ didSomething }: Round, { kind }: RoundResult): LastRound["result"] {
   if (kind === "failed" || kind === "waiting") return kind;
   return kind === "confirmed" && didSomething ? kind : "nothing to do";
+}
+
+/** A member that was told of is not told of again for so long, whatever it says meanwhile. */
+const repeatPause: Millis = minutes(1);
+
+/** At most so many are told of in one {@link repeatPause}: names cost those who make them up nothing. */
+const mostTold = 100;
+
+/**
+ * Which refusals the log has to tell: each once, and again when its reason became another one, so that
+ * a member that changes its tags all the time cannot fill the disk. The status always has all of them.
+ */
+export class RefusalLog {
+  /** By pool and name; those that are refused, and those told of within the last {@link repeatPause}. */
+  readonly #told = new Map<string, { readonly at: Instant; readonly reason: string }>();
+
+  /** Those of `refused` that are to be told of now. */
+  take(now: Instant, refused: readonly MemberRefusal[]): readonly MemberRefusal[] {
+    const present = new Set(refused.map(keyOf));
+    let recent = 0;
+    for (const [key, { at }] of this.#told) {
+      if (now - at < repeatPause) recent += 1;
+      else if (!present.has(key)) this.#told.delete(key);
+    }
+    const fresh = refused.filter((refusal) => {
+      const told = this.#told.get(keyOf(refusal));
+      return told === undefined || (told.reason !== refusal.reason && now - told.at >= repeatPause);
+    });
+    const telling = fresh.slice(0, Math.max(0, mostTold - recent));
+    for (const refusal of telling) {
+      this.#told.set(keyOf(refusal), { at: now, reason: refusal.reason });
+    }
+    return telling;
+  }
+}
+
+function keyOf({ pool, node }: MemberRefusal): string {
+  return `${pool}\n${node}`;
 }
