@@ -1,4 +1,3 @@
-import { createHash } from "node:crypto";
 import { formatHostPort } from "../base/address.js";
 import { assert, OperatorError } from "../base/errors.js";
 import { isObject } from "../base/json-object.js";
@@ -6,9 +5,16 @@ import type { Millis } from "../base/units.js";
 import type { BalancerConfig, CommandConfig } from "./config/config.js";
 import { findBlocks, replaceBlocks, withBlocksOf } from "./file/marker.js";
 import { renderTemplate } from "./file/template.js";
-import type { Desired, ProxyObservation, ServedServer, Server } from "./model.js";
+import {
+  type Desired,
+  getsRequests,
+  type ProxyObservation,
+  type ServedServer,
+  type Server,
+} from "./model.js";
 import { FileRefused, type Proxy, type ProxyDeps } from "./proxy.js";
 import { programFailure, runProgram } from "./run-program.js";
+import { shortHash } from "./text-hash.js";
 
 /** What the last reload loaded. */
 const key = "command";
@@ -69,7 +75,7 @@ export function openCommand(config: BalancerConfig, deps: ProxyDeps): Proxy {
     },
 
     plan(_now, _desired, text, observed) {
-      const isLoaded = observed.process === versionOf(text);
+      const isLoaded = observed.process === shortHash(text);
       const reason = isLoaded ? undefined : "the program was not told of this content";
       return { steps: [], reload: reason, waits: [], lookAgain: undefined };
     },
@@ -83,13 +89,13 @@ export function openCommand(config: BalancerConfig, deps: ProxyDeps): Proxy {
       deps.notes.write(key, undefined);
       await run(withFile(reload, file), reloadTimeout);
       if (confirm !== undefined) await run(confirm, reloadTimeout);
-      deps.notes.write(key, { version: versionOf(text), servers: servedBy(desired) });
+      deps.notes.write(key, { version: shortHash(text), servers: servedBy(desired) });
     },
   };
 }
 
 function linesOf({ line, emptyLine }: CommandConfig, servers: readonly Server[]): string[] {
-  const lines = servers.filter(isListed).map((server) => fill(line, server));
+  const lines = servers.filter(getsRequests).map((server) => fill(line, server));
   return lines.length > 0 || emptyLine === "" ? lines : [emptyLine];
 }
 
@@ -106,23 +112,15 @@ async function run(argv: readonly string[], timeout: Millis): Promise<void> {
   throw hasSpoken ? new FileRefused(failure) : new OperatorError(failure);
 }
 
-function isListed({ admission, weight }: Server): boolean {
-  return admission === "ready" && weight > 0;
-}
-
 function fill(line: string, { node, ip, port, weight }: Server): string {
   const h = formatHostPort(ip, port);
   const values: Record<string, unknown> = { n: node, a: ip, p: port, w: weight, h, "%": "%" };
   return line.replace(/%([napwh%])/g, (_, letter: string) => String(values[letter]));
 }
 
-function versionOf(text: string): string {
-  return createHash("sha256").update(text).digest("hex").slice(0, 12);
-}
-
 function servedBy({ pools }: Desired): readonly ServedServer[] {
   return pools.flatMap(({ name: pool, servers }) =>
-    servers.filter(isListed).map(({ node, ip, port, weight }) => {
+    servers.filter(getsRequests).map(({ node, ip, port, weight }) => {
       const name = formatHostPort(ip, port);
       return { pool, name, node, ip, port, weight, state: "ready", up: true, inUse: 0 } as const;
     }),

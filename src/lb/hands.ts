@@ -6,6 +6,7 @@ import type { ConfigStore } from "./file/config-store.js";
 import { diskError, KnownText, realDisk, replaceOwn } from "./file/disk.js";
 import type { LbHost } from "./host.js";
 import type { CarryOut, Tasks } from "./machine/work.js";
+import { unobserved } from "./model.js";
 import { askService } from "./probe.js";
 import type { Proxy } from "./proxy.js";
 import { reasonLine } from "./values.js";
@@ -92,8 +93,7 @@ function lookingHands(
       try {
         return await limited(proxy.observe(only), askLimit, "asking the proxy", host);
       } catch (error) {
-        const trouble = reasonLine(error);
-        return { at: host.now(), trouble, process: "", servers: [], lingering: 0 };
+        return unobserved(host.now(), reasonLine(error));
       }
     },
     read: async () => (await known.read())?.text,

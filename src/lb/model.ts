@@ -178,6 +178,11 @@ export interface ProxyPlan {
   readonly lookAgain: Millis | undefined;
 }
 
+/** The observation of a proxy that cannot be asked. */
+export function unobserved(at: Instant, trouble: string): ProxyObservation {
+  return { at, trouble, process: "", servers: [], lingering: 0 };
+}
+
 /** The order of servers in an observation. */
 export function byPoolAndName(one: ServedServer, other: ServedServer): number {
   return compareTexts(one.pool, other.pool) || compareTexts(one.name, other.name);
@@ -186,6 +191,10 @@ export function byPoolAndName(one: ServedServer, other: ServedServer): number {
 /** What makes a server of a pool the same one; none of its parts can contain the blank. */
 export function serverKey({ node, ip, port }: Pick<ServedServer, "node" | "ip" | "port">): string {
   return `${node} ${ip} ${port}`;
+}
+
+export function getsRequests({ admission, weight }: Server): boolean {
+  return admission === "ready" && weight > 0;
 }
 
 /** Whether `one` gets less than `other`. */

@@ -12,3 +12,8 @@ export function hashOf(text: string): string {
   known = [{ text, hash }, ...known].slice(0, mostKnown);
   return hash;
 }
+
+/** 12 hex digits that stand for a text: in versions and names. */
+export function shortHash(text: string): string {
+  return createHash("sha256").update(text).digest("hex").slice(0, 12);
+}

@@ -3,18 +3,18 @@ import { describe, expect, test } from "vitest";
 import { type Drains, planSlots } from "../../src/lb/haproxy/runtime-plan.js";
 import type { PlannedPool } from "../../src/lb/haproxy/runtime-slot.js";
 import {
-  identityOf,
   namedLines,
   parseServerLines,
   type ServerLine,
 } from "../../src/lb/haproxy/server-lines.js";
 import { assignSlots } from "../../src/lb/haproxy/slots.js";
-import type {
-  Admission,
-  Cause,
-  ProxyObservation,
-  ServedServer,
-  Server,
+import {
+  type Admission,
+  type Cause,
+  type ProxyObservation,
+  type ServedServer,
+  type Server,
+  serverKey,
 } from "../../src/lb/model.js";
 import { HaproxyModel } from "./support/haproxy-model.js";
 import "../support/seed.js";
@@ -446,10 +446,10 @@ function live(balancer: Balancer, happenings: readonly Happening[], onlyOne: boo
   }
   const { model, lines } = balancer;
   const ready = model.observed("web", lines).filter(({ state }) => state === "ready");
-  expect(ready.map(identityOf).sort()).toEqual(
+  expect(ready.map(serverKey).sort()).toEqual(
     servers
       .filter(({ admission }) => admission === "ready")
-      .map(identityOf)
+      .map(serverKey)
       .sort(),
   );
   for (const { name, ip, port, disabled } of lines) {

@@ -1,7 +1,6 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
-  identityOf,
   namedLines,
   namePattern,
   parseServerLine,
@@ -10,7 +9,7 @@ import {
   type ServerLine,
   shapeOfSlot,
 } from "../../src/lb/haproxy/server-lines.js";
-import type { Server } from "../../src/lb/model.js";
+import { type Server, serverKey } from "../../src/lb/model.js";
 import "../support/seed.js";
 
 const web1: ServerLine = {
@@ -123,18 +122,18 @@ describe("names for servers without slots", () => {
       fc
         .tuple(nodes, fc.integer({ min: 1, max: 9 }))
         .map(([node, last]) => server(node, `10.0.0.${last}`)),
-      { selector: identityOf, maxLength: 20 },
+      { selector: serverKey, maxLength: 20 },
     );
     fc.assert(
       fc.property(servers, servers, (before, after) => {
         const taken = namedLines(before, "", true);
         const lines = namedLines(after, "", true, taken);
-        const used = new Map(taken.map((line) => [line.id, identityOf(line)]));
+        const used = new Map(taken.map((line) => [line.id, serverKey(line)]));
         expect(new Set(lines.map(({ name }) => name)).size).toBe(after.length);
         expect(new Set(lines.map(({ id }) => id)).size).toBe(after.length);
         for (const line of lines) {
           expect(line.name).toMatch(namePattern);
-          expect(used.get(line.id) ?? identityOf(line)).toBe(identityOf(line));
+          expect(used.get(line.id) ?? serverKey(line)).toBe(serverKey(line));
         }
       }),
     );

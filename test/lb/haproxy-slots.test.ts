@@ -1,13 +1,12 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
-  identityOf,
   parseServerLines,
   renderServerLine,
   type ServerLine,
 } from "../../src/lb/haproxy/server-lines.js";
 import { assignSlots, type SlotQuestion, withoutSlot } from "../../src/lb/haproxy/slots.js";
-import type { Admission, ServedServer, Server } from "../../src/lb/model.js";
+import { type Admission, type ServedServer, type Server, serverKey } from "../../src/lb/model.js";
 import "../support/seed.js";
 
 /** `web1 10.0.0.1`, with port 80, or `web1 10.0.0.1 drain`. */
@@ -247,18 +246,18 @@ test("however members change, each has exactly one slot, keeps it, and takes non
         });
         const owned = lines.filter(({ node, disabled }) => node !== undefined && !disabled);
         expect(withoutSlot(pool, lines)).toEqual([]);
-        expect(new Set(owned.map(identityOf)).size).toBe(owned.length);
-        expect(owned.map(identityOf).sort()).toEqual(
+        expect(new Set(owned.map(serverKey)).size).toBe(owned.length);
+        expect(owned.map(serverKey).sort()).toEqual(
           servers
             .filter(({ admission }) => admission === "ready")
-            .map(identityOf)
+            .map(serverKey)
             .sort(),
         );
-        const wanted = new Set(servers.map(identityOf));
+        const wanted = new Set(servers.map(serverKey));
         for (const line of lines) {
           const was = before.get(line.name);
-          if (was?.node !== undefined && wanted.has(identityOf(was))) {
-            expect(identityOf(line)).toBe(identityOf(was));
+          if (was?.node !== undefined && wanted.has(serverKey(was))) {
+            expect(serverKey(line)).toBe(serverKey(was));
           }
           if (was !== undefined && busy.has(line.name)) {
             expect([line.ip, line.port]).toEqual([was.ip, was.port]);

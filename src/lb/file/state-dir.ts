@@ -5,7 +5,7 @@ import { isCount, isObject, parseObject } from "../../base/json-object.js";
 import type { Log } from "../../base/log.js";
 import { entryOf } from "../../system/processes.js";
 import type { Notes } from "../proxy.js";
-import { hashOf } from "../text-hash.js";
+import { shortHash } from "../text-hash.js";
 import {
   codeOf,
   diskError,
@@ -66,7 +66,7 @@ export class StateDir {
     const first = await kept(name);
     const known = first.notes.read("file");
     // No balancer can be called like that.
-    if (known !== undefined && known !== file) return kept(`${name} ${hashOf(file).slice(0, 12)}`);
+    if (known !== undefined && known !== file) return kept(`${name} ${shortHash(file)}`);
     first.notes.write("file", file);
     return first;
   }

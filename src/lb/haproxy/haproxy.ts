@@ -7,7 +7,13 @@ import { listenersOf } from "../../system/listeners.js";
 import type { BalancerConfig, HaproxyConfig } from "../config/config.js";
 import { KnownText } from "../file/disk.js";
 import { replaceBlocks, withBlocksOf } from "../file/marker.js";
-import type { Desired, ProxyObservation, ProxyPlan, Step } from "../model.js";
+import {
+  type Desired,
+  type ProxyObservation,
+  type ProxyPlan,
+  type Step,
+  unobserved,
+} from "../model.js";
 import type { Manner } from "../probe.js";
 import type { Proxy, ProxyDeps } from "../proxy.js";
 import { hashOf } from "../text-hash.js";
@@ -15,7 +21,6 @@ import { bindsInForce, formOf, notAmong, parseForm, refuseBindChanges, tryBinds 
 import { checkFile } from "./check.js";
 import { mannerWith, serversOf } from "./config-servers.js";
 import { ConfigText, type PoolPlace } from "./config-text.js";
-import { unobserved } from "./observe.js";
 import {
   defaultsOf,
   type LineKind,
@@ -99,7 +104,7 @@ class Haproxy implements Proxy {
       if (observed.trouble !== undefined || config === undefined) return observed;
       return { ...observed, isOutdated: this.#isNewer(config, seen?.modified ?? 0, observed) };
     } catch (error) {
-      return unobserved(this.#deps.now(), error);
+      return unobserved(this.#deps.now(), asFault(error).message);
     }
   }
 

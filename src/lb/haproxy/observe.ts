@@ -1,7 +1,7 @@
 import { canonicalIp } from "../../base/address.js";
 import type { Instant } from "../../base/units.js";
 import { asFault, ignoreFault } from "../../system/faults.js";
-import { byPoolAndName, type ProxyObservation, type ServedServer } from "../model.js";
+import { byPoolAndName, type ProxyObservation, type ServedServer, unobserved } from "../model.js";
 import {
   addressesIn,
   drainBits,
@@ -34,13 +34,8 @@ export async function observeHaproxy(
     const answers = await socket.ask(questionsAbout(pools));
     return readObservation(now(), pools, answers);
   } catch (error) {
-    return unobserved(now(), error);
+    return unobserved(now(), asFault(error).message);
   }
-}
-
-/** The observation of an HAProxy that cannot be asked. Throws all but an OperatorError again. */
-export function unobserved(at: Instant, thrown: unknown): ProxyObservation {
-  return { at, trouble: asFault(thrown).message, process: "", servers: [], lingering: 0 };
 }
 
 /** The commands whose answers {@link readObservation} reads. */

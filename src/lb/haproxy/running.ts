@@ -1,11 +1,12 @@
 import { OperatorError, reasonOf } from "../../base/errors.js";
+import { asFault } from "../../system/faults.js";
 import type { HaproxyConfig } from "../config/config.js";
-import type { ProxyObservation } from "../model.js";
+import { type ProxyObservation, unobserved } from "../model.js";
 import type { ProxyDeps } from "../proxy.js";
 import { fieldOf } from "./answers.js";
 import { checkDescriptors, descriptorLimit, neededDescriptors, readDescriptors } from "./check.js";
 import type { ConfigText, PoolPlace } from "./config-text.js";
-import { observeHaproxy, type RuntimePool, unobserved, withOldWorkers } from "./observe.js";
+import { observeHaproxy, type RuntimePool, withOldWorkers } from "./observe.js";
 import { familyOf, masterAt, masterOf } from "./process-table.js";
 import { MasterSocket, type MasterState, RuntimeSocket } from "./sockets.js";
 import type { AroundHaproxy } from "./start.js";
@@ -78,7 +79,7 @@ export class RunningHaproxy {
       const whole = await withOldWorkers(seen, this.master, master.lingering, backends);
       return { ...whole, lingering };
     } catch (error) {
-      return unobserved(this.#deps.now(), error);
+      return unobserved(this.#deps.now(), asFault(error).message);
     }
   }
 

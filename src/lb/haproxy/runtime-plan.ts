@@ -1,6 +1,11 @@
 import { counted } from "../../base/phrases.js";
 import type { Instant, Millis } from "../../base/units.js";
-import type { ProxyObservation, ProxyPlan, ServedServer } from "../model.js";
+import {
+  getsRequests,
+  type ProxyObservation,
+  type ProxyPlan,
+  type ServedServer,
+} from "../model.js";
 import {
   decide,
   endAgainAfter,
@@ -100,9 +105,7 @@ function heldBack(
   slots: readonly Slot[],
   actions: readonly SlotAction[],
 ): readonly SlotAction[] {
-  const wanted = pool.desired.servers.some(
-    ({ admission, weight }) => admission === "ready" && weight > 0,
-  );
+  const wanted = pool.desired.servers.some(getsRequests);
   if (!wanted || actions.some(isUsefulAdmission)) return [];
   if (servesAfter(actions.filter(isRemoval), slots)) return [];
   return actions.filter(({ kind, slot }) => kind === "stop" && givesService(slot.served));

@@ -1,10 +1,10 @@
 import { formatHostPort } from "../../base/address.js";
 import { counted } from "../../base/phrases.js";
 import type { Millis } from "../../base/units.js";
-import type { Pool, ServedServer, Server } from "../model.js";
+import { type Pool, type ServedServer, type Server, serverKey } from "../model.js";
 import type { RuntimePool } from "./observe.js";
 import { addressCommand } from "./runtime-perform.js";
-import { identityOf, namePattern, placeholder, type ServerLine } from "./server-lines.js";
+import { namePattern, placeholder, type ServerLine } from "./server-lines.js";
 import { slotNumber } from "./slots.js";
 
 /** A pool with what should become of it; `lines` are those of the text that the file should hold. */
@@ -46,9 +46,9 @@ export interface Slot {
  */
 export function slotsOf(pool: PlannedPool, served: readonly ServedServer[]): readonly Slot[] {
   const lines = new Map(pool.lines.map((line) => [line.name, line]));
-  const members = new Map(pool.desired.servers.map((server) => [identityOf(server), server]));
+  const members = new Map(pool.desired.servers.map((server) => [serverKey(server), server]));
   const successor = pool.lines.find(
-    (line) => !line.disabled && members.get(identityOf(line))?.admission === "ready",
+    (line) => !line.disabled && members.get(serverKey(line))?.admission === "ready",
   );
   const { dynamic } = pool;
   const ours = (name: string): boolean =>
@@ -58,7 +58,7 @@ export function slotsOf(pool: PlannedPool, served: readonly ServedServer[]): rea
   const running = served.filter(({ name }) => ours(name));
   const slotOf = (server: ServedServer, addition?: readonly string[]): Slot => {
     const line = lines.get(server.name);
-    const member = line === undefined ? undefined : members.get(identityOf(line));
+    const member = line === undefined ? undefined : members.get(serverKey(line));
     const wish = wishFor(line, member);
     const ends = pool.exclusive && wish.kind === "drain";
     // Of an exclusive pool nothing may go on that is not the one: writes to a former primary are lost.

@@ -1,7 +1,8 @@
 import { hash } from "node:crypto";
 import { canonicalIp, formatHostPort } from "../../base/address.js";
 import { assert } from "../../base/errors.js";
-import type { Server } from "../model.js";
+import { type Server, serverKey } from "../model.js";
+import { shortHash } from "../text-hash.js";
 import { readNodeName, readPort, readWeight } from "../values.js";
 
 /** A `server` line that gossipd wrote, or may have written. */
@@ -108,11 +109,6 @@ export function withCookie(options: string, value: string): string {
   return `${options} cookie ${value}`.trimStart();
 }
 
-/** Node, address and port as one text: what a server is. */
-export function identityOf(server: Pick<ServerLine, "node" | "ip" | "port">): string {
-  return `${server.node ?? ""} ${server.ip} ${server.port}`;
-}
-
 /** The line that a member has in a slot, or under a name of its own. */
 export function lineOf(
   server: Server,
@@ -141,19 +137,19 @@ export function namedLines(
   const names = new Set<string>();
   const ids = new Set(taken.flatMap(({ id }) => id ?? []));
   const given = new Set<number>();
-  const before = new Map(taken.map((line) => [identityOf(line), line]));
+  const before = new Map(taken.map((line) => [serverKey(line), line]));
   return servers.map((server) => {
     const name = freeName(server, salt, names);
     names.add(name);
     let id: number | undefined;
     if (withIds) {
-      id = before.get(identityOf(server))?.id;
+      id = before.get(serverKey(server))?.id;
       if (id === undefined || given.has(id)) id = freeId(server.node, ids);
       ids.add(id);
       given.add(id);
     }
     // The cookie is the same on every balancer, and nothing that clients could read.
-    const own = sticky ? withCookie(options, hash("sha256", server.node).slice(0, 12)) : options;
+    const own = sticky ? withCookie(options, shortHash(server.node)) : options;
     return lineOf(server, { name, id, options: own });
   });
 }
@@ -162,7 +158,7 @@ export function namedLines(
 export const namePattern = /^[A-Za-z0-9._:-]+-[0-9a-f]{4,}$/;
 
 function freeName(server: Server, salt: string, names: ReadonlySet<string>): string {
-  const digits = hash("sha256", identityOf(server) + salt);
+  const digits = hash("sha256", serverKey(server) + salt);
   const plain = server.node.replace(/[^A-Za-z0-9._:-]/g, "_");
   for (let length = 4; ; length += 4) {
     const name = `${plain}-${digits.slice(0, length)}`;

@@ -1,6 +1,6 @@
 import type { Millis } from "../../base/units.js";
-import type { Pool, ServedServer } from "../model.js";
-import { identityOf, lineOf, placeholder, type ServerLine, withCookie } from "./server-lines.js";
+import { type Pool, type ServedServer, serverKey } from "../model.js";
+import { lineOf, placeholder, type ServerLine, withCookie } from "./server-lines.js";
 
 /** More in one pool than this cost more than they help: 5,000 free ones take 37 MB (1.3). */
 const mostSlots = 5_000;
@@ -42,10 +42,10 @@ export interface SlotQuestion {
 export function assignSlots(question: SlotQuestion): readonly ServerLine[] {
   const { pool, options, sticky = false } = question;
   const slots = knownSlots(question);
-  const wanted = new Set(pool.servers.map(identityOf));
+  const wanted = new Set(pool.servers.map(serverKey));
   const homes = new Map<string, number>();
   for (const slot of slots) {
-    const identity = identityOf(slot);
+    const identity = serverKey(slot);
     if (wanted.has(identity) && !homes.has(identity)) homes.set(identity, slot.number);
   }
   const kept = new Set(homes.values());
@@ -55,7 +55,7 @@ export function assignSlots(question: SlotQuestion): readonly ServerLine[] {
   // Without an answer of the process those of gone servers are better than ever more slots: the plan
   // empties a slot before it gives it another address.
   if (question.served === undefined) free.push(...unused.filter((slot) => !slot.free));
-  const homeless = pool.servers.filter((server) => !homes.has(identityOf(server)));
+  const homeless = pool.servers.filter((server) => !homes.has(serverKey(server)));
   const numbers = new Set(slots.map((slot) => slot.number));
   const busy = unused.filter((slot) => !slot.free).map((slot) => slot.number);
   const count = pool.servers.length;
@@ -73,15 +73,15 @@ export function assignSlots(question: SlotQuestion): readonly ServerLine[] {
     const index = own === undefined ? -1 : places.indexOf(own);
     if (own === undefined || index < 0) return true;
     places.splice(index, 1);
-    homes.set(identityOf(server), own);
+    homes.set(serverKey(server), own);
     return false;
   });
   for (const [index, server] of strangers.entries()) {
     const place = places[index];
-    if (place !== undefined) homes.set(identityOf(server), place);
+    if (place !== undefined) homes.set(serverKey(server), place);
   }
   if (question.mayShrink) shrink(numbers, enough, new Set([...homes.values(), ...busy]));
-  const owners = new Map(pool.servers.map((server) => [homes.get(identityOf(server)), server]));
+  const owners = new Map(pool.servers.map((server) => [homes.get(serverKey(server)), server]));
   return [...numbers].sort(ascending).map((number): ServerLine => {
     const name = slotName(number);
     const place = { name, id: undefined, options: sticky ? withCookie(options, name) : options };
@@ -98,8 +98,8 @@ export function assignSlots(question: SlotQuestion): readonly ServerLine[] {
 
 /** Servers of the pool that have no slot: those beyond the greatest number of slots. */
 export function withoutSlot(pool: Pool, lines: readonly ServerLine[]): readonly string[] {
-  const homes = new Set(lines.map(identityOf));
-  return pool.servers.filter((server) => !homes.has(identityOf(server))).map(({ node }) => node);
+  const homes = new Set(lines.map(serverKey));
+  return pool.servers.filter((server) => !homes.has(serverKey(server))).map(({ node }) => node);
 }
 
 function slotName(number: number): string {

@@ -1,12 +1,11 @@
 import { rm } from "node:fs/promises";
 import { canonicalIp } from "../../base/address.js";
 import { diskError, readBytes, realDisk, replaceOwn } from "../file/disk.js";
-import type { Admission, Desired } from "../model.js";
+import { type Admission, type Desired, serverKey } from "../model.js";
 import { drainBits, maintenanceBits } from "./answers.js";
 import { type ConfigServer, serversOf } from "./config-servers.js";
 import type { ConfigText, PoolPlace } from "./config-text.js";
 import { ownedLines } from "./pool-text.js";
-import { identityOf } from "./server-lines.js";
 
 /** A server of the new file, and what is known of what should become of it. */
 export interface StateTarget extends ConfigServer {
@@ -112,9 +111,9 @@ export function stateTargets(
   for (const place of places) {
     const pool = desired.pools.find(({ name }) => name === place.pool);
     if (pool === undefined) continue;
-    const members = new Map(pool.servers.map((server) => [identityOf(server), server.admission]));
+    const members = new Map(pool.servers.map((server) => [serverKey(server), server.admission]));
     for (const line of ownedLines(place, pool)) {
-      admissions.set(`${place.section.name}/${line.name}`, members.get(identityOf(line)) ?? "out");
+      admissions.set(`${place.section.name}/${line.name}`, members.get(serverKey(line)) ?? "out");
     }
   }
   return serversOf(config).map((server) => ({

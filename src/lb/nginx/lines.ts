@@ -1,8 +1,8 @@
-import { createHash } from "node:crypto";
 import { formatHostPort } from "../../base/address.js";
 import { sortedByKey } from "../../base/compare-texts.js";
-import type { Pool, ServedServer, Server } from "../model.js";
+import { getsRequests, type Pool, type ServedServer, type Server } from "../model.js";
 import { type Manner, plainly } from "../probe.js";
+import { shortHash } from "../text-hash.js";
 import { readIp, readNodeName, readPort, readWeight } from "../values.js";
 
 /** An upstream without a server is an error in the whole file. */
@@ -12,18 +12,14 @@ const placeholderLine = "server 127.0.0.1:1 down;";
 const defaultOptions = "max_fails=1 fail_timeout=2s";
 
 /**
- * Whether the server has a line: nginx knows no drain, but a worker that a reload left behind finishes
+ * The lines of a pool's `upstream` block, without indentation. Only servers that get requests have one.
+ * nginx knows no drain, but a worker that a reload left behind finishes
  * what it began with servers that have none any more, and weight 0 is an error. They do not stay as
  * `down`, as each change of a line is a reload, and a member that drains is about to leave.
  */
-function isListed(server: Server): boolean {
-  return server.admission === "ready" && server.weight > 0;
-}
-
-/** The lines of a pool's `upstream` block, without indentation. */
 export function poolLines(pool: Pool, options: string): readonly string[] {
   const lines = pool.servers
-    .filter(isListed)
+    .filter(getsRequests)
     .map((one) => serverLine(one, options || defaultOptions));
   return lines.length === 0 ? [placeholderLine] : lines;
 }
@@ -36,10 +32,6 @@ function serverLine({ ip, port, weight, node }: Server, options: string): string
 /** 12 hex digits that change when a line does: what the generation location answers. */
 export function generationOf(lines: ReadonlyMap<string, readonly string[]>): string {
   return shortHash(JSON.stringify(sortedByKey(lines)));
-}
-
-export function shortHash(text: string): string {
-  return createHash("sha256").update(text).digest("hex").slice(0, 12);
 }
 
 /** A server as nginx serves it, which calls it by its address; undefined if a value is none of a member. */

@@ -1,6 +1,5 @@
-import { formatHostPort } from "../../base/address.js";
 import { isObject } from "../../base/json-object.js";
-import type { ServedServer } from "../model.js";
+import { type ServedServer, serverKey } from "../model.js";
 import type { Notes } from "../proxy.js";
 import { serving, type Worker } from "./installation.js";
 import { servedServer } from "./lines.js";
@@ -88,8 +87,8 @@ export class LoadedByWorkers {
   }
 }
 
-function identity({ pool, node, ip, port }: ServedServer): string {
-  return `${pool} ${node ?? ""} ${formatHostPort(ip, port)}`;
+function identity(server: ServedServer): string {
+  return `${server.pool} ${serverKey(server)}`;
 }
 
 /** Notes may be of another version, or damaged: what cannot be read is as good as lost. */

@@ -15,10 +15,12 @@ import {
   type ProxyObservation,
   type ProxyPlan,
   type ServedServer,
+  unobserved,
 } from "../model.js";
 import type { Manner } from "../probe.js";
 import type { Proxy, ProxyDeps } from "../proxy.js";
 import { SoughtProcess } from "../sought-process.js";
+import { shortHash } from "../text-hash.js";
 import { checkNginx } from "./check.js";
 import {
   findInstallation,
@@ -29,14 +31,7 @@ import {
   nginxProcesses,
   serving,
 } from "./installation.js";
-import {
-  generationOf,
-  mannerIn,
-  parseLines,
-  poolLines,
-  shortHash,
-  upstreamLines,
-} from "./lines.js";
+import { generationOf, mannerIn, parseLines, poolLines, upstreamLines } from "./lines.js";
 import { type Loaded, LoadedByWorkers } from "./loaded.js";
 import { confirmGeneration, reloadNginx } from "./reload.js";
 
@@ -107,8 +102,7 @@ class Nginx implements Proxy {
       this.#found.set(observation, loaded);
       return observation;
     } catch (error) {
-      const trouble = asFault(error).message;
-      return { at: this.#deps.now(), trouble, process: "", servers: [], lingering: 0 };
+      return unobserved(this.#deps.now(), asFault(error).message);
     }
   }
 
