@@ -2,6 +2,7 @@ import { formatHostPort } from "../base/address.js";
 import { assert, OperatorError } from "../base/errors.js";
 import { isObject } from "../base/json-object.js";
 import type { Millis } from "../base/units.js";
+import { asFault } from "../system/faults.js";
 import type { BalancerConfig, CommandConfig } from "./config/config.js";
 import { findBlocks, replaceBlocks, withBlocksOf } from "./file/marker.js";
 import { renderTemplate } from "./file/template.js";
@@ -37,9 +38,8 @@ export function openCommand(config: BalancerConfig, deps: ProxyDeps): Proxy {
       try {
         await run(confirm, reloadTimeout);
       } catch (error) {
-        if (!(error instanceof OperatorError)) throw error;
         // It was restarted, or serves something else: an answer as good as any, and it is told anew.
-        deps.log.debug({ reason: error.message }, "not confirmed");
+        deps.log.debug({ reason: asFault(error).message }, "not confirmed");
         return { ...known, process: "", servers: [] };
       }
       return known;

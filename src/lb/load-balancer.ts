@@ -3,6 +3,7 @@ import { OperatorError, reasonOf } from "../base/errors.js";
 import { lateModule } from "../base/late-module.js";
 import { balancerTag, isTakenOut } from "../base/member-state.js";
 import type { Instant, Millis } from "../base/units.js";
+import { attempt } from "../system/faults.js";
 import type { BalancerConfig, LbConfig } from "./config/config.js";
 import { ConfigStore } from "./file/config-store.js";
 import { StateDir, StateInUseError } from "./file/state-dir.js";
@@ -166,19 +167,10 @@ export class LoadBalancer {
       const names = this.#balancers.map(({ config }) => config.name).join(", ");
       throw new OperatorError(`there is no balancer ${order.balancer}, but ${names}`);
     }
-    const done: string[] = [];
-    const refused: OperatorError[] = [];
-    for (const balancer of named) {
-      try {
-        done.push(balancer.order(order));
-      } catch (error) {
-        if (!(error instanceof OperatorError)) throw error;
-        refused.push(error);
-      }
-    }
-    const [first] = refused;
+    const answers = named.map((balancer) => attempt(() => balancer.order(order)));
+    const done = answers.filter((answer) => typeof answer === "string");
     // A pool of one balancer means nothing to the others.
-    if (done.length === 0 && first !== undefined) throw first;
+    if (done.length === 0) throw answers[0];
     return done.join("; ");
   }
 

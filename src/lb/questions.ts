@@ -2,9 +2,10 @@ import { parseDuration } from "../base/duration.js";
 import { OperatorError } from "../base/errors.js";
 import { parseObject, present } from "../base/json-object.js";
 import type { Bytes, Instant } from "../base/units.js";
+import { asFault } from "../system/faults.js";
 import type { DrainAnswer, LbOrder } from "./host.js";
 import type { LoadBalancer } from "./load-balancer.js";
-import type { Admission } from "./model.js";
+import { type Admission, admissions } from "./model.js";
 import type { LbStatus, VirtualIpStatus } from "./report/status.js";
 
 /**
@@ -119,8 +120,7 @@ function carryOut(balancer: Asked, text: string, now: Instant): string | undefin
     if (name !== undefined && !known) return undefined;
     return cut(balancer.order(order), answerBytes);
   } catch (thrown) {
-    if (!(thrown instanceof OperatorError)) throw thrown;
-    return cut(`${orderFailure}${thrown.message}`, answerBytes);
+    return cut(`${orderFailure}${asFault(thrown).message}`, answerBytes);
   }
 }
 
@@ -129,7 +129,7 @@ export type SentOrder = LbOrder & { readonly until?: never; readonly for?: strin
 
 /** Whether an override can say this: an admission, or `none`, which takes it back. */
 export function isOverride(word: unknown): word is Admission | "none" {
-  return word === "ready" || word === "drain" || word === "out" || word === "none";
+  return word === "none" || admissions.some((one) => one === word);
 }
 
 /** Reads a {@link SentOrder}. Throws OperatorError. */

@@ -4,7 +4,7 @@ import { reasonOf } from "../base/errors.js";
 /** A value that may stand where it is meant to stand, or one line that says why it may not. */
 export type Checked<T> =
   | { readonly fault: undefined; readonly value: T }
-  | { readonly fault: string };
+  | { readonly fault: string; readonly value?: undefined };
 
 /**
  * What a name may consist of in a comment, in a command on HAProxy's socket and in a path: there `;`,
@@ -53,6 +53,15 @@ export function readPort(text: string): Checked<number> {
 /** A weight, 0 to 256, in decimal digits. */
 export function readWeight(text: string): Checked<number> {
   return readNumber(text, "weight", 0, 256);
+}
+
+/** Address, port and weight of a server that a file or a note tells of; undefined if one of them is wrong. */
+export function readServerValues(values: Readonly<Record<string, unknown>>) {
+  const ip = readIp(String(values.ip)).value;
+  const port = readPort(String(values.port)).value;
+  const weight = readWeight(String(values.weight)).value;
+  if (ip === undefined || port === undefined || weight === undefined) return undefined;
+  return { ip, port, weight };
 }
 
 function readNumber(text: string, what: string, least: number, most: number): Checked<number> {

@@ -5,16 +5,9 @@ import { isCount, isObject, parseObject } from "../../base/json-object.js";
 import type { Log } from "../../base/log.js";
 import { entryOf } from "../../system/processes.js";
 import type { Notes } from "../proxy.js";
+import { processRuns } from "../report/read-status.js";
 import { shortHash } from "../text-hash.js";
-import {
-  codeOf,
-  diskError,
-  ignoreCode,
-  ignoreMissing,
-  readBytes,
-  realDisk,
-  replaceOwn,
-} from "./disk.js";
+import { diskError, ignoreCode, ignoreMissing, readBytes, realDisk, replaceOwn } from "./disk.js";
 
 /** What is kept in another form is as good as lost: it is made anew. */
 const format = 1;
@@ -211,11 +204,7 @@ async function numbersIn(folder: string): Promise<number[]> {
 async function runs(pid: number, started: unknown): Promise<boolean> {
   const start = await startOf(pid);
   if (start !== undefined) return start === started;
-  try {
-    return process.kill(pid, 0) && started === "";
-  } catch (error) {
-    return codeOf(error) === "EPERM" && started === "";
-  }
+  return started === "" && processRuns(pid);
 }
 
 /** When a process began: of which boot, and how long after it. undefined if it is gone, or the system does not tell. */

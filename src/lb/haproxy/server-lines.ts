@@ -84,7 +84,7 @@ export function parseServerLine(text: string): ServerLine | undefined {
     weight,
     options: options.join(" "),
     disabled,
-    node: readNodeName(node).fault === undefined ? node : undefined,
+    node: readNodeName(node).value,
     ...(readNodeName(former).fault === undefined ? { former } : {}),
   };
 }

@@ -1,5 +1,6 @@
 import { OperatorError, reasonOf } from "../../base/errors.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
+import { unlessFault } from "../../system/faults.js";
 import type { Desired, Hold, ProxyObservation } from "../model.js";
 import type { Notes, Proxy } from "../proxy.js";
 import { hashOf } from "../text-hash.js";
@@ -234,7 +235,8 @@ export function takingOver(
   const awaited = desired.pools.filter((pool) => pool.awaited === true);
   if (awaited.length === 0 || text === undefined || desired.frozen) return desired;
   const taken = takenIn(notes);
-  const populated = populatedIn(text, proxy);
+  // None if the file has no place for a pool: the round that writes it says so.
+  const populated = unlessFault(() => proxy.populated(text)) ?? new Set();
   const kept = awaited.filter(({ name }) => populated.has(name) && !taken.includes(name));
   if (kept.length === 0) return desired;
   const holds = kept.map(({ name, servers }): Hold => {
@@ -248,16 +250,6 @@ export function takingOver(
     pools: desired.pools.filter((pool) => !kept.includes(pool)),
     holds: [...desired.holds, ...holds],
   };
-}
-
-/** None if the file has no place for a pool: that is told when it is to be written. */
-function populatedIn(text: string, proxy: Pick<Proxy, "populated">): ReadonlySet<string> {
-  try {
-    return proxy.populated(text);
-  } catch (error) {
-    if (!(error instanceof OperatorError)) throw error;
-    return new Set();
-  }
 }
 
 /** What is in the place of these pools is ours from now on. */

@@ -3,7 +3,7 @@ import { sortedByKey } from "../../base/compare-texts.js";
 import { getsRequests, type Pool, type ServedServer, type Server } from "../model.js";
 import { type Manner, plainly } from "../probe.js";
 import { shortHash } from "../text-hash.js";
-import { readIp, readNodeName, readPort, readWeight } from "../values.js";
+import { readNodeName, readServerValues } from "../values.js";
 
 /** An upstream without a server is an error in the whole file. */
 const placeholderLine = "server 127.0.0.1:1 down;";
@@ -39,16 +39,11 @@ export function servedServer(
   pool: string,
   values: Readonly<Record<string, unknown>>,
 ): ServedServer | undefined {
-  const ip = readIp(String(values.ip));
-  const port = readPort(String(values.port));
-  const weight = readWeight(String(values.weight));
-  if (ip.fault !== undefined || port.fault !== undefined || weight.fault !== undefined)
-    return undefined;
-  const named = readNodeName(String(values.node));
-  const node = named.fault === undefined ? named.value : undefined;
-  const name = formatHostPort(ip.value, port.value);
-  const server = { pool, name, ip: ip.value, port: port.value, weight: weight.value, node };
-  return { ...server, state: "ready", up: true, inUse: 0 };
+  const server = readServerValues(values);
+  if (server === undefined) return undefined;
+  const node = readNodeName(String(values.node)).value;
+  const name = formatHostPort(server.ip, server.port);
+  return { pool, name, ...server, node, state: "ready", up: true, inUse: 0 };
 }
 
 const memberLine =

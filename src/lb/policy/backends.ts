@@ -1,8 +1,7 @@
 import { compareTexts } from "../../base/compare-texts.js";
 import { stateOf } from "../../base/member-state.js";
 import type { PoolConfig } from "../config/config.js";
-import type { LbMember, MemberRefusal, View } from "../model.js";
-import { type Server, serverKey } from "../model.js";
+import { type LbMember, type MemberRefusal, type Server, serverKey, type View } from "../model.js";
 import { selects } from "../selector.js";
 import {
   type Checked,
@@ -192,9 +191,8 @@ function readCandidate(pool: PoolConfig, one: RosterMember): Checked<Candidate> 
   const { addressTag, portTag, weightTag, exclusive } = pool;
   const faults: string[] = [];
   const value = <T>(checked: Checked<T>, where: string): T | undefined => {
-    if (checked.fault === undefined) return checked.value;
-    faults.push(`${where}${checked.fault}`);
-    return undefined;
+    if (checked.fault !== undefined) faults.push(`${where}${checked.fault}`);
+    return checked.value;
   };
   const tagged = <T>(tag: string, read: (text: string) => Checked<T>): T | undefined => {
     const text = member.tags.get(tag);

@@ -1,7 +1,7 @@
 import { isObject, numberIn } from "../../base/json-object.js";
 import type { Millis } from "../../base/units.js";
 import { serverKey } from "../model.js";
-import { readIp, readNodeName, readPort, readWeight, templateTags } from "../values.js";
+import { readNodeName, readServerValues, templateTags } from "../values.js";
 import type { Endpoint } from "./backends.js";
 
 // The pieces of what a policy leaves to the next process. They are checked as what comes from the network is.
@@ -21,14 +21,11 @@ export function endpointMemory({ node, ip, port, weight, tags }: Endpoint) {
 
 export function readEndpoint(item: unknown): Endpoint | undefined {
   if (!isObject(item)) return undefined;
-  const node = readNodeName(String(item.node));
-  const ip = readIp(String(item.ip));
-  const port = readPort(String(item.port));
-  const weight = readWeight(String(item.weight));
-  if (node.fault !== undefined || ip.fault !== undefined) return undefined;
-  if (port.fault !== undefined || weight.fault !== undefined) return undefined;
+  const node = readNodeName(String(item.node)).value;
+  const values = readServerValues(item);
+  if (node === undefined || values === undefined) return undefined;
   const tags = isObject(item.tags) ? Object.entries(item.tags) : [];
   const texts = tags.filter((pair): pair is [string, string] => typeof pair[1] === "string");
-  const server = { node: node.value, ip: ip.value, port: port.value, weight: weight.value };
+  const server = { node, ...values };
   return { key: serverKey(server), ...server, tags: templateTags(new Map(texts)) };
 }

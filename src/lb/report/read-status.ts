@@ -2,6 +2,7 @@ import { readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { formatDuration } from "../../base/duration.js";
 import { OperatorError } from "../../base/errors.js";
+import { parseJson } from "../../base/json-object.js";
 import { systemFault } from "../../base/system-texts.js";
 import type { BalancerStatus, LbStatus } from "./status.js";
 
@@ -42,12 +43,8 @@ export function readStatus(path: string): LbStatus {
     if (thrown instanceof OperatorError) throw thrown;
     throw wrong(systemFault(thrown), thrown);
   }
-  let value: unknown;
-  try {
-    value = JSON.parse(text);
-  } catch (thrown) {
-    throw wrong("it is no JSON", thrown);
-  }
+  const value = parseJson(text);
+  if (value === undefined) throw wrong("it is no JSON");
   // Only the load balancer writes it, in a folder that is its own.
   const status = value as (Partial<LbStatus> & { readonly format?: number }) | null;
   if ((status?.format ?? 1) !== 1)
