@@ -131,8 +131,6 @@ export interface ServedServer {
   readonly state: "ready" | "drain" | "maint";
   /** What the proxy's own checks say; true if there are none. */
   readonly up: boolean;
-  /** Why they find it down, in few words: "connection refused". undefined: it is up, or the proxy does not tell. */
-  readonly fault?: string;
   /** Requests or sessions that are under way. */
   readonly inUse: number;
   /** Connections to it that are kept for later requests. undefined: the proxy does not tell. */

@@ -9,8 +9,6 @@ import { oneLine } from "./values.js";
 export interface ProgramLimits {
   /** Then it is ended by SIGKILL, with all that it started and that stayed in its process group. */
   readonly timeout: Millis;
-  /** Bytes of its output that are kept, half from the beginning and half from the end. */
-  readonly maxOutput?: number;
   readonly cwd?: string;
   /** The whole environment but the PATH; that of this process if it is not given. */
   readonly env?: Readonly<Record<string, string | undefined>>;
@@ -27,7 +25,8 @@ export interface ProgramResult {
   readonly missing: boolean;
 }
 
-const defaultMaxOutput = 16 * 1024;
+/** So much is kept of the beginning of a program's output, and as much of its end. */
+const keptBytes = 8 * 1024;
 
 /** How long pipes may stay open after the program's end: what it left behind may hold them. */
 const pipeGrace: Millis = 250;
@@ -38,9 +37,9 @@ const pipeGrace: Millis = 250;
  */
 export async function runProgram(
   argv: readonly string[],
-  { cwd, env = process.env, maxOutput = defaultMaxOutput, timeout }: ProgramLimits,
+  { cwd, env = process.env, timeout }: ProgramLimits,
 ): Promise<ProgramResult> {
-  const output = new CappedOutput(maxOutput);
+  const output = new CappedOutput();
   const child = new Child(argv, {
     cwd,
     env: { ...env, PATH: searchPath() },
@@ -79,14 +78,9 @@ function searchPath(): string {
 
 /** The first and the last bytes of an output: the first fault is at its beginning, the verdict at its end. */
 class CappedOutput {
-  readonly #head: Buffer;
+  readonly #head = Buffer.alloc(keptBytes);
   #headBytes = 0;
-  readonly #tail: OutputTail;
-
-  constructor(capacity: number) {
-    this.#head = Buffer.alloc(Math.ceil(capacity / 2));
-    this.#tail = new OutputTail(Math.floor(capacity / 2));
-  }
+  readonly #tail = new OutputTail(keptBytes);
 
   write(chunk: Bytes): void {
     const part = chunk.subarray(0, this.#head.length - this.#headBytes);

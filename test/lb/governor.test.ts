@@ -80,7 +80,7 @@ describe("rounds", () => {
 
 describe("reloads", () => {
   test("the first may begin at once", () => {
-    expect(governor().mayReload(0, 0, 0)).toEqual({ go: true });
+    expect(governor().reloadDelay(0, 0, 0)).toBeUndefined();
   });
 
   test("the next waits for the gap, stretched by up to a fifth that the name gives", () => {
@@ -88,8 +88,8 @@ describe("reloads", () => {
       const one = governor(name);
       one.reloading(0);
       one.reloaded(true);
-      const verdict = one.mayReload(10, 0, 0);
-      return verdict.go ? 0 : verdict.at;
+      const delay = one.reloadDelay(10, 0, 0);
+      return delay === undefined ? 0 : delay.at;
     });
     expect(Math.min(...gaps)).toBeGreaterThanOrEqual(2_000);
     expect(Math.max(...gaps)).toBeLessThanOrEqual(2_400);
@@ -101,35 +101,34 @@ describe("reloads", () => {
     const gaps = Array.from({ length: 6 }, () => {
       one.reloading(0);
       one.reloaded(false);
-      const verdict = one.mayReload(10, 0, 0);
-      return verdict.go ? 0 : Math.floor(verdict.at / 2_000);
+      const delay = one.reloadDelay(10, 0, 0);
+      return delay === undefined ? 0 : Math.floor(delay.at / 2_000);
     });
     expect(gaps).toEqual([2, 4, 8, 15, 15, 15]);
   });
 
   test("old workers that pile up put it off, but not for ever", () => {
     const one = governor();
-    expect(one.mayReload(0, 2, 0)).toEqual({ go: true });
-    const verdict = one.mayReload(100, 3, 0);
-    expect(verdict).toEqual({ go: false, at: 600, because: "3 old workers still serve" });
-    expect(one.mayReload(30_000, 3, 0)).toEqual({ go: true });
+    expect(one.reloadDelay(0, 2, 0)).toBeUndefined();
+    const delay = one.reloadDelay(100, 3, 0);
+    expect(delay).toEqual({ at: 600, because: "3 old workers still serve" });
+    expect(one.reloadDelay(30_000, 3, 0)).toBeUndefined();
   });
 
   test("a dead server that gets requests waits for the gap alone, not for old workers nor for others", () => {
     const one = governor();
-    expect(one.mayReload(100, 99, 500, true)).toEqual({ go: true });
+    expect(one.reloadDelay(100, 99, 500, true)).toBeUndefined();
     one.reloading(100);
     one.reloaded(true);
-    expect(one.mayReload(200, 99, 500, true)).toMatchObject({
-      go: false,
+    expect(one.reloadDelay(200, 99, 500, true)).toMatchObject({
       because: "gap between reloads",
     });
   });
 
   test("balancers whose turn is later let the others go before", () => {
     const one = governor();
-    expect(one.mayReload(100, 0, 500)).toMatchObject({ go: false, at: 600 });
-    expect(one.mayReload(600, 0, 500)).toEqual({ go: true });
+    expect(one.reloadDelay(100, 0, 500)).toMatchObject({ at: 600 });
+    expect(one.reloadDelay(600, 0, 500)).toBeUndefined();
   });
 });
 
@@ -148,7 +147,7 @@ function reloadsOf(one: Governor, changes: readonly Instant[], took: number): In
     const isDue = (one.next(now) ?? Number.POSITIVE_INFINITY) <= now;
     if (!isDue && !pending) continue;
     if (isDue) one.begin();
-    pending = isDirty && !one.mayReload(now, 0, 0).go;
+    pending = isDirty && one.reloadDelay(now, 0, 0) !== undefined;
     if (isDirty && !pending) {
       one.reloading(now);
       one.reloaded(true);

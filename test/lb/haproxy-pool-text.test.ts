@@ -1,11 +1,7 @@
 import { expect, test } from "vitest";
 import { ConfigText } from "../../src/lb/haproxy/config-text.js";
-import {
-  type LineKind,
-  linesOf,
-  refuseSharedBackends,
-  textOf,
-} from "../../src/lb/haproxy/pool-text.js";
+import { type LineKind, linesOf, refuseSharedBackends } from "../../src/lb/haproxy/pool-text.js";
+import { renderServerLine } from "../../src/lb/haproxy/server-lines.js";
 import { desired, noted, sampleBalancer } from "./support/samples.js";
 
 const markers = (pool: string): string => `# gossipd begin ${pool}\n# gossipd end ${pool}\n`;
@@ -34,8 +30,9 @@ function lineIn(
   const places = new ConfigText(text).places(["web"], "proxy.cfg");
   const config = { ...sample, pools };
   const question = { config, places, kind, served: undefined, slots: 1, mayShrink: false, notes };
-  const all = textOf(linesOf({ ...question, desired: desired({ web1: "ready" }) }));
-  return all.get("web")?.[0]?.replace(/^server \S+ \S+ weight \d+ ?/, "") ?? "";
+  const all = linesOf({ ...question, desired: desired({ web1: "ready" }) });
+  const [line = ""] = all.get("web")?.map(renderServerLine) ?? [];
+  return line.replace(/^server \S+ \S+ weight \d+ ?/, "");
 }
 
 test.for([

@@ -76,7 +76,7 @@ test("what a program leaves behind on purpose goes on and is not waited for", as
 
 test("of a long output the beginning and the end are kept", async () => {
   const script = "echo first; head -c 1000000 /dev/zero | tr '\\0' x; echo; echo last";
-  const { output } = await runProgram(sh(script), { ...patience, maxOutput: 100 });
-  expect(output).toMatch(/^first\nx{44}\n\[\d+ bytes left out\]\nx+\nlast\n$/);
-  expect(output.length).toBeLessThan(140);
+  const { output } = await runProgram(sh(script), patience);
+  expect(output).toMatch(/^first\nx{8186}\n\[\d+ bytes left out\]\nx+\nlast\n$/);
+  expect(output.length).toBeLessThan(16 * 1024 + 40);
 });

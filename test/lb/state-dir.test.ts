@@ -52,14 +52,14 @@ test.for(["", "{", '{"pid":"1"}', "null"])("a lock that says %j says nothing", a
 test("what is remembered is there in the next run", async () => {
   const path = tempDir();
   const first = await open(path);
-  await first.remember("policy", { penalties: { web1: 2 } });
+  (await first.notes("policy")).write("penalties", { web1: 2 });
   const notes = await first.notes("edge");
   notes.write("slots", { s01: "web1" });
   notes.write("slots", { s01: "web2" });
   expect(notes.read("slots")).toEqual({ s01: "web2" });
   await first.close();
   const second = await open(path);
-  expect(await second.recall("policy")).toEqual({ penalties: { web1: 2 } });
+  expect((await second.notes("policy")).read("penalties")).toEqual({ web1: 2 });
   expect((await second.notes("edge")).read("slots")).toEqual({ s01: "web2" });
   expect((await second.notes("other")).read("slots")).toBeUndefined();
 });
@@ -78,12 +78,11 @@ test("another file under the same name is another balancer", async () => {
   expect([again.notes.read("a"), again.folder]).toEqual([1, old.folder]);
 });
 
-test.for(["", "{", "null", "7", '{"format":2,"value":1}'])(
+test.for(["", "{", "null", "7", '{"format":2,"value":{"a":1}}'])(
   "what is kept as %j is as good as lost",
   async (text) => {
     const log = new RecordedLog();
     const dir = await open(tempDir({ "policy.json": text }), log);
-    expect(await dir.recall("policy")).toBeUndefined();
     expect((await dir.notes("policy")).read("a")).toBeUndefined();
   },
 );
@@ -110,10 +109,11 @@ test("notes that cannot be kept cost nothing but a warning", async () => {
   expect(JSON.stringify(log)).toContain("notes are not kept");
 });
 
-test("a text is written whole and readable for nobody else", async () => {
+test("notes are written whole and readable for nobody else", async () => {
   const path = tempDir();
   const dir = await open(path);
-  await dir.write("status.json", "{}\n");
-  expect(readFileSync(join(path, "status.json"), "utf8")).toBe("{}\n");
-  expect(statSync(join(path, "status.json")).mode & 0o777).toBe(0o600);
+  (await dir.notes("edge")).write("a", 1);
+  await dir.close();
+  expect(readFileSync(join(path, "edge.json"), "utf8")).toBe('{"format":1,"value":{"a":1}}\n');
+  expect(statSync(join(path, "edge.json")).mode & 0o777).toBe(0o600);
 });

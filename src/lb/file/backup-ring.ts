@@ -12,8 +12,8 @@ export class BackupRing {
   readonly #disk: Disk;
   /** Oldest first. */
   #names: readonly string[];
-  /** What {@link lastGood} gives, as it is asked for in every round. */
-  #good: Buffer | undefined;
+  /** What was confirmed last; in memory, since every round asks for it. */
+  lastGood: Buffer | undefined;
 
   private constructor(folder: string, capacity: number, disk: Disk, names: readonly string[]) {
     this.#folder = folder;
@@ -31,13 +31,8 @@ export class BackupRing {
     const names = entries.filter((entry) => /^\d{6,}-(good|found)$/.test(entry));
     names.sort((one, other) => Number.parseInt(one, 10) - Number.parseInt(other, 10));
     const ring = new BackupRing(folder, capacity, disk, names);
-    ring.#good = await ring.#readOne(names.findLast(isGood));
+    ring.lastGood = await ring.#readOne(names.findLast(isGood));
     return ring;
-  }
-
-  /** What was last confirmed. */
-  get lastGood(): Buffer | undefined {
-    return this.#good;
   }
 
   /** What came in last, confirmed or not. */
@@ -47,7 +42,7 @@ export class BackupRing {
 
   /** What to go back to: what came after what was found first was never confirmed. */
   async refuge(): Promise<Buffer | undefined> {
-    return this.#good ?? (await this.#readOne(this.#names[0]));
+    return this.lastGood ?? (await this.#readOne(this.#names[0]));
   }
 
   /** Keeps what is about to be replaced, unless it is the last thing that came in. */
@@ -58,9 +53,9 @@ export class BackupRing {
 
   /** Keeps what was confirmed. */
   async confirm(bytes: Buffer): Promise<void> {
-    if (this.#good?.equals(bytes)) return;
+    if (this.lastGood?.equals(bytes)) return;
     await this.#add(bytes, "good");
-    this.#good = bytes;
+    this.lastGood = bytes;
   }
 
   async #add(bytes: Buffer, kind: "good" | "found"): Promise<void> {

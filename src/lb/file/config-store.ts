@@ -46,6 +46,8 @@ interface Staged {
  * refuses; the file is then as it was.
  */
 export class ConfigStore {
+  /** What the last run left half done and how it was put right, one line for the log; undefined if nothing. */
+  recovered: string | undefined;
   readonly #file: string;
   readonly #folder: string;
   readonly #stagedAway: string;
@@ -61,7 +63,6 @@ export class ConfigStore {
   #written: Buffer | undefined;
   /** Also of what is written. */
   #encoding: Encoding = "utf8";
-  #recovered: string | undefined;
 
   private constructor(options: StoreOptions, disk: Disk, ring: BackupRing) {
     this.#file = options.file;
@@ -86,11 +87,6 @@ export class ConfigStore {
     } catch (error) {
       throw diskError(`cannot keep earlier contents of ${file} in ${folder}`, error);
     }
-  }
-
-  /** What the last run left half done and how it was put right, one line for the log; undefined if nothing. */
-  get recovered(): string | undefined {
-    return this.#recovered;
   }
 
   /** What the file holds, undefined if there is none. */
@@ -288,7 +284,7 @@ export class ConfigStore {
       await replaceOwn(this.#disk, torn, found);
       const file = await this.#disk.open(target, "r+");
       await overwrite(file, intended, found.length).finally(() => file.close());
-      this.#recovered = `${this.#file} was half written; it was completed, and what was found is kept in ${torn}`;
+      this.recovered = `${this.#file} was half written; it was completed, and what was found is kept in ${torn}`;
     }
     await this.#endRewrite();
   }

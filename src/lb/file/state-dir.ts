@@ -64,18 +64,8 @@ export class StateDir {
     return first;
   }
 
-  /** Replaces a file. Throws OperatorError; the old one is still there then. */
-  async write(name: string, text: string): Promise<void> {
-    const path = join(this.path, name);
-    try {
-      await replaceOwn(realDisk, path, Buffer.from(text));
-    } catch (error) {
-      throw diskError(`cannot write ${path}`, error);
-    }
-  }
-
   /** What was remembered under this name; undefined if it was never, or is not readable. */
-  async recall(name: string): Promise<unknown> {
+  async #recall(name: string): Promise<unknown> {
     const path = join(this.path, `${name}.json`);
     try {
       const bytes = await readBytes(realDisk, path);
@@ -90,19 +80,24 @@ export class StateDir {
   }
 
   /** Keeps a JSON value for the next run. Throws OperatorError. */
-  async remember(name: string, value: unknown): Promise<void> {
-    await this.write(`${name}.json`, `${JSON.stringify({ format, value })}\n`);
+  async #remember(name: string, value: unknown): Promise<void> {
+    const path = join(this.path, `${name}.json`);
+    try {
+      await replaceOwn(realDisk, path, Buffer.from(`${JSON.stringify({ format, value })}\n`));
+    } catch (error) {
+      throw diskError(`cannot write ${path}`, error);
+    }
   }
 
   /** The notes of one balancer's proxy, written behind: one write at a time, and one more if there is news. */
   async notes(name: string): Promise<Notes> {
-    const kept = await this.recall(name);
+    const kept = await this.#recall(name);
     const values = new Map(typeof kept === "object" && kept !== null ? Object.entries(kept) : []);
     let hasNews = false;
     const writeNews = async (): Promise<void> => {
       while (hasNews) {
         hasNews = false;
-        await this.remember(name, Object.fromEntries(values)).catch((error: unknown) => {
+        await this.#remember(name, Object.fromEntries(values)).catch((error: unknown) => {
           this.#log.warn({ error: reasonOf(error) }, "notes are not kept");
         });
       }
@@ -128,15 +123,7 @@ export class StateDir {
 }
 
 /** The state folder is another process's. */
-export class StateInUseError extends OperatorError {
-  /** undefined if that is not known. */
-  readonly pid: number | undefined;
-
-  constructor(message: string, pid: number | undefined) {
-    super(message);
-    this.pid = pid;
-  }
-}
+export class StateInUseError extends OperatorError {}
 
 /** Each other process that takes the lock at the same time ends one try. */
 const maxTries = 100;
@@ -192,7 +179,7 @@ async function freeNumber(folder: string): Promise<number> {
   const { pid, started } = parseObject(text ?? "") ?? {};
   if (!isCount(pid) || pid === 0 || !(await runs(pid, started))) return newest + 1;
   const fault = `${folder} is in use by process ${pid}: give each process a state_dir of its own`;
-  throw new StateInUseError(fault, pid);
+  throw new StateInUseError(fault);
 }
 
 async function numbersIn(folder: string): Promise<number[]> {

@@ -29,13 +29,13 @@ import {
   ownedLines,
   refuseSharedBackends,
   shapeOf,
-  textOf,
 } from "./pool-text.js";
 import { planReload, reloadHaproxy } from "./reload.js";
 import { RunningHaproxy } from "./running.js";
 import { performSteps } from "./runtime-perform.js";
 import { type Drains, planSlots } from "./runtime-plan.js";
 import type { PlannedPool } from "./runtime-slot.js";
+import { renderServerLine } from "./server-lines.js";
 import { withoutSlot } from "./slots.js";
 import { AroundHaproxy } from "./start.js";
 import { discardStates, filterStates, stateTargets, writeStates } from "./state-filter.js";
@@ -139,16 +139,17 @@ class Haproxy implements Proxy {
       const nodes = withoutSlot(pool, lines.get(pool.name) ?? []);
       if (nodes.length > 0) this.#deps.log.warn({ pool: pool.name, nodes }, "no slot for servers");
     }
+    const texts = new Map([...lines].map(([pool, own]) => [pool, own.map(renderServerLine)]));
     if (template !== undefined) {
       const { renderTemplate } = await lateModule(() => import("../file/template.js"));
-      return await renderTemplate({ template, desired, lines: textOf(lines) });
+      return await renderTemplate({ template, desired, lines: texts });
     }
     if (current === undefined || config === undefined) {
       throw new OperatorError(
         `there is no file ${file}: write one for HAProxy with the lines "# gossipd begin ${this.#pools[0]}" and "# gossipd end ${this.#pools[0]}" in a backend, or give "template"`,
       );
     }
-    const text = replaceBlocks(current, textOf(lines), { file });
+    const text = replaceBlocks(current, texts, { file });
     // That they stand in backends.
     const places = config.places(this.#pools, file);
     if (this.#kindOf(config) === "slots") refuseSharedBackends(places, file);

@@ -4,13 +4,7 @@ import type { Desired, Pool, ServedServer } from "../model.js";
 import type { Notes } from "../proxy.js";
 import { defaultServerWords } from "./config-servers.js";
 import { type PoolPlace, settingOf, titleOf } from "./config-text.js";
-import {
-  namedLines,
-  parseServerLine,
-  renderServerLine,
-  type ServerLine,
-  shapeOfSlot,
-} from "./server-lines.js";
+import { namedLines, parseServerLine, type ServerLine, shapeOfSlot } from "./server-lines.js";
 import { assignSlots } from "./slots.js";
 
 /**
@@ -109,12 +103,6 @@ function othersIn({ section, numbers }: PoolPlace): readonly ServerLine[] {
 /** The words of the `default-server` lines that the servers of a pool have. */
 export function defaultsOf({ section }: PoolPlace): string {
   return [section.defaults, section].flatMap(defaultServerWords).join(" ");
-}
-
-export function textOf(
-  lines: ReadonlyMap<string, readonly ServerLine[]>,
-): ReadonlyMap<string, readonly string[]> {
-  return new Map([...lines].map(([pool, own]) => [pool, own.map(renderServerLine)]));
 }
 
 /** The slots of every pool are called alike, and HAProxy wants one name per server of a backend. */

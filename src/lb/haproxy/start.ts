@@ -183,27 +183,19 @@ export function readSettings(text: string): Readonly<Record<string, string>> {
 
 /** Knows how the HAProxy behind a file was started and what it loads beside that, and sees when either changes. */
 export class AroundHaproxy {
+  /** As the last {@link look} saw it. */
+  start: HaproxyStart;
+  /** As the last {@link look} saw them; the same object for as long as nothing in it changes. */
+  surroundings: ConfigSurroundings = { before: [], after: [], variables: process.env };
   readonly #file: string;
   readonly #sought: SoughtProcess<HaproxyStart>;
-  #start: HaproxyStart;
   #files: readonly KnownText[] = [];
   #own = 0;
-  #surroundings: ConfigSurroundings = { before: [], after: [], variables: process.env };
 
   constructor(file: string, now: () => Instant) {
     this.#file = file;
     this.#sought = new SoughtProcess(() => findStart(file), now);
-    this.#start = unknownStart(file);
-  }
-
-  /** As seen by the last {@link look}. */
-  get start(): HaproxyStart {
-    return this.#start;
-  }
-
-  /** As seen by the last {@link look}; the same object for as long as nothing in it changes. */
-  get surroundings(): ConfigSurroundings {
-    return this.#surroundings;
+    this.start = unknownStart(file);
   }
 
   /** All that HAProxy loads, with another file in the place of its own. */
@@ -212,8 +204,8 @@ export class AroundHaproxy {
   }
 
   async look(): Promise<void> {
-    this.#start = await this.#sought.find();
-    const { files, own } = await filesOf(this.#start, this.#file);
+    this.start = await this.#sought.find();
+    const { files, own } = await filesOf(this.start, this.#file);
     // One that was removed is missed where it was.
     if (own >= 0 || this.#files.length === 0) {
       this.#own = Math.max(own, 0);
@@ -228,9 +220,9 @@ export class AroundHaproxy {
     const surroundings = {
       before: texts.slice(0, this.#own),
       after: texts.slice(this.#own + 1),
-      variables: this.#start.variables,
+      variables: this.start.variables,
     };
-    if (!isDeepStrictEqual(surroundings, this.#surroundings)) this.#surroundings = surroundings;
+    if (!isDeepStrictEqual(surroundings, this.surroundings)) this.surroundings = surroundings;
   }
 
   /** Another process answers than before: it may have been started in another way. */

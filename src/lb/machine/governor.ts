@@ -21,8 +21,6 @@ export interface Delay {
   readonly because: string;
 }
 
-type ReloadVerdict = { readonly go: true } | ({ readonly go: false } & Delay);
-
 /**
  * Decides when changes become rounds, and when a round may reload; pure, time is an argument.
  *
@@ -87,24 +85,30 @@ export class Governor {
   }
 
   /**
+   * What a reload has to wait for; undefined: it may begin now.
+   *
    * `stagger`: how long others go before, so that balancers do not reload at the same time. `isUrgent`: a
    * server that is dead gets requests until then, so neither others nor old workers are waited for.
    */
-  mayReload(now: Instant, lingering: number, stagger: Millis, isUrgent = false): ReloadVerdict {
+  reloadDelay(
+    now: Instant,
+    lingering: number,
+    stagger: Millis,
+    isUrgent = false,
+  ): Delay | undefined {
     this.#wantedSince ??= now;
     const { maxLingering, reloadPatience } = this.#config;
     const turn = this.#wantedSince + stagger;
-    if (turn > now && !isUrgent)
-      return { go: false, at: turn, because: "other balancers go before" };
+    if (turn > now && !isUrgent) return { at: turn, because: "other balancers go before" };
     const spaced = this.#spacedAt(now);
-    if (spaced.at > now) return { go: false, ...spaced };
-    if (isUrgent) return { go: true };
+    if (spaced.at > now) return spaced;
+    if (isUrgent) return undefined;
     const patience = this.#wantedSince + reloadPatience;
     if (lingering >= maxLingering && patience > now) {
       const at = Math.min(patience, now + lingeringLook);
-      return { go: false, at, because: `${lingering} old workers still serve` };
+      return { at, because: `${lingering} old workers still serve` };
     }
-    return { go: true };
+    return undefined;
   }
 
   /** A reload begins. */

@@ -32,10 +32,10 @@ export class Reloader {
     const { goal, observed, plan } = seen;
     const { config, counters, governor, host, stagger } = this.#parts;
     const isUrgent = servesDead(goal, observed);
-    const verdict = governor.mayReload(host.now(), observed.lingering, stagger(), isUrgent);
-    if (!verdict.go) {
+    const delay = governor.reloadDelay(host.now(), observed.lingering, stagger(), isUrgent);
+    if (delay !== undefined) {
       this.#steering.lookAfter(plan);
-      return { at: verdict.at, because: verdict.because };
+      return delay;
     }
     yield* this.#file.ensureChecked(text);
     round.noteReload(reason);

@@ -189,7 +189,6 @@ function isSame(one: ServedServer, other: ServedServer | undefined): boolean {
     one.weight === other.weight &&
     one.state === other.state &&
     one.up === other.up &&
-    one.fault === other.fault &&
     one.inUse === other.inUse
   );
 }

@@ -24,7 +24,8 @@ const key = "nginx";
  */
 export class LoadedByWorkers {
   readonly #notes: Notes;
-  #current: Loaded | undefined;
+  /** What was noted last, also if other workers serve now. */
+  last: Loaded | undefined;
   /** At most {@link maxEarlier}. */
   #earlier: readonly Loaded[];
 
@@ -32,7 +33,7 @@ export class LoadedByWorkers {
     this.#notes = notes;
     const kept = notes.read(key);
     const { current, earlier } = isObject(kept) ? kept : {};
-    this.#current = readLoaded(current);
+    this.last = readLoaded(current);
     this.#earlier = (Array.isArray(earlier) ? earlier : []).flatMap((one) => readLoaded(one) ?? []);
   }
 
@@ -41,21 +42,16 @@ export class LoadedByWorkers {
    * is enough, and others that were started since (in place of one that crashed) have the same.
    */
   of(workers: readonly Worker[]): Loaded | undefined {
-    const isNoted = serving(workers).some(({ id }) => this.#current?.workers.includes(id));
-    return isNoted ? this.#current : undefined;
-  }
-
-  /** What was noted last, also if other workers serve now. */
-  get last(): Loaded | undefined {
-    return this.#current;
+    const isNoted = serving(workers).some(({ id }) => this.last?.workers.includes(id));
+    return isNoted ? this.last : undefined;
   }
 
   /** Notes what the workers that serve have loaded. */
   note(loaded: Loaded): void {
-    if (this.#current !== undefined && this.#current.workers.join() !== loaded.workers.join()) {
-      this.#earlier = [...this.#earlier, this.#current].slice(-maxEarlier);
+    if (this.last !== undefined && this.last.workers.join() !== loaded.workers.join()) {
+      this.#earlier = [...this.#earlier, this.last].slice(-maxEarlier);
     }
-    this.#current = loaded;
+    this.last = loaded;
     this.#write();
   }
 
@@ -83,7 +79,7 @@ export class LoadedByWorkers {
   }
 
   #write(): void {
-    this.#notes.write(key, { current: this.#current, earlier: this.#earlier });
+    this.#notes.write(key, { current: this.last, earlier: this.#earlier });
   }
 }
 
