@@ -74,7 +74,7 @@ export async function untilAcknowledged(
   onNews: (state: readonly Acknowledgement[]) => void = () => {},
 ): Promise<readonly Acknowledgement[]> {
   const begun = group.now();
-  let members: Members = new Map();
+  let members: AskedMembers = new Map();
   const pendingAt = (now: Instant): readonly string[] => {
     const missing = acknowledgements(members, wanted, now).filter(({ done }) => !done);
     return [...new Set(missing.map(({ member }) => member))];
@@ -111,10 +111,10 @@ export async function untilAcknowledged(
 type Said = ReadonlyMap<string, DrainAnswer & { readonly since: Instant }>;
 
 /** By name; `names` are the balancers in the member's tag. */
-type Members = Map<string, { readonly names: readonly string[]; said: Said }>;
+type AskedMembers = Map<string, { readonly names: readonly string[]; said: Said }>;
 
-function renewed(before: Members, present: readonly BalancerMember[]): Members {
-  const members: Members = new Map();
+function renewed(before: AskedMembers, present: readonly BalancerMember[]): AskedMembers {
+  const members: AskedMembers = new Map();
   for (const { name, tags } of present) {
     const names = (tags.get(balancerTag) ?? "").split(",").filter((one) => one !== "");
     if (names.length > 0) members.set(name, { names, said: before.get(name)?.said ?? new Map() });
@@ -130,7 +130,7 @@ function dated(answers: readonly DrainAnswer[], before: Said, now: Instant): Sai
   return new Map(answers.map((one) => [one.balancer, { ...one, since: sinceOf(one) }]));
 }
 
-function acknowledgements(members: Members, wanted: Wanted, now: Instant): Acknowledgement[] {
+function acknowledgements(members: AskedMembers, wanted: Wanted, now: Instant): Acknowledgement[] {
   const answers = [...members.values()].flatMap(({ said }) => [...said.values()]);
   const isServed = answers.some(({ state }) => state === "serving");
   return [...members].flatMap(([member, { names, said }]) => {

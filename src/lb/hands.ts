@@ -47,7 +47,7 @@ export class ReloadTurns {
   }
 }
 
-/** With what a balancer changes something. */
+/** What a balancer needs to change the file and the proxy. */
 export interface Keeping {
   readonly store: FileStore;
   /** A folder for this balancer alone. */

@@ -100,7 +100,7 @@ export class LoadBalancer {
     }
   }
 
-  /** Of those that change anything: no member has to wait for the others. */
+  /** The balancers that change anything: no member has to wait for a dry run. */
   get names(): readonly string[] {
     const working = this.#config.balancers.filter(({ dryRun }) => !dryRun);
     return working.map(({ name }) => name);
@@ -244,7 +244,7 @@ async function takeFolder(path: string, host: LbHost, end: Instant): Promise<Sta
   }
 }
 
-/** Without `reloads` only to look. */
+/** Without `reloads` the balancer only looks. */
 async function openOwn(
   config: BalancerConfig,
   host: LbHost,

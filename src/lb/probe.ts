@@ -9,7 +9,7 @@ import type { ProbeQuestion } from "./policy/decision.js";
 const betweenTries: Millis = 50;
 
 /** `refused`: nothing listens there, which another try at once would not change. */
-type Outcome = { readonly mark: string } | "silent" | "refused";
+type TryResult = { readonly mark: string } | "silent" | "refused";
 
 /** More of what a service says of itself is not kept. */
 const longestMark = 200;
@@ -53,12 +53,12 @@ export async function askService(
   }
 }
 
-async function tryOnce({ ip, port, probe }: ProbeQuestion, manner: Manner): Promise<Outcome> {
+async function tryOnce({ ip, port, probe }: ProbeQuestion, manner: Manner): Promise<TryResult> {
   const { path, timeout } = probe;
   // Before the time runs: loading takes a while.
   const http = path === undefined ? undefined : await import("node:http");
   const socket = connect({ host: ip, port }).on("error", afterOutcome);
-  const converse = async (): Promise<Outcome> => {
+  const converse = async (): Promise<TryResult> => {
     await once(socket, "connect");
     if (http === undefined) return { mark: "" };
     const connection = await greet(socket, manner);
@@ -68,7 +68,7 @@ async function tryOnce({ ip, port, probe }: ProbeQuestion, manner: Manner): Prom
     return markOf(response);
   };
   let timer: NodeJS.Timeout | undefined;
-  const late = new Promise<Outcome>((resolve) => {
+  const late = new Promise<TryResult>((resolve) => {
     timer = setTimeout(resolve, timeout, "silent");
   });
   const outcome = await Promise.race([converse().catch(outcomeOf), late]);
@@ -91,12 +91,12 @@ async function greet(socket: Socket, { proxyHeader, tls }: Manner): Promise<Sock
   return secured;
 }
 
-function markOf({ headers, statusCode = 500 }: IncomingMessage): Outcome {
+function markOf({ headers, statusCode = 500 }: IncomingMessage): TryResult {
   const mark = [statusCode, headers.server, headers["x-powered-by"], headers["content-type"]];
   return statusCode < 500 ? { mark: mark.filter(Boolean).join(" ") } : "silent";
 }
 
-function outcomeOf(error: Error): Outcome {
+function outcomeOf(error: Error): TryResult {
   const code = codeOf(error);
   // What was received is no HTTP; or it wants a certificate, as the proxy has one.
   if (code?.startsWith("HPE_") || /^ERR_SSL_.*ALERT/.test(code ?? "")) return { mark: "" };

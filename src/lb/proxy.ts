@@ -15,8 +15,7 @@ export class FileRefused extends OperatorError {}
 export class ProxyBusy extends OperatorError {}
 
 /**
- * The driver of one kind of proxy behind one configuration file: all in which HAProxy, nginx and others differ, for the
- * balancer and for all who look at a proxy.
+ * The driver of one kind of proxy behind one configuration file: all that differs between HAProxy, nginx and others.
  *
  * It promises to keep no opinion of what was done: each round asks the proxy what it serves, and plans from that. So
  * "nothing to do" after a round is the confirmation, and whatever was lost is found. What it cannot ask a proxy it keeps

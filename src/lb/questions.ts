@@ -40,7 +40,7 @@ interface AddressAnswer {
   readonly holder: string;
 }
 
-type Asked = Pick<LoadBalancer, "drained" | "order" | "status">;
+type Answerer = Pick<LoadBalancer, "drained" | "order" | "status">;
 
 /** What stands before the reason when an order could not be carried out. */
 export const orderFailure = "error: ";
@@ -51,7 +51,7 @@ export const orderFailure = "error: ";
  * The payload is a stranger's: what is wrong with it is said in the answer.
  */
 export function answerQuestion(
-  balancer: Asked,
+  balancer: Answerer,
   name: string,
   payload: Bytes,
   now: Instant,
@@ -112,7 +112,7 @@ function fitting(lines: readonly object[]): string | undefined {
   return text === "" ? undefined : text;
 }
 
-function carryOut(balancer: Asked, text: string, now: Instant): string | undefined {
+function carryOut(balancer: Answerer, text: string, now: Instant): string | undefined {
   try {
     const order = parseOrder(text, now);
     const { balancer: name } = order;

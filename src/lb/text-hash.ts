@@ -5,7 +5,7 @@ let known: readonly { readonly text: string; readonly hash: string }[] = [];
 const mostKnown = 6;
 
 /** For comparing texts that need not be kept. */
-export function hashOf(text: string): string {
+export function textHash(text: string): string {
   const before = known.find((one) => one.text === text);
   if (before !== undefined) return before.hash;
   const hash = createHash("sha256").update(text).digest("hex").slice(0, 32);

@@ -14,12 +14,12 @@ import {
   type Decoded,
   type DecodedKeys,
   type JsonObject,
-  type Kind,
   keyNames,
   list,
   readShape,
   refuseUnknown,
   shown,
+  type ValueKind,
   wrong,
 } from "./decode.js";
 
@@ -108,7 +108,7 @@ function refuseDoubles<Field extends string>(
   }
 }
 
-const balancerKind: Kind<BalancerConfig> = {
+const balancerKind: ValueKind<BalancerConfig> = {
   expects:
     'an object such as {"config": "/etc/haproxy/haproxy.cfg", "pools": [{"members": "role=web"}]}',
   read: (value, place) => {

@@ -4,10 +4,10 @@ import { longestTimer, type Millis } from "../../base/units.js";
 import { attempt, unlessFault } from "../../system/faults.js";
 import { parseSelector } from "../selector.js";
 import { parseNetwork } from "../vip/ipv4-network.js";
-import { type Decoded, type Kind, list, refined, shown, written, wrong } from "./decode.js";
+import { type Decoded, list, refined, shown, type ValueKind, written, wrong } from "./decode.js";
 
 /** What `false` turns off. */
-export function orOff<T>(kind: Kind<T>): Kind<T | undefined> {
+export function orOff<T>(kind: ValueKind<T>): ValueKind<T | undefined> {
   return {
     expects: `${kind.expects}, or false`,
     read: (value, place): Decoded<T | undefined> =>
@@ -17,7 +17,7 @@ export function orOff<T>(kind: Kind<T>): Kind<T | undefined> {
 }
 
 /** What `true` turns on with all its defaults, and `false` off. */
-export function orOn<T>(kind: Kind<T>): Kind<T | undefined> {
+export function orOn<T>(kind: ValueKind<T>): ValueKind<T | undefined> {
   return orOff({
     ...kind,
     expects: `true, ${kind.expects}`,
@@ -26,7 +26,7 @@ export function orOn<T>(kind: Kind<T>): Kind<T | undefined> {
 }
 
 /** Whole numbers; `what` is one of them: `a port`. */
-export function integer(what: string, min: number, max: number): Kind<number> {
+export function integer(what: string, min: number, max: number): ValueKind<number> {
   return real(what, min, max, Number.isInteger);
 }
 
@@ -36,7 +36,7 @@ export function real(
   min: number,
   max: number,
   isOne = Number.isFinite,
-): Kind<number> {
+): ValueKind<number> {
   const expects = `${what}, ${min} to ${max}`;
   const isRight = (value: number): boolean => isOne(value) && value >= min && value <= max;
   return {
@@ -54,14 +54,14 @@ function bare(expects: string): string {
   return expects.replace(/^an? /, "");
 }
 
-export const toggle: Kind<boolean> = {
+export const toggle: ValueKind<boolean> = {
   expects: "true or false",
   read: (value, place) =>
     typeof value === "boolean" ? value : place.refuse(`${shown(value)} is neither true nor false`),
 };
 
 /** One of a few words. */
-export function oneOf<T extends string>(...words: readonly T[]): Kind<T> {
+export function oneOf<T extends string>(...words: readonly T[]): ValueKind<T> {
   const quoted = words.map((word) => `"${word}"`);
   const expects = `${quoted.slice(0, -1).join(", ")} or ${quoted.at(-1)}`;
   return {
@@ -74,7 +74,7 @@ export function oneOf<T extends string>(...words: readonly T[]): Kind<T> {
 }
 
 /** A length of time in Go's form. */
-export function duration(min: Millis, max: Millis = longestTimer): Kind<Millis> {
+export function duration(min: Millis, max: Millis = longestTimer): ValueKind<Millis> {
   const upTo = max === longestTimer ? "or more" : `to ${formatDuration(max)}`;
   const range = `${formatDuration(min)} ${upTo}`;
   return {
@@ -99,7 +99,7 @@ export function duration(min: Millis, max: Millis = longestTimer): Kind<Millis> 
 const longestText = 4_096;
 
 /** One line of text without what a terminal or a configuration would act upon. */
-export function text(expects: string, { empty = false } = {}): Kind<string> {
+export function text(expects: string, { empty = false } = {}): ValueKind<string> {
   return {
     expects,
     read: (value, place) => {
@@ -116,14 +116,14 @@ export function text(expects: string, { empty = false } = {}): Kind<string> {
 }
 
 /** The texts that pass a test; `fault` follows one that does not. */
-function checked(kind: Kind<string>, isRight: (text: string) => boolean, fault: string) {
+function checked(kind: ValueKind<string>, isRight: (text: string) => boolean, fault: string) {
   return refined(kind, (value, place) =>
     isRight(value) ? value : place.refuse(`${shown(value)} ${fault}`),
   );
 }
 
 /** A word for names that stand in configurations, file names and tags. */
-export function word(what: string): Kind<string> {
+export function word(what: string): ValueKind<string> {
   const expects = `${what} of letters, digits and . _ -, at most 64`;
   return checked(text(expects), isWord, `is no ${bare(expects)}`);
 }
@@ -134,19 +134,19 @@ export function isWord(text: string): boolean {
 }
 
 /** A path; a relative one begins at the folder of the configuration's file. */
-export function path(expects: string): Kind<string> {
+export function path(expects: string): ValueKind<string> {
   return refined(text(expects), (name, { folder }) => resolve(folder, name));
 }
 
 /** A path, or a plain name that is looked for in the PATH. */
-export function program(expects: string): Kind<string> {
+export function program(expects: string): ValueKind<string> {
   return refined(text(expects), (name, { folder }) =>
     name.includes("/") ? resolve(folder, name) : name,
   );
 }
 
 /** A program and its arguments. */
-export const argv: Kind<readonly string[]> = {
+export const argv: ValueKind<readonly string[]> = {
   expects: 'a program and its arguments: ["nginx", "-t"]',
   read: (value, place) => {
     if (typeof value === "string") {
@@ -162,7 +162,7 @@ export const argv: Kind<readonly string[]> = {
 };
 
 /** Two durations, of which the second is the upper one. */
-export function bounds(kind: Kind<Millis>): Kind<readonly [Millis, Millis]> {
+export function bounds(kind: ValueKind<Millis>): ValueKind<readonly [Millis, Millis]> {
   const pair = list(kind, 2, 2);
   const { read } = refined(pair, ([low = 0, high = 0], place) =>
     low <= high ? ([low, high] as const) : place.refuse("the first is longer than the second"),

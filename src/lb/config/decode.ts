@@ -51,7 +51,7 @@ export function shown(value: unknown): string {
 }
 
 /** A way to read values of one type. */
-export interface Kind<T> {
+export interface ValueKind<T> {
   /** What is right, for people: `a port, 1 to 65535`. */
   readonly expects: string;
   read(value: unknown, place: ConfigPlace): Decoded<T>;
@@ -63,7 +63,7 @@ export interface Kind<T> {
 export interface ConfigKey<T> {
   /** In JSON, if it is not the field's name in snake case. */
   readonly name: string | undefined;
-  readonly kind: Pick<Kind<T>, "expects" | "read">;
+  readonly kind: Pick<ValueKind<T>, "expects" | "read">;
   /** What counts if the key is absent or null; undefined if it has to be there. */
   readonly fallback: (() => T) | undefined;
   /** The default as the reference shows it. */
@@ -87,21 +87,21 @@ function newKey<T>(rest: Omit<ConfigKey<T>, "meaning" | "name">): NewKey<T> {
   return { describe: (meaning, name) => ({ ...rest, meaning, name }) };
 }
 
-export function required<T>(kind: Kind<T>): NewKey<T> {
+export function required<T>(kind: ValueKind<T>): NewKey<T> {
   return newKey({ kind, fallback: undefined, shownDefault: "" });
 }
 
-export function standard<T>(kind: Kind<T>, value: T): NewKey<T> {
+export function standard<T>(kind: ValueKind<T>, value: T): NewKey<T> {
   const shownDefault = JSON.stringify(written(kind, value));
   return newKey({ kind, fallback: () => value, shownDefault });
 }
 
 /** A key without a default of its own; `otherwise` says what happens without it. */
-export function optional<T>(kind: Kind<T>, otherwise: string): NewKey<T | undefined> {
+export function optional<T>(kind: ValueKind<T>, otherwise: string): NewKey<T | undefined> {
   return newKey({ kind, fallback: () => undefined, shownDefault: otherwise });
 }
 
-export function written<T>(kind: Kind<T>, value: T): unknown {
+export function written<T>(kind: ValueKind<T>, value: T): unknown {
   return kind.write === undefined ? value : kind.write(value);
 }
 
@@ -146,7 +146,7 @@ export function refuseUnknown(
 }
 
 /** An object with these keys and no others. */
-export function object<T>(shape: Shape<T>): Kind<T> {
+export function object<T>(shape: Shape<T>): ValueKind<T> {
   return {
     expects: "an object",
     read: (value, place) => {
@@ -159,7 +159,7 @@ export function object<T>(shape: Shape<T>): Kind<T> {
 }
 
 /** A list of at least `min` and at most `max` items. */
-export function list<T>(kind: Kind<T>, min: number, max: number): Kind<readonly T[]> {
+export function list<T>(kind: ValueKind<T>, min: number, max: number): ValueKind<readonly T[]> {
   const expects = `a list of ${min} to ${max}: ${kind.expects}`;
   return {
     expects,
@@ -177,9 +177,9 @@ export function list<T>(kind: Kind<T>, min: number, max: number): Kind<readonly 
 
 /** What `refine` makes of the values that `kind` reads. */
 export function refined<From, To>(
-  kind: Kind<From>,
+  kind: ValueKind<From>,
   refine: (value: From, place: ConfigPlace) => Decoded<To>,
-): Kind<To> {
+): ValueKind<To> {
   return {
     expects: kind.expects,
     read: (value, place) => {

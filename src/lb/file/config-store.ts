@@ -61,7 +61,7 @@ export class ConfigStore {
   #known: Readonly<{ stamp: string | undefined; bytes: Buffer; text: string }> | undefined;
   /** What we wrote last: only what others wrote has to be kept. */
   #written: Buffer | undefined;
-  /** Also of what is written. */
+  /** The store writes in the encoding that it read. */
   #encoding: Encoding = "utf8";
 
   private constructor(options: StoreOptions, disk: Disk, ring: BackupRing) {

@@ -1,7 +1,7 @@
 import { OperatorError } from "../../base/errors.js";
 
 /** The lines of a file between two marker lines: what gossipd owns of it. */
-export interface Block {
+export interface MarkedBlock {
   /** The pool's name, or that of another part. */
   readonly name: string;
   /** The number of the line with the begin marker, from 1. */
@@ -33,7 +33,7 @@ export function findBlocks(
   text: string,
   pools: readonly string[],
   options: MarkerOptions = {},
-): readonly Block[] {
+): readonly MarkedBlock[] {
   return locate(text, pools, options).map(({ name, begin, end }) => {
     const inside = text.slice(begin.next, end.start).split("\n").slice(0, -1);
     const lines = inside.map(withoutReturn);

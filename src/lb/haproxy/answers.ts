@@ -43,7 +43,7 @@ export function addressesIn(answer: string) {
 export function stateRows<Column extends string>(
   answer: string,
   wanted: readonly Column[],
-): readonly Row<Column>[] {
+): readonly AnswerRow<Column>[] {
   const [version, header = "", ...lines] = answer.split("\n");
   if (version?.trim() !== "1" || !header.startsWith("# ")) {
     throw new OperatorError(
@@ -57,7 +57,7 @@ export function stateRows<Column extends string>(
 export function statRows<Column extends string>(
   answer: string,
   wanted: readonly Column[],
-): readonly Row<Column>[] {
+): readonly AnswerRow<Column>[] {
   const [header = "", ...lines] = answer.split("\n");
   if (!header.startsWith("# ")) return [];
   return rowsOf(lines.map(withoutQuotes), header.slice(2), ",", wanted);
@@ -72,7 +72,7 @@ function withoutQuotes(line: string): string {
 }
 
 /** Cells by the names of their columns; empty if there is none. */
-type Row<Column extends string> = Readonly<Record<Column, string>>;
+type AnswerRow<Column extends string> = Readonly<Record<Column, string>>;
 
 /** A line has up to a hundred cells, of which a handful is read in each look: from the nearer end. */
 function rowsOf<Column extends string>(
@@ -80,7 +80,7 @@ function rowsOf<Column extends string>(
   header: string,
   separator: string,
   wanted: readonly Column[],
-): readonly Row<Column>[] {
+): readonly AnswerRow<Column>[] {
   const columns = header.split(separator).map((name) => wanted.find((one) => one === name));
   const middle = columns.length >> 1;
   const last = columns.findLastIndex((name, column) => name !== undefined && column < middle);

@@ -105,7 +105,7 @@ function fixedPart(text: ConfigText): number {
 const raiseLimits = 1n << 24n;
 
 /** How many files a master may open if it wants to; undefined if that is not known. */
-export async function descriptorLimit(master: number): Promise<number | undefined> {
+export async function descriptorsAllowed(master: number): Promise<number | undefined> {
   if (((maskOf(master, "CapEff") ?? 0n) & raiseLimits) === 0n) return openFilesLimit(master)?.hard;
   // Without it HAProxy will tell by itself, later and less politely.
   const most = await procText("sys/fs/nr_open");

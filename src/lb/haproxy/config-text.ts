@@ -143,7 +143,7 @@ export class ConfigText {
   #sectionAt(line: number, pool: string, file: string): Section {
     const section = this.sections.findLast((one) => one.isOwn && one.line < line);
     if (section !== undefined && this.backends.includes(section)) return section;
-    const where = section === undefined ? "before every section" : `in "${titleOf(section)}"`;
+    const where = section === undefined ? "before every section" : `in "${headerOf(section)}"`;
     throw new OperatorError(
       `${file}, line ${line}: the markers of the pool ${pool} stand ${where}: move them into a backend or listen section`,
     );
@@ -172,7 +172,7 @@ export function settingOf(section: Section, ...keyword: string[]): Directive | u
   return section.directives.findLast(isIt) ?? section.defaults?.directives.findLast(isIt);
 }
 
-export function titleOf({ keyword, name }: Section): string {
+export function headerOf({ keyword, name }: Section): string {
   return `${keyword} ${name}`.trimEnd();
 }
 

@@ -16,7 +16,7 @@ import {
 } from "../model.js";
 import type { Manner } from "../probe.js";
 import type { Proxy, ProxyDeps } from "../proxy.js";
-import { hashOf } from "../text-hash.js";
+import { textHash } from "../text-hash.js";
 import { bindsInForce, formOf, notAmong, parseForm, refuseBindChanges, tryBinds } from "./binds.js";
 import { checkFile } from "./check.js";
 import { mannerWith, serversOf } from "./config-servers.js";
@@ -150,7 +150,7 @@ class Haproxy implements Proxy {
       );
     }
     const text = replaceBlocks(current, texts, { file });
-    // That they stand in backends.
+    // Throws unless the markers stand in backends.
     const places = config.places(this.#pools, file);
     if (this.#kindOf(config) === "slots") refuseSharedBackends(places, file);
     return text;
@@ -178,7 +178,7 @@ class Haproxy implements Proxy {
   }
 
   #shapeHash(config: ConfigText): string {
-    const known = this.#shapes.get(config) ?? hashOf(this.shape(config.text));
+    const known = this.#shapes.get(config) ?? textHash(this.shape(config.text));
     this.#shapes.set(config, known);
     return known;
   }

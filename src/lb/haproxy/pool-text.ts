@@ -3,7 +3,7 @@ import type { BalancerConfig } from "../config/config.js";
 import type { Desired, Pool, ServedServer } from "../model.js";
 import type { Notes } from "../proxy.js";
 import { defaultServerWords } from "./config-servers.js";
-import { type PoolPlace, settingOf, titleOf } from "./config-text.js";
+import { headerOf, type PoolPlace, settingOf } from "./config-text.js";
 import { namedLines, parseServerLine, type ServerLine, shapeOfSlot } from "./server-lines.js";
 import { assignSlots } from "./slots.js";
 
@@ -88,7 +88,7 @@ function commonOptions(lines: readonly ServerLine[]): string {
   return options.size === 1 && !first.includes("#") ? first : "";
 }
 
-/** Of those that are no mere substitutes. */
+/** The section's servers outside the pool, without its backups. */
 function othersIn({ section, numbers }: PoolPlace): readonly ServerLine[] {
   return (
     section.directives
@@ -111,7 +111,7 @@ export function refuseSharedBackends(places: readonly PoolPlace[], file: string)
     const other = places.slice(0, index).find((one) => one.section === section);
     if (other === undefined) continue;
     throw new OperatorError(
-      `${file}: the pools ${other.pool} and ${pool} stand in "${titleOf(section)}": give each a backend of its own, or set mode to "dynamic"`,
+      `${file}: the pools ${other.pool} and ${pool} stand in "${headerOf(section)}": give each a backend of its own, or set mode to "dynamic"`,
     );
   }
 }

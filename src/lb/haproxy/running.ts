@@ -4,7 +4,12 @@ import type { HaproxyConfig } from "../config/config.js";
 import { type ProxyObservation, unobserved } from "../model.js";
 import type { ProxyDeps } from "../proxy.js";
 import { fieldOf } from "./answers.js";
-import { checkDescriptors, descriptorLimit, neededDescriptors, readDescriptors } from "./check.js";
+import {
+  checkDescriptors,
+  descriptorsAllowed,
+  neededDescriptors,
+  readDescriptors,
+} from "./check.js";
 import type { ConfigText, PoolPlace } from "./config-text.js";
 import { observeHaproxy, type RuntimePool, withOldWorkers } from "./observe.js";
 import { familyOf, masterAt, masterOf } from "./process-table.js";
@@ -90,7 +95,7 @@ export class RunningHaproxy {
     const running = readDescriptors(info);
     const family = await familyOf(Number(fieldOf(info, "Pid")));
     if (running === undefined || family === undefined) return;
-    const limit = await descriptorLimit(family.master);
+    const limit = await descriptorsAllowed(family.master);
     checkDescriptors(neededDescriptors(running, live, next), limit, this.#file);
   }
 

@@ -22,7 +22,7 @@ export interface PlannedPool extends RuntimePool {
 }
 
 /** What should become of a slot. All but `ready` end in maintenance, at the address of the line. */
-type Wish =
+type SlotWish =
   | { readonly kind: "ready"; readonly server: Server }
   | { readonly kind: "drain" | "out"; readonly why: string; readonly urgent: boolean };
 
@@ -33,7 +33,7 @@ export interface Slot {
   readonly addition: readonly string[] | undefined;
   /** To be deleted when it has been emptied. */
   readonly passing: boolean;
-  readonly wish: Wish;
+  readonly wish: SlotWish;
   readonly ip: string;
   readonly port: number;
   /** The member or address that it concerns, for messages. */
@@ -85,7 +85,7 @@ function onceAdded(pool: string, { name, node, ip, port, weight = 1 }: ServerLin
   return { pool, name, node, ip, port, weight, state: "maint", up: true, inUse: 0 };
 }
 
-function wishFor(line: ServerLine | undefined, member: Server | undefined): Wish {
+function wishFor(line: ServerLine | undefined, member: Server | undefined): SlotWish {
   if (line === undefined) return { kind: "drain", why: "not in the file", urgent: false };
   if (line.node === undefined) return { kind: "drain", why: "nobody's", urgent: false };
   if (member === undefined) return { kind: "drain", why: "gone", urgent: false };
@@ -191,7 +191,7 @@ export function decide(pool: PlannedPool, slot: Slot, age: Millis, known: boolea
   const address = addressCommand(name, slot.ip, slot.port);
   if (wish.kind === "ready" && stays) {
     const { weight, cause } = wish.server;
-    // Never in percent: of a slot that began with weight 0 that is 0 for ever (1.3).
+    // Never in percent: of a slot that began with weight 0 that is 0 for ever.
     const weigh = served.weight === weight ? [] : [`set server ${name} weight ${weight}`];
     const who = `${slot.who}, ${cause}`;
     if (served.state !== "ready") {

@@ -2,7 +2,7 @@ import type { Millis } from "../../base/units.js";
 import { type Pool, type ServedServer, serverKey } from "../model.js";
 import { lineOf, placeholder, type ServerLine, withCookie } from "./server-lines.js";
 
-/** More in one pool than this cost more than they help: 5,000 free ones take 37 MB (1.3). */
+/** More in one pool than this cost more than they help: 5,000 free ones take 37 MB. */
 const mostSlots = 5_000;
 
 export interface SlotQuestion {

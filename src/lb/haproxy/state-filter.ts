@@ -43,16 +43,19 @@ export function filterStates(dump: string, targets: readonly StateTarget[]): str
   return kept.length === 0 ? undefined : `${[version, header, ...kept].join("\n")}\n`;
 }
 
-type Cell = (name: string) => string;
+type CellReader = (name: string) => string;
 
-function isSameServer(cell: Cell, { host, ip, port }: StateTarget): boolean {
+function isSameServer(cell: CellReader, { host, ip, port }: StateTarget): boolean {
   if (Number(cell("srv_port")) !== port) return false;
   if (ip === undefined) return cell("srv_fqdn") === host;
   return canonicalIp(cell("srv_addr")) === ip;
 }
 
 /** The cells to be replaced; undefined if the file alone should say how the server begins. */
-function changesFor(cell: Cell, target: StateTarget): Readonly<Record<string, string>> | undefined {
+function changesFor(
+  cell: CellReader,
+  target: StateTarget,
+): Readonly<Record<string, string>> | undefined {
   const admin = Number(cell("srv_admin_state"));
   const isDown = cell("srv_op_state") === "0";
   const given = target.weight?.toString();

@@ -3,7 +3,7 @@ import { type Instant, type Millis, seconds } from "../../base/units.js";
 import { unlessFault } from "../../system/faults.js";
 import type { Desired, Hold, ProxyObservation } from "../model.js";
 import type { Notes, Proxy } from "../proxy.js";
-import { hashOf } from "../text-hash.js";
+import { textHash } from "../text-hash.js";
 import type { Round, SyncParts } from "./round.js";
 import { ask, type Work } from "./work.js";
 
@@ -102,26 +102,26 @@ export class FileChange {
   }
 
   #shapeOf(text: string): string {
-    return hashOf(this.#parts.proxy.shape(text));
+    return textHash(this.#parts.proxy.shape(text));
   }
 
   #refuseAgain(text: string): void {
     const rejected = this.#rejected;
     if (rejected === undefined || this.#parts.host.now() >= rejected.until) return;
-    if (rejected.hash === hashOf(text)) throw new OperatorError(rejected.reason);
+    if (rejected.hash === textHash(text)) throw new OperatorError(rejected.reason);
   }
 
   /** It is not tried again for a while. */
   #reject(text: string, reason: string, pause: Millis): void {
     const until = this.#parts.host.now() + Math.min(pause, rejectedFor);
-    this.#rejected = { hash: hashOf(text), until, reason };
+    this.#rejected = { hash: textHash(text), until, reason };
   }
 
   /** A template makes the whole file: what an operator wrote there by hand would be gone. */
   *#keepEdited(): Work<void> {
     const { config, host } = this.#parts;
     const text = this.text;
-    if (config.template === undefined || text === undefined || hashOf(text) === this.#own) return;
+    if (config.template === undefined || text === undefined || textHash(text) === this.#own) return;
     try {
       const copy = yield* ask("keep", text);
       host.log.warn({ file: config.file, copy }, "file was edited by hand, a copy is kept");
@@ -145,7 +145,7 @@ export class FileChange {
     const { notes } = this.#parts;
     if (this.text === undefined || notes.read("process") === process) return;
     notes.write("process", process);
-    const hash = hashOf(this.text);
+    const hash = textHash(this.text);
     if (this.#rejected?.hash === hash) this.#rejected = undefined;
     yield* this.#keepGood(hash);
   }
@@ -188,7 +188,7 @@ export class FileChange {
     const text = this.text;
     if (this.#own === undefined) return undefined;
     if (text === undefined) return "the file is gone";
-    if (hashOf(text) === this.#own) return undefined;
+    if (textHash(text) === this.#own) return undefined;
     if (config.template === undefined) {
       if (!isSettled) return undefined;
       if ((yield* this.#rendered(text, desired, observed)) === text) {
@@ -210,7 +210,7 @@ export class FileChange {
   }
 
   #remember(text: string, version: string | undefined): void {
-    this.#own = hashOf(text);
+    this.#own = textHash(text);
     this.version = version;
     this.#parts.notes.write("own", this.#own);
     this.#parts.notes.write("written", version ?? null);

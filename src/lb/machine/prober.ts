@@ -26,7 +26,7 @@ const maxRunning = 50;
 /** So many services are asked for at most; those beyond stay unknown. */
 const maxServices = 10_000;
 
-interface Service {
+interface ProbedService {
   readonly question: ProbeQuestion;
   answer: ProbeAnswer;
   /** Of the last answer that was a yes. */
@@ -53,8 +53,8 @@ export interface ProberParts {
 export class ServiceProber implements ProbeAnswers {
   readonly #parts: ProberParts;
   /** At most {@link maxServices}. */
-  readonly #services = new Map<string, Service>();
-  readonly #waiting: Service[] = [];
+  readonly #services = new Map<string, ProbedService>();
+  readonly #waiting: ProbedService[] = [];
   #running = 0;
 
   constructor(parts: ProberParts) {
@@ -103,11 +103,11 @@ export class ServiceProber implements ProbeAnswers {
   }
 
   /** Whether its answer is one to a question that comes up now. */
-  #counts({ at, isAsked }: Service): boolean {
+  #counts({ at, isAsked }: ProbedService): boolean {
     return isAsked || this.#parts.now() - at <= freshFor;
   }
 
-  #begin(service: Service): void {
+  #begin(service: ProbedService): void {
     if (service.isRunning || !service.isAsked) return;
     if (this.#running >= maxRunning) {
       if (!this.#waiting.includes(service)) this.#waiting.push(service);
@@ -120,7 +120,7 @@ export class ServiceProber implements ProbeAnswers {
     );
   }
 
-  #end(service: Service, mark: unknown): void {
+  #end(service: ProbedService, mark: unknown): void {
     const answers = typeof mark === "string";
     if (answers) service.mark = mark;
     const { now, onChange, timers } = this.#parts;

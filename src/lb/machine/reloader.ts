@@ -6,7 +6,7 @@ import { reasonLine } from "../values.js";
 import type { FileChange } from "./file-change.js";
 import type { Delay } from "./governor.js";
 import type { Round, SyncParts } from "./round.js";
-import type { Seen, Steering } from "./steering.js";
+import type { Steered, Steering } from "./steering.js";
 import { ask, type Work } from "./work.js";
 
 /** A proxy that loads a file already is told again after this. */
@@ -28,7 +28,7 @@ export class Reloader {
   }
 
   /** Has the file loaded, if that may be now; otherwise says when, and what is waited for. */
-  *reload(round: Round, seen: Seen, reason: string, text: string): Work<Delay | undefined> {
+  *reload(round: Round, seen: Steered, reason: string, text: string): Work<Delay | undefined> {
     const { goal, observed, plan } = seen;
     const { config, counters, governor, host, stagger } = this.#parts;
     const isUrgent = servesDead(goal, observed);

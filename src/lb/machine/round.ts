@@ -10,7 +10,7 @@ import type { Task } from "./work.js";
 /** What the rounds of one balancer work with. */
 export interface SyncParts {
   readonly config: BalancerConfig;
-  /** What of a proxy is thinking and no deed. */
+  /** The driver's methods that do no I/O. */
   readonly proxy: Pick<Proxy, "plan" | "populated" | "shape">;
   readonly governor: Governor;
   readonly counters: Counters;

@@ -18,7 +18,7 @@ import { ask, Turn, type Work } from "./work.js";
 const serversPerSecond = 100;
 
 /** One step: what was seen, what is to be done by that, and what of it was done. */
-export interface Seen {
+export interface Steered {
   readonly goal: Desired;
   readonly observed: ProxyObservation;
   readonly plan: ProxyPlan;
@@ -86,12 +86,12 @@ export class Steering {
   }
 
   /** One step of a round towards `planned`, which it set out for. */
-  *step(round: Round, planned: Desired): Work<Seen> {
+  *step(round: Round, planned: Desired): Work<Steered> {
     return yield* this.#turn.take(this.#stepNow(() => true, round, planned));
   }
 
   /** Looks what the proxy serves, plans for the file as it is, and does what may be done now. */
-  *#stepNow(isDoable: (step: Step) => boolean, round?: Round, planned?: Desired): Work<Seen> {
+  *#stepNow(isDoable: (step: Step) => boolean, round?: Round, planned?: Desired): Work<Steered> {
     const observed = yield* this.observe();
     if (observed.trouble !== undefined) throw new OperatorError(observed.trouble);
     const text = this.#file.text;

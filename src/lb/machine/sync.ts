@@ -5,7 +5,7 @@ import { reasonLine } from "../values.js";
 import { FileChange } from "./file-change.js";
 import { Reloader } from "./reloader.js";
 import type { Round, RoundResult, SyncParts } from "./round.js";
-import { type Seen, Steering } from "./steering.js";
+import { type Steered, Steering } from "./steering.js";
 import { ask, type Work } from "./work.js";
 
 /** So often a round looks whether what it did has come true: servers by the thousand come in several steps. */
@@ -159,7 +159,7 @@ export class Sync {
     throw new OperatorError(`the proxy did not settle within ${maxLooks} looks`);
   }
 
-  *#confirmed(round: Round, { observed, plan }: Seen, isWhole: boolean): Work<RoundResult> {
+  *#confirmed(round: Round, { observed, plan }: Steered, isWhole: boolean): Work<RoundResult> {
     const { governor, counters, host, config } = this.#parts;
     governor.settled();
     yield* this.file.confirm(observed.process);

@@ -86,7 +86,7 @@ async function test(question: NginxCheck, mainFile: string): Promise<void> {
 const maxDepth = 10;
 
 /** A file and all that it includes, as far as that leads to the one that is to be exchanged. */
-interface Exchange {
+interface FileExchange {
   /** The file that is included somewhere. */
   readonly file: string;
   /** What is to be read in its place. */
@@ -101,7 +101,11 @@ interface Exchange {
  * The text of a configuration with each `include` that leads to `file` written out, so that it leads to
  * the other one; undefined if none does. Files on the way there are copied, all else is read where it is.
  */
-async function exchanged(text: string, exchange: Exchange, depth = 0): Promise<string | undefined> {
+async function exchanged(
+  text: string,
+  exchange: FileExchange,
+  depth = 0,
+): Promise<string | undefined> {
   if (depth > maxDepth) throw new OperatorError("files include each other more than 10 deep");
   const parts: string[] = [];
   let kept = 0;
@@ -119,7 +123,7 @@ async function exchanged(text: string, exchange: Exchange, depth = 0): Promise<s
 
 async function replacement(
   path: string,
-  exchange: Exchange,
+  exchange: FileExchange,
   depth: number,
 ): Promise<string | undefined> {
   const real = await behindLinks(realDisk, path);

@@ -42,7 +42,7 @@ const generationBlock = "generation";
 const clockSlack: Millis = 100;
 
 /** `isOutdated`: as in an {@link ProxyObservation}. */
-type Found = Loaded & { readonly isOutdated?: boolean };
+type LookedUp = Loaded & { readonly isOutdated?: boolean };
 
 /** While old workers finish: how often they are looked at. */
 const lookAgain: Millis = 200;
@@ -88,7 +88,7 @@ class Nginx implements Proxy {
       this.#text = text;
       const { master } = await this.#installation(text);
       const processes = await this.#processes(master);
-      const loaded: Found =
+      const loaded: LookedUp =
         this.#loaded.of(processes.workers) ?? (await this.#lookedUp(processes, text));
       const old = this.#loaded.lingering(processes.workers, loaded.servers);
       const observation: ProxyObservation = {
@@ -236,7 +236,7 @@ class Nginx implements Proxy {
   }
 
   /** What workers have loaded that another program started: the file, if it was not changed since. */
-  async #lookedUp(processes: NginxProcesses, text: string): Promise<Found> {
+  async #lookedUp(processes: NginxProcesses, text: string): Promise<LookedUp> {
     const starts = await Promise.all(serving(processes.workers).map(({ pid }) => startedAt(pid)));
     const first = Math.min(...starts.map((start) => start ?? 0));
     // Not the time of the content: that of a file that was moved to its place is older.

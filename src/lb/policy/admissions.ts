@@ -3,11 +3,11 @@ import type { Endpoint } from "./backends.js";
 import { sparedUntil } from "./death.js";
 import type { Floor } from "./guard.js";
 import {
+  enlist,
   hold,
   inquire,
   type Look,
   lingerFor,
-  list,
   patienceFor,
   serviceAt,
   wishUnder,
@@ -46,12 +46,12 @@ const mostAwareness = 3;
  */
 export function admit(look: Look, entries: PoolEntries, { alive, disputed }: Census): boolean {
   const held = entries.held();
-  for (const { endpoint } of held) list(look, endpoint, "ready", "held");
+  for (const { endpoint } of held) enlist(look, endpoint, "ready", "held");
   for (const { endpoint } of disputed) {
     // A member that was held out is not let in by failing once more.
     const isDamped = look.damping.until(look.now, endpoint.node) !== undefined;
-    if (isDamped) list(look, endpoint, "drain", "damped");
-    else list(look, lighter(endpoint), "ready", "disputed");
+    if (isDamped) enlist(look, endpoint, "drain", "damped");
+    else enlist(look, lighter(endpoint), "ready", "disputed");
   }
   for (const entry of entries.all()) if (isLost(entry)) listDead(look, entry);
   listPlanned(look);
@@ -65,7 +65,7 @@ function listDead(look: Look, entry: Lost): void {
   if (phase !== "released" || reason !== "failed" || look.now >= end) return;
   const spared = sparedUntil(look, entry);
   look.deadlines.push(end, spared);
-  list(look, entry.endpoint, spared === undefined ? "out" : "drain", "failed");
+  enlist(look, entry.endpoint, spared === undefined ? "out" : "drain", "failed");
 }
 
 /** Members that want to be out, or that the operator wants out. */
@@ -74,8 +74,8 @@ function listPlanned(look: Look): void {
     const wish = wishUnder(look, candidate);
     if (look.servers.has(key) || wish === "ready" || wish === "failed") continue;
     const override = look.overrides.of(candidate.node);
-    if (override === undefined) list(look, candidate, "drain", wish);
-    else list(look, candidate, override, "overridden");
+    if (override === undefined) enlist(look, candidate, "drain", wish);
+    else enlist(look, candidate, override, "overridden");
   }
 }
 
@@ -99,7 +99,7 @@ function admitAlive(
     entry.suspended = suspended.has(entry);
     const put = (admission: Admission, cause: Cause, endpoint = entry.endpoint): void => {
       entry.listed = true;
-      list(look, endpoint, admission, cause);
+      enlist(look, endpoint, admission, cause);
       if (admission === "ready" && !pending.has(entry)) serves = true;
     };
     if (entry.forced) put("ready", "overridden");

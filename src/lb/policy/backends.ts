@@ -118,7 +118,7 @@ export class Candidates {
 
   /** Whether a member that is alive is at this address. */
   isTaken(endpoint: Endpoint): boolean {
-    return this.#taken.has(addressOf(endpoint));
+    return this.#taken.has(addressKey(endpoint));
   }
 
   /** What became of a member that has no candidate at the address where it had one. */
@@ -148,12 +148,12 @@ export class Candidates {
   #dedupe(candidates: readonly Candidate[]): readonly Candidate[] {
     const holders = new Map<string, Candidate>();
     for (const one of candidates.filter(isAlive)) {
-      const address = addressOf(one);
+      const address = addressKey(one);
       const holder = holders.get(address);
       if (holder === undefined || claimOf(one) > claimOf(holder)) holders.set(address, one);
     }
     return candidates.filter((one) => {
-      const holder = holders.get(addressOf(one));
+      const holder = holders.get(addressKey(one));
       if (holder === undefined || holder === one) return true;
       const reason = `${one.ip} port ${one.port} is the server of ${holder.node} already; give each member an address or port of its own`;
       if (isAlive(one)) this.#refuse(one.node, reason);
@@ -173,7 +173,7 @@ export class Candidates {
       else {
         this.byKey.set(one.key, one);
         this.#fates.set(one.node, "moved");
-        if (isAlive(one)) this.#taken.add(addressOf(one));
+        if (isAlive(one)) this.#taken.add(addressKey(one));
       }
     }
   }
@@ -251,7 +251,7 @@ function isAlive({ wish }: Candidate): boolean {
   return wish !== "failed" && wish !== "left";
 }
 
-export function addressOf({ ip, port }: Pick<Endpoint, "ip" | "port">): string {
+export function addressKey({ ip, port }: Pick<Endpoint, "ip" | "port">): string {
   return `${ip} ${port}`;
 }
 

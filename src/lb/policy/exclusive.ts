@@ -3,11 +3,11 @@ import type { Instant } from "../../base/units.js";
 import type { PoolConfig } from "../config/config.js";
 import type { Candidate, Endpoint } from "./backends.js";
 import {
+  enlist,
   hold,
   inquire,
   type Look,
   lingerFor,
-  list,
   type PoolPolicy,
   patienceFor,
   serviceAt,
@@ -30,7 +30,7 @@ interface Primary {
 }
 
 /** Who claims to be the primary, and what is wrong with that. */
-interface Election {
+interface PrimaryChoice {
   readonly winner: Candidate | undefined;
   readonly problem?: string;
 }
@@ -71,7 +71,7 @@ export class ExclusivePool implements PoolPolicy {
     if (winner !== undefined) this.#promote(look, winner);
     else if (last?.gone === false) {
       const cause = this.#causeToKeep(look, last);
-      if (cause) list(look, last.endpoint, cause === "failed" ? "drain" : "ready", cause);
+      if (cause) enlist(look, last.endpoint, cause === "failed" ? "drain" : "ready", cause);
       if (cause === "held") {
         const unclaimed = "no member claims to be the primary: the last one is kept until one does";
         hold(look, "no single primary", [last.endpoint], problem ?? unclaimed);
@@ -98,7 +98,7 @@ export class ExclusivePool implements PoolPolicy {
     return { current, gone, lostAgo: lostAt === undefined ? undefined : now - lostAt };
   }
 
-  #elect(look: Look, claims: readonly Candidate[]): Election {
+  #elect(look: Look, claims: readonly Candidate[]): PrimaryChoice {
     const forced = claims.find(({ node }) => look.overrides.of(node) === "ready");
     if (forced !== undefined) return { winner: forced };
     if (claims.length < 2) return { winner: claims[0] };
@@ -126,7 +126,7 @@ export class ExclusivePool implements PoolPolicy {
       winner.suspected && (inquire(look, serviceAt(look, winner)) === "no" || wasSilent);
     this.#current = { endpoint: winner, lostAt: undefined, gone: false, silent };
     const isForced = look.overrides.of(winner.node) === "ready";
-    list(look, winner, "ready", isForced ? "overridden" : "alive");
+    enlist(look, winner, "ready", isForced ? "overridden" : "alive");
   }
 
   #retire(now: Instant, endpoint: Endpoint): void {
@@ -182,10 +182,10 @@ export class ExclusivePool implements PoolPolicy {
       if (wish === "failed") {
         const end = (this.#failed.get(key) ?? look.now) + lingerFor(look.pool);
         look.deadlines.push(end);
-        if (look.now < end) list(look, candidate, "out", "failed");
-      } else if (override === "out") list(look, candidate, "out", "overridden");
-      else if (wish === "ready" || isContested) list(look, candidate, "out", "rival");
-      else list(look, candidate, "drain", override === "drain" ? "overridden" : wish);
+        if (look.now < end) enlist(look, candidate, "out", "failed");
+      } else if (override === "out") enlist(look, candidate, "out", "overridden");
+      else if (wish === "ready" || isContested) enlist(look, candidate, "out", "rival");
+      else enlist(look, candidate, "drain", override === "drain" ? "overridden" : wish);
     }
   }
 
@@ -194,7 +194,7 @@ export class ExclusivePool implements PoolPolicy {
       look.deadlines.push(until);
       const isReplaced = look.servers.has(key) || look.candidates.isTaken(endpoint);
       if (look.now >= until) this.#retired.delete(key);
-      else if (!isReplaced) list(look, endpoint, "out", "rival");
+      else if (!isReplaced) enlist(look, endpoint, "out", "rival");
     }
   }
 }

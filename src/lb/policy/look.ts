@@ -50,7 +50,7 @@ export interface PoolPolicy {
 }
 
 /** Puts a server into the pool. */
-export function list(look: Look, endpoint: Endpoint, admission: Admission, cause: Cause): void {
+export function enlist(look: Look, endpoint: Endpoint, admission: Admission, cause: Cause): void {
   const { key, node, ip, port, weight, tags } = endpoint;
   look.servers.set(key, { node, ip, port, weight, tags, admission, cause });
 }

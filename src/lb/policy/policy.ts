@@ -3,11 +3,17 @@ import { OperatorError } from "../../base/errors.js";
 import { isObject } from "../../base/json-object.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { BalancerConfig, PoolConfig } from "../config/config.js";
-import type { Hold, MemberRefusal, Pool, Server, View } from "../model.js";
-import { getsLess } from "../model.js";
-import { hashOf } from "../text-hash.js";
+import {
+  getsLess,
+  type Hold,
+  type MemberRefusal,
+  type Pool,
+  type Server,
+  type View,
+} from "../model.js";
+import { textHash } from "../text-hash.js";
 import { oneLine } from "../values.js";
-import { addressOf, Candidates, rosterOf } from "./backends.js";
+import { addressKey, Candidates, rosterOf } from "./backends.js";
 import { Damping } from "./damping.js";
 import type { Decision, PolicyOrder, ProbeAnswers, ProbeQuestion } from "./decision.js";
 import { ExclusivePool } from "./exclusive.js";
@@ -200,12 +206,12 @@ function onePerAddress(servers: Iterable<Server>): readonly Server[] {
   const sorted = [...servers].sort(compareServers);
   const best = new Map<string, Server>();
   for (const server of sorted) {
-    const address = addressOf(server);
+    const address = addressKey(server);
     const before = best.get(address);
     if (before === undefined || getsLess(before, server)) best.set(address, server);
   }
   if (best.size === sorted.length) return sorted;
-  return sorted.filter((one) => best.get(addressOf(one)) === one);
+  return sorted.filter((one) => best.get(addressKey(one)) === one);
 }
 
 function compareServers(one: Server, other: Server): number {
@@ -234,5 +240,5 @@ function versionOf(pools: readonly Pool[]): string {
       text += `${node} ${ip} ${port} ${weight} ${admission} ${cause} ${tagText}\n`;
     }
   }
-  return hashOf(text).slice(0, 12);
+  return textHash(text).slice(0, 12);
 }

@@ -249,7 +249,7 @@ function resultWord({ didSomething }: Round, { kind }: RoundResult): LastRound["
 /** A member that was told of is not told of again for so long, whatever it says meanwhile. */
 const repeatPause: Millis = minutes(1);
 
-/** At most so many are told of in one {@link repeatPause}: names cost those who make them up nothing. */
+/** At most so many are told of in one {@link repeatPause}: a member can make up any number of names. */
 const mostTold = 100;
 
 /**

@@ -47,7 +47,7 @@ export class TrackFile {
   set(value: number): void {
     if (value === this.#written) return;
     try {
-      // In place: a file that is replaced is gone for a moment to those who watch it.
+      // In place: a file that is replaced is gone for a moment to keepalived.
       rewriteFile(this.#path, Buffer.from(`${value}\n`));
     } catch (error) {
       const fields = { file: this.#path, reason: reasonOf(error) };

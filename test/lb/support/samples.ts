@@ -1,7 +1,7 @@
 import type { BalancerConfig, GovernorConfig } from "../../../src/lb/config/config.js";
 import type { Admission, Cause, Desired, Server } from "../../../src/lb/model.js";
 import type { Notes } from "../../../src/lb/proxy.js";
-import { hashOf } from "../../../src/lb/text-hash.js";
+import { textHash } from "../../../src/lb/text-hash.js";
 
 const sampleGovernor: GovernorConfig = {
   quiet: 50,
@@ -75,7 +75,7 @@ export function desired(
     .map(([node, admission]) => server(node, admission))
     .toSorted((one, other) => (one.node < other.node ? -1 : 1));
   const pools = [{ name: "web", servers: list }];
-  const version = hashOf(JSON.stringify(servers)).slice(0, 12);
+  const version = textHash(JSON.stringify(servers)).slice(0, 12);
   return { pools, version, refused: [], holds: [], frozen: false, ...changes };
 }
 
