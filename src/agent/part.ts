@@ -1,6 +1,6 @@
 import type { Log } from "../base/log.js";
 import type { Millis } from "../base/units.js";
-import type { ApplicationState } from "../observe/application.js";
+import type { ApplicationState } from "../observe/setup.js";
 import type { Settings } from "./config/settings.js";
 
 /**

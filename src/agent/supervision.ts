@@ -1,5 +1,5 @@
 import { longestTimer, type Millis, seconds } from "../base/units.js";
-import type { ApplicationCheck } from "../observe/application.js";
+import type { ApplicationCheck } from "../observe/setup.js";
 import { ProcessApplication } from "../supervise/application.js";
 import { askAll } from "../supervise/ask.js";
 import { type Check, parseChecks } from "../supervise/checks.js";

@@ -1,7 +1,6 @@
 import { OperatorError } from "../base/errors.js";
-import type { ApplicationState } from "../observe/application.js";
 import type { HandlerState } from "../observe/handler-run.js";
-import type { Setup } from "../observe/setup.js";
+import type { ApplicationState, Setup } from "../observe/setup.js";
 import type { TopicName, Topics } from "../observe/topics.js";
 import type { Stats } from "../rpc/api.js";
 import { RpcClient, UnknownTopicError } from "../rpc/client.js";

@@ -1,6 +1,6 @@
 import { basename } from "node:path";
 import { firstCommand } from "../base/shell-words.js";
-import type { ApplicationCheck, ApplicationState } from "../observe/application.js";
+import type { ApplicationCheck, ApplicationState } from "../observe/setup.js";
 import { listenersOf, portStateOf } from "../system/listeners.js";
 import { asWarning, type Details, Findings, type Found, pathWord } from "./finding.js";
 import { firstTextOf } from "./programs.js";

@@ -1,6 +1,5 @@
 import { isObject, parseObject } from "../base/json-object.js";
 import { parseStatusAnswers, type StatusAnswer } from "../lb/questions.js";
-import type { ApplicationFault, ApplicationReport } from "../observe/application.js";
 import {
   type PortState,
   type Reach,
@@ -8,6 +7,7 @@ import {
   type ReachQuestion,
   reachQuery,
 } from "../observe/reach.js";
+import type { ApplicationFault, ApplicationReport } from "../observe/setup.js";
 import type { TopicName, Topics } from "../observe/topics.js";
 import { askMembers, collectAnswers } from "../rpc/ask-members.js";
 import type { RpcClient } from "../rpc/client.js";

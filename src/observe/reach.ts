@@ -1,4 +1,4 @@
-import type { ApplicationReport } from "./application.js";
+import type { ApplicationReport } from "./setup.js";
 
 /**
  * What came of a ping of the failure detector. `answers`: it was confirmed. `refused`: the host says that

@@ -1,10 +1,9 @@
-import type { ApplicationState } from "./application.js";
 import type { Entry } from "./chronicle.js";
 import type { HandlerRun, HandlerState, Rerun, RunResult } from "./handler-run.js";
 import type { MemberInfo, SelfInfo } from "./member-info.js";
 import type { Reach } from "./reach.js";
 import type { Resolution } from "./resolution.js";
-import type { Setup } from "./setup.js";
+import type { ApplicationState, Setup } from "./setup.js";
 import type { DigestAnswer } from "./view/view-exchange.js";
 
 /**

@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { createServer } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
 import { examineApplication, readPortTag } from "../../src/doctor/application.js";
-import type { ApplicationState } from "../../src/observe/application.js";
+import type { ApplicationState } from "../../src/observe/setup.js";
 import { Folder, told, words } from "./files.js";
 
 const ended: ApplicationState = {

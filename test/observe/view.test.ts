@@ -1,6 +1,5 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { viewDifferences } from "../../src/observe/view/view-difference.js";
 import { bucketCount, ViewDigest, type ViewEntry } from "../../src/observe/view/view-digest.js";
 import {
   answerView,
@@ -8,6 +7,7 @@ import {
   parseBucketsAnswer,
   parseDigestAnswer,
   parseListAnswer,
+  viewDifferences,
 } from "../../src/observe/view/view-exchange.js";
 import { anyCharacter } from "../support/seed.js";
 

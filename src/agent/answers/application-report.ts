@@ -1,11 +1,7 @@
 import type { Bytes } from "../../base/units.js";
 import { examineApplication, readPortTag } from "../../doctor/application.js";
 import type { Finding } from "../../doctor/finding.js";
-import type {
-  ApplicationFault,
-  ApplicationReport,
-  ApplicationState,
-} from "../../observe/application.js";
+import type { ApplicationFault, ApplicationReport, ApplicationState } from "../../observe/setup.js";
 import { defaultPath } from "../../system/paths.js";
 import { encodeText } from "../../wire/text.js";
 

@@ -1,6 +1,6 @@
 import { OperatorError } from "../../base/errors.js";
 import { counted } from "../../base/phrases.js";
-import type { ViewDifference } from "../../observe/view/view-difference.js";
+import type { ViewDifference } from "../../observe/view/view-exchange.js";
 import type { Arguments, Terminal } from "../command.js";
 import { adviceFor } from "../no-agent.js";
 import { escapeControls, escapeWord, layOut, toJson } from "../output.js";

@@ -1,5 +1,4 @@
 import { compareTexts, sortedByKey } from "../../base/compare-texts.js";
-import { type ViewDifference, viewDifferences } from "../../observe/view/view-difference.js";
 import { ViewDigest } from "../../observe/view/view-digest.js";
 import {
   type DigestAnswer,
@@ -8,7 +7,9 @@ import {
   parseBucketsAnswer,
   parseDigestAnswer,
   parseListAnswer,
+  type ViewDifference,
   type ViewQuestion,
+  viewDifferences,
   viewQuery,
 } from "../../observe/view/view-exchange.js";
 import type { RpcMember } from "../../rpc/api.js";

@@ -6,9 +6,8 @@ import { answerDoctor } from "../../../src/agent/answers/doctor-answers.js";
 import { newInsight } from "../../../src/agent/answers/insight.js";
 import { probePath, probeReach } from "../../../src/agent/answers/reach-probe.js";
 import type { Address } from "../../../src/base/address.js";
-import type { ApplicationState } from "../../../src/observe/application.js";
 import type { Reach, ReachAnswer } from "../../../src/observe/reach.js";
-import type { Setup } from "../../../src/observe/setup.js";
+import type { ApplicationState, Setup } from "../../../src/observe/setup.js";
 import { Keyring } from "../../../src/wire/keyring.js";
 import { ipOf, type LoopbackMember, startMember } from "../loopback-member.js";
 
