@@ -1,3 +1,5 @@
+import { createHash } from "node:crypto";
+import { readFileSync } from "node:fs";
 import { getRequestListener, RequestError } from "@hono/node-server";
 import { bodyLimit } from "hono/body-limit";
 import { Hono } from "hono/tiny";
@@ -7,7 +9,6 @@ import { changingRoutes } from "./changing.js";
 import { refuseStrangers, refuseWhileUnsent, requireToken } from "./guard.js";
 import type { HttpHost } from "./host.js";
 import { readParameters } from "./inputs.js";
-import { pageRoute } from "./page.js";
 import { readingRoutes } from "./reading.js";
 import { Refusal } from "./refusal.js";
 import {
@@ -16,10 +17,11 @@ import {
   get,
   type HttpEnv,
   json,
+  missing,
   type Route,
   type Site,
 } from "./route.js";
-import { response } from "./schema.js";
+import { response, text } from "./schema.js";
 
 /** On every answer: nothing here is for caches, other pages, or guessing. */
 const commonHeaders: Readonly<Record<string, string>> = {
@@ -28,6 +30,23 @@ const commonHeaders: Readonly<Record<string, string>> = {
   "referrer-policy": "no-referrer",
   "x-content-type-options": "nosniff",
 };
+
+/** In the bundle; beside the files of all commands. */
+const bundledPage = new URL("../page/page.html", import.meta.url);
+
+/** The agent reads the file for each visitor: visitors come seldom, and so the page takes no memory. */
+const pageRoute = get("/", "page", {
+  summary: "A page that shows all this, live",
+  gives: response("One file; nothing else is fetched but /v1.", text, "text/html"),
+  alsoGives: missing,
+  answer(c) {
+    const html = readPage(c.env.site.page ?? bundledPage);
+    return c.body(html, 200, {
+      "content-type": "text/html; charset=utf-8",
+      "content-security-policy": policyOf(html),
+    });
+  },
+});
 
 export const routes: readonly Route[] = [
   pageRoute,
@@ -109,4 +128,33 @@ function refusalFor(error: unknown, { log }: HttpHost): Refusal {
   }
   log.error({ reason: reasonOf(error) }, "http request failed");
   return new Refusal(500, "the agent failed to answer", "Its log says why.");
+}
+
+function readPage(file: URL): string {
+  try {
+    return readFileSync(file, "utf8");
+  } catch (thrown) {
+    throw Object.assign(
+      new Refusal(404, "the page is not part of this installation", "See /v1/openapi.json."),
+      { cause: thrown },
+    );
+  }
+}
+
+/** Only what stands in the file itself may run, or be shown. */
+function policyOf(html: string): string {
+  const hashes = (tag: string): string =>
+    [...html.matchAll(new RegExp(`<${tag}(?:\\s[^>]*)?>([\\s\\S]*?)</${tag}>`, "g"))]
+      .map(([, source = ""]) => `'sha256-${createHash("sha256").update(source).digest("base64")}'`)
+      .join(" ") || "'none'";
+  return [
+    "default-src 'none'",
+    `script-src ${hashes("script")}`,
+    `style-src ${hashes("style")}`,
+    "connect-src 'self'",
+    "img-src data:",
+    "base-uri 'none'",
+    "form-action 'none'",
+    "frame-ancestors 'none'",
+  ].join("; ");
 }
