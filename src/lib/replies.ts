@@ -1,6 +1,6 @@
 import { OperatorError } from "../base/errors.js";
 import type { QueryAnswer, RpcQuestion } from "../rpc/api.js";
-import { longestQuery } from "../rpc/protocol.js";
+import { longestQuery } from "../rpc/messages.js";
 import { bytesOf, flagOf, type Payload, pairsOf, textOf, textsOf } from "./arguments.js";
 import type { QueryOptions, QueryReply } from "./queries.js";
 

@@ -13,8 +13,7 @@ import type {
   Stats,
 } from "./api.js";
 import { RpcConnection, type RpcTarget } from "./connection.js";
-import { eventRecord, logRecord, queryRecord } from "./messages.js";
-import { rpcErrors } from "./protocol.js";
+import { eventRecord, logRecord, queryRecord, rpcErrors } from "./messages.js";
 
 /** A query that the agent has taken. */
 export interface RemoteQuery {

@@ -1,7 +1,6 @@
 import { sortedByKey } from "../base/compare-texts.js";
 import type { Bytes } from "../base/units.js";
 import { FramingError } from "./framing.js";
-import type { Sequence } from "./protocol.js";
 
 /** Turns one of our values into what Serf would send for it, and back. */
 export interface Codec<T> {
@@ -108,6 +107,9 @@ export const flag: Codec<boolean> = {
     return Boolean(given);
   },
 };
+
+/** The number that a client gives a request; the answer and its records carry it. */
+export type Sequence = number | bigint;
 
 /** A whole number that is echoed exactly, whatever its size. */
 export const sequence: Codec<Sequence> = {

@@ -14,8 +14,10 @@ import {
   type ResponseBody,
   requestHeader,
   responseHeader,
+  rpcErrors,
+  rpcVersion,
+  socketOptions,
 } from "./messages.js";
-import { rpcErrors, rpcVersion, socketOptions } from "./protocol.js";
 
 export interface RpcTimeouts {
   readonly connect: Millis;

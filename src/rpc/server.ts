@@ -7,7 +7,7 @@ import type { Millis } from "../base/units.js";
 import type { RpcApi } from "./api.js";
 import { type RpcCounters, type RpcHost, type RpcLimits, rpcLimits } from "./host.js";
 import { bind, clientIp, tokenCheck } from "./listener.js";
-import { socketOptions } from "./protocol.js";
+import { socketOptions } from "./messages.js";
 import { Session } from "./session.js";
 
 /** The server logs so many clients in a row at info, then one per interval; the others at debug. */

@@ -2,6 +2,7 @@ import type { Socket } from "node:net";
 import { InvariantError, OperatorError, reasonOf } from "../base/errors.js";
 import { parseObject } from "../base/json-object.js";
 import type { KeyReport } from "./api.js";
+import type { Sequence } from "./codecs.js";
 import { FramingError, ValueReader } from "./framing.js";
 import type { RpcHost } from "./host.js";
 import {
@@ -13,9 +14,10 @@ import {
   type RequestBody,
   type ResponseBody,
   requestHeader,
+  rpcErrors,
+  rpcVersion,
 } from "./messages.js";
 import { Outlet, type OutletFeed } from "./outlet.js";
-import { rpcErrors, rpcVersion, type Sequence } from "./protocol.js";
 import { Subscriptions } from "./subscriptions.js";
 
 interface Answer<Body> {

@@ -1,10 +1,10 @@
 import { OperatorError } from "../base/errors.js";
 import type { Bytes, Instant } from "../base/units.js";
 import type { RpcEvent, RpcQuestion, StreamRecord, Unsubscribe } from "./api.js";
+import type { Sequence } from "./codecs.js";
 import type { RpcHost } from "./host.js";
-import { eventRecord, logRecord, packResponse, queryRecord } from "./messages.js";
+import { eventRecord, logRecord, packResponse, queryRecord, rpcErrors } from "./messages.js";
 import { type Outlet, OutletFeed } from "./outlet.js";
-import { rpcErrors, type Sequence } from "./protocol.js";
 
 /** The field has one byte. */
 const maxRelays = 255;

@@ -1,7 +1,7 @@
 import { OperatorError } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
 import type { RpcClient } from "../../rpc/client.js";
-import { rpcErrors } from "../../rpc/protocol.js";
+import { rpcErrors } from "../../rpc/messages.js";
 
 /** What is known of an agent at one time. */
 export type FeedState<T> =
