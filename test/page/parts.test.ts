@@ -2,10 +2,10 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import type { ServerStatus } from "../../src/lb/report/status.js";
 import type { Entry } from "../../src/observe/chronicle.js";
-import { slotsOf, spanOf } from "../../src/page/activity.js";
 import { EventStreamReader } from "../../src/page/feed.js";
 import { ago, duration, listed, shortened, shown } from "../../src/page/format.js";
 import { differingOf, type Match, matchOf } from "../../src/page/pool.js";
+import { slotsOf, spanOf } from "../../src/page/timeline.js";
 
 const ready = { name: "s01", state: "ready", weight: 10, up: true, inUse: 0 } as const;
 
