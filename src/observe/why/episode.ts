@@ -65,8 +65,28 @@ export function beginOf({ at, deed }: Fact): WallTime {
 }
 
 function isSign(deed: Deed, node: string): boolean {
-  if (!("node" in deed) || deed.node !== node || deed.kind === "health") return false;
-  return deed.kind !== "stalled" || deed.took >= longPause;
+  switch (deed.kind) {
+    case "probe":
+    case "suspected":
+    case "confirmed":
+    case "cleared":
+    case "gone":
+    case "appeared":
+    case "moved":
+    case "strayed":
+    case "contested":
+    case "accused":
+    case "started":
+    case "leaving":
+      return deed.node === node;
+    case "stalled":
+      return deed.node === node && deed.took >= longPause;
+    case "health":
+    case "told":
+    case "handler":
+    case "applied":
+      return false;
+  }
 }
 
 export function isArrival({ deed }: Fact): boolean {
