@@ -11,7 +11,17 @@ import type { Trial } from "./trial.js";
 
 /** Something that an author of handlers should know. */
 export interface Warning {
-  readonly id: string;
+  readonly id:
+    | "value-executed"
+    | "value-globbed"
+    | "value-split"
+    | "failed"
+    | "output-held"
+    | "child-left"
+    | "stdin-unread"
+    | "hostile-failed"
+    | "slow"
+    | "wrote-outside";
   readonly text: string;
 }
 
@@ -29,7 +39,7 @@ export function warningsOf({ hostile, outside, trial }: BenchReport): readonly W
   const failedHostile = succeeded && hostile !== undefined && hostile.trial.failure !== null;
   const took = trial.tookMillis - trial.heldMillis;
   const isSlow = succeeded && took > runLimits.slowAfter;
-  return [
+  const warnings: (Warning | false)[] = [
     executed && {
       id: "value-executed",
       text: "runs a part of a tag's value as a command: any member could have it do anything. It evaluates the value (eval, sh -c, a template of commands); pass it on as an argument instead.",
@@ -47,10 +57,12 @@ export function warningsOf({ hostile, outside, trial }: BenchReport): readonly W
       id: "output-held",
       text: `leaves something behind that holds its output open, for ${formatDuration(trial.heldMillis)} here: the agent waits for that, until handler_timeout. Redirect the output of what goes on in the background (>/dev/null 2>&1).`,
     },
-    ...trial.leftBehind.map(({ name, pid }) => ({
-      id: "child-left",
-      text: `leaves a process behind: ${name} (${pid}), which was ended now. The agent lets it live; with every event there may be one more.`,
-    })),
+    ...trial.leftBehind.map(
+      ({ name, pid }): Warning => ({
+        id: "child-left",
+        text: `leaves a process behind: ${name} (${pid}), which was ended now. The agent lets it live; with every event there may be one more.`,
+      }),
+    ),
     leftInput && {
       id: "stdin-unread",
       text: `leaves ${trial.unreadBytes} bytes of its standard input unread: members are told there, several in one run.`,
@@ -67,7 +79,8 @@ export function warningsOf({ hostile, outside, trial }: BenchReport): readonly W
       id: "wrote-outside",
       text: `writes outside of the folders that are watched: ${outside.join(", ")}. Name their folders with -watch-dir to see what.`,
     },
-  ].filter((warning) => warning !== false);
+  ];
+  return warnings.filter((warning) => warning !== false);
 }
 
 /** The report for people. */
