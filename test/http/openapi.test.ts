@@ -99,12 +99,17 @@ test("every documented answer is asked for above", () => {
   expect(documented.filter((one) => !asked.has(one))).toEqual([]);
 });
 
-test("what is documented is what is served", () => {
-  const served = routes.map(({ method, path }) => `${method} ${path}`);
-  const documented = Object.entries(paths).flatMap(([path, operations]) =>
-    Object.keys(operations).map((method) => `${method.toUpperCase()} ${path}`),
-  );
-  expect(served.toSorted()).toEqual(documented.toSorted());
+const routed = new Set([...routes.map(({ path }) => path), ...Object.keys(paths)]);
+
+test.for([...routed])("%s takes the documented methods and no others", async (path) => {
+  const { url } = await serve();
+  const served: string[] = [];
+  for (const method of ["DELETE", "GET", "OPTIONS", "PATCH", "POST", "PUT"]) {
+    const answer = await fetch(`${url}${path}`, { method });
+    await answer.body?.cancel();
+    if (answer.status !== 404 && answer.status !== 405) served.push(method.toLowerCase());
+  }
+  expect(served).toEqual(Object.keys(paths[path] ?? {}).toSorted());
 });
 
 const kinds: Readonly<Record<Deed["kind"], true>> = {
