@@ -228,11 +228,11 @@ test("it is dark or light as the system is, or as the reader wants it", async ()
   const paper = () => page.evaluate<string>("getComputedStyle(document.body).color");
   const dark = await paper();
   await page.getByRole("button", { name: /Light or dark/ }).click();
+  await expect.poll(paper).not.toBe(dark);
   const light = await paper();
-  expect(light).not.toBe(dark);
   await page.reload();
   await page.waitForSelector('[data-connection="live"]');
-  expect(await paper()).toBe(light);
+  await expect.poll(paper).toBe(light);
   await page.emulateMedia({ colorScheme: "light" });
   expect(await paper()).toBe(light);
 });
