@@ -82,10 +82,9 @@ export class Chronicle {
     return () => this.#sinks.delete(sink);
   }
 
-  /** Tells `sink` of each answer to a ping of ours from now on; the function that comes back ends that. */
-  followRoundTrips(sink: (rtt: Millis) => void): () => void {
+  /** Tells `sink` of each answer to a ping of ours from now on. */
+  followRoundTrips(sink: (rtt: Millis) => void): void {
     this.#rttSinks.add(sink);
-    return () => this.#rttSinks.delete(sink);
   }
 
   #time({ node, rtt }: Acked): void {

@@ -8,10 +8,10 @@ import { beginOf, type Episode } from "./episode.js";
 /** What else happened so near to an episode may have to do with it. */
 const nearBy: Millis = 15_000;
 
-/** So soon a member that was accused is heard, if it can be heard. */
+/** The others hear an accused member within this time, if they can hear it. */
 const refutedWithin: Millis = 3_000;
 
-/** By so much times that two members tell may be out of order. */
+/** The times that two members tell may be out of order by this much. */
 const aMoment: Millis = 500;
 
 /** All that is known of one episode, as the rules of causes/ ask for it. */
@@ -102,10 +102,8 @@ export class Evidence {
   get silence(): { readonly from: WallTime; readonly until: WallTime } | undefined {
     const [first] = this.probes("lost");
     const suspicion = this.all("suspected").find(({ deed }) => deed.exchanged !== true);
-    const at = Math.min(
-      first === undefined ? Number.POSITIVE_INFINITY : first.at - first.deed.took,
-      suspicion?.at ?? Number.POSITIVE_INFINITY,
-    );
+    const begins = [first && first.at - first.deed.took, suspicion?.at];
+    const at = Math.min(...begins.filter((begin) => begin !== undefined));
     if (at === Number.POSITIVE_INFINITY) return undefined;
     return { from: at, until: this.wellAfter(at) ?? this.episode.end };
   }

@@ -13,7 +13,7 @@ import { processGone, slow, stoodStill, stranger } from "./causes/process.js";
 import { type Episode, episodesOf } from "./episode.js";
 import { Evidence } from "./evidence.js";
 import { type Row, timelineOf } from "./timeline.js";
-import type { Rule, Verdict, Words } from "./verdict.js";
+import type { Rule, Ruling, Verdict, Words } from "./verdict.js";
 
 /** What can have made a member go: the first that fits. What a member knows comes before what only fits. */
 const departure = firstOf([
@@ -77,11 +77,15 @@ const around = 5_000;
 
 function causeOf(evidence: Evidence, words: Words): Verdict {
   const name = words.name(evidence.node);
-  const ruling = anyCause(evidence, words, name);
-  if (ruling !== undefined)
-    return { ...ruling, because: ruling.because.filter((one) => one !== false) };
-  const summary = `What was seen of ${name} fits no cause that is known here.`;
-  return { cause: "unknown", confidence: "possible", members: [], summary, because: [] };
+  const ruling: Ruling = anyCause(evidence, words, name) ?? {
+    cause: "unknown",
+    confidence: "possible",
+    summary: `What was seen of ${name} fits no cause that is known here.`,
+    because: [],
+  };
+  const { cause, confidence, members = [], ...said } = ruling;
+  const because = said.because.filter((one) => one !== false);
+  return { cause, confidence, members, ...said, because };
 }
 
 function firstOf(rules: readonly Rule[]): Rule {

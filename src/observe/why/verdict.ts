@@ -44,8 +44,11 @@ export interface WordStyle {
   clock(at: WallTime): string;
 }
 
-/** A verdict as a rule gives it: `false` stands for a reason that does not apply. */
-export type Ruling = Omit<Verdict, "because"> & { readonly because: readonly (string | false)[] };
+/** A verdict as a rule gives it: about no other members by default; `false` is a reason that does not apply. */
+export interface Ruling extends Omit<Verdict, "because" | "members"> {
+  readonly members?: readonly string[];
+  readonly because: readonly (string | false)[];
+}
 
 /** Finds one cause, or does not. `name` is the member's, as `words` writes it. */
 export type Rule = (evidence: Evidence, words: Words, name: string) => Ruling | undefined;

@@ -4,17 +4,16 @@ import { isArrival } from "../episode.js";
 import type { Evidence } from "../evidence.js";
 import type { Rule, Ruling } from "../verdict.js";
 
-/** By so much times that two members tell may be out of order. */
+/** The times that two members tell may be out of order by this much. */
 const clockFault = 300;
 
-/** So soon after its start others have heard of it, and it of them. */
+/** A new member and the others hear of each other within this time. */
 const arrival = 5_000;
 
 /** Two processes that have one name: both answer by it, or it moves to and fro. */
 export const contested: Rule = (evidence, words, name) => {
   const ruling = (one: string, other: string) => ({
     cause: "contested" as const,
-    members: [],
     summary: `Two agents have the name ${name}: at ${one} and at ${other}.`,
     advice: "Give each agent a name of its own (-node).",
   });
@@ -45,7 +44,6 @@ export const readdressed: Rule = (evidence, words, name) => {
     return {
       cause: "moved",
       confidence: "certain",
-      members: [],
       summary: `${name} got another address while it ran: ${to} instead of ${from}.`,
       because: [
         `it says so itself since ${words.clock(told.at)}`,
@@ -62,7 +60,6 @@ export const readdressed: Rule = (evidence, words, name) => {
   return {
     cause: "moved",
     confidence: isSure ? "certain" : "likely",
-    members: [],
     summary: `${name} is at ${seen}, and the others look for it at ${held}.`,
     because: [
       isSure
@@ -88,7 +85,6 @@ export function moved(departure: Rule): Rule {
     return {
       cause: "moved",
       confidence: "certain",
-      members: [],
       summary: `${name} was started again elsewhere: at ${to} instead of ${last.deed.from}.`,
       because: [
         `${words.names(who)} saw it at ${to} ${how}`,
@@ -107,7 +103,6 @@ export function restarted(departure: Rule): Rule {
     const ruling = (confidence: Ruling["confidence"], reason: string): Ruling => ({
       cause: "restarted",
       confidence,
-      members: [],
       summary: `${name} ${went} and was started again, at the same address.`,
       because: [reason, ...(before?.because ?? [])],
     });
@@ -136,7 +131,6 @@ export const left: Rule = (evidence, words, name) => {
   return {
     cause: "left",
     confidence: "certain",
-    members: [],
     summary: `${name} left on purpose.`,
     because: [
       hearers.size === 0
@@ -155,7 +149,6 @@ export const joined: Rule = (evidence, words, name) => {
   return {
     cause: "joined",
     confidence: "certain",
-    members: [],
     summary: `${name} ${again ? "came back" : "joined"}.`,
     because:
       who.length === 0

@@ -11,7 +11,6 @@ export const unheardThere: Rule = (evidence, words, name) => {
   return {
     cause: "one-way",
     confidence: "certain",
-    members: [],
     summary: `Packets to ${name} arrived, packets from it did not: a one-way cut.`,
     because: [
       `it heard at ${words.clock(unanswered.at)} that ${words.name(unanswered.deed.by)} accused it, and answered`,
@@ -38,7 +37,6 @@ export const heardHere: Rule = (evidence, words, name) => {
   return {
     cause: "one-way",
     confidence: deaf ? "certain" : "likely",
-    members: [],
     summary: `Packets from ${name} arrive at the others, packets to it do not: a one-way cut.`,
     because: [
       `${words.names(who)} heard it while pings to it got lost`,
@@ -60,7 +58,6 @@ export const cutOff: Rule = (evidence, words, name) => {
   return {
     cause: "cut-off",
     confidence: lostAll ? "certain" : "likely",
-    members: [],
     summary: `${name} was cut off from the network, on its side.`,
     because: [
       `it lost ${words.names(lost)} itself${deaf ? ", and heard nobody at all" : ""}`,
@@ -110,7 +107,6 @@ export const hostGone: Rule = (evidence, words, name) => {
   return {
     cause: "host-gone",
     confidence: who.length > 1 ? "likely" : "possible",
-    members: [],
     summary: `Nothing ${over ? "was" : "is"} heard of the host of ${name}: off, hanging, or cut off.`,
     because: [
       who.length > 0

@@ -25,7 +25,6 @@ export const processGone: Rule = (evidence, words, name) => {
   return {
     cause: "process-gone",
     confidence: verdicts.length > 0 ? "certain" : "likely",
-    members: [],
     summary: `The agent of ${name} ${evidence.episode.over ? "was" : "is"} not running; its host ${evidence.episode.over ? "was" : "is"} there.`,
     because,
     advice: evidence.episode.over
@@ -41,7 +40,6 @@ export const stranger: Rule = (evidence, words, name) => {
   return {
     cause: "stranger",
     confidence: "likely",
-    members: [],
     summary: `Something else listens where ${name} was, or it has another key.`,
     because: [
       `connections of ${words.names(tellers(closed))} were taken and closed without an answer`,
@@ -62,30 +60,20 @@ export const stoodStill: Rule = (evidence, words, name) => {
       `it says so itself: ${stallWords[how]} for ${words.span(took)}, until ${words.clock(longest.at)}`,
       silenceOf(evidence, words),
     ];
-    return how === "busy"
-      ? {
-          cause: "overloaded",
-          confidence: "certain",
-          members: [],
-          summary: `${name} was too busy to answer.`,
-          because,
-          advice: `On the host of ${name}: look at the processor load, and at what the agent was doing (log).`,
-        }
-      : {
-          cause: "paused",
-          confidence: "certain",
-          members: [],
-          summary: `${name} stood still: its process${how === "clock" ? " or machine" : ""} was paused.`,
-          because,
-          advice: `On the host of ${name}: look for SIGSTOP, a suspended or migrated virtual machine, a frozen container, swapping.`,
-        };
+    if (how === "busy") {
+      const summary = `${name} was too busy to answer.`;
+      const advice = `On the host of ${name}: look at the processor load, and at what the agent was doing (log).`;
+      return { cause: "overloaded", confidence: "certain", summary, because, advice };
+    }
+    const summary = `${name} stood still: its process${how === "clock" ? " or machine" : ""} was paused.`;
+    const advice = `On the host of ${name}: look for SIGSTOP, a suspended or migrated virtual machine, a frozen container, swapping.`;
+    return { cause: "paused", confidence: "certain", summary, because, advice };
   }
   const silent = evidence.lost("silent");
   if (silent.length === 0 || silent.length < evidence.lost("unreachable").length) return undefined;
   return {
     cause: "paused",
     confidence: "likely",
-    members: [],
     summary: evidence.episode.over
       ? `The process of ${name} stood still.`
       : `The process of ${name} is there and does nothing: stopped, frozen, or hanging.`,
@@ -104,7 +92,6 @@ export const slow: Rule = (evidence, words, name) => {
   return {
     cause: "overloaded",
     confidence: who.length > 1 ? "likely" : "possible",
-    members: [],
     summary: `${name} answered late: overloaded, or a slow network.`,
     because: [
       `acks came late to ${words.names(who)}, ${words.times(count)}, after up to ${words.span(worst)}`,
