@@ -122,15 +122,13 @@ function lookUp(
   const nothing = { isAuthoritative: true, authorities: [soa] };
   if (found.kind === "unknown") return { rcode: "NXDOMAIN", ...nothing };
   if (found.kind === "group") {
-    const told = choosePlaces(found, type, fit, random);
-    if (told === undefined || told.places.length === 0) return { rcode: "NOERROR", ...nothing };
-    return {
-      rcode: "NOERROR",
-      isAuthoritative: true,
-      isTruncated: told.isTruncated,
-      answers: told.places.map((place) => recordOf(told.type, place, name, ttl)),
-      additionals: told.type === "SRV" ? told.places.map((place) => addressOf(place, ttl)) : [],
-    };
+    const kind = placeTypeOf(type, found.group);
+    if (kind === undefined) return { rcode: "NOERROR", ...nothing };
+    const { places, isTruncated } = choosePlaces(found, kind, fit, random);
+    if (places.length === 0) return { rcode: "NOERROR", ...nothing };
+    const answers = places.map((place) => recordOf(kind, place, name, ttl));
+    const additionals = kind === "SRV" ? places.map((place) => addressOf(place, ttl)) : [];
+    return { rcode: "NOERROR", isAuthoritative: true, isTruncated, answers, additionals };
   }
   const fixed: readonly DnsRecord[] =
     found.kind === "zone"
@@ -148,12 +146,6 @@ function lookUp(
   return { rcode: "NOERROR", isAuthoritative: true, isTruncated, answers };
 }
 
-interface ChosenPlaces {
-  readonly type: PlaceType;
-  readonly places: readonly Place[];
-  readonly isTruncated: boolean;
-}
-
 /**
  * The places that an asker is told, as many as fit, in random order and those that are suspected last.
  *
@@ -163,12 +155,10 @@ interface ChosenPlaces {
  */
 function choosePlaces(
   { group, some = Number.POSITIVE_INFINITY }: FoundGroup,
-  asked: TypeName | undefined,
+  type: PlaceType,
   { ip, room }: Fit,
   random: Random,
-): ChosenPlaces | undefined {
-  const type = placeTypeOf(asked, group);
-  if (type === undefined) return undefined;
+): { readonly places: readonly Place[]; readonly isTruncated: boolean } {
   const { suspected, well } = group.of(type);
   let left = room;
   let isTruncated = false;
@@ -186,7 +176,7 @@ function choosePlaces(
   };
   const first = take(well, some);
   const places = [...first, ...take(suspected, some - first.length)];
-  return { type, places, isTruncated };
+  return { places, isTruncated };
 }
 
 /** The first place on the ring at or after the point of this address. */

@@ -80,8 +80,7 @@ class Reader {
   }
 
   read(): DnsMessage {
-    const counts = [4, 6, 8, 10].map((at) => this.#bytes.readUInt16BE(at));
-    const [count = 0, ...others] = counts;
+    const [count = 0, ...others] = [4, 6, 8, 10].map((at) => this.#bytes.readUInt16BE(at));
     const questions: DnsQuestion[] = [];
     // More than there is room for end where the bytes end.
     for (let left = count; left > 0; left -= 1) questions.push(this.#question());
