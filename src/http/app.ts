@@ -133,11 +133,8 @@ function refusalFor(error: unknown, { log }: HttpHost): Refusal {
 function readPage(file: URL): string {
   try {
     return readFileSync(file, "utf8");
-  } catch (thrown) {
-    throw Object.assign(
-      new Refusal(404, "the page is not part of this installation", "See /v1/openapi.json."),
-      { cause: thrown },
-    );
+  } catch {
+    throw new Refusal(404, "the page is not part of this installation", "See /v1/openapi.json.");
   }
 }
 

@@ -9,7 +9,7 @@ import type { HttpHost } from "./host.js";
 /** Members in one event; of more there are several, so that no event is too long for its readers. */
 const membersPerEvent = 50;
 
-type DeedEvent = "suspicion" | "handler" | "balancer" | "deed";
+type DeedEvent = "suspicion" | "handler" | "balancer";
 
 /** Which event tells of a deed; all others `deed`. */
 const eventOf: { readonly [Kind in Deed["kind"]]?: DeedEvent } = {

@@ -1,3 +1,4 @@
+import { once } from "node:events";
 import { chmodSync, lstatSync, rmSync } from "node:fs";
 import {
   createServer,
@@ -121,19 +122,14 @@ export class HttpServer {
   }
 
   #placesFor(address: HttpAddress): Places<Socket> {
-    const { connections } = this.#site.limits;
+    const { host, limits } = this.#site;
+    const at = address.kind === "unix" ? address.path : formatHostPort(address.host, address.port);
+    const facts = { at, connections: limits.connections };
     return new Places({
-      limit: connections,
+      limit: limits.connections,
       mayGo: (socket) => this.#site.connections.get(socket)?.open === 0,
       end: (socket) => socket.destroy(),
-      full: () => {
-        const at =
-          address.kind === "unix" ? address.path : formatHostPort(address.host, address.port);
-        this.#site.host.log.warn(
-          { at, connections },
-          "too many http clients, idle ones are closed",
-        );
-      },
+      full: () => host.log.warn(facts, "too many http clients, idle ones are closed"),
     });
   }
 
@@ -260,14 +256,10 @@ function withPrivateUmask<T>(begin: () => T): T {
 }
 
 function answers(path: string): Promise<boolean> {
-  return new Promise((resolve) => {
-    const socket = connect(path);
-    socket.once("connect", () => {
-      socket.destroy();
-      resolve(true);
-    });
-    socket.once("error", (error: NodeJS.ErrnoException) => {
-      resolve(error.code !== "ECONNREFUSED" && error.code !== "ENOENT");
-    });
-  });
+  const socket = connect(path);
+  const mayBeInUse = ({ code }: NodeJS.ErrnoException) =>
+    code !== "ECONNREFUSED" && code !== "ENOENT";
+  return once(socket, "connect")
+    .then(() => true, mayBeInUse)
+    .finally(() => socket.destroy());
 }
