@@ -1,9 +1,10 @@
 import type { JSX } from "preact";
 import { useEffect, useRef } from "preact/hooks";
 import type { BalancerStatus } from "../lb/report/status.js";
-import { ago, counted, listed, shortened, shown, span } from "./format.js";
+import { ago, counted, shortened, shown, span } from "./format.js";
 import { memo, useAgentNow } from "./hooks.js";
 import { differingOf, Pool } from "./pool.js";
+import { memberNames } from "./words.js";
 
 interface BalancerProps {
   readonly balancer: BalancerStatus;
@@ -87,7 +88,7 @@ function Notices({ balancer, now }: { balancer: BalancerStatus; now: number }): 
   }
   for (const wait of waits.slice(0, mostNotices)) add("info", "Waits", wait);
   for (const { pool, kind, nodes, reason: why, until } of holds.slice(0, mostNotices)) {
-    const whom = nodes.length > 0 ? ` (${listed(nodes)})` : "";
+    const whom = nodes.length > 0 ? ` (${memberNames(nodes)})` : "";
     const howLong = until === null ? "" : `, for ${left(until)}`;
     add("warn", "Held", `${pool}, ${kind}: ${why}${whom}${howLong}`);
   }

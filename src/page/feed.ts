@@ -28,8 +28,6 @@ interface StreamEvent {
   /** `message` if the server gave none. */
   readonly name: string;
   readonly data: string;
-  /** The last one that was given; empty: none. */
-  readonly id: string;
 }
 
 /**
@@ -241,7 +239,6 @@ export class EventStreamReader {
   #rest = "";
   #name = "";
   #data: string[] = [];
-  #id = "";
 
   read(text: string): readonly StreamEvent[] {
     const lines = (this.#rest + text).split(/\r\n|\n|\r(?!$)/);
@@ -256,12 +253,11 @@ export class EventStreamReader {
     const value = colon < 0 ? "" : line.slice(colon + 1).replace(/^ /, "");
     if (field === "event") this.#name = value;
     else if (field === "data") this.#data.push(value);
-    else if (field === "id") this.#id = value;
     return [];
   }
 
   #end(): StreamEvent[] {
-    const event = { name: this.#name || "message", data: this.#data.join("\n"), id: this.#id };
+    const event = { name: this.#name || "message", data: this.#data.join("\n") };
     const empty = this.#data.length === 0;
     this.#name = "";
     this.#data = [];

@@ -1,10 +1,10 @@
 /** `0.4 ms`, `12 ms`, `1.4 s`, `2 min 3 s`, `3 h 20 min`, `2 d 4 h`. */
 export function duration(millis: number): string {
   if (!Number.isFinite(millis) || millis < 0) return "–";
-  if (millis < 9.95) return `${trimmed(millis, 1)} ms`;
+  if (millis < 9.95) return `${trimmed(millis)} ms`;
   if (millis < 999.5) return `${Math.round(millis)} ms`;
   const seconds = millis / 1_000;
-  if (seconds < 9.95) return `${trimmed(seconds, 1)} s`;
+  if (seconds < 9.95) return `${trimmed(seconds)} s`;
   const whole = Math.round(seconds);
   if (whole < 60) return `${whole} s`;
   if (whole < 3_600) return two(whole, 60, "min", "s");
@@ -19,8 +19,8 @@ function two(count: number, per: number, large: string, small: string): string {
   return rest === 0 ? whole : `${whole} ${rest} ${small}`;
 }
 
-function trimmed(value: number, digits: number): string {
-  return String(Number(value.toFixed(digits)));
+function trimmed(value: number): string {
+  return String(Number(value.toFixed(1)));
 }
 
 /** How long ago in one unit, as a reader says it: `now`, `12 s ago`, `3 min ago`. */
@@ -62,14 +62,6 @@ export function counted(count: number, one: string, many = `${one}s`): string {
 
 export function thousands(count: number): string {
   return count.toLocaleString("en");
-}
-
-/** `a`, `a and b`, `a, b and 3 more`. */
-export function listed(names: readonly string[], atMost = 3): string {
-  if (names.length <= 1) return names.join("");
-  const shown = names.length <= atMost ? names.slice(0, -1) : names.slice(0, atMost - 1);
-  const rest = names.length - shown.length;
-  return `${shown.join(", ")} and ${rest === 1 ? (names.at(-1) ?? "") : `${rest} more`}`;
 }
 
 /** Shortened in its middle, since the ends of a name tell most: `web-3…eu-1`. */

@@ -2,13 +2,13 @@ import type { JSX } from "preact";
 import type { ServerStatus } from "../lb/report/status.js";
 import type { Entry } from "../observe/chronicle.js";
 import type { MemberInfo, SelfInfo } from "../observe/member-info.js";
-import { ago, counted, listed, shortened, shown, span, thousands } from "./format.js";
+import { ago, counted, shortened, shown, span, thousands } from "./format.js";
 import { useAgentNow } from "./hooks.js";
 import { Sentence } from "./inline.js";
 import { standingOf } from "./members.js";
 import { differingOf } from "./pool.js";
 import type { PageState } from "./state.js";
-import { members as named, type Part } from "./words.js";
+import { memberNames, members as named, type Part } from "./words.js";
 
 interface OverviewProps {
   readonly state: PageState;
@@ -107,7 +107,7 @@ export function findingsOf(
   const suspects = those("suspected");
   const [suspect] = suspects;
   if (suspect !== undefined) {
-    const by = suspects.length === 1 ? `, say ${listed(suspect.suspectedBy)}` : "";
+    const by = suspects.length === 1 ? `, say ${memberNames(suspect.suspectedBy)}` : "";
     const verb = suspects.length === 1 ? " does not answer" : " do not answer";
     add("warn", ...named(suspects.map(({ name }) => name)), `${verb}${by}`);
   }

@@ -180,3 +180,6 @@ export function members(names: readonly string[], count = names.length): Part[] 
 export function plain(parts: readonly Part[]): string {
   return parts.map((part) => (typeof part === "string" ? part : part.member)).join("");
 }
+
+/** {@link members} as plain text. */
+export const memberNames = (names: readonly string[]): string => plain(members(names));

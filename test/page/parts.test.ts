@@ -3,9 +3,10 @@ import { expect, test } from "vitest";
 import type { ServerStatus } from "../../src/lb/report/status.js";
 import type { Entry } from "../../src/observe/chronicle.js";
 import { EventStreamReader } from "../../src/page/feed.js";
-import { ago, duration, listed, shortened, shown } from "../../src/page/format.js";
+import { ago, duration, shortened, shown } from "../../src/page/format.js";
 import { differingOf, type Match, matchOf } from "../../src/page/pool.js";
 import { slotsOf, spanOf } from "../../src/page/timeline.js";
+import { memberNames } from "../../src/page/words.js";
 
 const ready = { name: "s01", state: "ready", weight: 10, up: true, inUse: 0 } as const;
 
@@ -51,8 +52,8 @@ test("events are read alike in whatever pieces they come", () => {
     "retry: 1000\nid: 1-0\n\n: beat\n\nevent: member\nid: 1-1\ndata: {\r\ndata: }\r\n\r\ndata:x\n\nevent: deed\n\n";
   const whole = new EventStreamReader().read(text);
   expect(whole).toEqual([
-    { name: "member", data: "{\n}", id: "1-1" },
-    { name: "message", data: "x", id: "1-1" },
+    { name: "member", data: "{\n}" },
+    { name: "message", data: "x" },
   ]);
   fc.assert(
     fc.property(fc.array(fc.integer({ min: 1, max: 9 }), { minLength: 90 }), (sizes) => {
@@ -86,8 +87,8 @@ test.for<[number, string]>([
 test("texts are short and show no character that is none", () => {
   expect(ago(1_500)).toBe("now");
   expect(ago(3 * 60_000)).toBe("3 min ago");
-  expect(listed(["a", "b", "c", "d"])).toBe("a, b and 2 more");
-  expect(listed(["a", "b"])).toBe("a and b");
+  expect(memberNames(["a", "b", "c", "d"])).toBe("a, b and 2 more");
+  expect(memberNames(["a", "b"])).toBe("a and b");
   expect(shortened("a-very-long-name-of-a-member", 12)).toBe("a-very-…mber");
   expect([...shortened("👍".repeat(20), 5)].length).toBe(5);
   expect(shown("a\u202eb\u0007")).toBe("a\u{fffd}b\u{fffd}");
