@@ -14,7 +14,7 @@ import { startNginx } from "./nginx.js";
 import type { DemoOptions, ProxyName } from "./options.js";
 import { summary, verdict } from "./report.js";
 import type { DemoScreen } from "./screen.js";
-import { Stage, titleOf } from "./stage.js";
+import { Stage, stepTitle } from "./stage.js";
 import type { Workshop } from "./workshop.js";
 
 /** The keys, by words that begin with them: for the line at the bottom. */
@@ -153,7 +153,7 @@ async function runScript(
   await sleep(watchFor);
   for (const step of steps) {
     if (stage.phases.at(-1)?.watch.settledAfter === undefined) return;
-    screen.tell("script", titleOf(step));
+    screen.tell("script", stepTitle(step));
     const { tally } = await stage.perform(step);
     await sleep(watchFor);
     screen.tell("clients", `${tally.answered} answers, ${tally.lost} requests lost`);

@@ -1,5 +1,5 @@
 import type { Millis } from "../base/units.js";
-import { exchange } from "./load.js";
+import { requestOnce } from "./load.js";
 
 /** How long a proxy may take to answer a question about itself. */
 export const answerBound: Millis = 1_000;
@@ -32,6 +32,6 @@ export interface DemoProxy {
 /** What the status port says, on a connection of its own; undefined if there is no answer in time. */
 export async function askStatus({ ip, statusPort }: Listen): Promise<string | undefined> {
   const options = { host: ip, port: statusPort, agent: false };
-  const answer = await exchange(options, answerBound).catch(() => undefined);
+  const answer = await requestOnce(options, answerBound).catch(() => undefined);
   return answer?.status === 200 ? answer.body : undefined;
 }

@@ -53,7 +53,7 @@ export function startLoad(options: LoadOptions): () => Promise<void> {
 
 function ask(options: RequestOptions): Promise<RequestFate> {
   const lost = (why: string): RequestFate => ({ kind: "lost", why: `${options.method} ${why}` });
-  return exchange(options, patience).then(
+  return requestOnce(options, patience).then(
     ({ body, status }) =>
       status === 200 ? { kind: "answered", by: body.trim() } : lost(`status ${status}`),
     (error: NodeJS.ErrnoException) => lost(error.code ?? error.message),
@@ -61,7 +61,7 @@ function ask(options: RequestOptions): Promise<RequestFate> {
 }
 
 /** One request and all of its answer; rejects if that takes longer than `limit`. */
-export function exchange(options: RequestOptions, limit: Millis) {
+export function requestOnce(options: RequestOptions, limit: Millis) {
   return new Promise<{ status: number | undefined; body: string }>((resolve, reject) => {
     const asked = request(options, (response) => {
       text(response).then((body) => resolve({ status: response.statusCode, body }), reject);

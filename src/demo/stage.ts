@@ -57,7 +57,7 @@ export class Stage {
   /** Carries out `step`; resolves when the balancer has followed, or had the time to. */
   async perform(step: DemoStep): Promise<Phase> {
     const carryOut = await this.#expect(step);
-    const phase = this.#beginPhase(titleOf(step), step.kind);
+    const phase = this.#beginPhase(stepTitle(step), step.kind);
     await carryOut();
     await this.#settle(phase);
     if (step.kind === "stop") await this.#stopWhenQuiet(step.name);
@@ -139,7 +139,7 @@ export class Stage {
 }
 
 /** A phase's title, by what is done in it. */
-export function titleOf({ kind, name }: DemoStep): string {
+export function stepTitle({ kind, name }: DemoStep): string {
   if (kind === "kill") return `kill -9 ${name}`;
   return kind === "return" ? `return ${name} elsewhere` : `${kind} ${name}`;
 }

@@ -1,7 +1,7 @@
 import { intBelow, type Random, shuffle } from "../base/random.js";
 import type { Bytes } from "../base/units.js";
 import type { Directory, FoundGroup } from "./directory.js";
-import { type Group, hashOf, type Place, type PlaceType } from "./group.js";
+import { type DnsPlace, type PlaceGroup, type PlaceType, ringPointOf } from "./group.js";
 import {
   type DnsMessage,
   type DnsQuestion,
@@ -60,7 +60,8 @@ export interface DnsAnswer {
 }
 
 /** What is to be said, before it is written. */
-interface Reply extends Partial<Pick<OutgoingMessage, "answers" | "authorities" | "additionals">> {
+interface DnsReply
+  extends Partial<Pick<OutgoingMessage, "answers" | "authorities" | "additionals">> {
   readonly rcode: Rcode;
   /** undefined: this server does not answer for such names. */
   readonly isAuthoritative?: boolean;
@@ -82,7 +83,12 @@ export function answer(packet: Bytes, asker: Asker, zone: Zone): DnsAnswer | und
   return written(header, message, replyTo(message, asker, room, zone), room);
 }
 
-function replyTo(message: DnsMessage | undefined, { ip }: Asker, room: number, zone: Zone): Reply {
+function replyTo(
+  message: DnsMessage | undefined,
+  { ip }: Asker,
+  room: number,
+  zone: Zone,
+): DnsReply {
   const [question, ...others] = message?.questions ?? [];
   if (message === undefined || question === undefined || others.length > 0) {
     return { rcode: "FORMERR" };
@@ -105,7 +111,7 @@ function lookUp(
   { name, type }: DnsQuestion,
   fit: Fit,
   { directory, domain, random, ttl }: Zone,
-): Reply {
+): DnsReply {
   if (directory === undefined) {
     const isOurs = `.${name.toLowerCase()}`.endsWith(`.${domain}`);
     return isOurs ? { rcode: "SERVFAIL", isEarly: true } : { rcode: "REFUSED" };
@@ -158,15 +164,15 @@ function choosePlaces(
   type: PlaceType,
   { ip, room }: Fit,
   random: Random,
-): { readonly places: readonly Place[]; readonly isTruncated: boolean } {
+): { readonly places: readonly DnsPlace[]; readonly isTruncated: boolean } {
   const { suspected, well } = group.of(type);
   let left = room;
   let isTruncated = false;
-  const take = (ring: readonly Place[], most: number): Place[] => {
+  const take = (ring: readonly DnsPlace[], most: number): DnsPlace[] => {
     const start = some < ring.length ? intBelow(random, ring.length) : startOf(ring, ip);
-    const taken: Place[] = [];
+    const taken: DnsPlace[] = [];
     while (taken.length < Math.min(most, ring.length) && !isTruncated) {
-      const place = ring[(start + taken.length) % ring.length] as Place;
+      const place = ring[(start + taken.length) % ring.length] as DnsPlace;
       left -= recordBytes(recordOf(type, place, "", 0));
       isTruncated = left < 0;
       if (!isTruncated) taken.push(place);
@@ -180,26 +186,26 @@ function choosePlaces(
 }
 
 /** The first place on the ring at or after the point of this address. */
-function startOf(ring: readonly Place[], ip: string): number {
-  const point = hashOf(ip);
+function startOf(ring: readonly DnsPlace[], ip: string): number {
+  const point = ringPointOf(ip);
   let [low, high] = [0, ring.length];
   while (low < high) {
     const middle = (low + high) >> 1;
-    if ((ring[middle] as Place).hash < point) low = middle + 1;
+    if ((ring[middle] as DnsPlace).hash < point) low = middle + 1;
     else high = middle;
   }
   return low;
 }
 
 /** A question for ANY gets addresses (RFC 8482 section 4.1). */
-function placeTypeOf(type: TypeName | undefined, group: Group): PlaceType | undefined {
+function placeTypeOf(type: TypeName | undefined, group: PlaceGroup): PlaceType | undefined {
   if (type === "A" || type === "AAAA" || type === "SRV") return type;
   if (type !== "ANY") return undefined;
   const { suspected, well } = group.of("A");
   return well.length + suspected.length > 0 ? "A" : "AAAA";
 }
 
-function recordOf(type: PlaceType, place: Place, name: string, ttl: number): DnsRecord {
+function recordOf(type: PlaceType, place: DnsPlace, name: string, ttl: number): DnsRecord {
   const { ip, port = 0, target, weight } = place;
   if (type !== "SRV") return { name, ttl, type, data: ip };
   // HAProxy divides by 256, and has no weight below 1.
@@ -207,7 +213,7 @@ function recordOf(type: PlaceType, place: Place, name: string, ttl: number): Dns
   return { name, ttl, type, data };
 }
 
-function addressOf({ ip, target }: Place, ttl: number): DnsRecord {
+function addressOf({ ip, target }: DnsPlace, ttl: number): DnsRecord {
   return { name: target, ttl, type: ip.length === 4 ? "A" : "AAAA", data: ip };
 }
 
@@ -221,7 +227,7 @@ function roomFor(message: DnsMessage | undefined, { isLocal, protocol }: Asker):
 function written(
   { id, opcode, recursionDesired }: Header,
   message: DnsMessage | undefined,
-  reply: Reply,
+  reply: DnsReply,
   maxBytes: number,
 ): DnsAnswer {
   const { rcode, isAuthoritative = false, isEarly = false, isTruncated = false } = reply;

@@ -5,12 +5,12 @@ import type { LbMember } from "../lb/model.js";
 import { type Selector, selects } from "../lb/selector.js";
 import { claimTag, isHolding, parseClaim } from "../lb/vip/claim.js";
 import {
+  type DnsPlace,
   defaultWeight,
-  Group,
-  hashOf,
   type NameStanding,
-  type Place,
-  standingOf,
+  nameStandingOf,
+  PlaceGroup,
+  ringPointOf,
 } from "./group.js";
 
 export interface Naming {
@@ -31,7 +31,7 @@ export interface DnsView {
 /** The places behind a name; none where it has no records, or only other names below it. */
 export interface FoundGroup {
   readonly kind: "group";
-  readonly group: Group;
+  readonly group: PlaceGroup;
   /** Of how many of them a client is told, by chance; undefined: of all. */
   readonly some?: number;
   /** The members that might belong to it; undefined: there was nothing to decide. */
@@ -55,7 +55,7 @@ const branches: ReadonlySet<string> = new Set(["node", "service", "addr", "tag",
 /** Members that are told to agents that look for one to join. */
 const maxSeeds = 10;
 
-const empty: FoundGroup = { kind: "group", group: new Group([]) };
+const empty: FoundGroup = { kind: "group", group: new PlaceGroup([]) };
 
 /** A part of a host name; underscores are fine with all that look names up. */
 const hostLabel = /^[a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?$/i;
@@ -98,8 +98,8 @@ export class Directory {
   }
 
   /** What a member is to the groups that it may belong to. */
-  standingOf(member: LbMember): NameStanding {
-    return standingOf(member, this.#nameOf);
+  nameStandingOf(member: LbMember): NameStanding {
+    return nameStandingOf(member, this.#nameOf);
   }
 
   /** The name that has an address: the member's own, if it is a host name and the address the member's. */
@@ -187,20 +187,20 @@ export class Directory {
     if (keepers.length === 0) return name === "" ? empty : undefined;
     const shared = keepers.flatMap((member) => heldBy(member) ?? []);
     if (shared.length === 0) return this.#group(`.balancer.${name}`, keepers);
-    return { kind: "group", group: new Group(shared.map((ip) => this.#placeAt(ip))) };
+    return { kind: "group", group: new PlaceGroup(shared.map((ip) => this.#placeAt(ip))) };
   }
 
   #node(name: string): FoundGroup | undefined {
     const member = this.#byName.get(name.toLowerCase());
     const place = member && this.#homeOf(member);
-    if (place !== undefined) return { kind: "group", group: new Group([place]) };
+    if (place !== undefined) return { kind: "group", group: new PlaceGroup([place]) };
     this.#parents ??= new Set([...this.#byName.keys()].flatMap(parentsOf));
     return this.#parents.has(name) ? empty : undefined;
   }
 
   #address(hex: string): FoundGroup | undefined {
     if (!this.#addresses().has(hex)) return undefined;
-    return { kind: "group", group: new Group([this.#placeAt(Buffer.from(hex, "hex"))]) };
+    return { kind: "group", group: new PlaceGroup([this.#placeAt(Buffer.from(hex, "hex"))]) };
   }
 
   /** Where to join the cluster, ports included. */
@@ -211,7 +211,7 @@ export class Directory {
       const home = this.#homeOf(member);
       return home === undefined ? [] : [{ ...home, port: member.gossipPort }];
     });
-    const seeds: FoundGroup = { kind: "group", group: new Group(places), some: maxSeeds };
+    const seeds: FoundGroup = { kind: "group", group: new PlaceGroup(places), some: maxSeeds };
     this.#groups.set(".serf", seeds);
     return seeds;
   }
@@ -228,23 +228,23 @@ export class Directory {
     if (members === undefined) return undefined;
     let found = this.#groups.get(key);
     if (found === undefined) {
-      const places = members.flatMap((member) => this.standingOf(member).place ?? []);
-      found = { kind: "group", group: new Group(places), members };
+      const places = members.flatMap((member) => this.nameStandingOf(member).place ?? []);
+      found = { kind: "group", group: new PlaceGroup(places), members };
       this.#groups.set(key, found);
     }
     return found;
   }
 
   /** A member where the others reach it; undefined if it is not alive. */
-  #homeOf(member: LbMember): Place | undefined {
+  #homeOf(member: LbMember): DnsPlace | undefined {
     const ip = member.status === "alive" ? parseIp(member.ip) : undefined;
     if (ip === undefined) return undefined;
     const { name, suspected } = member;
     const place = this.#placeAt(unmapped(ip));
-    return { ...place, target: this.#nameOf(member, ip), hash: hashOf(name), suspected };
+    return { ...place, target: this.#nameOf(member, ip), hash: ringPointOf(name), suspected };
   }
 
-  #placeAt(ip: Bytes): Place {
+  #placeAt(ip: Bytes): DnsPlace {
     const target = `${hexOf(ip)}.addr.${this.#naming.domain}`;
     return { ip, port: undefined, weight: defaultWeight, target, hash: 0, suspected: false };
   }

@@ -1,7 +1,7 @@
 import { formatIp } from "../base/address.js";
 import type { Resolution, ResolvedPlace } from "../observe/resolution.js";
 import { Directory, type DnsView, type Naming } from "./directory.js";
-import type { Place } from "./group.js";
+import type { DnsPlace } from "./group.js";
 
 /** What a program is told of `name`, which may lack the domain, and why. */
 export function explain(naming: Naming, view: DnsView, name: string): Omit<Resolution, "servers"> {
@@ -25,12 +25,12 @@ export function explain(naming: Naming, view: DnsView, name: string): Omit<Resol
     places: places.map(shown),
     some: some ?? null,
     members: members.map((member) => {
-      const { place, words } = directory.standingOf(member);
+      const { place, words } = directory.nameStandingOf(member);
       return { name: member.name, place: place === undefined ? null : shown(place), reason: words };
     }),
   };
 }
 
-function shown({ ip, port, target, weight }: Place): ResolvedPlace {
+function shown({ ip, port, target, weight }: DnsPlace): ResolvedPlace {
   return { ip: formatIp(ip), port: port ?? null, weight, target };
 }

@@ -5,7 +5,7 @@ import { wishOf } from "../lb/policy/backends.js";
 import { type Checked, readIp, readPort, readWeight } from "../lb/values.js";
 
 /** Where clients of a name are sent. */
-export interface Place {
+export interface DnsPlace {
   /** In its short form. */
   readonly ip: Bytes;
   /** undefined: no SRV record can lead here. */
@@ -14,7 +14,7 @@ export interface Place {
   readonly weight: number;
   /** The name that has {@link ip}. */
   readonly target: string;
-  /** As {@link hashOf} has it of the member. */
+  /** As {@link ringPointOf} has it of the member. */
   readonly hash: number;
   /** The member may have failed, and has not refuted that yet. */
   readonly suspected: boolean;
@@ -23,7 +23,7 @@ export interface Place {
 /** What a member is to clients that ask for its group. */
 export interface NameStanding {
   /** undefined: it is in no answer. */
-  readonly place: Place | undefined;
+  readonly place: DnsPlace | undefined;
   /** Why it is in no answer, in few words; of one that is, what there is to be said. */
   readonly words: string;
 }
@@ -32,7 +32,7 @@ export interface NameStanding {
 export const defaultWeight = 100;
 
 /** `nameOf`: the name that has the address at which a member serves. */
-export function standingOf(
+export function nameStandingOf(
   member: LbMember,
   nameOf: (member: LbMember, ip: Bytes) => string,
 ): NameStanding {
@@ -61,7 +61,7 @@ export function standingOf(
     ...(port === undefined ? ["no tag port, not in SRV"] : []),
   ];
   const target = nameOf(member, ip);
-  const place = { ip: unmapped(ip), port, weight, target, hash: hashOf(name), suspected };
+  const place = { ip: unmapped(ip), port, weight, target, hash: ringPointOf(name), suspected };
   return { place, words: notes.join("; ") };
 }
 
@@ -70,16 +70,16 @@ export type PlaceType = "A" | "AAAA" | "SRV";
 
 /** The places for one type of records, both lists in the order of their hashes. */
 export interface Choice {
-  readonly well: readonly Place[];
-  readonly suspected: readonly Place[];
+  readonly well: readonly DnsPlace[];
+  readonly suspected: readonly DnsPlace[];
 }
 
 /** The places behind a name, sorted once for all clients. */
-export class Group {
-  readonly places: readonly Place[];
+export class PlaceGroup {
+  readonly places: readonly DnsPlace[];
   readonly #choices = new Map<PlaceType, Choice>();
 
-  constructor(places: readonly Place[]) {
+  constructor(places: readonly DnsPlace[]) {
     this.places = places;
   }
 
@@ -95,7 +95,7 @@ export class Group {
   /** Two records that say the same are one; then it counts as well if either member is. */
   #choose(type: PlaceType): Choice {
     const seen = new Set<string>();
-    const choose = (suspected: boolean): readonly Place[] =>
+    const choose = (suspected: boolean): readonly DnsPlace[] =>
       this.places
         .filter((place) => {
           if (place.suspected !== suspected || !fits(type, place)) return false;
@@ -110,13 +110,13 @@ export class Group {
   }
 }
 
-function fits(type: PlaceType, { ip, port }: Place): boolean {
+function fits(type: PlaceType, { ip, port }: DnsPlace): boolean {
   if (type === "SRV") return port !== undefined;
   return ip.length === (type === "A" ? 4 : 16);
 }
 
 /** A number of 32 bits that looks like chance and is the same everywhere (FNV-1a, mixed as in MurmurHash3). */
-export function hashOf(text: string): number {
+export function ringPointOf(text: string): number {
   let hash = 0x811c9dc5;
   for (let index = 0; index < text.length; index += 1) {
     hash = Math.imul(hash ^ text.charCodeAt(index), 0x01000193);

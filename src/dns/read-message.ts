@@ -10,14 +10,14 @@ export interface DnsQuestion {
 }
 
 /** The questions of a message as they came, for an answer to repeat. */
-export interface Asked {
+export interface QuestionSection {
   readonly count: number;
   readonly bytes: Bytes;
 }
 
 export interface DnsMessage {
   readonly questions: readonly DnsQuestion[];
-  readonly asked: Asked;
+  readonly asked: QuestionSection;
   /** Of all sections, in order; those of unknown types are left out. */
   readonly records: readonly DnsRecord[];
   /** What the sender can take beyond RFC 1035 (RFC 6891); undefined: nothing. */
@@ -50,7 +50,7 @@ export function readHeader(packet: Bytes): Header | undefined {
 /** A whole message; undefined if it is none. Takes time in proportion to its length, whatever it says. */
 export function readMessage(packet: Bytes): DnsMessage | undefined {
   try {
-    return new Reader(packet).read();
+    return new DnsReader(packet).read();
   } catch (thrown) {
     if (thrown === malformed) return undefined;
     throw thrown;
@@ -68,7 +68,7 @@ const typeNames = new Map(
 const maxNameBytes = 255;
 const maxHops = maxNameBytes / 2;
 
-class Reader {
+class DnsReader {
   readonly #bytes: Buffer;
   #at = headerBytes;
   /** Names to which others point, by where they begin: however many do, each is read once. */

@@ -21,7 +21,7 @@ export const classIn = 1;
 export type TypeName = keyof typeof typeNumbers;
 
 /** Where a service is (RFC 2782). */
-interface Service {
+interface SrvData {
   readonly priority: number;
   readonly weight: number;
   readonly port: number;
@@ -32,7 +32,7 @@ type RecordData =
   | { readonly type: "A" | "AAAA"; readonly data: Bytes }
   | { readonly type: "NS" | "PTR"; readonly data: string }
   | { readonly type: "TXT"; readonly data: readonly string[] }
-  | { readonly type: "SRV"; readonly data: Service }
+  | { readonly type: "SRV"; readonly data: SrvData }
   | {
       readonly type: "SOA";
       /** `minimum`: how long it may be remembered that something does not exist, in seconds. */

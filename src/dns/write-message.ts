@@ -1,11 +1,11 @@
 import type { Bytes } from "../base/units.js";
-import { type Asked, headerBytes } from "./read-message.js";
+import { headerBytes, type QuestionSection } from "./read-message.js";
 import { classIn, type DnsRecord, optType, type TypeName, typeNumbers } from "./records.js";
 
 export interface OutgoingMessage {
   readonly id: number;
   readonly flags: number;
-  readonly asked: Asked;
+  readonly asked: QuestionSection;
   /** The name of the first question, to which equal names point. */
   readonly name: string;
   /** All are written: {@link recordBytes} tells beforehand whether they fit. */
@@ -18,7 +18,7 @@ export interface OutgoingMessage {
   readonly maxBytes: number;
 }
 
-export const nothingAsked: Asked = { count: 0, bytes: new Uint8Array() };
+export const nothingAsked: QuestionSection = { count: 0, bytes: new Uint8Array() };
 
 /** What the record at the end takes that says what the sender can do. */
 export const ednsBytes = 11;
@@ -27,8 +27,8 @@ export const ednsBytes = 11;
 export const maxMessageBytes = 65_535;
 
 /** Of a question of class IN, for a message that asks. */
-export function question(name: string, type: TypeName): Asked {
-  const writer = new Writer(0, maxMessageBytes);
+export function question(name: string, type: TypeName): QuestionSection {
+  const writer = new DnsWriter(0, maxMessageBytes);
   writer.name(name, false);
   writer.number16(typeNumbers[type]);
   writer.number16(classIn);
@@ -55,7 +55,10 @@ export function recordBytes(record: DnsRecord): number {
 
 export function writeMessage(message: OutgoingMessage): Buffer {
   const { additionals = [], answers, asked, authorities = [], edns, flags, id, name } = message;
-  const writer = new Writer(headerBytes, message.maxBytes - (edns === undefined ? 0 : ednsBytes));
+  const writer = new DnsWriter(
+    headerBytes,
+    message.maxBytes - (edns === undefined ? 0 : ednsBytes),
+  );
   writer.know(name, headerBytes);
   writer.bytes(asked.bytes);
   for (const record of answers) writer.record(record);
@@ -75,7 +78,7 @@ const maxPointer = 0x3fff;
 /** One message is written after the other, and copied when it is whole; some records may be undone at its end. */
 const scratch = Buffer.alloc(2 * maxMessageBytes);
 
-class Writer {
+class DnsWriter {
   readonly #limit: number;
   #at: number;
   /** Where names and their ends have been written. */

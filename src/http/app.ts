@@ -13,13 +13,13 @@ import { readingRoutes } from "./reading.js";
 import { Refusal } from "./refusal.js";
 import {
   alwaysAnswered,
-  type Exchange,
   get,
   type HttpEnv,
+  type HttpExchange,
+  type HttpSite,
   json,
   missing,
   type Route,
-  type Site,
 } from "./route.js";
 import { response, text } from "./schema.js";
 
@@ -63,7 +63,7 @@ export const routes: readonly Route[] = [
 ];
 
 /** Gives the function that answers requests. The server loads this file with the first one. */
-export function openApp({ host, limits }: Site): (exchange: Exchange) => void {
+export function openApp({ host, limits }: HttpSite): (exchange: HttpExchange) => void {
   const app = new Hono<HttpEnv>();
   app.use(async ({ env, req }, next) => {
     for (const [name, value] of Object.entries(commonHeaders)) env.outgoing.setHeader(name, value);

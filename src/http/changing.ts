@@ -4,7 +4,7 @@ import { shownPayload } from "./event-log.js";
 import { byDefault, field, readBody, readText } from "./inputs.js";
 import { ask, requireBalancer, withProgram } from "./reading.js";
 import { Refusal } from "./refusal.js";
-import { type HttpContext, json, missing, post, type Route } from "./route.js";
+import { json, missing, post, type Route, type RouteContext } from "./route.js";
 import { flag, record, ref, response, text } from "./schema.js";
 
 /** A longer one is for RPC clients. */
@@ -111,7 +111,7 @@ function payloadOf(read: (key: "payload" | "payloadBase64") => string | undefine
 }
 
 /** Collects answers until the query is over, or the client goes away. */
-async function runQuery(c: HttpContext): Promise<object> {
+async function runQuery(c: RouteContext): Promise<object> {
   const read = await readBody(c, queryFields);
   const question: RpcQuestion = {
     timeout: read("timeoutMillis"),
@@ -138,7 +138,7 @@ async function runQuery(c: HttpContext): Promise<object> {
 }
 
 /** The connection may be idle for longer while its client waits for us. */
-function stayOpen(c: HttpContext, wait: number): void {
+function stayOpen(c: RouteContext, wait: number): void {
   const { socket } = c.env.incoming;
   const { timeout = 0 } = socket;
   if (timeout > 0 && timeout < 2 * longestQuery) socket.setTimeout(timeout + wait);

@@ -4,10 +4,10 @@ import { isIP, type Socket } from "node:net";
 import { hostname } from "node:os";
 import { clientIp, tokenCheck } from "../rpc/listener.js";
 import { Refusal } from "./refusal.js";
-import type { Exchange } from "./route.js";
+import type { HttpExchange } from "./route.js";
 
 /** What counts of a request. */
-interface Called {
+interface Caller {
   readonly headers: IncomingHttpHeaders;
   readonly socket: Pick<Socket, "localAddress">;
 }
@@ -17,7 +17,7 @@ interface Called {
  * requests of other origins. Nothing allows these to read what they get (no CORS), but an event stream would be
  * held open.
  */
-export function refuseStrangers({ connection, incoming, site }: Exchange): void {
+export function refuseStrangers({ connection, incoming, site }: HttpExchange): void {
   if (!connection.isTrusted && !isCalledRightly(incoming, site.host.names)) {
     throw new Refusal(
       403,
@@ -31,7 +31,7 @@ export function refuseStrangers({ connection, incoming, site }: Exchange): void 
   }
 }
 
-export function refuseWhileUnsent({ site }: Exchange): void {
+export function refuseWhileUnsent({ site }: HttpExchange): void {
   let bytes = 0;
   for (const { unsentBytes } of site.connections.values()) bytes += unsentBytes;
   if (bytes <= site.limits.unsentBytes) return;
@@ -39,7 +39,7 @@ export function refuseWhileUnsent({ site }: Exchange): void {
 }
 
 /** Lets a client through that may change something at `path`, and logs that it does. */
-export function requireToken({ connection, incoming, site }: Exchange, path: string): void {
+export function requireToken({ connection, incoming, site }: HttpExchange, path: string): void {
   if (!connection.isTrusted) checkToken(incoming.headers, site.host.token);
   const client = connection.isTrusted ? "unix socket" : clientIp(incoming.socket);
   site.host.log.info({ client, path }, "http client changes something");
@@ -73,7 +73,7 @@ function checkToken({ authorization = "" }: IncomingHttpHeaders, token: string):
  *
  * Prometheus, scripts and health checks may call an address that others reach by any name: they run no pages.
  */
-export function isCalledRightly({ headers, socket }: Called, named: readonly string[]): boolean {
+export function isCalledRightly({ headers, socket }: Caller, named: readonly string[]): boolean {
   // Only HTTP/1.0 comes without, and no browser speaks that.
   if (headers.host === undefined) return true;
   const name = headers.host

@@ -1,7 +1,7 @@
 import { isUtf8 } from "node:buffer";
 import { isCount, isObject, parseJson, present } from "../base/json-object.js";
 import { Refusal } from "./refusal.js";
-import type { HttpContext } from "./route.js";
+import type { RouteContext } from "./route.js";
 import {
   type FieldTable,
   flag,
@@ -16,7 +16,7 @@ import {
 } from "./schema.js";
 
 type Parameter<Value> = Input<readonly string[], Value>;
-type Field<Value> = Input<unknown, Value>;
+type BodyField<Value> = Input<unknown, Value>;
 
 export const parameter = {
   text: (about: string): Parameter<string> => ({
@@ -37,7 +37,7 @@ export const parameter = {
 };
 
 export const field = {
-  name: (): Field<string> => ({
+  name: (): BodyField<string> => ({
     schema: text,
     isRequired: true,
     read(sent = "", key) {
@@ -61,14 +61,14 @@ export const field = {
 
 export function byDefault<Value>(
   value: Value,
-  { read, schema }: Field<Value | undefined>,
-): Field<Value> {
+  { read, schema }: BodyField<Value | undefined>,
+): BodyField<Value> {
   return { schema: { ...schema, default: value }, read: (sent, key) => read(sent, key) ?? value };
 }
 
 /** The parameters that are given. Refuses unknown ones, and takes only lists more than once. */
 export function readParameters<Values>(
-  c: HttpContext,
+  c: RouteContext,
   table: ParameterTable<Values>,
 ): Partial<Values> {
   const given = new Map(Object.entries(c.req.queries()));
@@ -90,7 +90,7 @@ export function readParameters<Values>(
 
 /** Refuses a body with unknown fields; the function that it gives reads one field. */
 export async function readBody<Values>(
-  c: HttpContext,
+  c: RouteContext,
   table: FieldTable<Values>,
 ): Promise<<Key extends keyof Values & string>(key: Key) => Values[Key]> {
   const body = parseJson(await readText(c));
@@ -102,7 +102,7 @@ export async function readBody<Values>(
   return (key) => table[key].read(present(body, key), key);
 }
 
-export async function readText(c: HttpContext): Promise<string> {
+export async function readText(c: RouteContext): Promise<string> {
   const type = c.env.incoming.headers["content-type"] ?? "";
   if (!/^application\/json *(?:;|$)/i.test(type)) {
     throw new Refusal(415, "the body has to be JSON", "Send Content-Type: application/json.");
@@ -116,7 +116,7 @@ function optional<Value>(
   schema: Schema,
   what: string,
   fits: (sent: unknown) => sent is Value,
-): Field<Value | undefined> {
+): BodyField<Value | undefined> {
   const read = (sent: unknown, key: string): Value | undefined => {
     if (sent === undefined || fits(sent)) return sent;
     throw wrong(key, what);

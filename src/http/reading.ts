@@ -7,7 +7,7 @@ import { type Resumption, timed } from "./event-log.js";
 import { streamHeaders } from "./event-streams.js";
 import { parameter, readParameters } from "./inputs.js";
 import { Refusal } from "./refusal.js";
-import { get, type HttpContext, json, missing, type Route, textual } from "./route.js";
+import { get, json, missing, type Route, type RouteContext, textual } from "./route.js";
 import { flag, list, record, ref, response, text } from "./schema.js";
 
 const within = parameter.count("Milliseconds before now.");
@@ -137,7 +137,7 @@ export const readingRoutes: readonly Route[] = [
 
 /** The agent takes topics by name, without their types. */
 export function ask<Name extends TopicName>(
-  c: HttpContext,
+  c: RouteContext,
   topic: Name,
   what: Topics[Name]["ask"],
 ) {
@@ -145,7 +145,7 @@ export function ask<Name extends TopicName>(
 }
 
 /** Throws {@link Refusal} if the agent keeps no balancer. */
-export function requireBalancer(c: HttpContext): LbStatus {
+export function requireBalancer(c: RouteContext): LbStatus {
   const status = c.env.site.host.lbStatus();
   if (status !== undefined) return status;
   const hint = "Configure one with -lb or load_balancer.";
@@ -167,7 +167,7 @@ function withPrograms(handler: HandlerState): HandlerState {
 }
 
 /** A browser that comes back says where it was; other clients may say that, or a time, in `since`. */
-function resumptionOf(c: HttpContext, since: string | undefined): Resumption {
+function resumptionOf(c: RouteContext, since: string | undefined): Resumption {
   const { events } = c.env.site;
   const last = c.env.incoming.headers["last-event-id"];
   if (typeof last === "string" && last !== "") {

@@ -17,7 +17,7 @@ interface HttpConnection {
 }
 
 /** What all requests to one server share. */
-export interface Site {
+export interface HttpSite {
   readonly host: HttpHost;
   readonly limits: HttpLimits;
   readonly events: EventLog;
@@ -31,15 +31,15 @@ export interface Site {
 }
 
 /** One request and its answer. */
-export interface Exchange {
+export interface HttpExchange {
   readonly incoming: IncomingMessage;
   readonly outgoing: ServerResponse;
   readonly connection: HttpConnection;
-  readonly site: Site;
+  readonly site: HttpSite;
 }
 
-export type HttpEnv = { readonly Bindings: Exchange };
-export type HttpContext = Context<HttpEnv>;
+export type HttpEnv = { readonly Bindings: HttpExchange };
+export type RouteContext = Context<HttpEnv>;
 
 /** One thing that clients can ask for: the server answers by it, and openapi.ts documents it. */
 export interface Route<Given = Record<string, unknown>> {
@@ -56,7 +56,7 @@ export interface Route<Given = Record<string, unknown>> {
   /** Its responses by status, beyond those that follow from the fields above. */
   readonly alsoGives?: Readonly<Record<number, Schema>>;
   /** Throws Refusal or OperatorError. */
-  answer(c: HttpContext, given: Partial<Given>): Response | Promise<Response>;
+  answer(c: RouteContext, given: Partial<Given>): Response | Promise<Response>;
 }
 
 type Rest<Given> = Omit<Route<Given>, "method" | "path" | "operationId">;
@@ -81,11 +81,11 @@ export const missing = { 404: response("There is no such thing.", ref("Error")) 
 /** Answers up to this size do not count as unsent. */
 const smallBytes = 4_096;
 
-export function json(c: HttpContext, value: unknown, status: 200 | 503 = 200): Response {
+export function json(c: RouteContext, value: unknown, status: 200 | 503 = 200): Response {
   return textual(c, JSON.stringify(value), "application/json", status);
 }
 
-export function textual(c: HttpContext, text: string, type: string, status: 200 | 503): Response {
+export function textual(c: RouteContext, text: string, type: string, status: 200 | 503): Response {
   const { connection, outgoing } = c.env;
   const bytes = Buffer.byteLength(text);
   if (bytes > smallBytes) {

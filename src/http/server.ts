@@ -20,7 +20,7 @@ import { EventLog } from "./event-log.js";
 import { EventStreams } from "./event-streams.js";
 import { type HttpHost, type HttpLimits, httpLimits } from "./host.js";
 import { Refusal } from "./refusal.js";
-import type { Exchange, Site } from "./route.js";
+import type { HttpExchange, HttpSite } from "./route.js";
 
 export type HttpAddress =
   | { readonly kind: "tcp"; readonly host: string; readonly port: number }
@@ -50,9 +50,9 @@ export interface HttpFigures {
  * machines none ever comes, and Hono with its adapter takes 4 MB.
  */
 export class HttpServer {
-  readonly #site: Site;
+  readonly #site: HttpSite;
   /** Requests that wait for their turn; at most `limits.waiting`. */
-  readonly #waiting: Exchange[] = [];
+  readonly #waiting: HttpExchange[] = [];
   readonly #answers: Record<string, number> = {};
   readonly #servers: Server[] = [];
   readonly #subscriptions: readonly (() => void)[];

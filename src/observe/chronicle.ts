@@ -27,7 +27,7 @@ const maxRoundTrips = 64;
 /** Members of which round-trip times are kept; the one probed longest ago goes first. */
 const maxTimed = 2_048;
 
-type Sink = (entry: Entry) => void;
+type EntrySink = (entry: Entry) => void;
 
 /** What one agent saw and did lately, in order; the oldest is forgotten first. */
 export class Chronicle {
@@ -37,7 +37,7 @@ export class Chronicle {
   #entries: Entry[] = [];
   #lastSeq = 0;
   readonly #roundTrips = new Map<string, RoundTrip[]>();
-  readonly #sinks = new Set<Sink>();
+  readonly #sinks = new Set<EntrySink>();
   readonly #rttSinks = new Set<(rtt: Millis) => void>();
 
   constructor(wallClock: () => WallTime, capacity = maxEntries) {
@@ -77,7 +77,7 @@ export class Chronicle {
   }
 
   /** Tells `sink` of each entry from now on; the function that comes back ends that. */
-  follow(sink: Sink): () => void {
+  follow(sink: EntrySink): () => void {
     this.#sinks.add(sink);
     return () => this.#sinks.delete(sink);
   }

@@ -3,7 +3,7 @@ import { useEffect, useRef } from "preact/hooks";
 import type { BalancerStatus } from "../lb/report/status.js";
 import { ago, counted, shortened, shown, span } from "./format.js";
 import { memo, useAgentNow } from "./hooks.js";
-import { differingOf, Pool } from "./pool.js";
+import { differingOf, PoolTable } from "./pool.js";
 import { memberNames } from "./words.js";
 
 interface BalancerProps {
@@ -24,7 +24,10 @@ const conditionWords: Readonly<Record<BalancerStatus["condition"], string>> = {
  * What the agent wants of a proxy beside what the proxy serves. It is one line while all is as wanted; it
  * opens when something is not, and stays open until the reader closes it.
  */
-export const Balancer = memo(function Balancer({ balancer, chosen }: BalancerProps): JSX.Element {
+export const BalancerCard = memo(function BalancerCard({
+  balancer,
+  chosen,
+}: BalancerProps): JSX.Element {
   const now = useAgentNow();
   const { name, kind, condition, dryRun, file, ok, pools, appliedAt } = balancer;
   const known = balancer.process !== null;
@@ -59,7 +62,7 @@ export const Balancer = memo(function Balancer({ balancer, chosen }: BalancerPro
       </summary>
       <Notices balancer={balancer} now={now} />
       {byTrouble.map((pool) => (
-        <Pool key={pool.name} pool={pool} known={known} chosen={chosen} now={now} />
+        <PoolTable key={pool.name} pool={pool} known={known} chosen={chosen} now={now} />
       ))}
       <p class="nothing">
         {pools.length === 0 && "It has no pools yet. "}Written to {shown(file)}

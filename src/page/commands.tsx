@@ -10,10 +10,10 @@ export interface Advice {
   readonly hints: readonly string[];
 }
 
-type Agent = Pick<SelfInfo, "address" | "encrypted" | "name" | "profile" | "rpc" | "rpcAuth">;
+type AgentFacts = Pick<SelfInfo, "address" | "encrypted" | "name" | "profile" | "rpc" | "rpcAuth">;
 
 /** How to ask all members what they saw of this one; undefined if the agent takes no commands. */
-export function whyAdvice(agent: Agent, member: string): Advice | undefined {
+export function whyAdvice(agent: AgentFacts, member: string): Advice | undefined {
   const { name, rpc, rpcAuth } = agent;
   if (rpc === "" || /^-|\p{C}/u.test(member)) return undefined;
   const address = rpc === "127.0.0.1:7373" ? "" : ` -rpc-addr=${shellWord(rpc)}`;
@@ -25,7 +25,7 @@ export function whyAdvice(agent: Agent, member: string): Advice | undefined {
 }
 
 /** How another agent joins this one. */
-export function joinAdvice({ address, encrypted, profile, rpc }: Agent): Advice {
+export function joinAdvice({ address, encrypted, profile, rpc }: AgentFacts): Advice {
   const timing = profile === "lan" ? "" : ` -profile=${shellWord(profile)}`;
   const key = encrypted
     ? ["The gossip is encrypted: export GOSSIPD_ENCRYPT_KEY with the same key before."]
@@ -58,7 +58,7 @@ function next(address: string): string {
 }
 
 /** A command that can be copied. */
-export function Command({ advice }: { advice: Advice }): JSX.Element {
+export function CopyableCommand({ advice }: { advice: Advice }): JSX.Element {
   const text = useRef<HTMLElement>(null);
   const [copied, setCopied] = useState("");
   const { where, command, hints } = advice;

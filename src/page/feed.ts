@@ -34,7 +34,7 @@ interface StreamEvent {
  * Follows one agent: the stream of events first, then all that it knows; and again whenever the stream has
  * ended, until the page is closed.
  */
-export class Feed {
+export class PageFeed {
   readonly #draw: (state: PageState) => void;
   #state = nothingKnown;
   #willDraw = false;

@@ -2,13 +2,13 @@ import { Component, type ComponentChild, createContext, type FunctionComponent }
 import { useContext, useEffect, useMemo, useRef, useState } from "preact/hooks";
 
 /** What the reader can do wherever the page shows a member or a tag. */
-export const Actions = createContext({
+export const ReaderActions = createContext({
   /** Shows the details of a member, or of none. */
   choose: (_name: string | undefined) => {},
   searchFor: (_text: string) => {},
 });
 
-export const useActions = () => useContext(Actions);
+export const useActions = () => useContext(ReaderActions);
 
 /** How far the agent's clock is ahead of the browser's, in milliseconds. */
 export const ClockAhead = createContext(0);

@@ -22,7 +22,7 @@ export function MemberName({ name, atMost }: { name: string; atMost?: number }):
 }
 
 /** Tags as small buttons that search for members with the same. */
-export function Tags({ tags }: { tags: Readonly<Record<string, string>> }): JSX.Element[] {
+export function TagButtons({ tags }: { tags: Readonly<Record<string, string>> }): JSX.Element[] {
   const { searchFor } = useActions();
   return sortedByKey(Object.entries(tags)).map(([key, value]) => {
     const search = (event: MouseEvent) => {

@@ -1,5 +1,5 @@
 import type { MemberInfo } from "../observe/member-info.js";
-import { compareNames, compareTexts } from "./members.js";
+import { compareNames, compareNaturally } from "./members.js";
 
 /** Members with one value of the tag by which they are arranged. */
 interface Lane {
@@ -23,7 +23,7 @@ export function arrangingTags(members: readonly MemberInfo[]): readonly string[]
   return [...values]
     .filter(([, { size }]) => size >= 2 && size <= most)
     .map(([key]) => key)
-    .sort(compareTexts)
+    .sort(compareNaturally)
     .slice(0, mostTags);
 }
 
@@ -41,7 +41,7 @@ export function lanesOf(members: readonly MemberInfo[], tag: string | undefined)
     .sort(
       (one, other) =>
         Number(one.value === "") - Number(other.value === "") ||
-        compareTexts(one.value, other.value),
+        compareNaturally(one.value, other.value),
     );
 }
 

@@ -1,10 +1,10 @@
 import { type JSX, render } from "preact";
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
-import { Balancer } from "./balancer.js";
+import { BalancerCard } from "./balancer.js";
 import { Bar } from "./bar.js";
-import { Feed } from "./feed.js";
+import { PageFeed } from "./feed.js";
 import { shown } from "./format.js";
-import { Actions, ClockAhead, useNarrow } from "./hooks.js";
+import { ClockAhead, ReaderActions, useNarrow } from "./hooks.js";
 import { Legend } from "./legend.js";
 import { MemberDetails } from "./member-details.js";
 import { everyone, type Search, standingOf } from "./members.js";
@@ -59,10 +59,10 @@ function App({ state, onRetry }: { state: PageState; onRetry: () => void }): JSX
   }, [name, isWell, headline]);
 
   const balancers = lb?.balancers.map((balancer) => (
-    <Balancer key={balancer.name} balancer={balancer} chosen={chosen} />
+    <BalancerCard key={balancer.name} balancer={balancer} chosen={chosen} />
   ));
   return (
-    <Actions value={actions}>
+    <ReaderActions value={actions}>
       <Bar
         name={self?.name}
         connection={connection}
@@ -105,14 +105,14 @@ function App({ state, onRetry }: { state: PageState; onRetry: () => void }): JSX
         {member !== undefined && `${shown(member.info.name)}, ${standingOf(member.info)}`}
       </p>
       {legend && <Legend onClose={() => setLegend(false)} />}
-    </Actions>
+    </ReaderActions>
   );
 }
 
 const place = document.getElementById("page");
 if (place !== null) {
   place.replaceChildren();
-  const feed = new Feed((state) => {
+  const feed = new PageFeed((state) => {
     const app = <App state={state} onRetry={feed.retry} />;
     render(<ClockAhead value={state.clockAhead}>{app}</ClockAhead>, place);
   });

@@ -1,10 +1,10 @@
 import type { ComponentChildren, JSX } from "preact";
 import { useContext } from "preact/hooks";
 import type { SelfInfo } from "../observe/member-info.js";
-import { Command, whyAdvice } from "./commands.js";
+import { CopyableCommand, whyAdvice } from "./commands.js";
 import { ago, counted, duration, shown, span } from "./format.js";
 import { ClockAhead, useActions, useNow } from "./hooks.js";
-import { Sentence, StandingIcon, Tags } from "./inline.js";
+import { Sentence, StandingIcon, TagButtons } from "./inline.js";
 import { standingOf } from "./members.js";
 import type { WatchedMember } from "./state.js";
 import type { Part } from "./words.js";
@@ -75,14 +75,16 @@ export function MemberDetails(props: { member: WatchedMember; self: SelfInfo }):
             </Fact>
           </>
         )}
-        <Fact title="Tags">{Object.keys(tags).length === 0 ? "none" : <Tags tags={tags} />}</Fact>
+        <Fact title="Tags">
+          {Object.keys(tags).length === 0 ? "none" : <TagButtons tags={tags} />}
+        </Fact>
         {change !== undefined && (
           <Fact title="Changed">
             {shown(change.words)} <small>{ago(now - change.at)}</small>
           </Fact>
         )}
       </dl>
-      {advice !== undefined && <Command advice={advice} />}
+      {advice !== undefined && <CopyableCommand advice={advice} />}
     </section>
   );
 }

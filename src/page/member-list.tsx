@@ -8,7 +8,7 @@ import { useEffect, useMemo, useState } from "preact/hooks";
 import type { MemberInfo } from "../observe/member-info.js";
 import { ago, duration, shown } from "./format.js";
 import { memo, useActions, useAgentNow, useSize } from "./hooks.js";
-import { StandingIcon, Tags } from "./inline.js";
+import { StandingIcon, TagButtons } from "./inline.js";
 import { rttOf, type SortColumn, type Sorting, sorted, standingOf } from "./members.js";
 
 interface ListProps {
@@ -168,7 +168,7 @@ const Row = memo(function Row(props: RowProps): JSX.Element {
       <Cell kind="rtt">{rtt !== undefined && <span>{duration(rtt)}</span>}</Cell>
       <Cell kind="heard">{answered}</Cell>
       <Cell kind="tags">
-        <Tags tags={others} />
+        <TagButtons tags={others} />
       </Cell>
     </div>
   );

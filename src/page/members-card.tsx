@@ -2,7 +2,7 @@ import type { JSX, RefObject } from "preact";
 import { useMemo, useState } from "preact/hooks";
 import type { MemberInfo, SelfInfo } from "../observe/member-info.js";
 import { Board } from "./board.js";
-import { Command, joinAdvice } from "./commands.js";
+import { CopyableCommand, joinAdvice } from "./commands.js";
 import { counted, shown, thousands } from "./format.js";
 import { useNarrow } from "./hooks.js";
 import { StandingIcon } from "./inline.js";
@@ -125,7 +125,7 @@ export function MembersCard(props: MembersProps): JSX.Element {
       {members.length - counts.left === 1 && (
         <div class="join">
           <h3>Let a second member join</h3>
-          <Command advice={joinAdvice(self)} />
+          <CopyableCommand advice={joinAdvice(self)} />
         </div>
       )}
     </section>

@@ -60,10 +60,10 @@ export interface Sorting {
 }
 
 /** `web-2` before `web-10`. */
-export const compareTexts = new Intl.Collator("en", { numeric: true }).compare;
+export const compareNaturally = new Intl.Collator("en", { numeric: true }).compare;
 
 export function compareNames(one: MemberInfo, other: MemberInfo): number {
-  return compareTexts(one.name, other.name);
+  return compareNaturally(one.name, other.name);
 }
 
 /** First those that the operator must look at. */
@@ -86,7 +86,7 @@ export function sorted(members: readonly MemberInfo[], sorting: Sorting): readon
   const compare = (one?: string | number, other?: string | number): number => {
     if (typeof one === "number" && typeof other === "number") return sign * (one - other);
     if (typeof one === "string" && typeof other === "string")
-      return sign * compareTexts(one, other);
+      return sign * compareNaturally(one, other);
     return Number(one === undefined) - Number(other === undefined);
   };
   return members.toSorted(

@@ -41,7 +41,7 @@ interface PoolProps {
 const atOnce = 6;
 
 /** Each server of a pool as it is wanted, beside what the proxy has of it; what differs comes first. */
-export function Pool({ pool, known, chosen, now }: PoolProps): JSX.Element {
+export function PoolTable({ pool, known, chosen, now }: PoolProps): JSX.Element {
   const [most, setMost] = useState(atOnce);
   const { name, servers, free } = pool;
   const differs = (server: ServerStatus) => Number(matchOf(server, known) === "differs");

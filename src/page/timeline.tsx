@@ -165,7 +165,7 @@ export function spanOf(happenings: readonly Entry[], now: number): number {
 }
 
 /** The last `span` milliseconds in `count` equal parts, the oldest first. */
-export function slotsOf(
+export function timeSlotsOf(
   happenings: readonly Entry[],
   now: number,
   span: number,
@@ -197,7 +197,7 @@ const tones: readonly Tone[] = ["bad", "warn", "good", "info", "quiet"];
 const ActivityStrip = memo((props: { happenings: readonly Entry[]; now: number }) => {
   const { happenings, now } = props;
   const span = spanOf(happenings, now);
-  const slots = slotsOf(happenings, now, span, slotCount);
+  const slots = timeSlotsOf(happenings, now, span, slotCount);
   const most = Math.max(4, ...slots.map(({ total }) => total));
   return (
     <figure class="activity">

@@ -21,9 +21,11 @@ export interface DeedWords {
 }
 
 /** `self` is the agent whose page this is. */
-type Rows = { readonly [Kind in Deed["kind"]]: (deed: DeedOf<Kind>, self: string) => DeedWords };
+type DeedRows = {
+  readonly [Kind in Deed["kind"]]: (deed: DeedOf<Kind>, self: string) => DeedWords;
+};
 
-const rows: Rows = {
+const rows: DeedRows = {
   probe,
   suspected({ by, node, unheard }, self) {
     let cause = "told by gossip";

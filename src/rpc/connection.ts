@@ -6,12 +6,12 @@ import { systemFault } from "../base/system-texts.js";
 import type { Millis } from "../base/units.js";
 import { FramingError, ValueReader } from "./framing.js";
 import {
-  type CommandName,
   commands,
   none,
   packMessage,
   type RequestBody,
   type ResponseBody,
+  type RpcCommand,
   requestHeader,
   responseHeader,
   rpcErrors,
@@ -46,14 +46,14 @@ export interface RpcTarget {
 const maxAnswerBytes = 64 * 1024 * 1024;
 
 /** What follows a request for longer than its answer. */
-interface Follower {
+interface RecordTaker {
   /** Takes a record of the request `seq`. Throws FramingError if it is none. */
   take(record: unknown, seq: number): void;
   /** The connection is over. */
   end?(reason: string): void;
 }
 
-interface RpcAnswer<C extends CommandName> {
+interface RpcAnswer<C extends RpcCommand> {
   /** Empty for success. */
   readonly error: string;
   /** With an error, it is only there for commands that say more in it. */
@@ -79,7 +79,7 @@ export class RpcConnection {
   #lastSeq = 0;
   readonly #pending = new Map<number, Pending>();
   /** By the Seq of the request; as many as the caller begins. */
-  readonly #followers = new Map<number, Follower>();
+  readonly #followers = new Map<number, RecordTaker>();
   /** A header whose body has not come yet. */
   #header: { readonly error: string; readonly seq: number } | undefined;
   #stalled: NodeJS.Timeout | undefined;
@@ -111,7 +111,7 @@ export class RpcConnection {
   }
 
   /** The answer to a request. Throws OperatorError with the error in it, or if there is no answer. */
-  async call<C extends CommandName>(
+  async call<C extends RpcCommand>(
     command: C,
     body: RequestBody<C>,
     patience = this.timeouts.answer,
@@ -123,7 +123,7 @@ export class RpcConnection {
   }
 
   /** The answer to a request, an error or not. Throws OperatorError if there is no answer. */
-  async exchange<C extends CommandName>(
+  async exchange<C extends RpcCommand>(
     command: C,
     body: RequestBody<C>,
     patience: Millis,
@@ -151,7 +151,7 @@ export class RpcConnection {
   async follow<C extends "stream" | "monitor" | "query">(
     command: C,
     body: RequestBody<C>,
-    follower: Follower,
+    follower: RecordTaker,
   ): Promise<number> {
     const seq = this.#lastSeq + 1;
     this.#followers.set(seq, follower);

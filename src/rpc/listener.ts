@@ -6,10 +6,10 @@ import { canonicalIp, formatHostPort } from "../base/address.js";
 import { OperatorError } from "../base/errors.js";
 import { systemFault } from "../base/system-texts.js";
 
-type BindAddress = { readonly host: string; readonly port: number } | { readonly path: string };
+type ServerAddress = { readonly host: string; readonly port: number } | { readonly path: string };
 
 /** Resolves with the port that `server` got, 0 for a Unix socket. Throws OperatorError. */
-export async function bind(server: Server, at: BindAddress): Promise<number> {
+export async function bind(server: Server, at: ServerAddress): Promise<number> {
   await once(server.listen(at), "listening").catch((cause: unknown) => {
     const name = "path" in at ? `unix ${at.path}` : `tcp ${formatHostPort(at.host, at.port)}`;
     throw new OperatorError(`listen ${name}: bind: ${systemFault(cause)}`, { cause });

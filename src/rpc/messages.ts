@@ -189,14 +189,14 @@ const table = {
   "use-key": keyChange,
 };
 
-type Table = typeof table;
-export type CommandName = keyof Table;
-export type RequestBody<C extends CommandName> = ReturnType<Table[C]["request"]["decode"]>;
-export type ResponseBody<C extends CommandName> = ReturnType<Table[C]["response"]["decode"]>;
+type Bodies = typeof table;
+export type RpcCommand = keyof Bodies;
+export type RequestBody<C extends RpcCommand> = ReturnType<Bodies[C]["request"]["decode"]>;
+export type ResponseBody<C extends RpcCommand> = ReturnType<Bodies[C]["response"]["decode"]>;
 
 /** Every command as both ends see it: the bodies that follow the two headers. */
 export const commands: {
-  readonly [C in CommandName]: {
+  readonly [C in RpcCommand]: {
     readonly request: Codec<RequestBody<C>>;
     /** It follows an error as well. */
     readonly response: Codec<ResponseBody<C>>;
@@ -205,7 +205,7 @@ export const commands: {
   };
 } = table;
 
-export function isCommandName(name: string): name is CommandName {
+export function isCommandName(name: string): name is RpcCommand {
   return Object.hasOwn(commands, name);
 }
 

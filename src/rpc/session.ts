@@ -6,13 +6,13 @@ import type { Sequence } from "./codecs.js";
 import { FramingError, ValueReader } from "./framing.js";
 import type { RpcHost } from "./host.js";
 import {
-  type CommandName,
   commands,
   isCommandName,
   none,
   packResponse,
   type RequestBody,
   type ResponseBody,
+  type RpcCommand,
   requestHeader,
   rpcErrors,
   rpcVersion,
@@ -20,7 +20,7 @@ import {
 import { Outlet, type OutletFeed } from "./outlet.js";
 import { Subscriptions } from "./subscriptions.js";
 
-interface Answer<Body> {
+interface ActionResult<Body> {
   readonly error?: string | undefined;
   readonly body?: Body;
   /** Runs after the answer was written. */
@@ -29,10 +29,10 @@ interface Answer<Body> {
 
 /** What the agent does for each command. The text of what a row throws is the error of the answer. */
 type Actions = {
-  readonly [C in CommandName]: (
+  readonly [C in RpcCommand]: (
     body: RequestBody<C>,
     seq: Sequence,
-  ) => Promise<Answer<ResponseBody<C>>> | Promise<void>;
+  ) => Promise<ActionResult<ResponseBody<C>>> | Promise<void>;
 };
 
 /** One connection of a client: requests are served one after the other, in the order they came. */
@@ -47,7 +47,7 @@ export class Session {
   #shookHands = false;
   #authenticated: boolean;
   /** The header of a request whose body has not come yet. */
-  #header: { readonly command: CommandName; readonly seq: Sequence } | undefined;
+  #header: { readonly command: RpcCommand; readonly seq: Sequence } | undefined;
   /** Runs while the client owes us a handshake, the token, or the rest of a request. */
   #deadline: NodeJS.Timeout | undefined;
 
@@ -142,7 +142,7 @@ export class Session {
     return true;
   }
 
-  async #serve(command: CommandName, seq: Sequence, value: unknown): Promise<boolean> {
+  async #serve(command: RpcCommand, seq: Sequence, value: unknown): Promise<boolean> {
     if (this.isAdmitted) this.#relent();
     if (!this.#authenticated && command !== "handshake" && command !== "auth") {
       // Serf leaves the body in the stream and takes it for the next header; here it is consumed.
@@ -169,11 +169,11 @@ export class Session {
   }
 
   /** Gives the answer with its body encoded. Throws FramingError if `value` is not the command's body. */
-  async #attempt<C extends CommandName>(
+  async #attempt<C extends RpcCommand>(
     command: C,
     seq: Sequence,
     value: unknown,
-  ): Promise<Answer<unknown>> {
+  ): Promise<ActionResult<unknown>> {
     const { request, response } = commands[command];
     const asked = request.decode(value);
     // Clients read a body after an error too: it has zero values.

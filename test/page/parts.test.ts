@@ -5,7 +5,7 @@ import type { Entry } from "../../src/observe/chronicle.js";
 import { EventStreamReader } from "../../src/page/feed.js";
 import { ago, duration, shortened, shown } from "../../src/page/format.js";
 import { differingOf, type Match, matchOf } from "../../src/page/pool.js";
-import { slotsOf, spanOf } from "../../src/page/timeline.js";
+import { spanOf, timeSlotsOf } from "../../src/page/timeline.js";
 import { memberNames } from "../../src/page/words.js";
 
 const ready = { name: "s01", state: "ready", weight: 10, up: true, inUse: 0 } as const;
@@ -103,10 +103,10 @@ test("the strip holds what lies in its span, and grows with what is on record", 
   const happenings = [at(20 * 60_000, 1), at(10_000, 2), at(0, 3)];
   const span = spanOf(happenings, 10_000_000);
   expect(span).toBe(3_600_000);
-  const slots = slotsOf(happenings, 10_000_000, span, 60);
+  const slots = timeSlotsOf(happenings, 10_000_000, span, 60);
   expect(slots.length).toBe(60);
   expect(slots.reduce((sum, { total }) => sum + total, 0)).toBe(3);
-  const newest = slotsOf(happenings, 9_990_000, 60_000, 60);
+  const newest = timeSlotsOf(happenings, 9_990_000, 60_000, 60);
   expect(newest.map(({ total }) => total).filter((total) => total > 0)).toEqual([2]);
   expect(newest.at(-1)?.total).toBe(2);
 });

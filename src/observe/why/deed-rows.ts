@@ -2,7 +2,7 @@ import { isCount as count } from "../../base/json-object.js";
 import { counted } from "../../base/phrases.js";
 import { type Deed, type DeedOf, maxNamed, memberEvents } from "../deed.js";
 import { isAge as time } from "./account.js";
-import type { Row } from "./timeline.js";
+import type { TimelineRow } from "./timeline.js";
 import type { Words } from "./verdict.js";
 
 /*
@@ -13,12 +13,12 @@ import type { Words } from "./verdict.js";
 const maxText = 256;
 
 /** Whether a value that came from elsewhere is one of `T`. */
-type Check<T> = (value: unknown) => value is T;
+type FieldCheck<T> = (value: unknown) => value is T;
 
-type Fields<D> = { readonly [K in Exclude<keyof D, "kind">]-?: Check<D[K]> };
+type FieldChecks<D> = { readonly [K in Exclude<keyof D, "kind">]-?: FieldCheck<D[K]> };
 
 interface Telling<D> {
-  readonly fields: Fields<D>;
+  readonly fields: FieldChecks<D>;
   say(deed: D, words: Words): string;
 }
 
@@ -32,11 +32,11 @@ const yes = (value: unknown): value is true => value === true;
 const names = (value: unknown): value is readonly string[] =>
   Array.isArray(value) && value.length <= maxNamed && value.every(text);
 
-function oneOf<const T extends string>(...words: readonly T[]): Check<T> {
+function oneOf<const T extends string>(...words: readonly T[]): FieldCheck<T> {
   return (value): value is T => words.some((word) => word === value);
 }
 
-function maybe<T>(check: Check<T>): Check<T | undefined> {
+function maybe<T>(check: FieldCheck<T>): FieldCheck<T | undefined> {
   return (value): value is T | undefined => value === undefined || check(value);
 }
 
@@ -205,7 +205,7 @@ function isKind(kind: string): kind is Deed["kind"] {
 }
 
 /** What happened, without its tellers and its time. */
-export function sayRow({ deed, times, until }: Row, words: Words): string {
+export function sayRow({ deed, times, until }: TimelineRow, words: Words): string {
   const row: Pick<Telling<never>, "say"> = rows[deed.kind];
   const said = row.say(deed as never, words);
   return times === 1 ? said : `${said} (${words.times(times)}, until ${words.clock(until)})`;

@@ -12,7 +12,7 @@ import { accuserAtFault, lossyPaths, pairPath, refuted, udpBlocked } from "./cau
 import { processGone, slow, stoodStill, stranger } from "./causes/process.js";
 import { type Episode, episodesOf } from "./episode.js";
 import { Evidence } from "./evidence.js";
-import { type Row, timelineOf } from "./timeline.js";
+import { type TimelineRow, timelineOf } from "./timeline.js";
 import type { Rule, Ruling, Verdict, Words } from "./verdict.js";
 
 /** What can have made a member go: the first that fits. What a member knows comes before what only fits. */
@@ -53,7 +53,7 @@ export interface Explanation {
   /** Newest first. */
   readonly episodes: readonly Explained[];
   /** Oldest first. */
-  readonly rows: readonly Row[];
+  readonly rows: readonly TimelineRow[];
 }
 
 /** What `accounts` say together of `node`. */
@@ -65,7 +65,11 @@ export function explain(node: string, accounts: readonly Account[], words: Words
 }
 
 /** What members tell of themselves is of interest only while something happened to `node`. */
-function concerns({ at, deed, until }: Row, node: string, episodes: readonly Explained[]): boolean {
+function concerns(
+  { at, deed, until }: TimelineRow,
+  node: string,
+  episodes: readonly Explained[],
+): boolean {
   const passing = deed.kind === "stalled" || deed.kind === "health";
   if (!passing && (!("node" in deed) || deed.node === node)) return true;
   return episodes.some(

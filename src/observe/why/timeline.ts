@@ -4,7 +4,7 @@ import type { Deed } from "../deed.js";
 import { type Account, testimoniesOf } from "./account.js";
 
 /** One thing that happened, told by one member or by several. */
-export interface Row {
+export interface TimelineRow {
   /** When the first of them saw it. */
   readonly at: WallTime;
   /** When the last of them did, or when it was for the last time. */
@@ -21,13 +21,16 @@ export interface Row {
 const sameWithin = 40_000;
 
 /** What all members tell, in one order; what several saw of one thing is one row. */
-export function timelineOf(accounts: readonly Account[]): Row[] {
+export function timelineOf(accounts: readonly Account[]): TimelineRow[] {
   const told = accounts.flatMap(testimoniesOf);
   told.sort(
     (one, other) => one.at - other.at || compareTexts(one.from, other.from) || one.seq - other.seq,
   );
-  const rows: Row[] = [];
-  const latest = new Map<string | undefined, { -readonly [Key in keyof Row]: Row[Key] }>();
+  const rows: TimelineRow[] = [];
+  const latest = new Map<
+    string | undefined,
+    { -readonly [Key in keyof TimelineRow]: TimelineRow[Key] }
+  >();
   for (const { at, deed, from, times, until } of told) {
     const key = sharedKey(deed);
     const row = latest.get(key);
