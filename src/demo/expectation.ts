@@ -44,7 +44,7 @@ export function settleBound(kind: DemoStep["kind"], members: number): Millis {
   return rounds * lan.probe + suspicion + follow;
 }
 
-/** In what `served` differs from `expected`, a sentence for each address; none if they are equal. */
+/** How `served` differs from `expected`, a sentence for each address; none if they are equal. */
 export function differences(expected: ExpectedServers, served: readonly string[]): string[] {
   const found: string[] = [];
   const known = new Set(expected.values());

@@ -20,7 +20,7 @@ import {
   writeMessage,
 } from "./write-message.js";
 
-/** What is answered from. */
+/** What the server answers from. */
 export interface Zone {
   /** As in the naming of {@link directory}. */
   readonly domain: string;
@@ -32,7 +32,7 @@ export interface Zone {
 }
 
 export interface Asker {
-  /** Decides of which part it is told if not all fits. */
+  /** Decides which places it gets if not all fit. */
   readonly ip: string;
   readonly protocol: "udp" | "tcp";
   /** It is on this host, where long datagrams arrive. */
@@ -72,7 +72,7 @@ interface DnsReply
 /** By UDP: without EDNS0 (RFC 1035); what no network breaks up (DNS flag day 2020); and within this host. */
 const [plainBytes, unbrokenBytes, localBytes] = [512, 1_232, 8_192] as const;
 
-/** What `packet` is answered; undefined: nothing, as it asks nothing. */
+/** The answer to `packet`; undefined if it asks nothing. */
 export function answer(packet: Bytes, asker: Asker, zone: Zone): DnsAnswer | undefined {
   const header = readHeader(packet);
   // Two servers could answer each other for ever.

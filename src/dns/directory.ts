@@ -32,7 +32,7 @@ export interface DnsView {
 export interface FoundGroup {
   readonly kind: "group";
   readonly group: PlaceGroup;
-  /** Of how many of them a client is told, by chance; undefined: of all. */
+  /** A client gets this many of them, picked by chance; undefined: all. */
   readonly some?: number;
   /** The members that might belong to it; undefined: there was nothing to decide. */
   readonly members?: readonly LbMember[];

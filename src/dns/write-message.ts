@@ -20,7 +20,7 @@ export interface OutgoingMessage {
 
 export const nothingAsked: QuestionSection = { count: 0, bytes: new Uint8Array() };
 
-/** What the record at the end takes that says what the sender can do. */
+/** The length of the last record, which says what the sender can do. */
 export const ednsBytes = 11;
 
 /** No message is longer. */

@@ -10,7 +10,7 @@ import { flag, record, ref, response, text } from "./schema.js";
 /** A longer one is for RPC clients. */
 const longestQuery = 60_000;
 
-/** Answers of a query that are collected; of more the rest is left out. */
+/** The server collects this much of a query's answers and leaves the rest out. */
 const maxAnswerBytes = 4 * 1_048_576;
 
 const messageFields = {

@@ -112,7 +112,7 @@ function isOfNetwork(name: string): boolean {
   );
 }
 
-/** In which names of this machine's network are looked up (resolv.conf(5)). */
+/** The domains in which this machine looks names up (resolv.conf(5)). */
 function searchDomains(): readonly string[] {
   let text: string;
   try {

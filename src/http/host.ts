@@ -7,7 +7,7 @@ import type { RpcApi, RpcMember, Unsubscribe } from "../rpc/api.js";
 
 /** How much clients may have of the agent. */
 export const httpLimits = (connections: number) => ({
-  /** Open at one address at the same time; then idle ones make way, and without any further ones are closed. */
+  /** Open at one address at the same time; beyond this, idle ones make way, or else the server closes new ones. */
   connections,
   /** Event streams at the same time, at all addresses; they leave a sixth of the places to other requests. */
   streams: Math.ceil((connections * 5) / 6),

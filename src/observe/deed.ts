@@ -54,7 +54,7 @@ export interface Applied {
   readonly took: Millis;
   /** What made it run, one line. */
   readonly cause: string;
-  /** Of which what is served has changed; of more than {@link maxNamed} only the count is kept. */
+  /** The members whose servers have changed; of more than {@link maxNamed} only the count is kept. */
   readonly nodes: readonly string[];
   readonly count: number;
   /** The version that is served now; undefined while that is not confirmed. */

@@ -96,7 +96,7 @@ export const runTimeBounds: readonly Millis[] = [
   10, 25, 50, 100, 250, 500, 1_000, 2_500, 5_000, 10_000, 30_000, 60_000,
 ];
 
-/** What a handler of member events knows, if it did with success what it was told. */
+/** What a handler of member events knows, if its runs succeeded. */
 export interface SeenMembers {
   /** Members that it was told have joined, and not that they are gone. */
   readonly present: number;
@@ -110,7 +110,7 @@ export interface SeenMembers {
 export interface Rerun {
   readonly script: string;
   readonly event: string;
-  /** That it is told of; at most `maxNamed`. */
+  /** The members that the script is told of; at most `maxNamed`. */
   readonly nodes: readonly string[];
   readonly count: number;
   /** Members of the old run that are left out, because what it was told of them holds no more. At most `maxNamed`. */

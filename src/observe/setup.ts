@@ -61,7 +61,7 @@ export interface ApplicationState {
   readonly pid: number | null;
   /** When it is started again after it has ended. */
   readonly restart: "no" | "on-failure" | "always";
-  /** How often it was. */
+  /** How often the agent restarted it. */
   readonly restarts: number;
   /** How it ended last: `exit status 1`, `signal SIGKILL`, or why it was not started; null: it never did. */
   readonly lastEnd: string | null;

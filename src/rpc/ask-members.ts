@@ -6,9 +6,9 @@ import type { RemoteQuery, RpcClient } from "./client.js";
 export interface Inquiry extends Partial<Omit<RpcQuestion, "name" | "payload">> {
   readonly name: string;
   readonly payload?: Bytes | string;
-  /** When all of these have spoken, nothing more is waited for; without it, the query takes its time. */
+  /** The wait ends when all of these have spoken; without it, the query takes its time. */
   readonly awaited?: readonly string[] | undefined;
-  /** So long is waited for the response of a member that has confirmed: agents of Serf's only confirm. */
+  /** How long we wait for the response of a member that has confirmed: agents of Serf's only confirm. */
   readonly afterAck?: Millis;
 }
 

@@ -17,7 +17,7 @@ import { eventRecord, logRecord, queryRecord, rpcErrors } from "./messages.js";
 
 /** A query that the agent has taken. */
 export interface RemoteQuery {
-  /** Ends it early; an agent of Serf's gives no heed to that. */
+  /** Ends it early; an agent of Serf's ignores that. */
   readonly stop: () => Promise<void>;
   /** Resolves when nothing more comes; rejects with an OperatorError if the connection is over before. */
   readonly done: Promise<void>;

@@ -24,7 +24,7 @@ export interface RpcCounters {
 
 /** What one client, and all of them together, may take from an agent. */
 export const rpcLimits = {
-  /** Then strangers make way, and without any further clients are turned away. Each holds at most about twice `requestBytes` of requests. */
+  /** Beyond this, strangers make way; if there are none, the server turns new clients away. Each holds at most about twice `requestBytes` of requests. */
   connections: 256,
   /** Longest header or body of a request. */
   requestBytes: 256 * 1024,

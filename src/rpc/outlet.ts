@@ -103,7 +103,7 @@ export class OutletFeed {
 
   /**
    * `onDropped` is told of the first record of a row that is dropped, and at the end of the row
-   * (`over`) how many it were.
+   * (`over`) how many there were.
    */
   constructor(outlet: Outlet, capacity: number, onDropped: (count: number, over: boolean) => void) {
     this.#outlet = outlet;

@@ -79,7 +79,7 @@ export function parseBucketsAnswer(text: string): readonly string[] | undefined 
   return digests.length === bucketCount ? digests : undefined;
 }
 
-/** What is no member in it is passed over. */
+/** Skips entries that are not members. */
 export function parseListAnswer(text: string): ListAnswer | undefined {
   const { entries, more } = parseAnswer(text) ?? {};
   if (!Array.isArray(entries)) return undefined;
@@ -133,7 +133,7 @@ function parseAnswer(text: string): Readonly<Record<string, unknown>> | undefine
   return (answer?.v ?? 1) === 1 ? answer : undefined;
 }
 
-/** What two agents see otherwise of one member. */
+/** How the views of two agents differ on one member. */
 export interface ViewDifference {
   readonly member: string;
   readonly what: "status" | "address" | "tags";
