@@ -1,5 +1,5 @@
 import type { MemberInfo } from "../observe/member-info.js";
-import { compareNames, compareNaturally } from "./members.js";
+import { compareNames, compareNaturally, tagOf } from "./members.js";
 
 /** Members with one value of the tag by which they are arranged. */
 interface Lane {
@@ -31,7 +31,7 @@ export function arrangingTags(members: readonly MemberInfo[]): readonly string[]
 export function lanesOf(members: readonly MemberInfo[], tag: string | undefined): readonly Lane[] {
   const lanes = new Map<string, MemberInfo[]>();
   for (const member of [...members].sort(compareNames)) {
-    const value = (tag === undefined ? undefined : member.tags[tag]) ?? "";
+    const value = (tag === undefined ? undefined : tagOf(member, tag)) ?? "";
     const lane = lanes.get(value);
     if (lane === undefined) lanes.set(value, [member]);
     else lane.push(member);

@@ -12,6 +12,11 @@ export function standingOf({ status, suspectedBy }: MemberInfo): ShownStatus {
   return status === "leaving" ? "leaving" : "alive";
 }
 
+/** A tag may have the name of something that every object inherits. */
+export function tagOf({ tags }: MemberInfo, key: string): string | undefined {
+  return Object.hasOwn(tags, key) ? tags[key] : undefined;
+}
+
 export function countStandings(members: Iterable<MemberInfo>): Record<ShownStatus, number> {
   const counts = { alive: 0, suspected: 0, leaving: 0, left: 0, failed: 0 };
   for (const member of members) counts[standingOf(member)] += 1;

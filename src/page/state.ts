@@ -1,6 +1,7 @@
 import type { LbStatus } from "../lb/report/status.js";
 import type { Entry } from "../observe/chronicle.js";
 import type { MemberInfo, SelfInfo } from "../observe/member-info.js";
+import { tagOf } from "./members.js";
 
 export type LinkState =
   | { readonly kind: "connecting" }
@@ -124,7 +125,7 @@ function changeWords(before: MemberInfo, after: MemberInfo): string {
   const words: string[] = [];
   if (before.address !== after.address) words.push(`${before.address} → ${after.address}`);
   for (const key of new Set([...Object.keys(before.tags), ...Object.keys(after.tags)])) {
-    const [old, now] = [before.tags[key], after.tags[key]];
+    const [old, now] = [tagOf(before, key), tagOf(after, key)];
     if (old === now) continue;
     if (old === undefined) words.push(`${key}=${now} added`);
     else words.push(now === undefined ? `${key}=${old} removed` : `${key}: ${old} → ${now}`);

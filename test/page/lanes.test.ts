@@ -27,6 +27,11 @@ test("members with one value of a tag stand together, and those without it come 
   ]);
 });
 
+test("a member does not inherit a tag that is called constructor", () => {
+  const members = [memberInfo("a", { tags: { constructor: "x" } }), memberInfo("b")];
+  expect(lanesOf(members, "constructor").map(({ value }) => value)).toEqual(["x", ""]);
+});
+
 test("a tag arranges if it has some values, and not if each member has its own", () => {
   const members = Array.from({ length: 20 }, (_, index) =>
     memberInfo(`n${index}`, { tags: { id: String(index), role: index % 2 ? "a" : "b", all: "x" } }),
