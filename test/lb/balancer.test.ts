@@ -189,6 +189,26 @@ describe("a node that wants to stop is told whether it may", () => {
     expect(world.balancer.drained("web2")).toMatchObject({ state: "out" });
   });
 
+  test.for([
+    { way: "a step", runtime: true },
+    { way: "a reload", runtime: false },
+  ])("one that $way has just put in is not out, though not seen yet", async ({ runtime }) => {
+    const world = await servingBalancer(["web1"], {}, runtime);
+    await world.host.advance(20_000);
+    world.proxy.taking.set("observe", 100);
+    const state = () => world.balancer.drained("web2").state;
+    let first: string | undefined;
+    world.proxy.onChange = () => {
+      first ??= state();
+    };
+    world.set("web2");
+    await world.host.until("web2 gets requests", () => world.proxy.ready.includes("web2"));
+    expect([first, state()]).toEqual(["draining", "draining"]);
+    world.set("web2", { tag: ["state", "draining"] });
+    await world.host.until("web2 may stop", () => state() === "out");
+    expect(world.proxy.ready).toEqual(["web1"]);
+  });
+
   test("one whom nobody knows is out", async () => {
     const world = await servingBalancer(["web1"]);
     expect(world.balancer.drained("web9")).toMatchObject({ state: "out" });

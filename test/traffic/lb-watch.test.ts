@@ -198,17 +198,15 @@ describe.skipIf(missing.length > 0)("gossipd lb watch beside a real agent of Ser
       );
       return /Response from 'edge': (.*)/.exec(said)?.[1] ?? said;
     };
-    expect(JSON.parse(await ask("lb-drained", "web1"))).toMatchObject({ state: "serving" });
+    let answer = await ask("lb-drained", "web1");
+    expect(JSON.parse(answer)).not.toMatchObject({ state: "out" });
+    const says = (state: string) => async () => {
+      answer = await ask("lb-drained", "web1");
+      return (JSON.parse(answer) as { state?: string }).state === state;
+    };
+    await waitUntil("web1 is seen to be served", says("serving"), { last: () => answer });
     await web1.agent.setTags({ role: "web", port: String(web1.web.port), state: "draining" });
-    let answer = "";
-    await waitUntil(
-      "web1 may stop",
-      async () => {
-        answer = await ask("lb-drained", "web1");
-        return (JSON.parse(answer) as { state?: string }).state === "out";
-      },
-      { last: () => answer },
-    );
+    await waitUntil("web1 may stop", says("out"), { last: () => answer });
     await scene.serves(web2);
     expect(JSON.parse(await ask("lb-status"))).toMatchObject({ balancer: "edge", ok: true });
     await ask("lb-order", '{"kind":"pause"}');

@@ -98,7 +98,7 @@ export class Balancer {
 
   drained(node: string): DrainAnswer {
     const { record, sync } = this.#rounds;
-    return { balancer: this.config.name, node, ...record.drained(node, sync.steering.observed) };
+    return { balancer: this.config.name, node, ...record.drained(node, sync.steering) };
   }
 
   /** Resolves when the proxy is in step with `view`, a round has failed, or it is `until`. */

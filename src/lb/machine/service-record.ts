@@ -1,5 +1,6 @@
 import type { DrainAnswer } from "../host.js";
 import type { ProxyObservation } from "../model.js";
+import type { Steering } from "./steering.js";
 
 /**
  * Remembers which nodes old workers may still serve, so that no node stops under their last requests.
@@ -23,11 +24,9 @@ export class ServiceRecord {
     this.#last = observed;
   }
 
-  /** Whether `node` may stop, by what was observed last. */
-  drained(
-    node: string,
-    observed: ProxyObservation | undefined,
-  ): Pick<DrainAnswer, "state" | "inUse"> {
+  /** Whether `node` may stop, by what was observed last. One that is just being put in may not. */
+  drained(node: string, steering: Steering): Pick<DrainAnswer, "state" | "inUse"> {
+    const { observed } = steering;
     if (observed === undefined || observed.trouble !== undefined) {
       return { state: "unknown", inUse: 0 };
     }
@@ -40,6 +39,6 @@ export class ServiceRecord {
     );
     if (own.some(({ state }) => state === "ready")) return { state: "serving", inUse };
     const isOut = inUse === 0 && own.every(({ state }) => state === "maint");
-    return { state: isOut ? "out" : "draining", inUse };
+    return { state: isOut && !steering.mayHaveAdmitted(node) ? "out" : "draining", inUse };
   }
 }

@@ -49,6 +49,8 @@ export class Steering {
   readonly #parts: SyncParts;
   readonly #file: FileChange;
   readonly #turn = new Turn();
+  /** Changes of the proxy that {@link observed} may not show yet. */
+  readonly #unseen = new Set<{ readonly goal: Desired; isOver: boolean }>();
   #observedAt: Instant = 0;
 
   constructor(parts: SyncParts, file: FileChange) {
@@ -102,12 +104,30 @@ export class Steering {
     const steps = plan.steps.filter(isDoable);
     if (steps.length > 0) {
       const { counters } = this.#parts;
-      yield* ask("perform", steps);
+      yield* this.change(goal, ask("perform", steps));
       counters.runtimeSteps += steps.length;
       counters.urgentSteps += steps.filter(({ urgent }) => urgent).length;
       round?.notePerformed(steps);
     }
     return { goal, observed, plan, steps };
+  }
+
+  /** Does `work`, which changes the proxy towards `goal`: wholly, or in part if it fails. */
+  *change(goal: Desired, work: Work<unknown>): Work<void> {
+    const change = { goal, isOver: false };
+    this.#unseen.add(change);
+    try {
+      yield* work;
+    } finally {
+      change.isOver = true;
+    }
+  }
+
+  /** Whether `node` may get requests by a change that has not been observed yet. */
+  mayHaveAdmitted(node: string): boolean {
+    return [...this.#unseen]
+      .flatMap(({ goal }) => goal.pools)
+      .some(({ servers }) => servers.some((one) => one.node === node && one.admission === "ready"));
   }
 
   plan(desired: Desired, text: string, observed: ProxyObservation): ProxyPlan {
@@ -131,14 +151,17 @@ export class Steering {
 
   #needsServers(): boolean {
     const servers = this.observed?.servers ?? [];
-    if (servers.length <= serversPerSecond) return true;
+    if (servers.length <= serversPerSecond || this.#unseen.size > 0) return true;
     // A member that is out may ask whether it is drained, and gets no old answer.
     if (servers.some(({ node, state }) => node !== undefined && state !== "ready")) return true;
     return this.#parts.host.now() >= this.#observedAt + seconds(servers.length / serversPerSecond);
   }
 
   *observe(): Work<ProxyObservation> {
-    return this.#note(yield* ask("observe"));
+    const over = [...this.#unseen].filter(({ isOver }) => isOver);
+    const seen = yield* ask("observe");
+    for (const change of over) this.#unseen.delete(change);
+    return this.#note(seen);
   }
 
   #note(seen: ProxyObservation): ProxyObservation {
