@@ -4,9 +4,9 @@ import { systemFault } from "../base/system-texts.js";
 import type { Millis } from "../base/units.js";
 import { asksForHelp, FlagError, HelpWanted, parseArguments, UsageError } from "./argv.js";
 import type { Command, Terminal } from "./command.js";
-import { adviceFor } from "./no-agent.js";
 import { escapeWord } from "./output.js";
 import { programUsage, registry } from "./registry.js";
+import { adviceFor } from "./rpc-options.js";
 import { hasColours, StandardOutput } from "./standard-output.js";
 
 /** Serf's exit code for a command that is missing or unknown. */

@@ -74,3 +74,11 @@ export function clockText(at: number | string, now: number): string {
   if (date.toDateString() === new Date(now).toDateString()) return text;
   return `${date.getFullYear()}-${two(date.getMonth() + 1)}-${two(date.getDate())} ${text}`;
 }
+
+/** `parts` in their order, but those that are not well first. */
+export function troubleFirst<Part>(
+  parts: readonly Part[],
+  isWell: (part: Part) => boolean,
+): readonly Part[] {
+  return parts.toSorted((one, other) => Number(isWell(one)) - Number(isWell(other)));
+}

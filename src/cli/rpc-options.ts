@@ -5,7 +5,6 @@ import { portNumber } from "../files/port-number.js";
 import { RpcClient } from "../rpc/client.js";
 import type { RpcTimeouts } from "../rpc/connection.js";
 import { type Arguments, flags, type Terminal } from "./command.js";
-import { NoAgentError } from "./no-agent.js";
 
 const defaultAddress = "127.0.0.1:7373";
 
@@ -15,6 +14,22 @@ export const rpcOptions = flags({
   "-rpc-auth TOKEN":
     "The token that the agent asks for. Otherwise SERF_RPC_AUTH counts, then GOSSIPD_RPC_AUTH.",
 });
+
+/** Nothing listens at the agent's address. The message is Serf's; {@link advice} is for people, on stderr. */
+class NoAgentError extends OperatorError {
+  readonly advice: string;
+
+  constructor(message: string, address: string, program: string) {
+    super(message);
+    this.advice = `No agent runs at ${address}. Start one with "${program} agent", or say where it is: -rpc-addr HOST:PORT\n`;
+  }
+}
+
+/** What helps against `thrown`, a line of its own; empty if its message says it all. */
+export function adviceFor(thrown: unknown): string {
+  if (thrown instanceof NoAgentError) return thrown.advice;
+  return thrown instanceof Error && thrown.cause !== undefined ? adviceFor(thrown.cause) : "";
+}
 
 /**
  * Runs `use` with a connection to the agent that the flags and the environment name. That the

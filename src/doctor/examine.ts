@@ -1,5 +1,7 @@
+import { lookup } from "node:dns/promises";
 import { formatHostPort } from "../base/address.js";
 import { OperatorError } from "../base/errors.js";
+import type { Resolution } from "../observe/resolution.js";
 import { asFault } from "../system/faults.js";
 import {
   agentTarget,
@@ -14,7 +16,6 @@ import { examineCluster } from "./cluster.js";
 import type { Diagnosis, Examination, ExaminedPart, PlannedAgent } from "./examination.js";
 import { type Finding, Findings, type Found, pathWord } from "./finding.js";
 import { examineHandler, examineRuns, type HandlerSetup } from "./handlers.js";
-import { examineNames } from "./names.js";
 import { examinePorts } from "./ports.js";
 import { systemFolders } from "./programs.js";
 import { proxyParts } from "./proxies.js";
@@ -149,4 +150,40 @@ function remedyOfConfig(line: string, show: string): readonly string[] {
       ? `correct it; where each value comes from: ${show}`
       : `correct it in ${file}, then: gossipd config check -config-file ${pathWord(file)}`,
   ];
+}
+
+interface NameDeps {
+  /** What the agent answers, or would, for its own member; undefined: it is too old to say. */
+  readonly resolution: Resolution | undefined;
+  /** The addresses that programs on this machine get; rejects if there are none. */
+  readonly lookUp?: typeof systemLookUp;
+}
+
+/** The system's resolver, as programs ask it: a dot at the end keeps it from trying other domains. */
+async function systemLookUp(name: string): Promise<readonly string[]> {
+  return (await lookup(`${name}.`, { all: true })).map(({ address }) => address);
+}
+
+/** Whether the programs of this machine find the members by DNS, if the agent answers it. */
+export async function examineNames(deps: NameDeps): Promise<Found> {
+  const { lookUp = systemLookUp, resolution } = deps;
+  const { name = "", places: [place] = [], servers: [server] = [] } = resolution ?? {};
+  // A member's name that is no host name cannot be looked up.
+  if (server === undefined || place?.target !== name) return [];
+  const findings = new Findings("names", "names of the members in DNS");
+  const found = await lookUp(name).catch(() => undefined);
+  if (found?.includes(place.ip)) return findings.ok(`programs on this machine find ${name}`);
+  const domain = name.slice(name.lastIndexOf(".node.") + ".node.".length);
+  const [host, port] = server.replace(/^0\.0\.0\.0:|^\[::\]:/, "127.0.0.1:").split(/:(?=\d+$)/);
+  const what = found
+    ? `find ${name} at ${found.join(", ")}, not at ${place.ip}`
+    : `do not find ${name}`;
+  return findings.warn(`programs on this machine ${what}`, {
+    cause: `the agent answers at ${host}:${port}, but the system's resolver does not ask there for ${domain}`,
+    remedy: [
+      `systemd-resolved, under [Resolve]: DNS=${host}:${port}, Domains=~${domain}, DNSSEC=no`,
+      `dnsmasq: server=/${domain}/${host}#${port} and rebind-domain-ok=/${domain}/`,
+      "others: docs/dns.md, Wiring",
+    ],
+  });
 }

@@ -4,8 +4,12 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import fc from "fast-check";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { membersCsv, membersEnv, membersHosts } from "../../src/cli/members/formats.js";
-import { renderMembers } from "../../src/cli/members/template.js";
+import {
+  membersCsv,
+  membersEnv,
+  membersHosts,
+  renderMembers,
+} from "../../src/cli/members/formats.js";
 import { Bench } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
 import { anyCharacter } from "../support/seed.js";

@@ -1,8 +1,7 @@
 import { UsageError } from "../argv.js";
 import type { Command, Subcommand } from "../command.js";
-import { applyCommand } from "../lb/apply.js";
 import { orderSubcommands } from "../lb/orders.js";
-import { diffCommand, renderCommand } from "../lb/preview.js";
+import { applyCommand, diffCommand, renderCommand } from "../lb/pass.js";
 import { statusCommand } from "../lb/status.js";
 import { watchCommand } from "../lb/watch.js";
 

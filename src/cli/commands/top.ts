@@ -6,8 +6,7 @@ import { type LiveView, showLive } from "../live/live-view.js";
 import { type Paint, painter } from "../live/table.js";
 import { formatOption, outputFormat, toJson } from "../output.js";
 import { connectAgent, rpcOptions, withAgent } from "../rpc-options.js";
-import { topPicture } from "../top/lines.js";
-import { nextOrder, type Order, orders } from "../top/order.js";
+import { nextOrder, type Order, orders, topPicture } from "../top/lines.js";
 import { type Reading, topReader } from "../top/reading.js";
 import { filterOf, filterOptions } from "./members.js";
 

@@ -4,9 +4,8 @@ import type { RpcClient } from "../../rpc/client.js";
 import { UsageError } from "../argv.js";
 import { type Arguments, type Command, flags, type Terminal } from "../command.js";
 import { type FeedState, followAgent } from "../live/agent-feed.js";
-import { adviceFor } from "../no-agent.js";
 import { escapeControls } from "../output.js";
-import { connectAgent, rpcOptions, unlessInterrupted } from "../rpc-options.js";
+import { adviceFor, connectAgent, rpcOptions, unlessInterrupted } from "../rpc-options.js";
 import { StatusLine } from "../status-line.js";
 import {
   allAgree,

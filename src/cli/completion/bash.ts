@@ -1,7 +1,6 @@
 import { shellQuoted } from "../../base/shell-words.js";
 import type { ValueHint } from "../../base/value-hint.js";
-import type { Command, OptionSpec } from "../command.js";
-import { flattened, type Outline } from "./outline.js";
+import { type Command, flattened, type OptionSpec, type Outline } from "../command.js";
 
 /**
  * The script for bash, from 3.2 on and without the bash-completion package.

@@ -1,7 +1,12 @@
 import { shellQuoted } from "../../base/shell-words.js";
 import type { ValueHint } from "../../base/value-hint.js";
-import type { Command, OptionSpec } from "../command.js";
-import { firstSentence, flattened, type Outline } from "./outline.js";
+import {
+  type Command,
+  firstSentence,
+  flattened,
+  type OptionSpec,
+  type Outline,
+} from "../command.js";
 
 /** The script for zsh: to be sourced, or to be kept as `_PROGRAM` in a folder of `fpath`. */
 export function zshScript(program: string, outline: Outline): string {

@@ -1,8 +1,7 @@
 import { formatDuration } from "../../base/duration.js";
 import type { HandlerRun, HandlerState, Rerun } from "../../observe/handler-run.js";
 import type { Topics } from "../../observe/topics.js";
-import { clockText, escapeControls, escapeWord, layOut } from "../output.js";
-import { troubleFirst } from "../top/order.js";
+import { clockText, escapeControls, escapeWord, layOut, troubleFirst } from "../output.js";
 
 export function lastRunWasWell({ lastRun }: HandlerState): boolean {
   return (lastRun?.result ?? "ok") === "ok";

@@ -2,7 +2,7 @@ import { OperatorError } from "../../base/errors.js";
 import type { LbConfig } from "../../lb/config/config.js";
 import { UsageError } from "../argv.js";
 import type { Arguments, Command, OptionSpec, Terminal } from "../command.js";
-import { adviceFor } from "../no-agent.js";
+import { adviceFor } from "../rpc-options.js";
 
 export const lbOption: OptionSpec = {
   flag: "lb",

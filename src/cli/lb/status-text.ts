@@ -13,7 +13,7 @@ import type {
   VirtualIpStatus,
 } from "../../lb/report/status.js";
 import { type Column, tableLines } from "../live/table.js";
-import { troubleFirst } from "../top/order.js";
+import { troubleFirst } from "../output.js";
 
 /**
  * The status for people, trouble first; `now` as {@link LbStatus.at}, to say how long ago things were. The

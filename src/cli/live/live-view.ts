@@ -1,7 +1,8 @@
+import { counted } from "../../base/phrases.js";
 import type { Screen, Terminal } from "../command.js";
 import { escapeControls } from "../output.js";
 import { type Feed, type FeedState, followAgent } from "./agent-feed.js";
-import { cut, painter } from "./table.js";
+import { type Cell, cut, painter, type Style } from "./table.js";
 
 /** What a screen shows. Its lines hold nothing that a terminal acts upon, except colours. */
 export interface Picture {
@@ -80,4 +81,30 @@ function scrollStep(key: string, page: number): number | undefined {
   const up: Record<string, number> = { up: -1, k: -1, "page up": -page, home: -Infinity };
   const down: typeof up = { down: 1, j: 1, "page down": page, " ": page, end: Infinity };
   return up[key] ?? down[key];
+}
+
+/** The statuses that a screen shows, with their colours. What needs a look comes first. */
+const statusStyles = new Map<string, Style>([
+  ["failed", "red"],
+  ["suspected", "yellow"],
+  ["leaving", "yellow"],
+  ["alive", "green"],
+  ["left", "dim"],
+]);
+const troubles = [...statusStyles.keys()];
+
+export function compareTrouble(one: string, other: string): number {
+  return troubles.indexOf(one) - troubles.indexOf(other);
+}
+
+export function statusCell(status: string): Cell {
+  return { text: status, styles: [statusStyles.get(status) ?? "dim"] };
+}
+
+/** `5 members: 4 alive, 1 failed`. */
+export function statusSummary(statuses: readonly string[]): string {
+  const counts = new Map<string, number>();
+  for (const status of statuses) counts.set(status, (counts.get(status) ?? 0) + 1);
+  const parts = [...counts].sort().map(([status, count]) => `${count} ${status}`);
+  return counted(statuses.length, "member") + (parts.length === 0 ? "" : `: ${parts.join(", ")}`);
 }

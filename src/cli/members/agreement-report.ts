@@ -2,9 +2,8 @@ import { OperatorError } from "../../base/errors.js";
 import { counted } from "../../base/phrases.js";
 import type { ViewDifference } from "../../observe/view/view-exchange.js";
 import type { Arguments, Terminal } from "../command.js";
-import { adviceFor } from "../no-agent.js";
 import { escapeControls, escapeWord, layOut, toJson } from "../output.js";
-import { withAgent } from "../rpc-options.js";
+import { adviceFor, withAgent } from "../rpc-options.js";
 import { type Agreement, findAgreement, type OtherView } from "./agreement.js";
 
 /** Differences that are shown of one view; JSON has all. */

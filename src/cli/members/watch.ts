@@ -2,8 +2,13 @@ import { type Millis, seconds } from "../../base/units.js";
 import type { MemberFilter, RpcMember } from "../../rpc/api.js";
 import type { Arguments, Screen, Terminal } from "../command.js";
 import { type Feed, type FeedState, followAgent } from "../live/agent-feed.js";
-import { type Picture, showLive } from "../live/live-view.js";
-import { compareTrouble, statusCell, statusSummary } from "../live/statuses.js";
+import {
+  compareTrouble,
+  type Picture,
+  showLive,
+  statusCell,
+  statusSummary,
+} from "../live/live-view.js";
 import { type Cell, cut, painter, tableLines } from "../live/table.js";
 import { clockText, escapeControls, escapeWord } from "../output.js";
 import { connectAgent, interrupted, introduce } from "../rpc-options.js";

@@ -3,12 +3,14 @@ import { ageOf } from "../../lb/report/read-status.js";
 import type { BalancerStatus } from "../../lb/report/status.js";
 import type { HandlerRun, HandlerState } from "../../observe/handler-run.js";
 import { lastRunWasWell } from "../handlers/text.js";
-import type { Picture } from "../live/live-view.js";
-import { statusCell, statusSummary } from "../live/statuses.js";
+import { compareTrouble, type Picture, statusCell, statusSummary } from "../live/live-view.js";
 import { type Cell, type Column, cut, type Paint, tableLines } from "../live/table.js";
-import { escapeControls, escapeWord } from "../output.js";
-import { type Order, shownStatus, sorted, troubleFirst } from "./order.js";
+import { escapeControls, escapeWord, troubleFirst } from "../output.js";
 import type { MemberReading, Reading } from "./reading.js";
+
+/** By what the members are sorted; what is equal is sorted by name. */
+export const orders = ["trouble", "name", "rtt"] as const;
+export type Order = (typeof orders)[number];
 
 const mebibyte = 1024 * 1024;
 
@@ -156,4 +158,29 @@ function lastCell(run: HandlerRun | null, now: Date): Cell {
 function millis(time: Millis | null): string {
   if (time === null) return "-";
   return `${time < 100 ? time.toFixed(time < 10 ? 2 : 1) : Math.round(time)}ms`;
+}
+
+/** What is shown as its status: a member that is alive may be suspected. */
+function shownStatus({ status, suspectedBy }: MemberReading): string {
+  return status === "alive" && suspectedBy.length > 0 ? "suspected" : status;
+}
+
+/** `members` are sorted by name. */
+function sorted(members: readonly MemberReading[], order: Order): readonly MemberReading[] {
+  switch (order) {
+    case "name":
+      return members;
+    case "trouble":
+      return members.toSorted(
+        (one, other) =>
+          compareTrouble(shownStatus(one), shownStatus(other)) ||
+          (other.lostProbes ?? 0) - (one.lostProbes ?? 0),
+      );
+    case "rtt":
+      return members.toSorted((one, other) => (other.rttMillis ?? -1) - (one.rttMillis ?? -1));
+  }
+}
+
+export function nextOrder(order: Order): Order {
+  return orders[(orders.indexOf(order) + 1) % orders.length] ?? "trouble";
 }
