@@ -3,7 +3,7 @@ import { OperatorError } from "../../base/errors.js";
 import { escapeControls, escapeWord } from "../../base/escape-controls.js";
 import { isOverride, orderFailure, type SentOrder } from "../../lb/questions.js";
 import { UsageError } from "../argv.js";
-import type { Arguments, Command, Subcommand, Terminal } from "../command.js";
+import { type Arguments, type Command, flags, type Subcommand, type Terminal } from "../command.js";
 import { rpcOptions, withAgent } from "../rpc-options.js";
 import { balancerOption, orTrouble } from "./options.js";
 import { askBalancers, askOptions, nobodyAnswers } from "./questioning.js";
@@ -22,7 +22,7 @@ const orders: readonly Order[] = [
     usage: "[options]",
     about:
       "Tells balancers that a mass loss is real: the servers that are held after many failures at once are taken out.",
-    options: [{ flag: "pool", kind: "text", placeholder: "NAME", help: "Only in this pool." }],
+    options: flags({ "-pool NAME": "Only in this pool." }),
     read: (args) => ({ kind: "accept", pool: args.text("pool") }),
   },
   {
@@ -40,14 +40,7 @@ const orders: readonly Order[] = [
     usage: "[options] MEMBER ready|drain|out|none",
     about:
       "Puts a member's servers into a state whatever the cluster says of it: ready, drain (no new requests) or out; none takes that back. For the member itself to be drained everywhere, use drain or maint instead.",
-    options: [
-      {
-        flag: "for",
-        kind: "duration",
-        placeholder: "DURATION",
-        help: "How long it holds; until it is taken back by default.",
-      },
-    ],
+    options: flags({ "-for DURATION": "How long it holds; until it is taken back by default." }),
     positionals: "member",
     read: (args) => {
       const [node, admission] = args.positionals;

@@ -8,7 +8,7 @@ import { statusOf } from "../../lb/report/read-status.js";
 import type { BalancerStatus } from "../../lb/report/status.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { UsageError } from "../argv.js";
-import type { Arguments, Command, Terminal } from "../command.js";
+import { type Arguments, type Command, flags, type Terminal } from "../command.js";
 import { rpcOptions, withAgent } from "../rpc-options.js";
 import { lineLog, openBalancer, readView } from "./host.js";
 import { balancerOption, lbConfig, lbFile, lbOption, noBalancer, orTrouble } from "./options.js";
@@ -24,13 +24,10 @@ export const applyCommand: Command = {
     "Brings the proxies in step with the members that the agent knows, once, and says what was done. It is meant for event handlers: it gives heed to no event but reads all members, so that an event that was lost or came twice does no harm, and passes at the same time follow each other. The exit code is 0 if the proxies confirmed that they serve what they should.",
   options: [
     lbOption,
-    {
-      flag: "timeout",
-      kind: "duration",
-      placeholder: "DURATION",
-      help: `How long it may take, with the waiting for other passes; ${formatDuration(defaultLimit)} by default.`,
-    },
-    { flag: "q", kind: "switch", help: "Say nothing unless something is wrong." },
+    ...flags({
+      "-timeout DURATION": `How long it may take, with the waiting for other passes; ${formatDuration(defaultLimit)} by default.`,
+      "-q": "Say nothing unless something is wrong.",
+    }),
     ...rpcOptions,
   ],
   epilogue: `Behind an agent of Serf's or ours:
@@ -40,7 +37,7 @@ export const applyCommand: Command = {
     const config = await lbConfig(args, terminal);
     const limit = args.duration("timeout") ?? defaultLimit;
     const end = performance.now() + limit;
-    const isQuiet = args.switched("q") ?? false;
+    const isQuiet = args.isOn("q");
     const log = lineLog("warn", (line) => terminal.err(line));
     const balancer = await openBalancer(config, log, "keep", limit);
     try {

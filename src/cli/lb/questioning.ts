@@ -5,25 +5,14 @@ import type { Bytes } from "../../base/units.js";
 import type { lbQuestions } from "../../lb/questions.js";
 import { collectAnswers } from "../../rpc/ask-members.js";
 import type { RpcClient } from "../../rpc/client.js";
-import type { Arguments, OptionSpec } from "../command.js";
+import { type Arguments, flags } from "../command.js";
 import { introduce } from "../rpc-options.js";
 
-export const askOptions: readonly OptionSpec[] = [
-  {
-    flag: "node",
-    kind: "text",
-    placeholder: "NAME",
-    value: "member",
-    repeatable: true,
-    help: "Ask only the balancers of this member.",
-  },
-  {
-    flag: "timeout",
-    kind: "duration",
-    placeholder: "DURATION",
-    help: "How long answers are taken, if not all come at once. By default as long as a cluster of that size needs.",
-  },
-];
+export const askOptions = flags({
+  "-node NAME...": { value: "member", help: "Ask only the balancers of this member." },
+  "-timeout DURATION":
+    "How long answers are taken, if not all come at once. By default as long as a cluster of that size needs.",
+});
 
 /** What members said to a query. */
 export interface Answers {

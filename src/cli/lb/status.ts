@@ -11,7 +11,7 @@ import {
   statusOf,
 } from "../../lb/report/read-status.js";
 import type { LbStatus } from "../../lb/report/status.js";
-import type { Arguments, Command, Terminal } from "../command.js";
+import { type Arguments, type Command, flags, type Terminal } from "../command.js";
 import { formatOption, layOut, outputFormat, toJson } from "../output.js";
 import { askAgent, rpcOptions, withAgent } from "../rpc-options.js";
 import { lbConfig, lbFile, lbOption, noBalancer, orTrouble } from "./options.js";
@@ -25,17 +25,15 @@ export const statusCommand: Command = {
     "Shows for each balancer what it should serve, what its file says and what it serves, since when, what was done last and what is next. The exit code is 0 if all is in step or on its way, 1 if something failed, is held or paused, and 2 if the state is unknown, or told by a process that is gone.",
   options: [
     lbOption,
-    {
-      flag: "all",
-      kind: "switch",
-      help: "Ask all balancers of the cluster, in short, and tell whether they agree.",
-    },
+    ...flags({
+      "-all": "Ask all balancers of the cluster, in short, and tell whether they agree.",
+    }),
     formatOption,
     ...askOptions,
     ...rpcOptions,
   ],
   run: orTrouble(2, (args, terminal) =>
-    args.switched("all") === true ? statusOfAll(args, terminal) : statusHere(args, terminal),
+    args.isOn("all") ? statusOfAll(args, terminal) : statusHere(args, terminal),
   ),
 };
 
