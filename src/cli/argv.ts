@@ -2,6 +2,7 @@ import { parseDuration } from "../base/duration.js";
 import { OperatorError } from "../base/errors.js";
 import { parseBoolean, parseInteger } from "../base/go-values.js";
 import { type Millis, nanosPerMilli } from "../base/units.js";
+import { unlessFault } from "../system/faults.js";
 import type { Arguments, Command, OptionSpec } from "./command.js";
 
 /** The longest time that Go can tell: 63 bits of nanoseconds. */
@@ -155,11 +156,7 @@ function readInteger(flag: string, text: string): number {
 }
 
 function readDuration(flag: string, text: string): Millis {
-  try {
-    const duration = parseDuration(text);
-    if (Math.abs(duration) < longestDuration) return duration;
-  } catch (thrown) {
-    if (!(thrown instanceof OperatorError)) throw thrown;
-  }
+  const duration = unlessFault(() => parseDuration(text));
+  if (duration !== undefined && Math.abs(duration) < longestDuration) return duration;
   throw new FlagError(`invalid value ${JSON.stringify(text)} for flag -${flag}: parse error`);
 }

@@ -1,4 +1,3 @@
-import { OperatorError } from "../base/errors.js";
 import { type Bytes, seconds } from "../base/units.js";
 import type { MemberFilter, QueryAnswer, RpcMember } from "../rpc/api.js";
 import { askMembers, collectAnswers, type Inquiry } from "../rpc/ask-members.js";
@@ -46,14 +45,4 @@ export function sendQuery(
 export function askPeers(agent: RpcClient, inquiry: Inquiry): Promise<ReadonlyMap<string, Bytes>> {
   const limited = { ...inquiry, timeout: seconds(3), afterAck: 500 };
   return introduce("Error sending query", () => collectAnswers(agent, limited));
-}
-
-/** The result of `read`, or undefined if it throws an OperatorError. */
-export async function orNothing<T>(read: () => T | Promise<T>): Promise<T | undefined> {
-  try {
-    return await read();
-  } catch (thrown) {
-    if (!(thrown instanceof OperatorError)) throw thrown;
-    return undefined;
-  }
 }

@@ -4,6 +4,7 @@ import { unquoted } from "../base/shell-words.js";
 import { portNumber } from "../files/port-number.js";
 import { RpcClient } from "../rpc/client.js";
 import type { RpcTimeouts } from "../rpc/connection.js";
+import { asFault } from "../system/faults.js";
 import { type Arguments, flags, type Terminal } from "./command.js";
 
 const defaultAddress = "127.0.0.1:7373";
@@ -62,9 +63,9 @@ export async function connectAgent(
     try {
       return await RpcClient.connect({ host, port, authKey, timeouts });
     } catch (thrown) {
-      if (!(thrown instanceof OperatorError) || !thrown.message.endsWith("connection refused"))
-        throw thrown;
-      throw new NoAgentError(thrown.message, formatHostPort(host, port), program);
+      const { message } = asFault(thrown);
+      if (!message.endsWith("connection refused")) throw thrown;
+      throw new NoAgentError(message, formatHostPort(host, port), program);
     }
   });
 }

@@ -10,7 +10,6 @@ import { resolveTargets } from "../../agent/net/join-targets.js";
 import { holdFor } from "../../agent/net/lookup.js";
 import { seedCommand } from "../../agent/net/seed-command.js";
 import { formatAddress, formatIp, parseIp } from "../../base/address.js";
-import { OperatorError } from "../../base/errors.js";
 import { counted } from "../../base/phrases.js";
 import { shellWord } from "../../base/shell-words.js";
 import { seconds } from "../../base/units.js";
@@ -18,7 +17,7 @@ import type { Diagnosis, PlannedAgent } from "../../doctor/examination.js";
 import { examine } from "../../doctor/examine.js";
 import { causalOrder, type Finding } from "../../doctor/finding.js";
 import type { HandlerSetup } from "../../doctor/handlers.js";
-import { orNothing } from "../asking.js";
+import { ignoreFault, unlessFault } from "../../system/faults.js";
 import { type Arguments, type Command, flags, type OptionSpec, type Terminal } from "../command.js";
 import { escapeControls, formatOption, outputFormat, toJson } from "../output.js";
 import { agentOptions, givenToAgent } from "./agent.js";
@@ -90,10 +89,10 @@ async function planOf(args: Arguments, terminal: Terminal): Promise<PlannedAgent
   const { config, faults } = await checkConfig(given);
   const { origins, settings } = config;
   // What cannot be read here is among the faults already.
-  const bind = await orNothing(() => resolveBind(settings));
-  const keyring = await orNothing(() => loadKeyring(settings));
+  const bind = await resolveBind(settings).catch(ignoreFault);
+  const keyring = unlessFault(() => loadKeyring(settings));
   const isDefault = origins.rpcAddr.kind === "default";
-  const rpc = isDefault ? undefined : await orNothing(() => splitRpcAddress(settings.rpcAddr));
+  const rpc = isDefault ? undefined : unlessFault(() => splitRpcAddress(settings.rpcAddr));
   const isGiven = isAboutAgent(given.flags, terminal.env);
   return {
     isGiven,
@@ -108,7 +107,7 @@ async function planOf(args: Arguments, terminal: Terminal): Promise<PlannedAgent
     // Commands are the agent's to run.
     seeds: [...settings.startJoin, ...settings.retryJoin].filter((one) => !seedCommand(one)),
     encrypted: keyring !== undefined,
-    lb: await orNothing(() => lbConfigOf(config)),
+    lb: await lbConfigOf(config).catch(ignoreFault),
     parseHandlers: setupsOf,
     resolveSeed: async (seed) => {
       const found = resolveTargets([seed], bind?.address.port ?? 7_946);
@@ -142,15 +141,9 @@ function clientHost(host: string): string {
 /** Several filters before one script are one handler here. */
 function setupsOf(texts: readonly string[]): readonly HandlerSetup[] {
   const filters = new Map<string, string[]>();
-  for (const text of texts) {
-    try {
-      for (const spec of parseHandler(text)) {
-        const known = filters.get(spec.script) ?? [];
-        filters.set(spec.script, [...known, handlerKey(spec).replace(/:$/, "")]);
-      }
-    } catch (thrown) {
-      if (!(thrown instanceof OperatorError)) throw thrown;
-    }
+  for (const spec of texts.flatMap((text) => unlessFault(() => parseHandler(text)) ?? [])) {
+    const known = filters.get(spec.script) ?? [];
+    filters.set(spec.script, [...known, handlerKey(spec).replace(/:$/, "")]);
   }
   return [...filters].map(([script, names]) => ({ filters: names, script }));
 }

@@ -2,6 +2,7 @@ import { sortedByKey } from "../../base/compare-texts.js";
 import { OperatorError } from "../../base/errors.js";
 import type { KeyReport } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
+import { asFault } from "../../system/faults.js";
 import { UsageError } from "../argv.js";
 import { type Arguments, type Command, flags, type Terminal } from "../command.js";
 import { escapeControls, escapeWord, layOut } from "../output.js";
@@ -87,8 +88,7 @@ function chosen(args: Arguments): { operation: Operation; key: string } {
 
 /** Stands in for the report that the agent did not give. */
 function noReport(thrown: unknown): Pick<KeyReport, "error" | "keys" | "messages" | "numNodes"> {
-  if (!(thrown instanceof OperatorError)) throw thrown;
-  return { error: thrown.message, keys: new Map(), messages: new Map(), numNodes: 0 };
+  return { error: asFault(thrown).message, keys: new Map(), messages: new Map(), numNodes: 0 };
 }
 
 function tellFailure(terminal: Terminal, messages: ReadonlyMap<string, string>): void {

@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Bytes, Millis } from "../../base/units.js";
 import { runLimits, ScriptRun } from "../../handler/handler-runner.js";
-import type { Environment } from "../../system/process-group.js";
+import { type Environment, signalProcess } from "../../system/process-group.js";
 import { allProcesses } from "../../system/processes.js";
 
 /** A pipe holds so much on Linux; more is given as the agent does, and then we cannot tell what was read. */
@@ -99,13 +99,6 @@ function leftIn(file: number): number {
 async function endSession(leader: number | undefined): Promise<Trial["leftBehind"]> {
   if (leader === undefined) return [];
   const left = (await allProcesses()).filter(({ session }) => session === leader);
-  for (const { pid } of left) {
-    try {
-      process.kill(pid, "SIGTERM");
-    } catch (error) {
-      const { code } = error as NodeJS.ErrnoException;
-      if (code !== "ESRCH" && code !== "EPERM") throw error;
-    }
-  }
+  for (const { pid } of left) signalProcess(pid, "SIGTERM");
   return left.map(({ name, pid }) => ({ pid, name }));
 }

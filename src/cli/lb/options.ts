@@ -1,5 +1,6 @@
 import { OperatorError } from "../../base/errors.js";
 import type { LbConfig } from "../../lb/config/config.js";
+import { asFault } from "../../system/faults.js";
 import { UsageError } from "../argv.js";
 import type { Arguments, Command, OptionSpec, Terminal } from "../command.js";
 import { adviceFor } from "../rpc-options.js";
@@ -55,8 +56,7 @@ export function orTrouble(code: number, run: Command["run"]): Command["run"] {
     try {
       return await run(args, terminal);
     } catch (thrown) {
-      if (!(thrown instanceof OperatorError)) throw thrown;
-      terminal.err(`${thrown.message}\n${adviceFor(thrown)}`);
+      terminal.err(`${asFault(thrown).message}\n${adviceFor(thrown)}`);
       return code;
     }
   };

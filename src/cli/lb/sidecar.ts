@@ -1,4 +1,3 @@
-import { OperatorError } from "../../base/errors.js";
 import { balancerTag } from "../../base/member-state.js";
 import type { Millis } from "../../base/units.js";
 import type { LbHost } from "../../lb/host.js";
@@ -9,6 +8,7 @@ import { answerQuestion, lbQuestions } from "../../lb/questions.js";
 import { claimTag } from "../../lb/vip/claim.js";
 import type { RpcEvent } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
+import { asFault, ignoreFault } from "../../system/faults.js";
 import { selfOf } from "./host.js";
 
 const memberEvents = ["join", "leave", "failed", "update", "reap"].map((what) => `member-${what}`);
@@ -163,7 +163,7 @@ export class Sidecar {
         if (agent !== this.#agent) return;
         this.#take(members.map(lbMember));
       } catch (thrown) {
-        if (!(thrown instanceof OperatorError)) throw thrown;
+        ignoreFault(thrown);
         agent.close();
         return;
       }
@@ -214,6 +214,5 @@ export class Sidecar {
 
 /** What an OperatorError says; any other error is thrown on. */
 function troubleOf(thrown: unknown): string {
-  if (thrown instanceof OperatorError) return thrown.message;
-  throw thrown;
+  return asFault(thrown).message;
 }

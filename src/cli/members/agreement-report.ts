@@ -1,6 +1,6 @@
-import { OperatorError } from "../../base/errors.js";
 import { counted } from "../../base/phrases.js";
 import type { ViewDifference } from "../../observe/view/view-exchange.js";
+import { asFault } from "../../system/faults.js";
 import type { Arguments, Terminal } from "../command.js";
 import { escapeControls, escapeWord, layOut, toJson } from "../output.js";
 import { adviceFor, withAgent } from "../rpc-options.js";
@@ -22,8 +22,7 @@ export async function showAgreement(
     if (isAlone && found.silent.length > 0) return 2;
     return found.agree ? 0 : 1;
   } catch (thrown) {
-    if (!(thrown instanceof OperatorError)) throw thrown;
-    terminal.out(`${thrown.message}\n`);
+    terminal.out(`${asFault(thrown).message}\n`);
     terminal.err(adviceFor(thrown));
     return 2;
   }

@@ -2,9 +2,9 @@ import { formatAddress } from "../../base/address.js";
 import { byName, sortedByKey } from "../../base/compare-texts.js";
 import { OperatorError } from "../../base/errors.js";
 import { statusOf } from "../../lb/report/read-status.js";
-import type { LbStatus } from "../../lb/report/status.js";
 import type { MemberFilter, RpcMember } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
+import { ignoreFault } from "../../system/faults.js";
 import type { Arguments, Terminal } from "../command.js";
 import { clockText, escapeControls, escapeWord, layOut, toJson, toObject } from "../output.js";
 import { askAgent } from "../rpc-options.js";
@@ -124,17 +124,9 @@ export function addressOf({ addr, port }: RpcMember): string {
  * where its file is not to be read.
  */
 async function heldOut(agent: RpcClient): Promise<Map<string, HeldOut[]>> {
-  try {
-    return heldIn(statusOf(await agent.stats())?.balancers ?? []);
-  } catch (thrown) {
-    if (thrown instanceof OperatorError) return new Map();
-    throw thrown;
-  }
-}
-
-function heldIn(balancers: LbStatus["balancers"]): Map<string, HeldOut[]> {
+  const status = await agent.stats().then(statusOf).catch(ignoreFault);
   const held = new Map<string, HeldOut[]>();
-  for (const { name, damped } of balancers) {
+  for (const { name, damped } of status?.balancers ?? []) {
     for (const { node, penalty, until } of damped) {
       if (until === null) continue;
       const one = { balancer: name, penalty, until };

@@ -1,15 +1,16 @@
 import { formatAddress } from "../../base/address.js";
 import { byName } from "../../base/compare-texts.js";
 import { distanceNanos } from "../../base/coordinate-distance.js";
-import { OperatorError } from "../../base/errors.js";
 import { type Millis, nanosPerMilli, seconds } from "../../base/units.js";
+import { askIfKnown } from "../../doctor/agent-contact.js";
 import { processRuns, staleness, statusOf } from "../../lb/report/read-status.js";
 import type { BalancerStatus } from "../../lb/report/status.js";
 import type { HandlerState } from "../../observe/handler-run.js";
 import type { MemberInfo, SelfInfo } from "../../observe/member-info.js";
 import type { MemberFilter, RpcMember, Stats } from "../../rpc/api.js";
-import { type RpcClient, UnknownTopicError } from "../../rpc/client.js";
-import { aliveNames, membersOf, orNothing } from "../asking.js";
+import type { RpcClient } from "../../rpc/client.js";
+import { ignoreFault, unlessFault } from "../../system/faults.js";
+import { aliveNames, membersOf } from "../asking.js";
 import { toObject } from "../output.js";
 import { introduce } from "../rpc-options.js";
 
@@ -48,7 +49,7 @@ export function topReader(filter: MemberFilter): (agent: RpcClient) => Promise<R
   return async (agent) => {
     const stats = await introduce("Error querying agent", () => agent.stats());
     const node = stats.get("agent")?.get("name") ?? "";
-    const self = await known(() => agent.ask("self", {}));
+    const self = await askIfKnown(agent, "self", {});
     const health = Number(stats.get("serf")?.get("health_score") ?? "");
     return {
       at: new Date().toISOString(),
@@ -57,8 +58,8 @@ export function topReader(filter: MemberFilter): (agent: RpcClient) => Promise<R
       health: Number.isNaN(health) ? null : health,
       encrypted: stats.get("serf")?.get("encrypted") === "true",
       members: await (self === undefined ? serfMembers(agent, node) : ourMembers(agent, filter)),
-      handlers: (self && (await known(() => agent.ask("handlers", {}))))?.handlers ?? null,
-      balancers: (await orNothing(() => balancersIn(stats))) ?? null,
+      handlers: (self && (await askIfKnown(agent, "handlers", {})))?.handlers ?? null,
+      balancers: balancersIn(stats),
     };
   };
 }
@@ -100,30 +101,18 @@ function serfMembersReader(filter: MemberFilter) {
 async function estimateRtts(agent: RpcClient, node: string, members: readonly RpcMember[]) {
   const rtts = new Map<string, Millis>();
   if (members.length > maxCoordinates) return rtts;
-  const own = await orNothing(() => agent.coordinate(node));
+  const own = await agent.coordinate(node).catch(ignoreFault);
   if (own === undefined) return rtts;
   for (const name of aliveNames(members).filter((one) => one !== node)) {
-    const other = await orNothing(() => agent.coordinate(name));
+    const other = await agent.coordinate(name).catch(ignoreFault);
     if (other === undefined || other.vec.length !== own.vec.length) continue;
     rtts.set(name, distanceNanos(own, other) / nanosPerMilli);
   }
   return rtts;
 }
 
-/** Undefined if the agent is one of Serf's, or too old to know. */
-async function known<T>(ask: () => Promise<T>): Promise<T | undefined> {
-  try {
-    return await ask();
-  } catch (thrown) {
-    if (thrown instanceof UnknownTopicError) return undefined;
-    if (thrown instanceof OperatorError && thrown.message.includes("knows no topic"))
-      return undefined;
-    throw thrown;
-  }
-}
-
 function balancersIn(stats: Stats): readonly BalancerStatus[] | null {
-  const status = statusOf(stats);
+  const status = unlessFault(() => statusOf(stats));
   const isFresh = status !== undefined && staleness(status, new Date(), processRuns) === undefined;
   return isFresh ? status.balancers : null;
 }
