@@ -160,3 +160,17 @@ function readDuration(flag: string, text: string): Millis {
   if (duration !== undefined && Math.abs(duration) < longestDuration) return duration;
   throw new FlagError(`invalid value ${JSON.stringify(text)} for flag -${flag}: parse error`);
 }
+
+/** The error for a word behind `command` that names none of its subcommands. */
+export async function unknownSubcommand(command: Command, given: string): Promise<UsageError> {
+  const near = await nearestName(given, command.subcommands ?? []);
+  const hint = near === undefined ? "" : `, did you mean ${near}?`;
+  return new UsageError(`There is no ${command.name} ${given}${hint}`);
+}
+
+/** The name that the user may have meant. The search is loaded only after a typing mistake. */
+export async function nearestName(given: string, known: readonly { readonly name: string }[]) {
+  const { suggest } = await import("../base/suggest.js");
+  const names = known.map(({ name }) => name);
+  return suggest(given, names);
+}

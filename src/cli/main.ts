@@ -2,7 +2,14 @@ import { readFileSync } from "node:fs";
 import { OperatorError } from "../base/errors.js";
 import { systemFault } from "../base/system-texts.js";
 import type { Millis } from "../base/units.js";
-import { asksForHelp, FlagError, HelpWanted, parseArguments, UsageError } from "./argv.js";
+import {
+  asksForHelp,
+  FlagError,
+  HelpWanted,
+  nearestName,
+  parseArguments,
+  UsageError,
+} from "./argv.js";
 import type { Command, Terminal } from "./command.js";
 import { escapeWord } from "./output.js";
 import { programUsage, registry } from "./registry.js";
@@ -93,8 +100,8 @@ export async function runProgram(given: readonly string[], terminal: Terminal): 
   if (called !== undefined) return await runCommand(called.command, called.rest, terminal);
   const name = argv[position] as string;
   terminal.err(`There is no command ${escapeWord(name)}.\n`);
-  const names = registry.map((entry) => entry.name);
-  terminal.err(await meant(name, names, ""));
+  const near = await nearestName(name, registry);
+  if (near !== undefined) terminal.err(`Did you mean ${near}?\n`);
   terminal.err(`All commands: ${terminal.program} -h\n`);
   return usageExitCode;
 }
@@ -115,10 +122,9 @@ async function findCommand(argv: readonly string[]): Promise<Called | undefined>
   for (const [index, name] of argv.slice(0, end).entries()) {
     const command = await registry.find((entry) => entry.name === name)?.load();
     if (command === undefined) continue;
-    const before = argv.slice(0, index);
-    const all = [...before, ...argv.slice(index + 1)];
+    const all = argv.toSpliced(index, 1);
     const called = findSubcommand(command, all) ?? { command, rest: all };
-    if (index === 0 || areFlags(called.command, before)) return called;
+    if (index === 0 || areFlags(called.command, argv.slice(0, index))) return called;
     first ??= called;
   }
   return first;
@@ -131,9 +137,8 @@ function findSubcommand(
 ): Called | undefined {
   for (const [index, argument] of argv.entries()) {
     const command = subcommands.find(({ name }) => name === argument)?.command;
-    const before = argv.slice(0, index);
-    if (command !== undefined && areFlags(command, before)) {
-      return { command, rest: [...before, ...argv.slice(index + 1)] };
+    if (command !== undefined && areFlags(command, argv.slice(0, index))) {
+      return { command, rest: argv.toSpliced(index, 1) };
     }
   }
   return undefined;
@@ -169,8 +174,9 @@ async function runCommand(
 async function explain(thrown: unknown, command: Command, terminal: Terminal): Promise<number> {
   if (thrown instanceof FlagError) {
     terminal.err(`${thrown.message}\n`);
-    const flags = command.options.map(({ flag }) => flag);
-    const hint = thrown.unknown === undefined ? "" : await meant(thrown.unknown, flags, "-");
+    const flags = command.options.map(({ flag }) => ({ name: flag }));
+    const near = thrown.unknown && (await nearestName(thrown.unknown, flags));
+    const hint = near ? `Did you mean -${near}?\n` : "";
     terminal.err(hint);
     await showUsage(`${thrown.message} ${hint}`, command, terminal);
   } else if (thrown instanceof UsageError) {
@@ -188,11 +194,4 @@ async function explain(thrown: unknown, command: Command, terminal: Terminal): P
 async function showUsage(mistake: string, command: Command, terminal: Terminal): Promise<void> {
   const { shortHelp } = await import("./help.js");
   terminal.out(shortHelp(terminal.program, command, mistake));
-}
-
-/** A line that asks whether one of `known` was meant, or nothing; loaded after a typing mistake. */
-async function meant(given: string, known: readonly string[], prefix: string): Promise<string> {
-  const { suggest } = await import("../base/suggest.js");
-  const near = suggest(given, known);
-  return near === undefined ? "" : `Did you mean ${prefix}${near}?\n`;
 }

@@ -3,9 +3,8 @@ import { checkConfig } from "../../agent/config/config-check.js";
 import { type ListedOption, listSettings } from "../../agent/config/config-listing.js";
 import { describeSource, type Source } from "../../agent/config/sources.js";
 import { configuredScripts } from "../../agent/handlers/handler-spec.js";
-import { suggest } from "../../base/suggest.js";
 import { defaultPath } from "../../system/paths.js";
-import { UsageError } from "../argv.js";
+import { UsageError, unknownSubcommand } from "../argv.js";
 import type { Command, OptionSpec, Subcommand, Terminal } from "../command.js";
 import { escapeControls, formatOption, layOut, outputFormat, toJson } from "../output.js";
 import { agentOptions, applicationOptions, givenToAgent } from "./agent.js";
@@ -76,10 +75,7 @@ export const configCommand: Command = {
   subcommands,
   run: async ({ positionals: [given] }) => {
     if (given === undefined) throw new UsageError("Say check or show.");
-    const names = subcommands.map(({ name }) => name);
-    const near = suggest(given, names);
-    const hint = near === undefined ? "" : `, did you mean ${near}?`;
-    throw new UsageError(`There is no config ${given}${hint}`);
+    throw await unknownSubcommand(configCommand, given);
   },
 };
 

@@ -1,4 +1,4 @@
-import { UsageError } from "../argv.js";
+import { UsageError, unknownSubcommand } from "../argv.js";
 import type { Command, Subcommand } from "../command.js";
 import { orderSubcommands } from "../lb/orders.js";
 import { applyCommand, diffCommand, renderCommand } from "../lb/pass.js";
@@ -23,10 +23,6 @@ export const lbCommand: Command = {
   subcommands,
   run: async ({ positionals: [given] }) => {
     if (given === undefined) throw new UsageError("Say what to do.");
-    const { suggest } = await import("../../base/suggest.js");
-    const names = subcommands.map(({ name }) => name);
-    const near = suggest(given, names);
-    const hint = near === undefined ? "" : `, did you mean ${near}?`;
-    throw new UsageError(`There is no lb ${given}${hint}`);
+    throw await unknownSubcommand(lbCommand, given);
   },
 };

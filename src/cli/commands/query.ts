@@ -3,7 +3,7 @@ import type { QueryAnswer, RpcQuestion } from "../../rpc/api.js";
 import type { Inquiry } from "../../rpc/ask-members.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { parseTagPairs } from "../argv.js";
-import { membersOf, sendQuery } from "../asking.js";
+import { aliveNames, membersOf, sendQuery } from "../asking.js";
 import { type Command, flags, type Terminal } from "../command.js";
 import { escapeControls, formatOption, toJson, toObject } from "../output.js";
 import { rpcOptions, unlessInterrupted, withAgent } from "../rpc-options.js";
@@ -73,9 +73,7 @@ async function namesOfAsked(agent: RpcClient, question: RpcQuestion): Promise<st
   );
   const members = await membersOf(agent, { name: "", status: "alive", tags });
   const nodes = question.filterNodes;
-  return members
-    .map(({ name }) => name)
-    .filter((name) => nodes.length === 0 || nodes.includes(name));
+  return aliveNames(members).filter((name) => nodes.length === 0 || nodes.includes(name));
 }
 
 /** Prints a line for each answer as it comes in, and the counts at the end. */

@@ -1,8 +1,8 @@
 import { OperatorError } from "../../base/errors.js";
 import { hours, type Millis } from "../../base/units.js";
 import type { Account } from "../../observe/why/account.js";
-import type { RpcMember } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
+import { nearestName } from "../argv.js";
 import { aliveNames, membersOf } from "../asking.js";
 import { type Command, flags } from "../command.js";
 import { addressOf } from "../members/list.js";
@@ -54,7 +54,11 @@ async function askWhy(agent: RpcClient, node: string, since: Millis): Promise<Wh
   );
   const known = members.find(({ name }) => name === node);
   if (known === undefined && !hearing.accounts.some((account) => tellsOf(account, node))) {
-    throw await unknown(node, members);
+    const near = await nearestName(node, members);
+    const hint = near === undefined ? "" : ` Did you mean ${escapeWord(near)}?`;
+    throw new OperatorError(
+      `No member ${escapeWord(node)} is known, and nobody has records of one.${hint}`,
+    );
   }
   const address = known && addressOf(known);
   return { node, status: known?.status, address, since, now: Date.now(), hearing };
@@ -62,14 +66,4 @@ async function askWhy(agent: RpcClient, node: string, since: Millis): Promise<Wh
 
 function tellsOf({ facts }: Account, node: string): boolean {
   return facts.some(({ deed }) => "node" in deed && deed.node === node);
-}
-
-async function unknown(node: string, members: readonly RpcMember[]): Promise<OperatorError> {
-  const { suggest } = await import("../../base/suggest.js");
-  const names = members.map(({ name }) => name);
-  const near = suggest(node, names);
-  const hint = near === undefined ? "" : ` Did you mean ${escapeWord(near)}?`;
-  return new OperatorError(
-    `No member ${escapeWord(node)} is known, and nobody has records of one.${hint}`,
-  );
 }

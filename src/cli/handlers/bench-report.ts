@@ -1,3 +1,4 @@
+import { sortedByKey } from "../../base/compare-texts.js";
 import { formatDuration } from "../../base/duration.js";
 import type { Bytes, Millis } from "../../base/units.js";
 import { runLimits } from "../../handler/handler-runner.js";
@@ -89,7 +90,7 @@ export async function benchText(
   warnings: readonly Warning[],
 ): Promise<string> {
   const { files, hostile, trial } = report;
-  const status = trial.exitStatus === null ? "none" : String(trial.exitStatus);
+  const status = trial.exitStatus ?? "none";
   const lines = [`Exit status: ${status} in ${formatDuration(trial.tookMillis)}\n`];
   lines.push(trial.output === "" ? "Output: none\n" : `Output:\n${outputText(trial.output)}`);
   lines.push(files.length === 0 ? "Files: none changed\n" : "Files:\n");
@@ -122,9 +123,9 @@ function putBackText({ done, keptIn, left }: PutBack): string {
 
 /** What a script is given, for people: its variables, and each line of its standard input. */
 export function givenText(environment: Environment, stdin: Bytes): string {
-  const own = Object.entries(environment)
-    .sort(([one], [other]) => (one < other ? -1 : 1))
-    .map(([name, value]) => `  ${escapeControls(`${name}=${value}`)}\n`);
+  const own = sortedByKey(Object.entries(environment)).map(
+    ([name, value]) => `  ${escapeControls(`${name}=${value}`)}\n`,
+  );
   const text = Buffer.from(stdin).toString("utf8");
   const input = text === "" ? "Standard input: empty\n" : `Standard input:\n${outputText(text)}`;
   return `Environment, beside what the agent itself was given:\n${own.join("")}${input}`;
@@ -144,15 +145,11 @@ async function fileText({ after, before, change, path }: ChangedFile): Promise<s
   if (!isKnown || change === "mode changed") return head;
   // Loaded late: no other part of the report needs it.
   const { createTwoFilesPatch, FILE_HEADERS_ONLY } = await import("diff");
-  const patch = createTwoFilesPatch(
-    change === "created" ? "/dev/null" : path,
-    change === "removed" ? "/dev/null" : path,
-    before ?? "",
-    after ?? "",
-    undefined,
-    undefined,
-    { headerOptions: FILE_HEADERS_ONLY },
-  );
+  const from = change === "created" ? "/dev/null" : path;
+  const to = change === "removed" ? "/dev/null" : path;
+  const patch = createTwoFilesPatch(from, to, before ?? "", after ?? "", undefined, undefined, {
+    headerOptions: FILE_HEADERS_ONLY,
+  });
   const lines = patch.replace(/\n$/, "").split("\n");
   return `${head}${lines.map((line) => `    ${escapeControls(line)}\n`).join("")}`;
 }

@@ -1,4 +1,5 @@
 import { formatDuration } from "../../base/duration.js";
+import { ageOf } from "../../lb/report/read-status.js";
 import type { HandlerRun, HandlerState, Rerun } from "../../observe/handler-run.js";
 import type { Topics } from "../../observe/topics.js";
 import { clockText, escapeControls, escapeWord, layOut, troubleFirst } from "../output.js";
@@ -122,5 +123,5 @@ function whatText({ count, event, nodes }: HandlerRun | Rerun): string {
 }
 
 function ago(at: string, now: number): string {
-  return `${formatDuration(Math.max(0, Math.round((now - Date.parse(at)) / 1_000) * 1_000))} ago`;
+  return `${ageOf(at, new Date(now))} ago`;
 }

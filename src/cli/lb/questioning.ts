@@ -5,6 +5,7 @@ import type { Bytes } from "../../base/units.js";
 import type { lbQuestions } from "../../lb/questions.js";
 import { collectAnswers } from "../../rpc/ask-members.js";
 import type { RpcClient } from "../../rpc/client.js";
+import { aliveNames, membersOf } from "../asking.js";
 import { type Arguments, flags } from "../command.js";
 import { introduce } from "../rpc-options.js";
 
@@ -30,11 +31,8 @@ export async function askBalancers(
   payload: string,
 ): Promise<Answers> {
   const nodes = args.texts("node");
-  const members = await introduce("Error retrieving members", () => agent.members());
-  const known = members
-    .filter(({ status, tags }) => status === "alive" && tags.has(balancerTag))
-    .map((member) => member.name)
-    .filter((node) => nodes.length === 0 || nodes.includes(node));
+  const balancers = (await membersOf(agent)).filter(({ tags }) => tags.has(balancerTag));
+  const known = aliveNames(balancers).filter((node) => nodes.length === 0 || nodes.includes(node));
   const answers = await introduce("Error sending query", () =>
     collectAnswers(agent, {
       name,

@@ -9,12 +9,11 @@ import { claimTag } from "../../lb/vip/claim.js";
 import type { RpcEvent } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { asFault, ignoreFault } from "../../system/faults.js";
+import { memberEvents } from "../live/agent-feed.js";
 import { selfOf } from "./host.js";
 
-const memberEvents = ["join", "leave", "failed", "update", "reap"].map((what) => `member-${what}`);
-
 /** Events only wake: what counts is the list of members, since an agent may merge or drop events. */
-const eventFilter = [...memberEvents, ...lbQuestions.map((name) => `query:${name}`)].join(",");
+const eventFilter = [memberEvents, ...lbQuestions.map((name) => `query:${name}`)].join(",");
 
 /** Between two tries to reach the agent: doubled each time, up to the second. */
 const reconnectWaits: readonly [Millis, Millis] = [250, 5_000];

@@ -12,7 +12,7 @@ import {
 } from "../../lb/report/read-status.js";
 import type { LbStatus } from "../../lb/report/status.js";
 import { type Arguments, type Command, flags, type Terminal } from "../command.js";
-import { formatOption, layOut, outputFormat, toJson } from "../output.js";
+import { formatOption, layOut, occurrences, outputFormat, toJson } from "../output.js";
 import { askAgent, rpcOptions, withAgent } from "../rpc-options.js";
 import { lbConfig, lbFile, lbOption, noBalancer, orTrouble } from "./options.js";
 import { type Answers, askBalancers, askOptions, nobodyAnswers } from "./questioning.js";
@@ -110,11 +110,7 @@ function groupsOf(rows: readonly Row[]): Group[] {
   const names = [...new Set(rows.map(({ balancer }) => balancer))].sort(compareTexts);
   return names.map((balancer) => {
     const own = rows.filter((row) => row.balancer === balancer);
-    const counts = new Map<string, number>();
-    for (const { applied } of own) {
-      const version = applied ?? "none";
-      counts.set(version, (counts.get(version) ?? 0) + 1);
-    }
+    const counts = occurrences(own.map(({ applied }) => applied ?? "none"));
     const agrees = own.every(
       ({ form, version }) =>
         version !== null &&

@@ -19,7 +19,8 @@ export interface Feed<T> {
   readonly onState: (state: FeedState<T>) => void;
 }
 
-const memberEvents = ["join", "leave", "failed", "update", "reap"].map((what) => `member-${what}`);
+/** The filter of a stream that tells of every change of the members. */
+export const memberEvents = "member-join,member-leave,member-failed,member-update,member-reap";
 
 /** What an agent will say again however often it is asked. */
 const finalErrors = [rpcErrors.authInvalid, rpcErrors.authRequired, "Failed to compile regex"];
@@ -69,7 +70,7 @@ export async function followAgent<T, End>(feed: Feed<T>, until: Promise<End>): P
     try {
       if (isOver) return;
       // Before the first reading, or what happens in between is missed.
-      await agent.stream(memberEvents.join(","), wake);
+      await agent.stream(memberEvents, wake);
       const lost = agent.closed.then((reason) => Promise.reject(new OperatorError(reason)));
       lost.catch(() => {});
       while (!isOver) {

@@ -1,6 +1,6 @@
 import { counted } from "../../base/phrases.js";
 import type { Screen, Terminal } from "../command.js";
-import { escapeControls } from "../output.js";
+import { escapeControls, occurrences } from "../output.js";
 import { type Feed, type FeedState, followAgent } from "./agent-feed.js";
 import { type Cell, cut, painter, type Style } from "./table.js";
 
@@ -103,8 +103,7 @@ export function statusCell(status: string): Cell {
 
 /** `5 members: 4 alive, 1 failed`. */
 export function statusSummary(statuses: readonly string[]): string {
-  const counts = new Map<string, number>();
-  for (const status of statuses) counts.set(status, (counts.get(status) ?? 0) + 1);
+  const counts = occurrences(statuses);
   const parts = [...counts].sort().map(([status, count]) => `${count} ${status}`);
   return counted(statuses.length, "member") + (parts.length === 0 ? "" : `: ${parts.join(", ")}`);
 }
