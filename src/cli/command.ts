@@ -1,5 +1,6 @@
 import type { Bytes, Millis } from "../base/units.js";
 import type { ValueHint } from "../base/value-hint.js";
+import type { Environment } from "../system/process-group.js";
 
 /** What a flag takes. A switch takes its value only after `=`; all others in either way. */
 export type OptionKind = "text" | "integer" | "duration" | "switch";
@@ -63,7 +64,7 @@ export interface Arguments {
 export interface Terminal {
   /** The name under which the program was called, for texts: `gossipd` or `serf`. */
   readonly program: string;
-  readonly env: Readonly<Record<string, string | undefined>>;
+  readonly env: Environment;
   /** Writes `text` to stdout as it is. */
   out(text: string | Bytes): void;
   /** Writes `text` to stderr as it is. */
@@ -72,17 +73,17 @@ export interface Terminal {
    * What is written from now on is a record: the process goes on when its readers are gone, hang or have no
    * space left, and drops what they do not take.
    */
-  outliveReaders?(): void;
+  outliveReaders(): void;
   /** How wide the terminal on stderr is; undefined if it is none, where nothing is drawn. */
-  readonly errColumns?: number | undefined;
+  readonly errColumns: number | undefined;
   /** Whether stdout is a terminal that shows colours, and the user wants them. */
-  readonly outColours?: boolean | undefined;
+  readonly outColours: boolean;
   /** The terminal on stdin and stdout; undefined if there is none that can be drawn on. */
-  readonly screen?: () => Promise<Screen | undefined>;
+  screen(): Promise<Screen | undefined>;
   /** Calls `run` when the user interrupts (SIGINT); the process does not end by itself then. */
   onInterrupt(run: () => void): void;
   /** Calls `run` when the process is to end (SIGTERM), which it does not by itself then. */
-  onTerminate?(run: () => void): void;
+  onTerminate(run: () => void): void;
 }
 
 /** A terminal that is drawn on as a whole. */

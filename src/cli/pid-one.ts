@@ -37,22 +37,20 @@ exit "$status"`;
 /**
  * The first process of a container inherits all that lose their parents there, and Node.js waits for none
  * but its own children: they would stay as zombies. So where the program is the first, another takes its
- * place and starts it again: at once, since until then the system drops signals that nobody handles.
+ * place and starts it again: at once, since until then the system drops signals that have no handler.
  */
 export function leavePidOne(): void {
   if (process.platform !== "linux") return;
   const self = [process.execPath, ...process.execArgv, ...process.argv.slice(1)];
   const init = inits.find(isExecutable);
-  const [program, args] =
-    init === undefined
-      ? ["/bin/sh", ["sh", "-c", shellInit, "gossipd-init", ...self]]
-      : [init, [init, "--", ...self]];
+  const program = init ?? "/bin/sh";
+  const args = init === undefined ? ["sh", "-c", shellInit, "gossipd-init"] : [init, "--"];
   // Node.js has this from 22.15 on.
   const { execve } = process as { execve?: (file: string, args: readonly string[]) => never };
   // An argument that is not UTF-8 has lost its bytes to Node.js, and has them in this process alone.
   const isWhole = self.every((text) => !text.includes("\ufffd"));
-  if (execve !== undefined && isWhole && isExecutable(program as string)) {
-    execve.call(process, program as string, args as string[]);
+  if (execve !== undefined && isWhole && isExecutable(program)) {
+    execve.call(process, program, [...args, ...self]);
   }
   endBySignals();
 }

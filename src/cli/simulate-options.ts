@@ -133,10 +133,7 @@ function lossOf(args: Arguments): number {
   throw wrong(args, "loss", "a share from 0% to 100%");
 }
 
-function fatesOf(
-  args: Arguments,
-  nodes: number,
-): Pick<ScenarioOrder, "nodes" | "killed" | "hostsLost" | "leaving" | "stalled"> {
+function fatesOf(args: Arguments, nodes: number) {
   // The smallest groups have no member to spare.
   const usual = nodes < 5 ? 0 : 1;
   const fates = {

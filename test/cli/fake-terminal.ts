@@ -5,7 +5,7 @@ export class FakeTerminal implements Terminal {
   readonly program: string;
   readonly env: Readonly<Record<string, string | undefined>>;
   errColumns: number | undefined;
-  outColours: boolean | undefined;
+  outColours = false;
   /** What can be drawn on; undefined: nothing can. */
   display: FakeScreen | undefined;
   stdout = "";
@@ -32,6 +32,10 @@ export class FakeTerminal implements Terminal {
     this.interrupt = run;
     this.interrupts += 1;
   }
+
+  onTerminate(): void {}
+
+  outliveReaders(): void {}
 
   screen(): Promise<Screen | undefined> {
     return Promise.resolve(this.display);

@@ -65,7 +65,7 @@ Environment variables:
   each value comes from.`,
   run: async (args, terminal) => {
     warnAsPidOne((text) => terminal.err(text));
-    terminal.outliveReaders?.();
+    terminal.outliveReaders();
     return await runAgent(givenToAgent(args, terminal), terminal);
   },
 };

@@ -41,9 +41,7 @@ const ownOptions: readonly OptionSpec[] = [
 ];
 
 /** `unable`: no fault was found, but not all could be looked at. */
-type DiagnosisResult = "well" | "faults" | "unable";
-
-const exitCodes: Readonly<Record<DiagnosisResult, number>> = { well: 0, faults: 1, unable: 2 };
+const exitCodes = { well: 0, faults: 1, unable: 2 };
 
 export const doctorCommand: Command = {
   name: "doctor",
@@ -154,7 +152,7 @@ async function probeAt(address: string, keyring: ReachProbe["keyring"]) {
   return await probeReach({ address: { ip, port }, keyring, timeout: probeTimeout });
 }
 
-function verdictOf({ findings, cutOff }: Diagnosis): DiagnosisResult {
+function verdictOf({ findings, cutOff }: Diagnosis): keyof typeof exitCodes {
   if (findings.some(({ result }) => result === "fail")) return "faults";
   return cutOff.length > 0 ? "unable" : "well";
 }
@@ -187,20 +185,19 @@ export function diagnosisText(diagnosis: Diagnosis, verbose: boolean): string {
   const faults = of("fail");
   // A pool without servers is what is seen, not why: it has a place of its own, unless it is all there is.
   const roots = faults.filter(({ check }) => check !== "pool");
-  const symptoms = roots.length === 0 ? [] : faults.filter(({ check }) => check === "pool");
   const causes = roots.length === 0 ? faults : roots;
-  const lines: string[] = [];
-  for (const { about, found } of symptoms) lines.push(`${about}: ${found}`);
+  const symptoms = faults.filter((one) => !causes.includes(one));
+  const lines = symptoms.map(({ about, found }) => `${about}: ${found}`);
   if (symptoms.length > 0) lines.push("");
   if (causes.length > 0) {
     const first = causes.length === 1 ? "" : ", the likeliest cause of the others first";
     lines.push(`${counted(causes.length, "fault")}${first}:`, "");
-    for (const [index, finding] of causes.entries()) lines.push(...block(finding, index + 1), "");
+    for (const [index, finding] of causes.entries()) lines.push(...block(finding, `${index + 1}.`));
   }
   const warnings = of("warn");
   if (warnings.length > 0) {
     lines.push("To be looked at:", "");
-    for (const finding of warnings) lines.push(...block(finding, undefined), "");
+    for (const finding of warnings) lines.push(...block(finding, "-"));
   }
   for (const check of diagnosis.cutOff) lines.push(`Not finished in time: ${check}`);
   if (verbose) {
@@ -219,13 +216,12 @@ export function diagnosisText(diagnosis: Diagnosis, verbose: boolean): string {
   return `${lines.map(escapeControls).join("\n")}\n`;
 }
 
-function block({ about, found, cause, remedy }: Finding, number: number | undefined): string[] {
-  const mark = number === undefined ? "-" : `${number}.`;
+function block({ about, found, cause, remedy }: Finding, mark: string): string[] {
   const lead = " ".repeat(mark.length + 1);
   const lines = [`${mark} ${about}: ${found}`];
   if (cause !== null) lines.push(`${lead}cause:  ${cause}`);
   for (const [index, step] of remedy.entries()) {
     lines.push(`${lead}${index === 0 ? "remedy:" : "       "} ${step}`);
   }
-  return lines;
+  return [...lines, ""];
 }

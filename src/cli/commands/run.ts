@@ -1,7 +1,7 @@
 import { runAgent } from "../../agent/run-agent.js";
 import { supervision } from "../../agent/supervision.js";
 import { UsageError } from "../argv.js";
-import type { Arguments, Command, Terminal } from "../command.js";
+import type { Command } from "../command.js";
 import { warnAsPidOne } from "../pid-one.js";
 import { agentOptions, applicationOptions, givenToAgent } from "./agent.js";
 
@@ -54,14 +54,14 @@ Configuration:
   Every flag has a key and a variable, as those of the agent have: check_http is
   GOSSIPD_CHECK_HTTP. Of several checks each is a line of the variable, and all
   have to pass. "gossipd agent -h" tells more.`,
-  run: async (args: Arguments, terminal: Terminal) => {
+  run: async (args, terminal) => {
     const [program, ...rest] = args.positionals;
     if (program === undefined || program === "") {
       throw new UsageError("Say which application to run: gossipd run [options] -- APP [ARGS...]");
     }
     const err = (text: string): void => terminal.err(text);
     warnAsPidOne(err);
-    terminal.outliveReaders?.();
+    terminal.outliveReaders();
     const own = { program: terminal.program, out: err, err };
     return await runAgent(givenToAgent(args, terminal), own, supervision(program, rest));
   },

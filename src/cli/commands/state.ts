@@ -26,10 +26,6 @@ interface StateChange {
   readonly about: string;
   /** The value of the tag `state`; `ready` is the same as no tag. */
   readonly state: "draining" | "maint" | "ready";
-  /** What balancers have to say then. */
-  readonly wanted: Wanted;
-  /** What is true when all have: `web1 gets no requests any more`. */
-  readonly outcome: string;
 }
 
 const defaultTimeout: Millis = seconds(10);
@@ -42,8 +38,6 @@ export const drainCommand = stateCommand({
   about:
     "Has the load balancers of the cluster send no new requests to NODE, by default the member of the running agent, and waits until those under way have ended. The member gets the tag state=draining and stays; take it back with ready. Load balancers are the members with a tag balancer. The exit code is 1 if one of them did not acknowledge it in time.",
   state: "draining",
-  wanted: "out",
-  outcome: "gets no requests any more",
 });
 
 export const maintCommand = stateCommand({
@@ -51,8 +45,6 @@ export const maintCommand = stateCommand({
   about:
     "Takes NODE, by default the member of the running agent, out of the load balancers at once, without waiting for requests under way, and keeps it out until ready. The member gets the tag state=maint. The exit code is 1 if a load balancer did not acknowledge it in time.",
   state: "maint",
-  wanted: "out",
-  outcome: "gets no requests any more",
 });
 
 export const readyCommand = stateCommand({
@@ -60,8 +52,6 @@ export const readyCommand = stateCommand({
   about:
     "Takes back what drain or maint did: NODE, by default the member of the running agent, loses its tag state, and load balancers send requests to it again. The exit code is 1 if one of them did not acknowledge it in time.",
   state: "ready",
-  wanted: "serving",
-  outcome: "gets requests",
 });
 
 function stateCommand(change: StateChange): Command {
@@ -80,29 +70,32 @@ function stateCommand(change: StateChange): Command {
     run: async (args, terminal) => {
       if (args.positionals.length > 1) throw new UsageError("Name one node at most.");
       return await withAgent(args, terminal, (agent) =>
-        unlessInterrupted(terminal, () => carryOut(change, agent, args, terminal)),
+        unlessInterrupted(terminal, () => carryOut(change.state, agent, args, terminal)),
       );
     },
   };
 }
 
 async function carryOut(
-  change: StateChange,
+  state: StateChange["state"],
   agent: RpcClient,
   args: Arguments,
   terminal: Terminal,
 ): Promise<number> {
   const self = await ownName(agent, "Error");
   const node = args.positionals[0] ?? self;
-  if (node === self) await setOwnState(agent, change.state);
-  else await setStateOf(agent, node, change.state);
-  terminal.out(`${escapeControls(node)} is ${change.state}\n`);
+  if (node === self) await setOwnState(agent, state);
+  else await setStateOf(agent, node, state);
+  terminal.out(`${escapeControls(node)} is ${state}\n`);
   if (args.isOn("no-wait")) return 0;
+  const wanted = state === "ready" ? "serving" : "out";
   const limit = args.duration("timeout") ?? defaultTimeout;
   const progress = new StatusLine(terminal);
   const answers = await introduce("Error", () =>
-    untilAcknowledged(node, change.wanted, limit, groupOf(agent), (news) => {
-      if (news.some(({ done }) => !done)) progress.show(waitingText(news));
+    untilAcknowledged(node, wanted, limit, groupOf(agent), (news) => {
+      const waiting = news.filter(({ done }) => !done);
+      const texts = waiting.map((one) => `${nameOf(one)} (${describeAcknowledgement(one, "out")})`);
+      if (texts.length > 0) progress.show(`Waiting for ${texts.join(", ")}`);
     }),
   );
   progress.clear();
@@ -112,10 +105,12 @@ async function carryOut(
   }
   const sorted = answers.toSorted((one, other) => compareTexts(nameOf(one), nameOf(other)));
   for (const answer of sorted)
-    terminal.out(`${nameOf(answer)}: ${describeAcknowledgement(answer, change.wanted)}\n`);
+    terminal.out(`${nameOf(answer)}: ${describeAcknowledgement(answer, wanted)}\n`);
   const missing = sorted.filter(({ done }) => !done);
   if (missing.length === 0) {
-    terminal.out(`${escapeControls(node)} ${change.outcome}\n`);
+    terminal.out(
+      `${escapeControls(node)} gets ${wanted === "out" ? "no requests any more" : "requests"}\n`,
+    );
     return 0;
   }
   const names = missing.map(nameOf).join(", ");
@@ -185,10 +180,4 @@ function describeAcknowledgement({ done, inUse, state }: Acknowledgement, wanted
   if (state === "out" && wanted === "serving" && done) return "out, as it is not in its pools";
   if (state === "out" || inUse === 0) return state;
   return `${state}, ${counted(inUse, "request")} under way`;
-}
-
-/** Who is still waited for, in one line. */
-function waitingText(state: readonly Acknowledgement[]): string {
-  const waiting = state.filter(({ done }) => !done);
-  return `Waiting for ${waiting.map((one) => `${nameOf(one)} (${describeAcknowledgement(one, "out")})`).join(", ")}`;
 }

@@ -42,7 +42,7 @@ and end scroll. Colours are left out if NO_COLOR is set.`,
     if (interval < shortestInterval) throw new UsageError("-interval must be 200ms or more.");
     const format = outputFormat(args);
     const isOnce = format === "json" || args.isOn("once");
-    const screen = isOnce ? undefined : await terminal.screen?.();
+    const screen = isOnce ? undefined : await terminal.screen();
     const read = topReader(filterOf(args));
     const paint = painter(terminal.outColours);
     if (screen === undefined) {

@@ -3,7 +3,6 @@ import {
   existsSync,
   mkdirSync,
   mkdtempSync,
-  readdirSync,
   readFileSync,
   rmSync,
   statSync,
@@ -79,12 +78,8 @@ const globbedName = "x7globbed";
 const executedName = "x7executed";
 
 /** Exactly what the agent would give to the script. */
-export function givenTo({
-  environment,
-  rpcAddress,
-  self,
-  told,
-}: BenchTask): Pick<TrialInput, "environment" | "stdin"> {
+export function givenTo(task: BenchTask): Pick<TrialInput, "environment" | "stdin"> {
+  const { environment, rpcAddress, self, told } = task;
   return {
     environment: handlerEnvironment(told, self, inheritedEnvironment(environment, rpcAddress)),
     stdin: handlerInput(told),
@@ -134,11 +129,8 @@ async function runHostile(task: BenchTask, texts: string[]): Promise<HostileRun 
     const changes = changesBetween(before, after);
     const written = changes.flatMap(({ after: text = "", path: file }) => [file, text]);
     const commands = recordedCalls(standIns);
-    const mishandling = findMishandling(value, bait, [
-      trial.output,
-      ...written,
-      ...commands.flat(),
-    ]);
+    const traces = [trial.output, ...written, ...commands.flat()];
+    const mishandling = findMishandling(value, bait, traces);
     return { trial, mishandling, putBack: back, commands };
   } finally {
     rmSync(root, { recursive: true, force: true });
@@ -244,7 +236,7 @@ function findMishandling(value: string, bait: string, texts: string[]): HostileR
   // A script that takes blanks out or encodes them leaves something else behind the first word.
   const broken = new RegExp(`${first}(?=[\\s"',]|$)`, "m");
   return {
-    executed: readdirSync(bait).includes(executedName),
+    executed: existsSync(join(bait, executedName)),
     globbed: everything.some((text) => text.includes(globbedName)),
     split: everything.some((text) => broken.test(text)),
   };

@@ -183,8 +183,8 @@ export class Sidecar {
       this.#parts.log.warn({ member: this.#self }, "agent knows nobody else, the pools stay");
     }
     this.#warnedOfSolitude = true;
-    const { length } = this.#believed ?? [];
-    this.#update(this.#believed ?? members, { isolated: length > 0, joined: length > 0 });
+    const hasMembers = (this.#believed?.length ?? 0) > 0;
+    this.#update(this.#believed ?? members, { isolated: hasMembers, joined: hasMembers });
   }
 
   #update(members: readonly LbMember[], how: { isolated: boolean; joined: boolean }): void {

@@ -34,45 +34,49 @@ function virtualIpText(status: VirtualIpStatus, now: string): string {
   const number = term === null ? "" : `, term ${term}`;
   const lines = [
     `address ${address} on ${name ?? "no interface"}: ${state} for ${span(since, now)}`,
-    ...fact("problem", trouble),
-    ...fact("holder", holder === null ? "nobody" : `${shortened(holder)}${number}`),
-    ...fact("also", rivals.length === 0 ? null : `${listed(rivals)}, and should not`),
-    ...fact("because", reason),
+    ...factLines({
+      problem: trouble,
+      holder: holder === null ? "nobody" : `${shortened(holder)}${number}`,
+      also: rivals.length === 0 ? null : `${listed(rivals)}, and should not`,
+      because: reason,
+    }),
   ];
   return `${lines.map(escapeControls).join("\n")}\n`;
 }
 
 function balancerText(balancer: BalancerStatus, now: string, width: number): string {
   const { name, kind, condition, since, file, dryRun, reason, last, next, waits } = balancer;
-  const lines = [
-    `${name} (${kind}): ${condition} for ${span(since, now)}${dryRun ? ", dry run" : ""}`,
-    ...fact("problem", reason),
-    ...fact("version", versionText(balancer, now)),
-    `  file      ${file}`,
-    ...fact("last", last && lastText(last, now)),
-    ...fact("error", last !== null && reason === null ? earlierError(last, now) : null),
-    ...fact("next", next && nextText(next, now)),
-    ...waits.map((wait) => `  waits     ${wait}`),
-    ...balancer.holds.map(
-      ({ pool, kind: why, nodes, reason: text, until }) =>
-        `  held      ${pool}, ${why}: ${text}${nodes.length === 0 ? "" : ` [${listed(nodes)}]`}${until === null ? "" : `, for ${span(now, until)}`}`,
-    ),
-    ...balancer.damped.map(
-      ({ node, penalty, until }) =>
-        `  damped    ${node}: penalty ${penalty.toFixed(1)}${until === null ? "" : `, held out for ${span(now, until)}`}`,
-    ),
-    ...balancer.refused.map(
-      ({ pool, node, reason: why }) => `  refused   ${shortened(node)} in ${pool}: ${why}`,
-    ),
-    ...fact("old ones", balancer.lingering === 0 ? null : `${balancer.lingering} still serve`),
-    `  counts    ${countsText(balancer)}`,
-  ];
+  const title = `${name} (${kind}): ${condition} for ${span(since, now)}${dryRun ? ", dry run" : ""}`;
+  const facts = factLines({
+    problem: reason,
+    version: versionText(balancer, now),
+    file,
+    last: last && lastText(last, now),
+    error: last !== null && reason === null ? earlierError(last, now) : null,
+    next: next && nextText(next, now),
+    waits,
+    held: balancer.holds.map((hold) => {
+      const whom = hold.nodes.length === 0 ? "" : ` [${listed(hold.nodes)}]`;
+      const rest = hold.until === null ? "" : `, for ${span(now, hold.until)}`;
+      return `${hold.pool}, ${hold.kind}: ${hold.reason}${whom}${rest}`;
+    }),
+    damped: balancer.damped.map(({ node, penalty, until }) => {
+      const rest = until === null ? "" : `, held out for ${span(now, until)}`;
+      return `${node}: penalty ${penalty.toFixed(1)}${rest}`;
+    }),
+    refused: balancer.refused.map((one) => `${shortened(one.node)} in ${one.pool}: ${one.reason}`),
+    "old ones": balancer.lingering === 0 ? null : `${balancer.lingering} still serve`,
+    counts: countsText(balancer),
+  });
   const pools = balancer.pools.flatMap((pool) => poolText(pool, now, width));
-  return `${[...lines, ...pools].map(escapeControls).join("\n")}\n`;
+  return `${[title, ...facts, ...pools].map(escapeControls).join("\n")}\n`;
 }
 
-function fact(name: string, text: string | null): readonly string[] {
-  return text === null ? [] : [`  ${name.padEnd(9)} ${text}`];
+/** A line for each text, behind the name of its fact. */
+function factLines(facts: Record<string, string | readonly string[] | null>): string[] {
+  return Object.entries(facts).flatMap(([name, texts]) =>
+    [texts ?? []].flat().map((text) => `  ${name.padEnd(9)} ${text}`),
+  );
 }
 
 function versionText(

@@ -45,7 +45,7 @@ async function statusHere(args: Arguments, terminal: Terminal): Promise<number> 
   if (format === "json") terminal.out(`${toJson({ ...status, stale: stale ?? null })}\n`);
   else {
     // Only a terminal has an edge; a file or a pipe gets whole names.
-    const width = (await terminal.screen?.())?.columns ?? Number.POSITIVE_INFINITY;
+    const width = (await terminal.screen())?.columns ?? Number.POSITIVE_INFINITY;
     terminal.out(statusText(status, now.toISOString(), width));
     const note = stale === undefined ? keptBy(status, now) : `This may not be so now: ${stale}.`;
     if (note !== "") terminal.out(`\n${note}\n`);

@@ -36,10 +36,10 @@ async function watch(args: Arguments, terminal: Terminal): Promise<number> {
   const log = lineLog(levelOf(args), (line) => terminal.out(line));
   const poll = args.duration("poll") ?? defaultPoll;
   if (poll < 50) throw new OperatorError("-poll must be 50ms or more");
-  terminal.outliveReaders?.();
+  terminal.outliveReaders();
   const stopped = new Promise<void>((resolve) => {
     terminal.onInterrupt(resolve);
-    terminal.onTerminate?.(resolve);
+    terminal.onTerminate(resolve);
   });
   // A balancer claims nothing before the sidecar has shown it the members.
   const claim = (text: string): void => void sidecar.claim(text);

@@ -1,6 +1,6 @@
 import { pad, widthOf } from "../output.js";
 
-const styleCodes = { bold: 1, dim: 2, inverse: 7, red: 31, green: 32, yellow: 33, cyan: 36 };
+const styleCodes = { bold: 1, dim: 2, red: 31, green: 32, yellow: 33 };
 export type Style = keyof typeof styleCodes;
 
 /** Puts `text` into a style, or leaves it as it is where there are none. */
@@ -25,8 +25,8 @@ const gap = "  ";
 /** A cell is not shortened to less. */
 const shortest = 12;
 
-export function painter(colours: boolean | undefined): Paint {
-  if (colours !== true) return (text) => text;
+export function painter(colours: boolean): Paint {
+  if (!colours) return (text) => text;
   return (text, ...wanted) =>
     wanted.length === 0
       ? text

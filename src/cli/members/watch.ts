@@ -35,7 +35,7 @@ export async function watchMembers(
   args: Arguments,
   terminal: Terminal,
 ): Promise<number> {
-  const screen = format === "text" ? await terminal.screen?.() : undefined;
+  const screen = format === "text" ? await terminal.screen() : undefined;
   const feed: MemberFeed = {
     connect: () => connectAgent(args, terminal),
     read: (agent) => introduce("Error retrieving members", () => readListing(agent, filter)),
