@@ -123,20 +123,21 @@ async function examineAcks(question: ClusterQuestion): Promise<Found> {
   if (reached.some(answersBothWays) && silent.length === others.length) {
     // They answer pings from another port of ours, so only the way to our own port is left.
     const port = question.members.find(({ name }) => name === question.self)?.port;
-    findings.fail(`none of ${listed} is heard, though they answer when they are asked directly`, {
-      cause:
-        "UDP packets to the gossip port of this machine do not arrive: a firewall here drops them",
-      remedy: `on this machine: iptables -I INPUT -p udp --dport ${port} -j ACCEPT (or the same in ufw, nftables, the cloud's rules)`,
-    });
-  } else {
-    findings.fail(`no confirmation from ${listed}`, {
-      cause: reached.some((one) => one?.tcp === "answers" && one.udp !== "answers")
-        ? "TCP to them gets through, UDP does not: a firewall lets only TCP through"
-        : "packets to or from them are lost, or they have just failed",
-      remedy: silent.slice(0, 2).map((name) => `gossipd why ${operand(name)}`),
-    });
+    return findings.fail(
+      `none of ${listed} is heard, though they answer when they are asked directly`,
+      {
+        cause:
+          "UDP packets to the gossip port of this machine do not arrive: a firewall here drops them",
+        remedy: `on this machine: iptables -I INPUT -p udp --dport ${port} -j ACCEPT (or the same in ufw, nftables, the cloud's rules)`,
+      },
+    );
   }
-  return findings.all;
+  return findings.fail(`no confirmation from ${listed}`, {
+    cause: reached.some((one) => one?.tcp === "answers" && one.udp !== "answers")
+      ? "TCP to them gets through, UDP does not: a firewall lets only TCP through"
+      : "packets to or from them are lost, or they have just failed",
+    remedy: silent.slice(0, 2).map((name) => `gossipd why ${operand(name)}`),
+  });
 }
 
 /** How a few others see us, and how we see them. */
@@ -150,13 +151,13 @@ async function examinePeers(question: ClusterQuestion): Promise<Found> {
   if (answers.size === 0) {
     return inward.skip("nobody of them can be asked: Serf's agents do not answer");
   }
-  examineInward(self, answers, inward);
   const outward = await examineOutward(peers, names);
   const alive = members.filter(({ status }) => status === "alive").length;
-  return [...inward.all, ...outward, ...examineClocks(answers), ...examineViews(alive, answers)];
+  const reached = [...examineInward(self, answers, inward), ...outward];
+  return [...reached, ...examineClocks(answers), ...examineViews(alive, answers)];
 }
 
-function examineInward(self: string, answers: ReachAnswers, findings: Findings): void {
+function examineInward(self: string, answers: ReachAnswers, findings: Findings): Found {
   const seen = [...answers].flatMap(([name, { answer }]) =>
     answer.reach === null ? [] : [{ name, reach: answer.reach }],
   );
@@ -165,14 +166,13 @@ function examineInward(self: string, answers: ReachAnswers, findings: Findings):
   const address = seen[0]?.reach.address ?? "";
   const port = portOf(address);
   if (seen.length > 0 && noTcp.length === seen.length && noUdp.length === seen.length) {
-    findings.fail(`nobody reaches ${self} at ${address}, the address that it advertises`, {
+    return findings.fail(`nobody reaches ${self} at ${address}, the address that it advertises`, {
       cause: "the address leads to another machine, or a firewall drops all",
       remedy: [
         `start the agent with -advertise and an address at which others reach it`,
         `or let TCP and UDP port ${port} through`,
       ],
     });
-    return;
   }
   if (noUdp.length > 0) {
     findings.fail(`UDP to ${address} does not get through from ${namesOf(noUdp, 5)}`, {
@@ -189,7 +189,7 @@ function examineInward(self: string, answers: ReachAnswers, findings: Findings):
       remedy: `on this machine: iptables -I INPUT -p tcp --dport ${port} -j ACCEPT`,
     });
   }
-  findings.orOk(`${address} is reached over TCP and UDP (asked of ${seen.length})`);
+  return findings.orOk(`${address} is reached over TCP and UDP (asked of ${seen.length})`);
 }
 
 async function examineOutward(peers: Peers, names: readonly string[]): Promise<Found> {

@@ -39,8 +39,7 @@ export interface PlannedAgent extends SeedDeps {
   readonly rpcAuth: string | undefined;
   /** Where it would listen; undefined if that cannot be told. */
   readonly gossip: { readonly host: string; readonly port: number } | undefined;
-  readonly handlers: readonly HandlerSetup[];
-  /** As they are written. */
+  /** Its handlers, as they are written. */
   readonly handlerTexts: readonly string[];
   readonly seeds: readonly string[];
   readonly lb: LbConfig | undefined;

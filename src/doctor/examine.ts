@@ -99,7 +99,8 @@ function* partsOf(examination: Examination, contact: Contact | undefined): Gener
 /** Those of the running agent, or else those that it would have. */
 function handlersOf(plan: PlannedAgent, contact: Contact | undefined): readonly HandlerSetup[] {
   if (contact?.setup) return contact.runs ?? plan.parseHandlers(contact.setup.handlers);
-  if (plan.handlers.length > 0) return plan.handlers;
+  const planned = plan.parseHandlers(plan.handlerTexts);
+  if (planned.length > 0) return planned;
   const listed = contact?.stats.get("event_handlers") ?? [];
   return [...listed].map(([filter, script]) => ({ filters: [filter.replace(/:$/, "")], script }));
 }
@@ -128,7 +129,7 @@ function* clusterParts(contact: Contact): Generator<ExaminedPart> {
   yield ["the cluster", examineCluster(contact).then((found) => found.filter(matters))];
   if (setup === undefined) return;
   const asked = askIfKnown(agent, "resolve", { name: `${self}.node` });
-  yield ["names in DNS", asked.then((resolution) => examineNames({ resolution }))];
+  yield ["names in DNS", asked.then(examineNames)];
 }
 
 function examineConfig({ faults, isGiven, warnings, withFlags }: PlannedAgent): Found {
@@ -152,21 +153,16 @@ function remedyOfConfig(line: string, show: string): readonly string[] {
   ];
 }
 
-interface NameDeps {
-  /** What the agent answers, or would, for its own member; undefined: it is too old to say. */
-  readonly resolution: Resolution | undefined;
-  /** The addresses that programs on this machine get; rejects if there are none. */
-  readonly lookUp?: typeof systemLookUp;
-}
-
 /** The system's resolver, as programs ask it: a dot at the end keeps it from trying other domains. */
 async function systemLookUp(name: string): Promise<readonly string[]> {
   return (await lookup(`${name}.`, { all: true })).map(({ address }) => address);
 }
 
-/** Whether the programs of this machine find the members by DNS, if the agent answers it. */
-export async function examineNames(deps: NameDeps): Promise<Found> {
-  const { lookUp = systemLookUp, resolution } = deps;
+/**
+ * Whether the programs of this machine find the members by DNS, if the agent answers it. `resolution` is what the
+ * agent answers for its own member; undefined: it is too old to say.
+ */
+export async function examineNames(resolution?: Resolution, lookUp = systemLookUp): Promise<Found> {
   const { name = "", places: [place] = [], servers: [server] = [] } = resolution ?? {};
   // A member's name that is no host name cannot be looked up.
   if (server === undefined || place?.target !== name) return [];

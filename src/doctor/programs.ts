@@ -14,6 +14,11 @@ export interface CommandPlace {
 /** The folders of system programs, which the PATH of a plain user may lack. */
 export const systemFolders = "/usr/local/sbin:/usr/sbin:/sbin:/usr/local/bin:/usr/bin:/bin";
 
+/** As {@link findInPath}, but also among the programs of the system. */
+export function findProgram(name: string, path: string): string | undefined {
+  return findInPath(name, `${path}:${systemFolders}`);
+}
+
 export function pathIn(folder: string, path: string): string {
   return isAbsolute(path) ? path : join(folder, path);
 }

@@ -3,14 +3,14 @@ import { basename, dirname, extname } from "node:path";
 import { firstCommand } from "../base/shell-words.js";
 import { runProgram } from "../lb/run-program.js";
 import { portStateOf, readListeners } from "../system/listeners.js";
-import { findInPath, isAllowed, kindOfPath } from "../system/paths.js";
+import { isAllowed, kindOfPath } from "../system/paths.js";
 import { Findings, type Found, pathWord } from "./finding.js";
 import {
   type CommandPlace,
+  findProgram,
   firstTextOf,
   nearTo,
   pathIn,
-  systemFolders,
   whyMissing,
 } from "./programs.js";
 import { examineProgram } from "./script.js";
@@ -56,7 +56,7 @@ export async function examineCommand(
   const own = findings.about(`program ${program}`);
   if (program.includes("/")) {
     await examineProgram({ file: pathIn(folder, program), path, findings: own });
-  } else if (findInPath(program, `${path}:${systemFolders}`) === undefined) {
+  } else if (findProgram(program, path) === undefined) {
     const remedy = `install ${program}, or write its whole path (PATH is ${path})`;
     own.fail("there is no such program in the PATH", { remedy });
   }
@@ -171,20 +171,13 @@ function examineConfig(config: string, all: Findings): void {
 
 /** The port that the service is to listen on: of the command line, or of its configuration. */
 function portOf(words: readonly string[], configs: readonly string[]): number | undefined {
-  for (const [index, word] of words.entries()) {
+  const flagged = words.map((word, index) => {
     const joined = /^--?(?:[\w-]+-)?port=(\d+)$/.exec(word)?.[1];
-    const apart = /^(-p|--?(?:[\w-]+-)?port)$/.test(word) ? words[index + 1] : undefined;
-    const port = Number(joined ?? apart);
-    if (port > 0 && port < 65_536) return port;
-  }
-  for (const config of configs) {
-    const text = firstTextOf(config);
-    const port = Number(
-      /^\s*["']?(?:listen_?|server_?)?port["']?\s*[:=]\s*["']?(\d+)/im.exec(text)?.[1],
-    );
-    if (port > 0 && port < 65_536) return port;
-  }
-  return undefined;
+    return /^(-p|--?(?:[\w-]+-)?port)$/.test(word) ? words[index + 1] : joined;
+  });
+  const portKey = /^\s*["']?(?:listen_?|server_?)?port["']?\s*[:=]\s*["']?(\d+)/im;
+  const configured = configs.map((config) => portKey.exec(firstTextOf(config))?.[1]);
+  return [...flagged, ...configured].map(Number).find((port) => port > 0 && port < 65_536);
 }
 
 async function examinePort(port: number | undefined, findings: Findings): Promise<void> {

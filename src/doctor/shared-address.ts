@@ -6,9 +6,9 @@ import type { View } from "../lb/model.js";
 import type { LbStatus } from "../lb/report/status.js";
 import { programFailure, runProgram } from "../lb/run-program.js";
 import { claimTag, parseClaim } from "../lb/vip/claim.js";
-import { findInPath, kindOfPath } from "../system/paths.js";
+import { kindOfPath } from "../system/paths.js";
 import { Findings, type Found } from "./finding.js";
-import { howToInstall, isReadableFile, systemFolders } from "./programs.js";
+import { findProgram, howToInstall, isReadableFile } from "./programs.js";
 
 /** What keeps the address that moves between balancers from being served. */
 export function examineVirtualIp(
@@ -20,7 +20,7 @@ export function examineVirtualIp(
   if (config === undefined) return [];
   const ip = ipOf(config);
   const findings = new Findings("virtual-ip", `address ${config.address}`);
-  if (findInPath("ip", `${path}:${systemFolders}`) === undefined) {
+  if (findProgram("ip", path) === undefined) {
     findings.fail("there is no program ip to put it on an interface", {
       remedy: "apt-get install iproute2   (or: apk add iproute2, dnf install iproute)",
     });
@@ -96,7 +96,7 @@ export async function examineKeepalived(file: string, path: string): Promise<Fou
 }
 
 async function checkWords(file: string, path: string, findings: Findings): Promise<void> {
-  const program = findInPath("keepalived", `${path}:${systemFolders}`);
+  const program = findProgram("keepalived", path);
   if (program === undefined) {
     const remedy = howToInstall("keepalived");
     findings.fail("there is no program keepalived on this machine", { remedy });
@@ -149,10 +149,10 @@ function examineScript(block: Block, file: string, path: string, findings: Findi
   const command = script?.[1] ?? script?.[2] ?? "";
   const weight = Number(/^\s*weight\s+(-?\d+)/m.exec(body)?.[1] ?? 0);
   const [program = ""] = firstCommand(command).words;
-  const there = program.includes("/")
+  const isThere = program.includes("/")
     ? kindOfPath(program) === "file"
-    : findInPath(program, `${path}:${systemFolders}`) !== undefined;
-  if (program !== "" && !there) {
+    : findProgram(program, path) !== undefined;
+  if (program !== "" && !isThere) {
     findings.fail(`${title} runs ${program}, which is not there`, {
       cause: "a check that cannot be run fails always",
       remedy: `install ${program}, or correct the script of ${title} in ${file}`,

@@ -15,14 +15,14 @@ const resolution: Resolution = {
 
 test("names that the system finds are well", async () => {
   const lookUp = async (): Promise<string[]> => ["10.0.0.1"];
-  expect(told(await examineNames({ resolution, lookUp }))).toEqual([
+  expect(told(await examineNames(resolution, lookUp))).toEqual([
     `ok: programs on this machine find ${name}`,
   ]);
 });
 
 test("a resolver that does not ask the agent is told what to write", async () => {
   const lookUp = () => Promise.reject(new Error("ENOTFOUND"));
-  const found = words(await examineNames({ resolution, lookUp }));
+  const found = words(await examineNames(resolution, lookUp));
   expect(found).toContain(`programs on this machine do not find ${name}`);
   expect(found).toContain("does not ask there for my.cluster");
   expect(found).toContain("DNS=127.0.0.1:8600, Domains=~my.cluster");
@@ -33,6 +33,6 @@ test("an agent that answers no DNS, or has a name that is none, is passed over",
   const lookUp = () => expect.fail("it was looked up");
   const places = [{ ...resolution.places[0], target: "0a000001.addr.my.cluster" }];
   for (const one of [{ ...resolution, servers: [] }, { ...resolution, places }, undefined]) {
-    expect(await examineNames({ resolution: one as Resolution, lookUp })).toEqual([]);
+    expect(await examineNames(one as Resolution, lookUp)).toEqual([]);
   }
 });

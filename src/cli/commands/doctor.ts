@@ -100,7 +100,6 @@ async function planOf(args: Arguments, terminal: Terminal): Promise<PlannedAgent
     rpc: rpc && { host: clientHost(rpc.host), port: rpc.port },
     rpcAuth: args.text("rpc-auth") ?? (settings.rpcAuth || undefined),
     gossip: bind && { host: formatIp(bind.address.ip), port: bind.address.port },
-    handlers: setupsOf(settings.eventHandlers),
     handlerTexts: settings.eventHandlers,
     // Commands are the agent's to run.
     seeds: [...settings.startJoin, ...settings.retryJoin].filter((one) => !seedCommand(one)),
