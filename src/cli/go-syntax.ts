@@ -1,6 +1,6 @@
 import type { RpcEvent, RpcMember } from "../rpc/api.js";
 
-type Field = readonly [name: string, value: GoValue];
+type GoField = readonly [name: string, value: GoValue];
 type GoValue = string | number | boolean | Uint8Array | readonly RpcMember[];
 
 /** An event as Serf's monitor prints it: one field per line, the values in Go's syntax. */
@@ -10,14 +10,14 @@ export function eventInfo(event: RpcEvent): string {
 }
 
 /** Sorted by name; Serf's order is random. */
-function fieldsOf(event: RpcEvent): readonly Field[] {
+function fieldsOf(event: RpcEvent): readonly GoField[] {
   if (event.kind === "member") {
     return [
       ["Event", event.event],
       ["Members", event.members],
     ];
   }
-  const common: readonly Field[] = [
+  const common: readonly GoField[] = [
     ["LTime", event.ltime],
     ["Name", event.name],
     ["Payload", event.payload],
@@ -41,7 +41,7 @@ function literal(value: GoValue): string {
 
 function memberLiteral(member: RpcMember): string {
   const tags = [...member.tags].sort().map(([key, value]) => `${quote(key)}:${quote(value)}`);
-  const fields: readonly Field[] = [
+  const fields: readonly GoField[] = [
     ["Addr", member.addr],
     ["DelegateCur", member.delegateCur],
     ["DelegateMax", member.delegateMax],

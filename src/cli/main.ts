@@ -107,7 +107,7 @@ export async function runProgram(given: readonly string[], terminal: Terminal): 
 }
 
 /** A command, and what stands around its name. */
-interface Called {
+interface CommandCall {
   readonly command: Command;
   readonly rest: readonly string[];
 }
@@ -116,9 +116,9 @@ interface Called {
  * The command that the first argument names, or after flags the first that is not the value of one of them. If
  * the flags are no command's, the first name counts: that command says what is wrong.
  */
-async function findCommand(argv: readonly string[]): Promise<Called | undefined> {
+async function findCommand(argv: readonly string[]): Promise<CommandCall | undefined> {
   const end = argv[0]?.startsWith("-") === true ? argv.length : 1;
-  let first: Called | undefined;
+  let first: CommandCall | undefined;
   for (const [index, name] of argv.slice(0, end).entries()) {
     const command = await registry.find((entry) => entry.name === name)?.load();
     if (command === undefined) continue;
@@ -134,7 +134,7 @@ async function findCommand(argv: readonly string[]): Promise<Called | undefined>
 function findSubcommand(
   { subcommands = [] }: Command,
   argv: readonly string[],
-): Called | undefined {
+): CommandCall | undefined {
   for (const [index, argument] of argv.entries()) {
     const command = subcommands.find(({ name }) => name === argument)?.command;
     if (command !== undefined && areFlags(command, argv.slice(0, index))) {

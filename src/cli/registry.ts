@@ -43,9 +43,9 @@ const groups = {
 };
 
 type KeysOfEach<Group> = Group extends object ? keyof Group : never;
-type CommandName = KeysOfEach<(typeof groups)[keyof typeof groups]>;
+type RegisteredName = KeysOfEach<(typeof groups)[keyof typeof groups]>;
 
-const loaders: Readonly<Record<CommandName, CommandEntry["load"]>> = {
+const loaders: Readonly<Record<RegisteredName, CommandEntry["load"]>> = {
   agent: async () => (await import("./commands/agent.js")).agentCommand,
   completion: async () => (await import("./commands/completion.js")).completionCommand(registry),
   config: async () => (await import("./commands/config.js")).configCommand,
@@ -80,7 +80,7 @@ const loaders: Readonly<Record<CommandName, CommandEntry["load"]>> = {
 
 export const registry: readonly CommandEntry[] = Object.values(groups)
   .flatMap((group) => Object.entries(group))
-  .map(([name, summary]) => ({ name, summary, load: loaders[name as CommandName] }));
+  .map(([name, summary]) => ({ name, summary, load: loaders[name as RegisteredName] }));
 
 /** The text that lists the commands. */
 export function programUsage(program: string): string {

@@ -33,8 +33,8 @@ export function adviceFor(thrown: unknown): string {
 }
 
 /**
- * Runs `use` with a connection to the agent that the flags and the environment name. That the
- * connection fails is an OperatorError.
+ * Runs `use` with a connection to the agent that the flags and the environment name. Throws
+ * OperatorError if the connection fails.
  */
 export async function withAgent<T>(
   args: Arguments,

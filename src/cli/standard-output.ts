@@ -5,7 +5,7 @@ import { systemFault } from "../base/system-texts.js";
 import type { Bytes } from "../base/units.js";
 
 /** What Node.js has for it: a socket for pipes and terminals, else another stream. */
-type Output = NodeJS.WriteStream & { readonly fd: number };
+type StandardStream = NodeJS.WriteStream & { readonly fd: number };
 
 /** True for a terminal that has colours, unless the user wants none (no-color.org). */
 export function hasColours(isTerminal: boolean | undefined, env: NodeJS.ProcessEnv): boolean {
@@ -14,17 +14,17 @@ export function hasColours(isTerminal: boolean | undefined, env: NodeJS.ProcessE
 
 /**
  * Standard output or standard error. What a command has to say is written whole, however long its reader
- * takes. Of a process that {@link outlive}s its readers it is a record, which may lose lines.
+ * takes. After {@link outlive} it is a record, which may lose lines.
  */
 export class StandardOutput {
-  readonly #stream: Output;
+  readonly #stream: StandardStream;
   readonly #onFault: (reason: Error) => void;
   /** It goes to a file or a device: there the stream may write a part of a text and say nothing. */
   readonly #isFile: boolean;
   #record: RecordOutlet | undefined;
 
   /** `onFault` hears why the output takes nothing, unless the process outlives that. */
-  constructor(stream: Output, onFault: (error: Error) => void) {
+  constructor(stream: StandardStream, onFault: (error: Error) => void) {
     this.#stream = stream;
     this.#onFault = onFault;
     this.#isFile = !(stream instanceof Socket);

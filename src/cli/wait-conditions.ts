@@ -41,8 +41,8 @@ export function enoughMembers(filter: MemberFilter, wanted: number, exactly: boo
 const stillTime: Millis = seconds(2);
 
 /**
- * The agent has found its cluster and nothing moves: it says so itself (see {@link SelfInfo.settled}); of
- * an agent of Serf it is taken from its list, which has stood still for two seconds then.
+ * The agent has found its cluster and nothing moves: it says so itself (see {@link SelfInfo.settled}). An
+ * agent of Serf has settled when its list has stood still for two seconds.
  */
 export function hasSettled(now: () => number): Condition {
   let knowsItself = true;
@@ -105,7 +105,7 @@ function listed(names: readonly string[]): string {
 
 /**
  * All balancers of the cluster serve what they want, and want what the agent sees: their members see the
- * same as it. Of a balancer beside an agent of Serf the latter cannot be told.
+ * same as it. We cannot tell the latter for a balancer beside an agent of Serf.
  */
 export async function balancersApplied(agent: RpcClient): Promise<ConditionState> {
   const members = await membersOf(agent);

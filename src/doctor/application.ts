@@ -30,7 +30,7 @@ export async function examineApplication(question: ApplicationQuestion): Promise
   if (state.phase !== "running") return [...lacks.all, ...tellEnd(state, lacks.hasFaults, own)];
   await examinePorts(question, own);
   if (!own.hasFaults) examineChecks(state, own);
-  // What it does without is nothing that keeps requests from it.
+  // If it runs well without a file, the missing file is only a warning.
   return [...(own.hasFaults ? lacks.all : lacks.all.map(asWarning)), ...own.all];
 }
 

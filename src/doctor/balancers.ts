@@ -15,7 +15,7 @@ import {
   type Details,
   Findings,
   type Found,
-  namesOf,
+  nameList,
   operand,
   pathWord,
 } from "./finding.js";
@@ -159,7 +159,7 @@ async function examinePool(
   return [...told.flat(), ...findings.orOk(`${ready.length} members are ready`)];
 }
 
-/** What is to be done about members of which none is ready; `told` of the applications of those that start. */
+/** The remedy if no member is ready. `told`: what the starting members say of their applications. */
 function notReady(found: readonly Candidate[], told: readonly Found[]): Details {
   const away = found.filter(({ wish }) => wish === "draining" || wish === "maintenance");
   if (away.length > 0) {
@@ -183,7 +183,7 @@ function explainNoMembers(pool: PoolConfig, view: View, findings: Findings): Fou
   const { select } = pool;
   const gone = view.members.filter((one) => one.status === "left" && selects(select, one.tags));
   if (gone.length > 0) {
-    return findings.fail(`all members of it have left: ${namesOf(gone, 8)}`, {
+    return findings.fail(`all members of it have left: ${nameList(gone, 8)}`, {
       cause: "they were stopped on purpose: who is stopped leaves",
       remedy: startAgain,
     });

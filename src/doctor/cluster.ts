@@ -3,7 +3,7 @@ import type { Reach } from "../observe/reach.js";
 import type { RpcMember } from "../rpc/api.js";
 import type { RpcClient } from "../rpc/client.js";
 import { asFault } from "../system/faults.js";
-import { type CheckName, Findings, type Found, namesOf, operand } from "./finding.js";
+import { type CheckName, Findings, type Found, nameList, operand } from "./finding.js";
 import type { Peers, ReachAnswers } from "./peers.js";
 
 export interface ClusterQuestion {
@@ -65,7 +65,7 @@ async function examineFailed({ members, peers }: ClusterQuestion): Promise<Found
   const more = failed.slice(mostLost);
   if (more[0] === undefined) return findings.all;
   const remedy = `gossipd why ${operand(more[0].name)}`;
-  return findings.warn(`${more.length} more are taken for failed: ${namesOf(more)}`, { remedy });
+  return findings.warn(`${more.length} more are taken for failed: ${nameList(more)}`, { remedy });
 }
 
 async function examineLost({ addr, name, port }: RpcMember, peers: Peers): Promise<Found> {
@@ -175,7 +175,7 @@ function examineInward(self: string, answers: ReachAnswers, findings: Findings):
     });
   }
   if (noUdp.length > 0) {
-    findings.fail(`UDP to ${address} does not get through from ${namesOf(noUdp, 5)}`, {
+    findings.fail(`UDP to ${address} does not get through from ${nameList(noUdp, 5)}`, {
       cause: noUdp.every(({ reach }) => reach.tcp === "answers")
         ? "TCP does, so a firewall lets only that through; gossip and pings are UDP"
         : undefined,
@@ -184,7 +184,7 @@ function examineInward(self: string, answers: ReachAnswers, findings: Findings):
   }
   if (noTcp.length > 0) {
     const refused = noTcp.every(({ reach }) => reach.tcp === "refused");
-    findings.fail(`TCP to ${address} does not get through from ${namesOf(noTcp, 5)}`, {
+    findings.fail(`TCP to ${address} does not get through from ${nameList(noTcp, 5)}`, {
       cause: refused ? "connections are refused: the address may be another machine's" : undefined,
       remedy: `on this machine: iptables -I INPUT -p tcp --dport ${port} -j ACCEPT`,
     });

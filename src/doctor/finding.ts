@@ -124,7 +124,7 @@ export function asWarning(finding: Finding): Finding {
 }
 
 /** The first few names, for a sentence. */
-export function namesOf(some: readonly { readonly name: string }[], most = some.length): string {
+export function nameList(some: readonly { readonly name: string }[], most = some.length): string {
   const names = some.slice(0, most).map(({ name }) => name);
   return names.join(", ");
 }

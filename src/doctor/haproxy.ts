@@ -71,7 +71,7 @@ async function examineRunning(question: ProxyQuestion, parsed: ConfigText): Prom
   return running.all;
 }
 
-interface Look extends ProxyQuestion {
+interface ProcessLook extends ProxyQuestion {
   readonly parsed: ConfigText;
   readonly running: Findings;
   readonly loaded: Findings;
@@ -79,7 +79,7 @@ interface Look extends ProxyQuestion {
 
 const columns = ["type", "pxname", "svname", "status", "check_status", "last_chk", "addr"] as const;
 
-async function askWorker(look: Look, path: string): Promise<Found> {
+async function askWorker(look: ProcessLook, path: string): Promise<Found> {
   const { parsed, running } = look;
   const answers = await new RuntimeSocket(path, socketTimeout).ask(["show stat"]).catch(asFault);
   if (answers instanceof Error) {
@@ -99,7 +99,10 @@ async function askWorker(look: Look, path: string): Promise<Found> {
 }
 
 /** If the process has other servers than the file, a reload was forgotten, or refused. */
-function compare({ file, loaded, parsed, reload }: Look, served: Map<string, string>): Found {
+function compare(
+  { file, loaded, parsed, reload }: ProcessLook,
+  served: Map<string, string>,
+): Found {
   const written = new Map(serversOf(parsed).map((one) => [`${one.backend}/${one.name}`, one]));
   const backends = new Set(parsed.backends.map(({ name }) => name));
   const differences = [
@@ -121,7 +124,7 @@ function compare({ file, loaded, parsed, reload }: Look, served: Map<string, str
   });
 }
 
-async function askMaster({ file, loaded, reload }: Look, path: string): Promise<void> {
+async function askMaster({ file, loaded, reload }: ProcessLook, path: string): Promise<void> {
   const state = await new MasterSocket(path, socketTimeout).state().catch(asFault);
   if (state instanceof Error) {
     const remedy = `start HAProxy with: -W -S ${path},mode,600`;
@@ -137,7 +140,7 @@ async function askMaster({ file, loaded, reload }: Look, path: string): Promise<
 }
 
 /** Without a runtime socket only the system can tell who listens, and since when. */
-async function lookFromOutside(look: Look): Promise<void> {
+async function lookFromOutside(look: ProcessLook): Promise<void> {
   const { file, isServed, loaded, parsed, reload, running } = look;
   const holders = await holdersOf(parsed);
   const hint = socketLine("/run/haproxy.sock");

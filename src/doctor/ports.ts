@@ -46,7 +46,7 @@ async function explain(
     }
     case "EADDRNOTAVAIL":
       return findings.fail(`${host} is no address of this machine`, {
-        cause: `it has: ${ownAddresses().join(", ")}`,
+        cause: `it has: ${machineIps().join(", ")}`,
         remedy: `${flag} with one of those; what others are to be told, behind address translation, is -advertise`,
       });
     case "EACCES":
@@ -67,7 +67,7 @@ async function holderOf(host: string, port: number): Promise<string | undefined>
   return owner === undefined ? undefined : `${owner.name}, process ${owner.pid}`;
 }
 
-export function ownAddresses(): readonly string[] {
+export function machineIps(): readonly string[] {
   return Object.values(networkInterfaces())
     .flatMap((addresses) => addresses ?? [])
     .map(({ address }) => address);

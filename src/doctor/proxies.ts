@@ -19,7 +19,7 @@ import { sharesPaths } from "../system/processes.js";
 import { agentTarget, type Contact } from "./agent-contact.js";
 import { examineBalancers, examineTold } from "./balancers.js";
 import type { Examination, ExaminedPart } from "./examination.js";
-import { type Details, Findings, type Found, namesOf, operand, pathWord } from "./finding.js";
+import { type Details, Findings, type Found, nameList, operand, pathWord } from "./finding.js";
 import type { HandlerSetup } from "./handlers.js";
 import { Applications } from "./peers.js";
 import { type CommandPlace, firstTextOf, shipped } from "./programs.js";
@@ -164,7 +164,7 @@ async function examineListed(file: string, scene: Scene, handler?: string): Prom
   const meant = alive.filter(({ tags }) => tags.get("role") === role);
   const missing = meant.filter((one) => !isListed(one) && stateOf(one.tags) === "ready");
   if (missing.length > 0) {
-    const found = `alive with role=${role}, but not in the file: ${namesOf(missing, 8)}`;
+    const found = `alive with role=${role}, but not in the file: ${nameList(missing, 8)}`;
     findings.fail(found, whyUnlisted(scene, handler));
   }
   if (meant.length === 0) {

@@ -5,7 +5,7 @@ import type { PortState } from "../observe/reach.js";
 import { type ListeningSocket, listenersAt, ownerOf, readListeners } from "../system/listeners.js";
 import { Findings, type Found, operand } from "./finding.js";
 import type { Applications } from "./peers.js";
-import { ownAddresses } from "./ports.js";
+import { machineIps } from "./ports.js";
 
 /** A server of a balancer, as its configuration has it. */
 export interface ServerPlace {
@@ -44,16 +44,16 @@ export interface Examined {
 
 const dialTimeout = 2_000;
 
-/** At most so many are connected to at once, */
+/** Doctor connects to at most so many servers at once. */
 const atOnce = 32;
 
-/** ... and looked at in all: of more of them these will do. */
+/** Doctor looks at no more servers than this. */
 const mostServers = 256;
 
 /** `closed`: the connection stood and was cut at once, without a word. */
 type DialResult = "answers" | "refused" | "silent" | "unreachable" | "closed";
 
-/** So long a connection stays open to see whether it is cut; services that speak first or wait are well. */
+/** A connection stays open this long to see whether it is cut; services that speak first or wait are well. */
 const lookLonger = 60;
 
 /** Connects to each server, and says why those that do not answer do not. */
@@ -81,7 +81,7 @@ interface Around extends ServerDeps {
 }
 
 /** A server whose address is known, and where its faults are noted. */
-interface Look extends Around, ServerPlace {
+interface ServerLook extends Around, ServerPlace {
   readonly ip: string;
   readonly owner: ServerOwner | undefined;
   readonly findings: Findings;
@@ -103,7 +103,7 @@ async function examineServer(server: ServerPlace, around: Around): Promise<Exami
   return { server, answers: dialled === "answers", findings: await explain(dialled, look) };
 }
 
-async function explain(dialled: DialResult, look: Look): Promise<Found> {
+async function explain(dialled: DialResult, look: ServerLook): Promise<Found> {
   const { findings, host, ip, owner, port } = look;
   const who = owner === undefined ? "" : `, which is member ${owner.name} (${owner.status})`;
   switch (dialled) {
@@ -133,7 +133,7 @@ async function explain(dialled: DialResult, look: Look): Promise<Found> {
   }
 }
 
-async function explainRefusal(look: Look): Promise<Found> {
+async function explainRefusal(look: ServerLook): Promise<Found> {
   const { applications, findings, ip, known, listeners, owner, port } = look;
   const node = owner?.status === "alive" ? owner.name : undefined;
   if (node !== undefined && (await applications.faultsOf(node)).length > 0) {
@@ -161,7 +161,10 @@ async function explainRefusal(look: Look): Promise<Found> {
 }
 
 /** On this machine the system tells what else listens at the address and may be the service. */
-async function explainLocalRefusal(look: Look, all: readonly ListeningSocket[]): Promise<Found> {
+async function explainLocalRefusal(
+  look: ServerLook,
+  all: readonly ListeningSocket[],
+): Promise<Found> {
   const { findings, ip, known, ownPorts } = look;
   const here = listenersAt(all, ip);
   const narrow = all.find((one) => one.port === look.port && !here.includes(one));
@@ -181,13 +184,17 @@ async function explainLocalRefusal(look: Look, all: readonly ListeningSocket[]):
   const shown = open.map(({ by, port }) =>
     by ? `${port} (${by.name}, process ${by.pid})` : String(port),
   );
-  // Of those that listen everywhere only one whose program is known may be meant: there are others too.
+  // Many sockets listen on all addresses: we suggest one only if we know its program.
   const likely = open.filter((one) => one.ip === ip || one.by).map(({ port }) => port);
   return explainClosedPort(look, shown, likely);
 }
 
 /** `open` describes the other ports there; a single one that is `likely` may be the service. */
-function explainClosedPort(look: Look, open: readonly string[], likely: readonly number[]): Found {
+function explainClosedPort(
+  look: ServerLook,
+  open: readonly string[],
+  likely: readonly number[],
+): Found {
   const { findings, owner, port, where } = look;
   const on = owner === undefined ? "there" : `on ${owner.name}`;
   const start = `start the service ${on}, and look at what it says when it ends at once`;
@@ -246,5 +253,5 @@ function byCode({ code = "" }: NodeJS.ErrnoException): DialResult {
 
 function isLocal(ip: string): boolean {
   if (/^127\./.test(ip) || ip === "::1") return true;
-  return ownAddresses().some((address) => address.replace(/%.*$/, "") === ip);
+  return machineIps().some((address) => address.replace(/%.*$/, "") === ip);
 }

@@ -117,7 +117,7 @@ async function checkWords(file: string, path: string, findings: Findings): Promi
   findings.fail(`keepalived refuses it: ${failure}`, { remedy: argv.map(shellWord).join(" ") });
 }
 
-interface Block {
+interface KeepalivedBlock {
   /** `vrrp_script check_haproxy` */
   readonly title: string;
   body: string;
@@ -125,10 +125,10 @@ interface Block {
 }
 
 /** The outermost blocks. */
-function blocksOf(text: string): readonly Block[] {
-  const blocks: Block[] = [];
+function blocksOf(text: string): readonly KeepalivedBlock[] {
+  const blocks: KeepalivedBlock[] = [];
   let depth = 0;
-  let current: Block | undefined;
+  let current: KeepalivedBlock | undefined;
   for (const [index, whole] of text.split("\n").entries()) {
     const code = whole.replace(/[#!].*$/, "");
     if (depth === 0 && code.includes("{")) {
@@ -143,7 +143,12 @@ function blocksOf(text: string): readonly Block[] {
   return blocks;
 }
 
-function examineScript(block: Block, file: string, path: string, findings: Findings): void {
+function examineScript(
+  block: KeepalivedBlock,
+  file: string,
+  path: string,
+  findings: Findings,
+): void {
   const { body, line, title } = block;
   const script = /^\s*script\s+(?:"([^"]*)"|(\S.*))$/m.exec(body);
   const command = script?.[1] ?? script?.[2] ?? "";
@@ -177,7 +182,7 @@ function examineScript(block: Block, file: string, path: string, findings: Findi
   }
 }
 
-function examineInstance({ body, title }: Block, file: string, findings: Findings): void {
+function examineInstance({ body, title }: KeepalivedBlock, file: string, findings: Findings): void {
   const name = /^\s*interface\s+(\S+)/m.exec(body)?.[1];
   const known = Object.keys(networkInterfaces());
   if (name !== undefined && !known.includes(name)) {
@@ -192,7 +197,7 @@ function examineInstance({ body, title }: Block, file: string, findings: Finding
   }
 }
 
-function examineTrackFile({ body, title }: Block, findings: Findings): void {
+function examineTrackFile({ body, title }: KeepalivedBlock, findings: Findings): void {
   const path = /^\s*file\s+"?([^"\s]+)/m.exec(body)?.[1];
   if (path === undefined || kindOfPath(path) === "file") return;
   findings.warn(`${title} reads ${path}, which is not there`, {

@@ -1,6 +1,6 @@
 import { expect, onTestFinished, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
-import { type Feed, type FeedState, followAgent } from "../../src/cli/live/agent-feed.js";
+import { type AgentFeed, type FeedState, followAgent } from "../../src/cli/live/agent-feed.js";
 import { until } from "../../src/kit/waiting.js";
 import { RpcClient } from "../../src/rpc/client.js";
 import { Bench } from "../rpc/bench.js";
@@ -11,7 +11,7 @@ const hour = 3_600_000;
 /** Follows how many members there are; all that it tells is kept. */
 function follow(bench: Bench, interval: number, isPatient = false) {
   const states: FeedState<number>[] = [];
-  const feed: Feed<number> = {
+  const feed: AgentFeed<number> = {
     connect: () => RpcClient.connect({ host: "127.0.0.1", port: bench.port, authKey: "" }),
     read: async (agent) => (await agent.members()).length,
     interval,

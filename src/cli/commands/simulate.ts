@@ -9,7 +9,7 @@ import type { Arguments, Command } from "../command.js";
 import { outputFormat, toJson } from "../output.js";
 import { readOrders, simulateOptions } from "../simulate-options.js";
 import { ProgressBar } from "../status-line.js";
-import { packageVersion } from "./version.js";
+import { installedVersion } from "./version.js";
 
 /** From here and from the bundle alike, the package's folder is three up. */
 const bundle = new URL("../../../dist/bundle/", import.meta.url);
@@ -56,7 +56,7 @@ export const simulateCommand: Command = {
     }
     const command = givenCommand(args, orders);
     const about = describeOrders(orders);
-    const version = packageVersion();
+    const version = installedVersion();
     const compression = orders[0]?.[0].compression ?? false;
     const tables = tablesOf(results, compression);
     const whole = { about, command, version, tables };

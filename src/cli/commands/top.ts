@@ -6,8 +6,8 @@ import { type LiveView, showLive } from "../live/live-view.js";
 import { type Paint, painter } from "../live/table.js";
 import { formatOption, outputFormat, toJson } from "../output.js";
 import { connectAgent, rpcOptions, withAgent } from "../rpc-options.js";
-import { nextOrder, type Order, orders, topPicture } from "../top/lines.js";
-import { type Reading, topReader } from "../top/reading.js";
+import { nextOrder, orders, type SortOrder, topPicture } from "../top/lines.js";
+import { type TopReading, topReader } from "../top/reading.js";
 import { filterOf, filterOptions } from "./members.js";
 
 const defaultInterval: Millis = seconds(1);
@@ -50,7 +50,7 @@ and end scroll. Colours are left out if NO_COLOR is set.`,
       terminal.out(`${format === "json" ? toJson(reading) : wholeText(reading, order, paint)}\n`);
       return 0;
     }
-    const view: LiveView<Reading> = {
+    const view: LiveView<TopReading> = {
       connect: () => connectAgent(args, terminal),
       read,
       interval,
@@ -69,7 +69,7 @@ and end scroll. Colours are left out if NO_COLOR is set.`,
 };
 
 /** Throws OperatorError. */
-function orderOf(args: Arguments): Order {
+function orderOf(args: Arguments): SortOrder {
   const given = args.text("sort") ?? "trouble";
   const order = orders.find((one) => one === given);
   if (order !== undefined) return order;
@@ -77,7 +77,7 @@ function orderOf(args: Arguments): Order {
 }
 
 /** Without a screen nothing is cut. */
-function wholeText(reading: Reading, order: Order, paint: Paint): string {
+function wholeText(reading: TopReading, order: SortOrder, paint: Paint): string {
   const endless = Number.MAX_SAFE_INTEGER;
   const { head, body } = topPicture(reading, order, endless, paint, endless);
   return [...head, ...body].join("\n");

@@ -8,13 +8,13 @@ export const versionCommand: Command = {
   options: [],
   run: async (_args, terminal) => {
     // Upgrade scripts grep the second line as it stands.
-    terminal.out(`${packageVersion()}\nAgent Protocol: 5 (Understands back to: 2)\n`);
+    terminal.out(`${installedVersion()}\nAgent Protocol: 5 (Understands back to: 2)\n`);
     return 0;
   },
 };
 
 /** The version of this program. */
-export function packageVersion(): string {
+export function installedVersion(): string {
   const file = new URL("../../../package.json", import.meta.url);
   const { version } = JSON.parse(readFileSync(file, "utf8")) as { version: string };
   return version;

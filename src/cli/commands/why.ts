@@ -5,7 +5,7 @@ import type { RpcClient } from "../../rpc/client.js";
 import { nearestName } from "../argv.js";
 import { aliveNames, membersOf } from "../asking.js";
 import { type Command, flags } from "../command.js";
-import { addressOf } from "../members/list.js";
+import { gossipAddress } from "../members/list.js";
 import { escapeWord, formatOption, outputFormat } from "../output.js";
 import { introduce, rpcOptions, unlessInterrupted, withAgent } from "../rpc-options.js";
 import { hearMembers } from "../why/inquiry.js";
@@ -60,7 +60,7 @@ async function askWhy(agent: RpcClient, node: string, since: Millis): Promise<Wh
       `No member ${escapeWord(node)} is known, and nobody has records of one.${hint}`,
     );
   }
-  const address = known && addressOf(known);
+  const address = known && gossipAddress(known);
   return { node, status: known?.status, address, since, now: Date.now(), hearing };
 }
 

@@ -8,7 +8,7 @@ import type { BenchReport } from "./bench.js";
 import type { ChangedFile } from "./folder-state.js";
 import type { PutBack } from "./put-back.js";
 import { outputText } from "./text.js";
-import type { Trial } from "./trial.js";
+import type { ScriptTrial } from "./trial.js";
 
 /** Something that an author of handlers should know. */
 export interface Warning {
@@ -131,7 +131,7 @@ export function givenText(environment: Environment, stdin: Bytes): string {
   return `Environment, beside what the agent itself was given:\n${own.join("")}${input}`;
 }
 
-function hint({ exitStatus, isTimedOut }: Trial): string {
+function hint({ exitStatus, isTimedOut }: ScriptTrial): string {
   if (isTimedOut) return ", as it took longer than -timeout";
   if (exitStatus === 126) return ", which says that it is not executable (chmod +x)";
   if (exitStatus === 127) return ", which says that a command was not found";

@@ -24,7 +24,7 @@ import type { Environment } from "../../system/process-group.js";
 import { type ChangedFile, changesBetween, folderState } from "./folder-state.js";
 import { sampleMember } from "./members-file.js";
 import { type PutBack, putBack } from "./put-back.js";
-import { type Trial, type TrialInput, tryOut } from "./trial.js";
+import { type ScriptTrial, type TrialInput, tryOut } from "./trial.js";
 
 /** What a script is tried out with. */
 export interface BenchTask {
@@ -42,7 +42,7 @@ export interface BenchTask {
 }
 
 export interface BenchReport {
-  readonly trial: Trial;
+  readonly trial: ScriptTrial;
   readonly files: readonly ChangedFile[];
   /** Paths that it wrote to and that are in none of the folders. */
   readonly outside: readonly string[];
@@ -51,7 +51,7 @@ export interface BenchReport {
 }
 
 interface HostileRun {
-  readonly trial: Trial;
+  readonly trial: ScriptTrial;
   /** What the script did to a hostile value that no script should. */
   readonly mishandling: Readonly<Record<"executed" | "globbed" | "split", boolean>>;
   readonly putBack: PutBack;

@@ -30,7 +30,7 @@ export interface RunChanges {
   readonly after: FolderState;
   /** When the script had ended, in milliseconds since 1970. */
   readonly endedAt: number;
-  /** True if the script is known to have made a change. Of the others a copy is kept. */
+  /** True if the script is known to have made a change. We keep a copy of the other files. */
   readonly isOwn: (change: ChangedFile) => boolean;
 }
 

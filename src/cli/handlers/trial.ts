@@ -18,7 +18,7 @@ export interface TrialInput {
 }
 
 /** What came of one run. */
-export interface Trial {
+export interface ScriptTrial {
   readonly output: string;
   readonly exitStatus: number | null;
   readonly failure: string | null;
@@ -33,7 +33,12 @@ export interface Trial {
 }
 
 /** Runs a script as the agent would, from its start to its end. */
-export async function tryOut({ environment, script, stdin, timeout }: TrialInput): Promise<Trial> {
+export async function tryOut({
+  environment,
+  script,
+  stdin,
+  timeout,
+}: TrialInput): Promise<ScriptTrial> {
   const pipe = stdin.length <= pipeBytes ? openPipe(stdin) : undefined;
   try {
     let isTimedOut = false;
@@ -96,7 +101,7 @@ function leftIn(file: number): number {
 }
 
 /** Ends what is left of the session that the script led; none is found where there is no /proc. */
-async function endSession(leader: number | undefined): Promise<Trial["leftBehind"]> {
+async function endSession(leader: number | undefined): Promise<ScriptTrial["leftBehind"]> {
   if (leader === undefined) return [];
   const left = (await allProcesses()).filter(({ session }) => session === leader);
   for (const { pid } of left) signalProcess(pid, "SIGTERM");

@@ -9,13 +9,13 @@ import { balancerOption, orTrouble } from "./options.js";
 import { askBalancers, askOptions, nobodyAnswers } from "./questioning.js";
 
 /** One thing that balancers can be told to do. */
-interface Order extends Omit<Command, "run"> {
+interface OrderSpec extends Omit<Command, "run"> {
   readonly summary: string;
   /** Throws UsageError or OperatorError. */
   readonly read: (args: Arguments) => SentOrder;
 }
 
-const orders: readonly Order[] = [
+const orders: readonly OrderSpec[] = [
   {
     name: "accept",
     summary: "Have balancers take out what they hold",

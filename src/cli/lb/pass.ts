@@ -148,7 +148,7 @@ function passText(status: BalancerStatus): string {
   return withLeftovers(name, lines, status);
 }
 
-/** What a pass leaves other than the members would have it. */
+/** Where the proxy still differs from the members after a pass. */
 interface Leftovers extends Pick<BalancerStatus, "waits" | "refused"> {
   readonly holds: readonly Omit<Hold, "until">[];
 }

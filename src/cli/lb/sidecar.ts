@@ -145,7 +145,7 @@ export class Sidecar {
     });
   }
 
-  /** Reads the members, and once more if that was asked for meanwhile. That it fails ends the connection. */
+  /** Reads the members, and once more if that was asked for meanwhile. A failure ends the connection. */
   #read(agent: RpcClient): Promise<void> {
     this.#readAgain = true;
     this.#reading ??= this.#readAll(agent).finally(() => {

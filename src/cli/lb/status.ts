@@ -72,7 +72,7 @@ async function statusThere(args: Arguments, terminal: Terminal): Promise<LbStatu
 }
 
 /** What one balancer of one member says. */
-interface Row extends StatusAnswer {
+interface BalancerRow extends StatusAnswer {
   readonly member: string;
 }
 
@@ -82,7 +82,7 @@ async function statusOfAll(args: Arguments, terminal: Terminal): Promise<number>
     askBalancers(agent, args, "lb-status", ""),
   );
   const rows = asked.answers.flatMap(([from, payload]) =>
-    parseStatusAnswers(payload).map((answer): Row => ({ member: from, ...answer })),
+    parseStatusAnswers(payload).map((answer): BalancerRow => ({ member: from, ...answer })),
   );
   if (rows.length === 0) throw nobodyAnswers;
   const groups = groupsOf(rows);
@@ -98,7 +98,7 @@ async function statusOfAll(args: Arguments, terminal: Terminal): Promise<number>
 }
 
 /** The balancers of one name, which all should serve the same. */
-interface Group {
+interface Namesakes {
   readonly balancer: string;
   readonly members: number;
   /** How many serve each version; those that serve none wholly count as "none". */
@@ -106,7 +106,7 @@ interface Group {
   readonly agrees: boolean;
 }
 
-function groupsOf(rows: readonly Row[]): Group[] {
+function groupsOf(rows: readonly BalancerRow[]): Namesakes[] {
   const names = [...new Set(rows.map(({ balancer }) => balancer))].sort(compareTexts);
   return names.map((balancer) => {
     const own = rows.filter((row) => row.balancer === balancer);
@@ -150,7 +150,11 @@ function addressText({ address, holders, others }: SharedAddress): string {
   return `${escapeWord(address)}: held by ${by}${rest.join("")}\n`;
 }
 
-function textOfAll(rows: readonly Row[], groups: readonly Group[], { silent }: Answers): string {
+function textOfAll(
+  rows: readonly BalancerRow[],
+  groups: readonly Namesakes[],
+  { silent }: Answers,
+): string {
   const table = rows.map(({ member, balancer, version, applied, ok, holds, reason }) => [
     escapeWord(member),
     escapeWord(balancer),

@@ -9,7 +9,7 @@ export type FeedState<T> =
   | { readonly kind: "away"; readonly reason: string; readonly value: T | undefined }
   | { readonly kind: "here"; readonly value: T };
 
-export interface Feed<T> {
+export interface AgentFeed<T> {
   readonly connect: () => Promise<RpcClient>;
   readonly read: (agent: RpcClient) => Promise<T>;
   /** How often it is read without an event. */
@@ -36,7 +36,7 @@ const reconnectPause: Millis = 500;
  * While the agent is away, it tries to connect again. Resolves with `until`, even if the agent does not
  * answer just then. Rejects with OperatorError if going on makes no sense.
  */
-export async function followAgent<T, End>(feed: Feed<T>, until: Promise<End>): Promise<End> {
+export async function followAgent<T, End>(feed: AgentFeed<T>, until: Promise<End>): Promise<End> {
   let value: T | undefined;
   let agent: RpcClient | undefined;
   let isOver = false;

@@ -1,7 +1,7 @@
 import { counted } from "../../base/phrases.js";
 import type { Screen, Terminal } from "../command.js";
 import { escapeControls, occurrences } from "../output.js";
-import { type Feed, type FeedState, followAgent } from "./agent-feed.js";
+import { type AgentFeed, type FeedState, followAgent } from "./agent-feed.js";
 import { type Cell, cut, painter, type Style } from "./table.js";
 
 /** What a screen shows. Its lines hold nothing that a terminal acts upon, except colours. */
@@ -15,7 +15,7 @@ export interface Picture {
 }
 
 /** What to read from an agent, and how to draw it. */
-export interface LiveView<T> extends Pick<Feed<T>, "connect" | "read" | "interval"> {
+export interface LiveView<T> extends Pick<AgentFeed<T>, "connect" | "read" | "interval"> {
   readonly picture: (value: T, columns: number, rows: number) => Picture;
   /** Hears of each reading before it is drawn. */
   readonly onValue?: (value: T) => void;

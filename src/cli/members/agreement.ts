@@ -16,7 +16,7 @@ import type { RpcMember } from "../../rpc/api.js";
 import type { Inquiry } from "../../rpc/ask-members.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { aliveNames, askPeers, membersOf, ownName } from "../asking.js";
-import { addressOf } from "./list.js";
+import { gossipAddress } from "./list.js";
 
 /** Whether the members of a cluster see the same, compared with the agent that was asked. */
 export interface Agreement {
@@ -24,13 +24,13 @@ export interface Agreement {
   readonly node: string;
   readonly digest: string;
   readonly members: number;
-  /** Who sees just the same, the agent itself included; sorted. */
+  /** The members that see the same, the agent itself included; sorted. */
   readonly same: readonly string[];
-  /** Who does not, together if they see the same as each other; the largest group first. */
+  /** The other members, grouped by what they see; the largest group first. */
   readonly others: readonly OtherView[];
   /** Live members that did not answer: agents of Serf never do. */
   readonly silent: readonly string[];
-  /** Nobody who answered sees anything else of members that are here. */
+  /** All members that answered see the present members alike. */
   readonly agree: boolean;
 }
 
@@ -62,7 +62,7 @@ export async function findAgreement(agent: RpcClient): Promise<Agreement> {
 }
 
 export function viewOf(members: readonly RpcMember[]): ViewDigest {
-  return new ViewDigest(members.map((member) => ({ ...member, address: addressOf(member) })));
+  return new ViewDigest(members.map((member) => ({ ...member, address: gossipAddress(member) })));
 }
 
 /** The digests of what the members see, by name. Agents of Serf do not tell. */
@@ -111,7 +111,7 @@ async function compare(agent: RpcClient, node: string) {
   return { agreement, moved };
 }
 
-/** How the view of `nodes` differs from `view`, as the first of them tells that answers. */
+/** How the view of `nodes` differs from `view`, as told by the first of them that answers. */
 async function examine(agent: RpcClient, nodes: readonly string[], view: ViewDigest) {
   for (const node of nodes.slice(0, 2)) {
     const buckets = parseBucketsAnswer(await askOne(agent, node, { ask: "buckets" }));

@@ -1,6 +1,6 @@
 import { compareTexts, sortedByKey } from "../../base/compare-texts.js";
 import type { RpcMember } from "../../rpc/api.js";
-import { addressOf } from "./list.js";
+import { gossipAddress } from "./list.js";
 
 /** What became of one member between two lists. */
 export interface ListedChange {
@@ -22,7 +22,7 @@ export function memberChanges(
   for (const member of after) {
     const known = old.get(member.name);
     if (known === undefined) {
-      const words = `new, ${member.status} at ${addressOf(member)}`;
+      const words = `new, ${member.status} at ${gossipAddress(member)}`;
       changes.push({ member, what: "new", words });
       continue;
     }
@@ -42,7 +42,7 @@ function differences(before: RpcMember, after: RpcMember): string[] {
     if (one !== other) parts.push(`${one} -> ${other}`);
   };
   add(before.status, after.status);
-  add(addressOf(before), addressOf(after));
+  add(gossipAddress(before), gossipAddress(after));
   const keys = new Map([...before.tags, ...after.tags]);
   for (const [key] of sortedByKey(keys)) {
     const [one, other] = [before.tags.get(key), after.tags.get(key)];

@@ -90,7 +90,7 @@ export function memberRow(member: RpcMember): string[] {
   const tags = sortedByKey(member.tags).map(([key, value]) => `${key}=${value}`);
   return [
     escapeWord(member.name),
-    addressOf(member),
+    gossipAddress(member),
     member.status,
     escapeControls(tags.join(",")),
   ];
@@ -105,7 +105,7 @@ function membersJson(listing: MemberListing): string {
 export function memberObject(member: RpcMember, { held }: Pick<MemberListing, "held">): object {
   return {
     name: member.name,
-    addr: addressOf(member),
+    addr: gossipAddress(member),
     port: member.port,
     tags: toObject(member.tags),
     status: member.status,
@@ -115,7 +115,7 @@ export function memberObject(member: RpcMember, { held }: Pick<MemberListing, "h
 }
 
 /** `ip:port`. */
-export function addressOf({ addr, port }: RpcMember): string {
+export function gossipAddress({ addr, port }: RpcMember): string {
   return formatAddress({ ip: addr, port });
 }
 

@@ -1,7 +1,7 @@
 import { type Millis, seconds } from "../../base/units.js";
 import type { MemberFilter, RpcMember } from "../../rpc/api.js";
 import type { Arguments, Screen, Terminal } from "../command.js";
-import { type Feed, type FeedState, followAgent } from "../live/agent-feed.js";
+import { type AgentFeed, type FeedState, followAgent } from "../live/agent-feed.js";
 import {
   compareTrouble,
   type Picture,
@@ -26,7 +26,7 @@ const titleRow = [
   ...["ADDRESS", "STATUS", "CHANGED", "TAGS"].map((title) => ({ title })),
 ];
 
-type MemberFeed = Omit<Feed<MemberListing>, "onState">;
+type MemberFeed = Omit<AgentFeed<MemberListing>, "onState">;
 
 /** Shows the members and what changes, until the user interrupts. */
 export async function watchMembers(

@@ -6,18 +6,18 @@ import { lastRunWasWell } from "../handlers/text.js";
 import { compareTrouble, type Picture, statusCell, statusSummary } from "../live/live-view.js";
 import { type Cell, type Column, cut, type Paint, tableLines } from "../live/table.js";
 import { escapeControls, escapeWord, troubleFirst } from "../output.js";
-import type { MemberReading, Reading } from "./reading.js";
+import type { MemberReading, TopReading } from "./reading.js";
 
 /** By what the members are sorted; what is equal is sorted by name. */
 export const orders = ["trouble", "name", "rtt"] as const;
-export type Order = (typeof orders)[number];
+export type SortOrder = (typeof orders)[number];
 
 const mebibyte = 1024 * 1024;
 
 /** The agent, the members in numbers, `most` of the load balancers and handlers, and the table of members. */
 export function topPicture(
-  reading: Reading,
-  order: Order,
+  reading: TopReading,
+  order: SortOrder,
   width: number,
   paint: Paint,
   most: number,
@@ -47,7 +47,7 @@ const partColumns = ["", "", "", ""].map((title) => ({ title }));
 /** The table, its titles first. */
 export function memberLines(
   members: readonly MemberReading[],
-  order: Order,
+  order: SortOrder,
   now: Date,
   width: number,
   paint: Paint,
@@ -92,7 +92,7 @@ function suspicionCell({ suspectedBy, suspectedSince }: MemberReading, now: Date
   return { text: `${first}${more}${age}`, styles: ["yellow"] };
 }
 
-function agentLine({ encrypted, node, self }: Reading, now: Date): string {
+function agentLine({ encrypted, node, self }: TopReading, now: Date): string {
   const secret = encrypted ? "encrypted" : "not encrypted";
   if (self === null) return [escapeWord(node), secret, "an agent of Serf tells no more"].join("  ");
   const state = self.joined ? (self.settled ? "settled" : "not settled") : "not joined";
@@ -108,7 +108,7 @@ function agentLine({ encrypted, node, self }: Reading, now: Date): string {
   ].join("  ");
 }
 
-function healthLine({ health, members, self }: Reading): string {
+function healthLine({ health, members, self }: TopReading): string {
   const line = [statusSummary(members.map(shownStatus))];
   if (health !== null) line.push(`health ${health}${health === 0 ? " (well)" : ""}`);
   if (self !== null) {
@@ -166,7 +166,7 @@ function shownStatus({ status, suspectedBy }: MemberReading): string {
 }
 
 /** `members` are sorted by name. */
-function sorted(members: readonly MemberReading[], order: Order): readonly MemberReading[] {
+function sorted(members: readonly MemberReading[], order: SortOrder): readonly MemberReading[] {
   switch (order) {
     case "name":
       return members;
@@ -181,6 +181,6 @@ function sorted(members: readonly MemberReading[], order: Order): readonly Membe
   }
 }
 
-export function nextOrder(order: Order): Order {
+export function nextOrder(order: SortOrder): SortOrder {
   return orders[(orders.indexOf(order) + 1) % orders.length] ?? "trouble";
 }

@@ -15,7 +15,7 @@ import { toObject } from "../output.js";
 import { introduce } from "../rpc-options.js";
 
 /** All that is shown of an agent at one time. What an agent of Serf does not know is null. */
-export interface Reading {
+export interface TopReading {
   /** ISO 8601. */
   readonly at: string;
   readonly node: string;
@@ -44,7 +44,7 @@ const maxCoordinates = 200;
 const coordinateAge: Millis = seconds(10);
 
 /** Makes a function that reads what `top` shows, again and again. */
-export function topReader(filter: MemberFilter): (agent: RpcClient) => Promise<Reading> {
+export function topReader(filter: MemberFilter): (agent: RpcClient) => Promise<TopReading> {
   const serfMembers = serfMembersReader(filter);
   return async (agent) => {
     const stats = await introduce("Error querying agent", () => agent.stats());
