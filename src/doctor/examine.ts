@@ -1,6 +1,7 @@
 import { lookup } from "node:dns/promises";
 import { formatHostPort } from "../base/address.js";
 import { OperatorError } from "../base/errors.js";
+import { longestTimer } from "../base/units.js";
 import type { Resolution } from "../observe/resolution.js";
 import { asFault } from "../system/faults.js";
 import {
@@ -60,7 +61,7 @@ async function gather(parts: readonly ExaminedPart[], timeout: number): Promise<
   const open = new Set(parts);
   let timer: NodeJS.Timeout | undefined;
   const end = new Promise<void>((resolve) => {
-    timer = setTimeout(resolve, timeout);
+    timer = setTimeout(resolve, Math.min(timeout, longestTimer));
   });
   const all = parts.map(async (part) => {
     const [title, found] = part;

@@ -56,6 +56,14 @@ describe("members", () => {
     expect(await ran).toEqual({ code: 0, stdout: "2 members alive\n", stderr: "" });
   });
 
+  test("a time that is too long for a timer is not over at once", async () => {
+    const bench = await benchWith(web("a"));
+    const { ran } = begin(bench, "wait", "-members=2", "-timeout=1000h");
+    await until("it has looked", () => bench.api.calls.length > 1);
+    bench.api.known = [web("a"), web("b")];
+    expect(await ran).toEqual({ code: 0, stdout: "2 members alive\n", stderr: "" });
+  });
+
   test("when the time is over it says what was missing", async () => {
     const ran = await run(await benchWith(web("a")), "wait", "-members=2", "-timeout=300ms");
     expect(ran).toEqual({

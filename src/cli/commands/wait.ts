@@ -1,5 +1,5 @@
 import { formatDuration } from "../../base/duration.js";
-import { type Millis, seconds } from "../../base/units.js";
+import { longestTimer, type Millis, seconds } from "../../base/units.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { UsageError } from "../argv.js";
 import { type Arguments, type Command, flags, type Terminal } from "../command.js";
@@ -108,7 +108,7 @@ async function waitFor(conditions: readonly Condition[], args: Arguments, termin
     end = resolve;
   });
   const ticks = setInterval(showProgress, seconds(1));
-  const timer = timeout > 0 ? setTimeout(end, timeout) : undefined;
+  const timer = timeout > 0 ? setTimeout(end, Math.min(timeout, longestTimer)) : undefined;
   try {
     const read = (agent: RpcClient) => lookAt(conditions, agent);
     const exitCode = unlessInterrupted(terminal, () => ended.then(conclude));
