@@ -337,3 +337,10 @@ Standard input:
     expect((await show("a", "b")).code).toBe(1);
   });
 });
+
+test("a path in a script that cannot be looked at counts as not written", async () => {
+  const loop = join(folder(), "loop");
+  symlinkSync(loop, loop);
+  const { report } = await tried(`cat >/dev/null # ${loop}`, { hostile: false });
+  expect(report.outside).toEqual([]);
+});

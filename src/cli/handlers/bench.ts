@@ -19,7 +19,7 @@ import {
   type StateNews,
 } from "../../handler/handler-input.js";
 import type { Member, SerfEvent } from "../../serf/events.js";
-import { isExecutable, placesOf } from "../../system/paths.js";
+import { isExecutable, kindOfPath, placesOf } from "../../system/paths.js";
 import type { Environment } from "../../system/process-group.js";
 import { type ChangedFile, changesBetween, folderState } from "./folder-state.js";
 import { sampleMember } from "./members-file.js";
@@ -163,9 +163,9 @@ function writtenOutside(
     if (/^\/(proc|dev|sys)(\/|$)/.test(path) || path.includes("gossipd-handlers-test-"))
       return false;
     if (folders.some((folder) => isIn(folder, path))) return false;
-    const stats = statSync(path, { throwIfNoEntry: false });
     // Others write into shared folders all the time.
-    return stats?.isFile() === true && stats.mtimeMs >= at;
+    if (kindOfPath(path) !== "file") return false;
+    return (statSync(path, { throwIfNoEntry: false })?.mtimeMs ?? 0) >= at;
   });
 }
 
