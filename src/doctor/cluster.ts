@@ -123,14 +123,10 @@ async function examineAcks(question: ClusterQuestion): Promise<Found> {
   if (reached.some(answersBothWays) && silent.length === others.length) {
     // They answer pings from another port of ours, so only the way to our own port is left.
     const port = question.members.find(({ name }) => name === question.self)?.port;
-    return findings.fail(
-      `none of ${listed} is heard, though they answer when they are asked directly`,
-      {
-        cause:
-          "UDP packets to the gossip port of this machine do not arrive: a firewall here drops them",
-        remedy: `on this machine: iptables -I INPUT -p udp --dport ${port} -j ACCEPT (or the same in ufw, nftables, the cloud's rules)`,
-      },
-    );
+    const found = `none of ${listed} is heard, though they answer when they are asked directly`;
+    const cause =
+      "UDP packets to the gossip port of this machine do not arrive: a firewall here drops them";
+    return findings.fail(found, { cause, remedy: letUdpIn(`${port}`) });
   }
   return findings.fail(`no confirmation from ${listed}`, {
     cause: reached.some((one) => one?.tcp === "answers" && one.udp !== "answers")
@@ -179,7 +175,7 @@ function examineInward(self: string, answers: ReachAnswers, findings: Findings):
       cause: noUdp.every(({ reach }) => reach.tcp === "answers")
         ? "TCP does, so a firewall lets only that through; gossip and pings are UDP"
         : undefined,
-      remedy: `on this machine: iptables -I INPUT -p udp --dport ${port} -j ACCEPT (or the same in ufw, nftables, the cloud's rules)`,
+      remedy: letUdpIn(port),
     });
   }
   if (noTcp.length > 0) {
@@ -265,4 +261,8 @@ async function examineKeys({ agent, encrypted }: ClusterQuestion): Promise<Found
 
 function portOf(address: string): string {
   return address.slice(address.lastIndexOf(":") + 1);
+}
+
+function letUdpIn(port: string): string {
+  return `on this machine: iptables -I INPUT -p udp --dport ${port} -j ACCEPT (or the same in ufw, nftables, the cloud's rules)`;
 }

@@ -25,7 +25,7 @@ import { examineService } from "./service.js";
 import { examineKeepalived } from "./shared-address.js";
 
 /** Looks at everything that there is to be looked at. */
-export async function diagnose(examination: Examination): Promise<Diagnosis> {
+export async function examine(examination: Examination): Promise<Diagnosis> {
   const reached = await reachAgent(examination).catch(asFault);
   const contact = reached instanceof OperatorError ? undefined : reached;
   try {

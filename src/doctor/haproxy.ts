@@ -99,10 +99,8 @@ async function askWorker(look: ProcessLook, path: string): Promise<Found> {
 }
 
 /** If the process has other servers than the file, a reload was forgotten, or refused. */
-function compare(
-  { file, loaded, parsed, reload }: ProcessLook,
-  served: Map<string, string>,
-): Found {
+function compare(look: ProcessLook, served: Map<string, string>): Found {
+  const { file, loaded, parsed, reload } = look;
   const written = new Map(serversOf(parsed).map((one) => [`${one.backend}/${one.name}`, one]));
   const backends = new Set(parsed.backends.map(({ name }) => name));
   const differences = [

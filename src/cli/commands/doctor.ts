@@ -14,7 +14,7 @@ import { counted } from "../../base/phrases.js";
 import { shellWord } from "../../base/shell-words.js";
 import { seconds } from "../../base/units.js";
 import type { Diagnosis, PlannedAgent } from "../../doctor/examination.js";
-import { diagnose } from "../../doctor/examine.js";
+import { examine } from "../../doctor/examine.js";
 import { causalOrder, type Finding } from "../../doctor/finding.js";
 import type { HandlerSetup } from "../../doctor/handlers.js";
 import { ignoreFault, unlessFault } from "../../system/faults.js";
@@ -61,7 +61,7 @@ export const doctorCommand: Command = {
     gossipd doctor -service '/opt/app/bin/server --config /etc/app.yaml'`,
   run: async (args, terminal) => {
     const format = outputFormat(args);
-    const diagnosis = await diagnose({
+    const diagnosis = await examine({
       plan: await planOf(args, terminal),
       env: terminal.env,
       folder: process.cwd(),
