@@ -1,7 +1,7 @@
 import { parentPort } from "node:worker_threads";
-import { drawPlan } from "#sim/trial/plan.js";
-import { explain } from "#sim/trial/report.js";
-import { simulate } from "#sim/trial/trial.js";
+import { drawPlan } from "#trial/plan.js";
+import { explain } from "#trial/report.js";
+import { simulate } from "#trial/trial.js";
 
 /** What became of one seed. */
 export interface SeedResult {

@@ -2,9 +2,9 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { availableParallelism } from "node:os";
 import { performance } from "node:perf_hooks";
 import { parseArgs } from "node:util";
-import { drawPlan, type TrialPlan } from "#sim/trial/plan.js";
-import { explain, formatPlan, withSteps } from "#sim/trial/report.js";
-import { simulate } from "#sim/trial/trial.js";
+import { drawPlan, type TrialPlan } from "#trial/plan.js";
+import { explain, formatPlan, withSteps } from "#trial/report.js";
+import { simulate } from "#trial/trial.js";
 import { Ordered } from "./sim-order.js";
 import { simulateMany } from "./sim-pool.js";
 

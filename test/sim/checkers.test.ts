@@ -1,6 +1,9 @@
 import { expect, test } from "vitest";
-import type { Member, MemberEventKind, UserEvent } from "../../src/serf/events.js";
-import type { Holdings } from "../../src/serf/stats.js";
+import type { Member, MemberEventKind, UserEvent } from "#serf/events.js";
+import type { Holdings } from "#serf/stats.js";
+import { SwimCounters } from "#swim/counters.js";
+import type { SwimMember } from "#swim/member.js";
+import { encodeText } from "#wire/text.js";
 import {
   checkBounds,
   checkPacket,
@@ -11,10 +14,7 @@ import {
   sequenceCheck,
   Violation,
   type Watched,
-} from "../../src/sim/trial/checkers.js";
-import { SwimCounters } from "../../src/swim/counters.js";
-import type { SwimMember } from "../../src/swim/member.js";
-import { encodeText } from "../../src/wire/text.js";
+} from "./trial/checkers.js";
 
 const here = { ip: Uint8Array.of(10, 0, 0, 1), port: 7946 };
 const elsewhere = { ip: Uint8Array.of(10, 0, 0, 2), port: 7946 };

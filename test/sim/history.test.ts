@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
-import { History } from "../../src/sim/history.js";
-import { drawPlan } from "../../src/sim/trial/plan.js";
-import { simulate } from "../../src/sim/trial/trial.js";
-import { World } from "../../src/sim/world.js";
+import { History } from "#sim/history.js";
+import { World } from "#sim/world.js";
 import { seeds } from "../support/seeds.js";
+import { drawPlan } from "./trial/plan.js";
+import { simulate } from "./trial/trial.js";
 
 test("each byte, number and line counts, and so does their order", () => {
   const digestOf = (fill: (history: History) => void): string => {

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { minimise } from "../../src/sim/trial/report.js";
+import { minimise } from "./trial/report.js";
 
 const steps = Array.from({ length: 20 }, (_, index) => index);
 

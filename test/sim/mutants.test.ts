@@ -1,11 +1,11 @@
 import { expect, test } from "vitest";
-import type { Instant } from "../../src/base/units.js";
-import type { SerfEvent, SerfOutput } from "../../src/serf/events.js";
-import { Serf } from "../../src/serf/serf.js";
-import type { Holdings, SerfStats } from "../../src/serf/stats.js";
-import type { TrialPlan } from "../../src/sim/trial/plan.js";
-import { simulate } from "../../src/sim/trial/trial.js";
-import type { SwimMember } from "../../src/swim/member.js";
+import type { Instant } from "#base/units.js";
+import type { SerfEvent, SerfOutput } from "#serf/events.js";
+import { Serf } from "#serf/serf.js";
+import type { Holdings, SerfStats } from "#serf/stats.js";
+import type { SwimMember } from "#swim/member.js";
+import type { TrialPlan } from "./trial/plan.js";
+import { simulate } from "./trial/trial.js";
 
 type Parts = ConstructorParameters<typeof Serf>;
 

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
-import { drawPlan } from "../../src/sim/trial/plan.js";
-import { explain } from "../../src/sim/trial/report.js";
-import { simulate } from "../../src/sim/trial/trial.js";
 import { planNamed } from "../support/plans.js";
+import { drawPlan } from "./trial/plan.js";
+import { explain } from "./trial/report.js";
+import { simulate } from "./trial/trial.js";
 
 const { SEED } = process.env;
 

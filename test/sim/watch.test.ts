@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
-import { minutes, seconds } from "../../src/base/units.js";
-import type { Process } from "../../src/sim/process.js";
-import { acquainted, disagreement } from "../../src/sim/trial/agreement.js";
-import { Watch } from "../../src/sim/trial/watch.js";
-import { World } from "../../src/sim/world.js";
-import { profiles } from "../../src/swim/config.js";
+import { minutes, seconds } from "#base/units.js";
+import type { Process } from "#sim/process.js";
+import { World } from "#sim/world.js";
+import { profiles } from "#swim/config.js";
+import { acquainted, disagreement } from "./trial/agreement.js";
+import { Watch } from "./trial/watch.js";
 
 interface Watched {
   readonly world: World;

@@ -1,5 +1,5 @@
 import { readFileSync } from "node:fs";
-import type { TrialPlan } from "../../src/sim/trial/plan.js";
+import type { TrialPlan } from "../sim/trial/plan.js";
 
 /** A plan of test/fixtures/plans, as `npm run sim -- --seed N --save FILE` writes them. */
 export function planNamed(name: string): TrialPlan {

@@ -1,9 +1,9 @@
-import { sameAddress } from "../../base/address.js";
-import type { Bytes, Instant, Millis } from "../../base/units.js";
-import type { SerfEvent } from "../../serf/events.js";
-import type { Timing } from "../../swim/config.js";
-import type { Process } from "../process.js";
-import type { Observer, World } from "../world.js";
+import { sameAddress } from "#base/address.js";
+import type { Bytes, Instant, Millis } from "#base/units.js";
+import type { SerfEvent } from "#serf/events.js";
+import type { Process } from "#sim/process.js";
+import type { Observer, World } from "#sim/world.js";
+import type { Timing } from "#swim/config.js";
 import {
   type Bounds,
   checkBounds,

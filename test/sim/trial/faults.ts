@@ -1,6 +1,6 @@
-import type { Instant } from "../../base/units.js";
-import type { DiskFate } from "../disk.js";
-import type { NetworkFault } from "../network.js";
+import type { Instant } from "#base/units.js";
+import type { DiskFate } from "#sim/disk.js";
+import type { NetworkFault } from "#sim/network.js";
 
 /** Whether, and where, a process that ended is started again. */
 export type Comeback = "never" | "same" | "elsewhere";

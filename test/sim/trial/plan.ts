@@ -1,7 +1,7 @@
-import { intBelow, type Random, SeededRandom } from "../../base/random.js";
-import { hours, type Instant, type Millis, seconds } from "../../base/units.js";
-import type { DiskFate } from "../disk.js";
-import type { Conditions, Links } from "../network.js";
+import { intBelow, type Random, SeededRandom } from "#base/random.js";
+import { hours, type Instant, type Millis, seconds } from "#base/units.js";
+import type { DiskFate } from "#sim/disk.js";
+import type { Conditions, Links } from "#sim/network.js";
 import type { Fault, TrialStep } from "./faults.js";
 
 /** All that decides a simulation. */

@@ -1,10 +1,10 @@
-import { sameBytes } from "../../base/address.js";
-import { OperatorError } from "../../base/errors.js";
-import { type Bytes, type Millis, seconds } from "../../base/units.js";
-import type { KeyChange } from "../../serf/key-answers.js";
-import { Keyring } from "../../wire/keyring.js";
-import type { Process } from "../process.js";
-import type { World } from "../world.js";
+import { sameBytes } from "#base/address.js";
+import { OperatorError } from "#base/errors.js";
+import { type Bytes, type Millis, seconds } from "#base/units.js";
+import type { KeyChange } from "#serf/key-answers.js";
+import type { Process } from "#sim/process.js";
+import type { World } from "#sim/world.js";
+import { Keyring } from "#wire/keyring.js";
 import type { Operator } from "./operator.js";
 
 /** Before an operation that some have not done is tried again. */

@@ -1,9 +1,9 @@
-import { assert, reasonOf } from "../../base/errors.js";
-import { SeededRandom } from "../../base/random.js";
-import { type Instant, type Millis, seconds } from "../../base/units.js";
-import { profiles } from "../../swim/config.js";
-import type { Process } from "../process.js";
-import { type StartOptions, World, type WorldNode } from "../world.js";
+import { assert, reasonOf } from "#base/errors.js";
+import { SeededRandom } from "#base/random.js";
+import { type Instant, type Millis, seconds } from "#base/units.js";
+import type { Process } from "#sim/process.js";
+import { type StartOptions, World, type WorldNode } from "#sim/world.js";
+import { profiles } from "#swim/config.js";
 import { acquainted, disagreement, unheard, unsaid } from "./agreement.js";
 import { Violation } from "./checkers.js";
 import { type Comeback, describeStep, nodeName, nodesOf, type TrialStep } from "./faults.js";
