@@ -87,7 +87,7 @@ class DetectionRun {
     this.#options = options;
     this.#random = new SeededRandom(seed, 0xf010);
     const config = { coalescePeriod: 0, refusals };
-    this.#world = new World({ seed, config, conditions: quietConditions, hashPackets: false });
+    this.#world = new World({ seed, config, conditions: quietConditions });
   }
 
   run(): Detection {

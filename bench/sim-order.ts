@@ -1,4 +1,4 @@
-import { History } from "#sim/history.js";
+import { History } from "#trial/history.js";
 import type { SeedResult } from "./sim-worker.js";
 
 /** Puts results back into the order of their seeds. */

@@ -68,7 +68,7 @@ export function runSimulator(text: string): void {
 }
 
 function measure({ begin, members, virtualSeconds }: Run): Cost {
-  const world = new World({ seed: 1, hashPackets: false, config: { compression: false } });
+  const world = new World({ seed: 1, config: { compression: false } });
   const names = Array.from({ length: members }, (_, index) => `node-${index + 1}`);
   const before = process.cpuUsage();
   if (begin === "populated") world.populate(names);

@@ -105,7 +105,7 @@ class Experiment implements Observer {
       compression: false,
       coalescePeriod: 0,
     };
-    const world = new World({ seed, config, hashPackets: false });
+    const world = new World({ seed, config });
     this.world = world;
     this.#anomaly = anomaly;
     world.populate(Array.from({ length: size }, (_, index) => `n${index + 1}`));

@@ -58,7 +58,6 @@ class Group {
     this.#random = new SeededRandom(seed, 0x5708);
     this.#world = new World({
       seed,
-      hashPackets: false,
       conditions: { ...quietConditions, loss },
       config: {
         compression: false,

@@ -71,7 +71,6 @@ class Storm {
     this.#members = members;
     this.#world = new World({
       seed,
-      hashPackets: false,
       conditions: { ...quietConditions, loss },
       config: { compression: false, coalescePeriod: 0, ...config },
     });

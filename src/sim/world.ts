@@ -8,7 +8,6 @@ import type { Serf } from "../serf/serf.js";
 import { profiles } from "../swim/config.js";
 import type { DiskFate } from "./disk.js";
 import { EventQueue } from "./event-queue.js";
-import { History } from "./history.js";
 import { addressNumber, Hosts, type WorldNode } from "./hosts.js";
 import { type Conditions, Network, quietConditions } from "./network.js";
 import { Process, type ProcessOptions } from "./process.js";
@@ -26,8 +25,15 @@ interface WorldOptions {
   readonly seed: number;
   readonly conditions?: Conditions;
   readonly config?: NodeConfig;
-  /** False: packets are not put into the history, which then takes less time. */
-  readonly hashPackets?: boolean;
+  readonly history?: WorldHistory;
+}
+
+/** Takes down all that happens, so that two runs can be compared. */
+export interface WorldHistory {
+  /** Something that users are told, or that is done to the group. */
+  line(at: Instant, text: string): void;
+  number(value: number): void;
+  bytes(bytes: Bytes): void;
 }
 
 export interface StartOptions extends ProcessOptions {
@@ -64,7 +70,7 @@ export class World {
   /** Virtual time. */
   now: Instant = 0;
   readonly network: Network;
-  readonly history = new History();
+  readonly #history: WorldHistory | undefined;
   readonly #hosts = new Hosts();
   readonly nodes: readonly WorldNode[] = this.#hosts.nodes;
   observer: Observer | undefined;
@@ -76,6 +82,7 @@ export class World {
   constructor(options: WorldOptions) {
     const { conditions = quietConditions, seed } = options;
     this.#options = options;
+    this.#history = options.history;
     this.#random = new SeededRandom(seed, 0xf001);
     this.network = new Network(new SeededRandom(seed, 0xf002), conditions);
     this.#streams = new SimulatedTcp(this, this.#hosts, this.#random);
@@ -114,7 +121,7 @@ export class World {
     const random = new SeededRandom(this.#options.seed, node.index + 1 + (node.lives << 16));
     const process = new Process(this, node.index, config, random, options);
     node.process = process;
-    this.history.line(this.now, `${node.name} starts`);
+    this.#history?.line(this.now, `${node.name} starts`);
     this.observer?.started?.(process);
     process.feed((now) => process.serf.start(now));
     return process;
@@ -136,7 +143,7 @@ export class World {
   crash(node: WorldNode, disk: DiskFate = "kept", hostEnds = false): void {
     const { process } = node;
     if (process?.up !== true) return;
-    this.history.line(this.now, `${node.name} ends`);
+    this.#history?.line(this.now, `${node.name} ends`);
     process.up = false;
     node.hostUp = !hostEnds;
     this.#streams.cut(process, hostEnds);
@@ -145,7 +152,7 @@ export class World {
 
   pause(node: WorldNode): void {
     if (node.process?.up !== true) return;
-    this.history.line(this.now, `${node.name} stands still`);
+    this.#history?.line(this.now, `${node.name} stands still`);
     node.process.paused = true;
   }
 
@@ -153,7 +160,7 @@ export class World {
   resume(node: WorldNode): void {
     const { process } = node;
     if (process?.up !== true || !process.paused) return;
-    this.history.line(this.now, `${node.name} goes on`);
+    this.#history?.line(this.now, `${node.name} goes on`);
     process.paused = false;
     process.catchUp();
     process.wake();
@@ -168,7 +175,7 @@ export class World {
    */
   block(node: WorldNode, hangs = false): void {
     if (node.process?.up !== true) return;
-    this.history.line(this.now, `${node.name} is blocked`);
+    this.#history?.line(this.now, `${node.name} is blocked`);
     node.process.blocked = true;
     node.process.hangs = hangs;
   }
@@ -176,7 +183,7 @@ export class World {
   unblock(node: WorldNode): void {
     const { process } = node;
     if (process?.up !== true || !process.blocked) return;
-    this.history.line(this.now, `${node.name} is blocked no more`);
+    this.#history?.line(this.now, `${node.name} is blocked no more`);
     process.blocked = false;
     process.catchUp();
   }
@@ -227,14 +234,14 @@ export class World {
         this.#streams.dial(process, output.stream, output.to);
         return;
       case "write":
-        if (this.#options.hashPackets !== false) this.history.bytes(output.bytes);
+        this.#history?.bytes(output.bytes);
         this.#streams.write(process, output.stream, output.bytes);
         return;
       case "close":
         this.#streams.close(process, output.stream);
         return;
       case "event":
-        this.history.line(this.now, `${process.name} is told ${describeEvent(output.event)}`);
+        this.#history?.line(this.now, `${process.name} is told ${describeEvent(output.event)}`);
         this.observer?.told?.(process, output.event);
         return;
       case "record": {
@@ -247,18 +254,16 @@ export class World {
         return;
       }
       case "stop":
-        this.history.line(this.now, `${process.name} has to stop: ${output.reason}`);
+        this.#history?.line(this.now, `${process.name} has to stop: ${output.reason}`);
         this.crash(this.node(process.node));
         this.observer?.stopped?.(process, output.reason);
     }
   }
 
   #send(process: Process, to: Address, payload: Bytes): void {
-    if (this.#options.hashPackets !== false) {
-      this.history.number(this.now);
-      this.history.number(addressNumber(to));
-      this.history.bytes(payload);
-    }
+    this.#history?.number(this.now);
+    this.#history?.number(addressNumber(to));
+    this.#history?.bytes(payload);
     this.observer?.sent?.(process, payload);
     const node = this.#hosts.nodeAt(to);
     if (node === undefined) return;

@@ -10,7 +10,7 @@ const interval = seconds(30);
 
 /** Nodes that are started by the test; a seed is the address of a node, wherever that is now. */
 class Bench {
-  readonly world = new World({ seed: 1, hashPackets: false });
+  readonly world = new World({ seed: 1 });
   readonly log = new RecordedLog();
   /** When the sources were asked. */
   readonly asked: Instant[] = [];

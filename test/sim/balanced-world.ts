@@ -55,7 +55,7 @@ export class BalancedWorld {
   #told = "";
 
   constructor(seed: number, web: number) {
-    this.world = new World({ seed, hashPackets: false });
+    this.world = new World({ seed });
     this.#random = new SeededRandom(seed, 0xba1);
     const host = { now: () => this.world.now, sleep: async () => {} };
     this.proxy = new FakeProxy(host, this.text);

@@ -7,7 +7,7 @@ const nothing = new Uint8Array(0);
 // With Serf's three packets in 200 ms and 512 remembered events, one in forty of these is not there by then.
 test("hundreds of events a second reach every member, soon after they were said", () => {
   const [size, perSecond, duration] = [20, 300, 3];
-  const world = new World({ seed: 1, hashPackets: false });
+  const world = new World({ seed: 1 });
   const processes = world.populate(Array.from({ length: size }, (_, index) => `n${index}`));
   const heard = new Map(processes.map(({ name }) => [name, new Set<string>()]));
   world.observer = {

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import { History } from "#sim/history.js";
 import { World } from "#sim/world.js";
 import { seeds } from "../support/seeds.js";
+import { History } from "./trial/history.js";
 import { drawPlan } from "./trial/plan.js";
 import { simulate } from "./trial/trial.js";
 
@@ -45,12 +45,13 @@ test("the plans of 1,000 seeds are the same everywhere", () => {
 
 // A change of what members say to each other in a calm changes this; then what is here is to be replaced.
 test("five members that join and live in peace for a minute do the same everywhere", () => {
-  const world = new World({ seed: 7 });
+  const history = new History();
+  const world = new World({ seed: 7, history });
   for (let index = 0; index < 5; index += 1) {
     const process = world.start(world.add(`n${index + 1}`));
     const targets = [{ address: world.node(0).address, name: "" }];
     if (index > 0) process.feed((now) => process.serf.join(now, targets, true, () => {}));
   }
   world.run(60_000);
-  expect(world.history.digest).toBe("9de0d795b5df9abe");
+  expect(history.digest).toBe("9de0d795b5df9abe");
 });

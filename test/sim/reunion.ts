@@ -47,7 +47,7 @@ class Reunion {
   constructor(seed: number) {
     const random = new SeededRandom(seed, 0x5eed);
     this.#random = random;
-    this.#world = new World({ seed, hashPackets: false });
+    this.#world = new World({ seed });
     const members = 2 + intBelow(random, random.next() < 0.8 ? 10 : 40);
     this.#nodes = Array.from({ length: members }, (_, index) => this.#world.add(`n${index}`));
     this.#graph = drawSeeds(random, members);

@@ -320,7 +320,7 @@ describe("a populated world", () => {
   });
 
   test("of 100 members all learn of a crash and are told of that alone", () => {
-    const world = new World({ seed: 1, hashPackets: false, config: { compression: false } });
+    const world = new World({ seed: 1, config: { compression: false } });
     const told = new Told();
     world.observer = told;
     world.populate(names(100));

@@ -60,7 +60,7 @@ class ScenarioRun {
     this.#random = new SeededRandom(seed, 0xf00d);
     // Members tell at once what they know: handlers hear of it later, when changes have been collected.
     const config = { timing, compression, refusals, coalescePeriod: 0, userCoalescePeriod: 0 };
-    this.#world = new World({ seed, conditions, config, hashPackets: false });
+    this.#world = new World({ seed, conditions, config });
     const names = Array.from({ length: nodes }, (_, index) => `n${index + 1}`);
     if (start === "settled") this.#world.populate(names);
     else for (const name of names) this.#world.add(name);

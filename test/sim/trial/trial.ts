@@ -7,6 +7,7 @@ import { profiles } from "#swim/config.js";
 import { acquainted, disagreement, unheard, unsaid } from "./agreement.js";
 import { Violation } from "./checkers.js";
 import { type Comeback, describeStep, nodeName, nodesOf, type TrialStep } from "./faults.js";
+import { History } from "./history.js";
 import { KeyCustody } from "./key-custody.js";
 import { Operator } from "./operator.js";
 import type { TrialPlan } from "./plan.js";
@@ -49,6 +50,7 @@ export function simulate(plan: TrialPlan, newSerf?: StartOptions["newSerf"]): Tr
 class Trial {
   readonly #plan: TrialPlan;
   readonly #newSerf: StartOptions["newSerf"];
+  readonly #history = new History();
   readonly #world: World;
   readonly #watch: Watch;
   readonly #operator: Operator;
@@ -59,7 +61,8 @@ class Trial {
     this.#newSerf = newSerf;
     const { conditions, encrypted, profile, seed, settings, steps } = plan;
     const timing = profiles[profile];
-    const world = new World({ seed, conditions, config: { timing, ...settings } });
+    const config = { timing, ...settings };
+    const world = new World({ seed, conditions, config, history: this.#history });
     this.#world = world;
     this.#operator = new Operator(world, new SeededRandom(seed, 0xf003));
     if (encrypted) this.#keys = new KeyCustody(world, this.#operator);
@@ -81,7 +84,7 @@ class Trial {
       const stack = thrown instanceof Violation ? "" : `\n${(thrown as Error).stack ?? ""}`;
       failure = { rule, message: `${reasonOf(thrown)}${stack}` };
     }
-    const { digest, lines } = this.#world.history;
+    const { digest, lines } = this.#history;
     const { falseAlarms } = this.#watch;
     const counts = { ...sumCounters(this.#watch.lives.keys()), falseAlarms };
     return { digest, failure, healedAfter, lines, counts };
@@ -99,14 +102,14 @@ class Trial {
       const [begin, end] = this.#prepare(step);
       const lasts = step.end > step.begin;
       world.at(step.begin, () => {
-        world.history.line(world.now, `begins: ${describeStep(step)}`);
+        this.#history.line(world.now, `begins: ${describeStep(step)}`);
         if (lasts) disturbances.begin(nodesOf(step));
         if (step.kind === "crash" || step.kind === "twin") disturbances.strike(world.now);
         begin();
       });
       if (!lasts) continue;
       world.at(step.end, () => {
-        world.history.line(world.now, `ends: ${describeStep(step)}`);
+        this.#history.line(world.now, `ends: ${describeStep(step)}`);
         disturbances.end(world.now, nodesOf(step));
         end?.();
       });
@@ -176,7 +179,7 @@ class Trial {
     const isFaulty = conditions.loss + conditions.duplication + conditions.reordering > 0;
     if (isFaulty) disturbances.begin([...nodes.keys()]);
     world.runUntil(trouble);
-    world.history.line(world.now, "all heals");
+    this.#history.line(world.now, "all heals");
     world.network.heal();
     if (isFaulty) disturbances.end(world.now, [...nodes.keys()]);
     disturbances.strike(world.now);

@@ -1,4 +1,5 @@
-import type { Bytes, Instant } from "../base/units.js";
+import type { Bytes, Instant } from "#base/units.js";
+import type { WorldHistory } from "#sim/world.js";
 
 const prime = 0x01000193;
 
@@ -8,7 +9,7 @@ const prime = 0x01000193;
  *
  * The last lines are kept as text, for a failure to be told with what led to it.
  */
-export class History {
+export class History implements WorldHistory {
   #low = 0x811c9dc5;
   #high = 0xcbf29ce4;
   readonly #keep: number;
@@ -31,7 +32,6 @@ export class History {
     return [this.#high, this.#low].map((part) => part.toString(16).padStart(8, "0")).join("");
   }
 
-  /** Something that users are told, or that is done to the group. */
   line(at: Instant, text: string): void {
     this.number(at);
     for (let index = 0; index < text.length; index += 1) this.#byte(text.charCodeAt(index));
