@@ -1,6 +1,6 @@
 import type { Millis } from "../base/units.js";
 import type { Conditions } from "../sim/network.js";
-import type { Scenario } from "../sim/scenario/scenario.js";
+import type { Scenario } from "../sim/scenario/run.js";
 import type { SizeSummary } from "../sim/scenario/summary.js";
 import type { profiles } from "../swim/config.js";
 

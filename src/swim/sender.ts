@@ -17,9 +17,9 @@ import type {
   Suspect,
 } from "../wire/swim-messages.js";
 import type { SwimConfig } from "./config.js";
+import { add, type PacketKind, packetKindOf } from "./counters.js";
 import type { Ground } from "./ground.js";
 import { type SwimMember, understands } from "./member.js";
-import { add, type PacketKind, packetKindOf } from "./traffic.js";
 
 const none: readonly Bytes[] = [];
 

@@ -3,9 +3,9 @@ import type { Bytes, Instant } from "../base/units.js";
 import type { DecodeError } from "../wire/errors.js";
 import { StreamReader, sealStream } from "../wire/stream.js";
 import type { SentStreamMessage, StreamMessage } from "../wire/swim-messages.js";
+import { add } from "./counters.js";
 import { type Ground, noteFault } from "./ground.js";
 import type { StreamId } from "./host.js";
-import { add } from "./traffic.js";
 
 /** Connections of others that are open at once. */
 const maxInboundStreams = 2_048;

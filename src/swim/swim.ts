@@ -7,7 +7,7 @@ import { deadClaim, handleDead, handleSound, handleSuspect } from "./accusations
 import { handleAlive } from "./alive-claims.js";
 import type { Asking } from "./asking.js";
 import type { SwimConfig } from "./config.js";
-import type { SwimCounters } from "./counters.js";
+import { add, packetKindOf, type ReceivedPacketKind, type SwimCounters } from "./counters.js";
 import { Gossiper } from "./gossiper.js";
 import { createGround, noteFault } from "./ground.js";
 import type { Delegate, Host, StreamId } from "./host.js";
@@ -21,7 +21,6 @@ import { Prober } from "./prober.js";
 import { answerExchange, exchange, exchangeWithAnyMember, startExchanges } from "./push-pull.js";
 import { Refusals } from "./refusals.js";
 import type { Reply, Streams } from "./streams.js";
-import { add, packetKindOf, type ReceivedPacketKind } from "./traffic.js";
 
 /** A member is suspected, and has not refuted it yet. */
 export interface OpenSuspicion {

@@ -2,8 +2,7 @@ import { describe, expect, test } from "vitest";
 import { seconds } from "../../src/base/units.js";
 import { quietConditions } from "../../src/sim/network.js";
 import { curveOf, distributionOf, quantile, rangeOf } from "../../src/sim/scenario/quantiles.js";
-import { runScenario, type ScenarioReport } from "../../src/sim/scenario/run.js";
-import type { Scenario } from "../../src/sim/scenario/scenario.js";
+import { runScenario, type Scenario, type ScenarioReport } from "../../src/sim/scenario/run.js";
 import { summarise } from "../../src/sim/scenario/summary.js";
 import { profiles } from "../../src/swim/config.js";
 

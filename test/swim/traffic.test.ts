@@ -1,6 +1,5 @@
 import { expect, test } from "vitest";
-import type { SwimCounters } from "../../src/swim/counters.js";
-import type { Tally } from "../../src/swim/traffic.js";
+import type { SwimCounters, Tally } from "../../src/swim/counters.js";
 import {
   address,
   aliveClaim,

@@ -1,4 +1,4 @@
-import type { Tally, Traffic } from "../../swim/traffic.js";
+import type { Tally, Traffic } from "../../swim/counters.js";
 import { counted, type Families, type Reading } from "./family.js";
 
 /** The members, and what the agent thinks of itself. */

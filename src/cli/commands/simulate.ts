@@ -1,8 +1,7 @@
 import { shellWord } from "../../base/shell-words.js";
 import type { SizeOrder, SizeResult } from "../../simulate/job.js";
 import { simulate } from "../../simulate/simulation.js";
-import { tablesOf } from "../../simulate/tables.js";
-import { toText } from "../../simulate/text.js";
+import { tablesOf, toText } from "../../simulate/tables.js";
 import { count, share, time } from "../../simulate/units.js";
 import { UsageError } from "../argv.js";
 import type { Arguments, Command } from "../command.js";
