@@ -54,13 +54,27 @@ export class InternalQueries {
     };
     const fits = (answer: Bytes): boolean =>
       encodeReply(parts, query, answer).length <= config.queryResponseSizeLimit;
-    const asked = query.name.slice(internalPrefix.length);
-    if (asked === "conflict") this.look(now, query, (at) => respond(this.#placeOf(query, at)));
-    else if (asked === "install-key") respond(changeKeys(parts, "install", query.payload));
-    else if (asked === "use-key") respond(changeKeys(parts, "use", query.payload));
-    else if (asked === "remove-key") respond(changeKeys(parts, "remove", query.payload));
-    else if (asked === "list-keys") respond(listKeys(parts, fits));
-    else if (asked !== "ping") log.debug({ query: query.name }, "internal query left to others");
+    switch (query.name.slice(internalPrefix.length)) {
+      case "ping":
+        return;
+      case "conflict":
+        this.look(now, query, (at) => respond(this.#placeOf(query, at)));
+        return;
+      case "install-key":
+        respond(changeKeys(parts, "install", query.payload));
+        return;
+      case "use-key":
+        respond(changeKeys(parts, "use", query.payload));
+        return;
+      case "remove-key":
+        respond(changeKeys(parts, "remove", query.payload));
+        return;
+      case "list-keys":
+        respond(listKeys(parts, fits));
+        return;
+      default:
+        log.debug({ query: query.name }, "internal query left to others");
+    }
   }
 
   /**

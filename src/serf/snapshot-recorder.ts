@@ -69,7 +69,14 @@ export class SnapshotRecorder {
 /** What a change of a member adds to the file: nothing, if others are to be tried in its stead. */
 export function recordOf(kind: MemberEventKind, member: Member): SnapshotRecord | undefined {
   const { address, name } = member;
-  if (kind === "member-join") return { kind: "alive", name, address };
-  if (kind === "member-leave" || kind === "member-failed") return { kind: "not-alive", name };
-  return undefined;
+  switch (kind) {
+    case "member-join":
+      return { kind: "alive", name, address };
+    case "member-leave":
+    case "member-failed":
+      return { kind: "not-alive", name };
+    case "member-update":
+    case "member-reap":
+      return undefined;
+  }
 }

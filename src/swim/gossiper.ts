@@ -133,8 +133,15 @@ export class Gossiper {
  * that left does not care.
  */
 function hears(member: SwimMember, now: Instant, graceTime: number): boolean {
-  if (member.state === "dead") return now - member.changedAt <= graceTime;
-  return member.state !== "left";
+  switch (member.state) {
+    case "alive":
+    case "suspect":
+      return true;
+    case "dead":
+      return now - member.changedAt <= graceTime;
+    case "left":
+      return false;
+  }
 }
 
 /**
