@@ -92,14 +92,12 @@ export class Broadcasts {
   take(overhead: number, budget: number): Bytes[] {
     const taken: Bytes[] = [];
     if (!this.waiting) return taken;
-    const { counters, meter } = this.#parts;
+    const { meter } = this.#parts;
     let left = budget;
     for (const kind of broadcastKinds) {
       for (const message of this.#queues[kind].take(overhead, left)) {
         taken.push(message);
         left -= message.length + overhead;
-        counters.messagesSent += 1;
-        counters.messageBytesSent += message.length;
         meter.sample("serf.msgs.sent", message.length);
       }
     }

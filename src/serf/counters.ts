@@ -12,9 +12,6 @@ export class SerfCounters {
   conflicts = 0;
 
   messagesReceived = 0;
-  messageBytesReceived = 0;
-  messagesSent = 0;
-  messageBytesSent = 0;
   /** User messages and states that no codec understands. */
   undecodable = 0;
   /** Messages that are too long for any packet and so cannot be gossiped. */
@@ -38,7 +35,4 @@ export class SerfCounters {
 
   acksSent = 0;
   responsesSent = 0;
-  /** Answers of ours that also went through others, and those of others that went through us. */
-  relaysSent = 0;
-  relaysForwarded = 0;
 }

@@ -145,7 +145,7 @@ export class Queries {
       },
     };
     this.#running.set(id, collector);
-    timers.at(deadline, (then) => collector.end(then));
+    timers.at(deadline, collector.end);
     inbox.handle(now, message);
     broadcasts.add("query", encoded);
     return collector;

@@ -48,13 +48,7 @@ export class QueryInbox {
 
   /** Takes in a query; true if it is new and others should hear of it, also if we are not meant. */
   handle(now: Instant, message: QueryMessage): boolean {
-    const { clocks, counters, log, meter } = this.#parts;
-    if (message.filters?.some((filter) => filter.length === 0)) {
-      // A stock member dies of an empty filter: it has not passed this on, and nor do we.
-      counters.undecodable += 1;
-      log.warn({ from: message.sourceNode }, "query with an empty filter dropped");
-      return false;
-    }
+    const { clocks, counters, meter } = this.#parts;
     clocks.query.witness(message.ltime);
     const novelty = this.recent.add(message.ltime, String(message.id), 1, undefined);
     if (novelty !== "new") {

@@ -53,12 +53,11 @@ export function sendAck(parts: ReplyParts, query: QueryOrigin): void {
 
 /** Passes on what a member asked us to. */
 export function forwardReply(parts: Ground, relay: RelayMessage): void {
-  if (!send(parts, { ip: relay.destIp, port: relay.destPort }, relay.message)) return;
-  parts.counters.relaysForwarded += 1;
+  send(parts, { ip: relay.destIp, port: relay.destPort }, relay.message);
 }
 
 function sendReply(parts: ReplyParts, query: QueryOrigin, message: Bytes): void {
-  const { config, counters, log, membership } = parts;
+  const { config, log, membership } = parts;
   const { ip, port, relayFactor, sourceNode } = query;
   if (!send(parts, { ip, port }, message)) return;
   if (relayFactor === 0 || membership.size < relayFactor + 1) return;
@@ -69,9 +68,7 @@ function sendReply(parts: ReplyParts, query: QueryOrigin, message: Bytes): void 
     log.warn({}, `relayed response exceeds limit of ${limit} bytes`);
     return;
   }
-  for (const helper of pickHelpers(parts, relayFactor)) {
-    if (send(parts, helper.address, relay)) counters.relaysSent += 1;
-  }
+  for (const helper of pickHelpers(parts, relayFactor)) send(parts, helper.address, relay);
 }
 
 function pickHelpers({ config, membership, random }: ReplyParts, count: number): Member[] {
@@ -90,10 +87,10 @@ function pickHelpers({ config, membership, random }: ReplyParts, count: number):
   return picked;
 }
 
-/** False if there is no such address, or nothing to send. */
+/** False if there is no such address. */
 function send({ log, swim }: Ground, to: Address, message: Bytes): boolean {
   const valid = (to.ip.length === 4 || to.ip.length === 16) && to.port > 0;
-  if (!valid || message.length === 0) {
+  if (!valid) {
     log.debug({ ip: to.ip.length, port: to.port }, "reply without a usable address dropped");
     return false;
   }

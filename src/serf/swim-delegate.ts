@@ -56,9 +56,7 @@ export class SwimDelegate implements Delegate {
 
   handleUserMessage(now: Instant, payload: Bytes): void {
     const { broadcasts, counters, log, meter } = this.#parts;
-    if (payload.length === 0) return;
     counters.messagesReceived += 1;
-    counters.messageBytesReceived += payload.length;
     meter.sample("serf.msgs.received", payload.length);
     if (payload.length > maxSerfMessageBytes) {
       counters.undecodable += 1;

@@ -87,7 +87,7 @@ export interface Delegate {
   ackPayload(): Bytes | undefined;
   /** A direct ping of `member` was acked in time. */
   handleRoundTrip(member: SwimMember, rtt: Millis, payload: Bytes | undefined): void;
-  /** `payload` is a view: copy it to keep it. */
+  /** `payload` is never empty. It is a view: copy it to keep it. */
   handleUserMessage(now: Instant, payload: Bytes): void;
   /** What a push/pull carries for the layer above. */
   localState(): Bytes;

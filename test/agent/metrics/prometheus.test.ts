@@ -77,17 +77,7 @@ const notTold = {
     "refusalsSeen",
     "relaysRefused",
   ],
-  serf: [
-    "conflicts",
-    "messageBytesReceived",
-    "messageBytesSent",
-    "messagesReceived",
-    "messagesSent",
-    "duplicateQueryAcks",
-    "duplicateQueryResponses",
-    "relaysForwarded",
-    "relaysSent",
-  ],
+  serf: ["conflicts", "messagesReceived", "duplicateQueryAcks", "duplicateQueryResponses"],
 };
 
 function told(counters: object, left: readonly string[]): readonly string[] {
