@@ -1,9 +1,8 @@
 import type { Log } from "../base/log.js";
 import { type Meter, noMeter } from "../base/meter.js";
-import type { Random } from "../base/random.js";
 import { TimerQueue, type Timers } from "../base/timers.js";
 import type { Bytes, Instant } from "../base/units.js";
-import type { Observation } from "../swim/observation.js";
+import type { Host } from "../swim/host.js";
 import type { Swim } from "../swim/swim.js";
 import type { SerfConfig } from "./config.js";
 import { CoordinateClient } from "./coordinate.js";
@@ -14,12 +13,9 @@ import type { SnapshotRecord } from "./snapshot.js";
 import { SnapshotRecorder } from "./snapshot-recorder.js";
 
 /** All that a member needs of the outside. */
-export interface SerfHost {
-  readonly random: Random;
+export interface SerfHost extends Pick<Host, "nonce" | "observe" | "random"> {
   /** Where the two layers write; Serf's users know them as components `serf` and `memberlist`. */
   readonly logs: { readonly serf: Log; readonly swim: Log };
-  /** 12 bytes that are never used twice with one key; unpredictable in an agent, seeded in a simulation. */
-  nonce(): Bytes;
   /**
    * Keeps changed keys beyond our end, primary first; without it they are lost then. Called before
    * the change is answered with yes. Throws {@link OperatorError}: then nothing has changed.
@@ -30,10 +26,8 @@ export interface SerfHost {
    * are collected, and in the middle of handling an input: a driver that wants to know more asks later.
    */
   readonly noteChange?: () => void;
-  /** Nobody measures if there is none. */
+  /** Without one, nothing is measured. */
   readonly meter?: Meter;
-  /** Hears what the failure detector finds out; called in the middle of handling an input. */
-  readonly observe?: (observation: Observation) => void;
   /** Gives the timers of what sends, made of those of all; a simulation may hold them back. */
   readonly sendTimers?: (timers: Timers) => Timers;
 }

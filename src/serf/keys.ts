@@ -29,7 +29,8 @@ type KeyAnswer = Pick<KeyResponse, "keys" | "message" | "result">;
 
 interface Job {
   readonly operation: KeyOperation;
-  readonly key: Bytes;
+  /** Not looked at for a list. */
+  readonly key: Bytes | undefined;
   readonly done: (report: KeyReport) => void;
 }
 
@@ -50,17 +51,12 @@ export class Keys {
     this.#parts = parts;
   }
 
-  /** `key` is not looked at for a list. Throws {@link OperatorError} if too many wait already. */
-  ask(
-    now: Instant,
-    operation: KeyOperation,
-    key: Bytes | undefined,
-    done: (report: KeyReport) => void,
-  ): void {
+  /** Throws {@link OperatorError} if too many wait already. */
+  ask(now: Instant, job: Job): void {
     if (this.#waiting.length >= maxWaiting) {
       throw new OperatorError(`more than ${maxWaiting} key operations are waiting`);
     }
-    this.#waiting.push({ operation, key: key ?? noBytes, done });
+    this.#waiting.push(job);
     this.#next(now);
   }
 
@@ -80,7 +76,7 @@ export class Keys {
 function askGroup(
   { log, queries, swim }: SerfParts,
   now: Instant,
-  { key, operation }: Job,
+  { key = noBytes, operation }: Job,
   done: (now: Instant, report: KeyReport) => void,
 ): void {
   /** One for each response at most, which are bounded. */

@@ -160,7 +160,7 @@ export class CoalesceWindow {
     this.#endsAt ??= now + this.#periods.coalesce;
     this.#quietAt = now + this.#periods.quiescent;
     if (this.#periods.coalesce === 0) this.close(now);
-    else if (!this.#armed) this.#arm();
+    else if (!this.#armed) this.#arm(this.#endsAt);
   }
 
   /** Tells what was collected without waiting any longer. */
@@ -170,14 +170,13 @@ export class CoalesceWindow {
     this.#flush(now);
   }
 
-  #arm(): void {
-    if (this.#endsAt === undefined) return;
+  #arm(endsAt: Instant): void {
     this.#armed = true;
-    this.#timers.at(Math.min(this.#endsAt, this.#quietAt), (now) => {
+    this.#timers.at(Math.min(endsAt, this.#quietAt), (now) => {
       this.#armed = false;
       if (this.#endsAt === undefined) return;
       if (now >= Math.min(this.#endsAt, this.#quietAt)) this.close(now);
-      else this.#arm();
+      else this.#arm(this.#endsAt);
     });
   }
 }

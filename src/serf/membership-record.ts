@@ -51,12 +51,9 @@ function rangesOf(versions: Bytes): Ranges {
 }
 
 /**
- * memberlist's protocol versions, the least and the most that we understand and the one we speak, then
- * Serf's; the one of these that we speak is configured.
+ * PMin, PMax, PCur, DMin, DMax, DCur: the least and the most version of memberlist's protocol that we
+ * understand and the one we speak, then the same of Serf's.
  */
-const versions = [1, 5, 2, 2, 5] as const;
-
-/** PMin, PMax, PCur, DMin, DMax, DCur of a member that speaks this version of Serf's protocol. */
 export function versionsOf(delegateVersion: number): Bytes {
-  return Uint8Array.of(...versions, delegateVersion);
+  return Uint8Array.of(1, 5, 2, 2, 5, delegateVersion);
 }

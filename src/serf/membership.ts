@@ -27,9 +27,9 @@ const defaultCapacity = 131_072;
 export class Membership {
   /** What a push/pull says of Lamport times, at hand as bytes; undefined if it is made member by member. */
   readonly ltimes: PreparedEntries | undefined;
+  readonly intents: IntentBuffer;
   readonly #parts: Needs;
   readonly #capacity: number;
-  readonly #intents: IntentBuffer;
   /** At most {@link #capacity}. Only {@link #own} ones are written to. */
   readonly #records: Overlay<MembershipRecord>;
   /** Those of {@link #records} with this status. */
@@ -43,7 +43,7 @@ export class Membership {
     this.#capacity = capacity;
     this.#records = stores?.membership ?? new Overlay();
     this.ltimes = stores?.ltimes;
-    this.#intents = new IntentBuffer(recentIntentTimeout);
+    this.intents = new IntentBuffer(recentIntentTimeout);
   }
 
   get size(): number {
@@ -53,11 +53,6 @@ export class Membership {
   /** Members that have neither failed nor left, ourselves included. */
   get here(): number {
     return this.#records.size - this.#failed.size - this.#left.size;
-  }
-
-  /** Intents of members that were not met yet. */
-  get bufferedIntents(): number {
-    return this.#intents.size;
   }
 
   get failed(): ReadonlyMap<string, MembershipRecord> {
@@ -144,7 +139,7 @@ export class Membership {
     this.#parts.clocks.member.witness(intent.ltime);
     const known = this.#records.get(intent.node);
     if (known === undefined) {
-      return this.#intents.add(now, intent.node, intent) ? "spread" : "ignore";
+      return this.intents.add(now, intent.node, intent) ? "spread" : "ignore";
     }
     // Others tell us of a time at which we joined or left, not which it was: at that time as well.
     const isOurs = intent.node === this.#parts.config.name && staying;
@@ -175,7 +170,7 @@ export class Membership {
   handleJoinIntent(now: Instant, intent: JoinIntent): boolean {
     this.#parts.clocks.member.witness(intent.ltime);
     const known = this.#records.get(intent.node);
-    if (known === undefined) return this.#intents.add(now, intent.node, intent);
+    if (known === undefined) return this.intents.add(now, intent.node, intent);
     if (intent.ltime <= known.statusLtime) return false;
     const record = this.#records.writable(intent.node, known);
     record.statusLtime = intent.ltime;
@@ -195,7 +190,7 @@ export class Membership {
     for (const record of this.#left.values()) {
       if (now - (record.goneAt ?? now) > tombstoneTimeout) this.#forget(now, record);
     }
-    this.#intents.expire(now);
+    this.intents.expire(now);
   }
 
   #admit(now: Instant, peer: SwimMember): MembershipRecord | undefined {
@@ -204,7 +199,7 @@ export class Membership {
       this.#parts.log.debug({ member: peer.name }, "no room for another member");
       return undefined;
     }
-    const intent = this.#intents.take(now, peer.name);
+    const intent = this.intents.take(now, peer.name);
     const status = intent?.kind === "leave" ? "leaving" : "alive";
     const record: MembershipRecord = {
       member: memberOf(peer, status),

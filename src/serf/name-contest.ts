@@ -93,16 +93,19 @@ export class NameContest {
 
   #handleVotes(now: Instant, contest: Contest, opinions: readonly Opinion[]): void {
     const { claimants, rival } = contest;
-    const { log } = this.#parts;
+    const { log, staying, swim } = this.#parts;
     const votes = countVotes(opinions, claimants);
-    const verdict = this.#breakTie(contest, judgeVotes(votes, rival.younger));
+    let verdict = judgeVotes(votes, rival.younger);
+    if (verdict === "tie" && contest.isSecondVote) verdict = winsTie(claimants) ? "stay" : "stop";
     const count = `[${votes.ours} / ${votes.responses}]`;
     log.debug({ ...votes, needed: majorityOf(votes.responses), verdict }, "votes on our name");
     switch (verdict) {
       case "stay":
         log.info({}, `majority in name conflict resolution ${count}`);
         this.#contest = undefined;
-        this.#tell(now, contest, votes.theirs);
+        // The loser may not have heard of us: members that believe it pass nothing on that we say.
+        // Their votes show that it is of our group.
+        if (votes.theirs > 0 && staying()) swim.exchange(now, claimants.theirs);
         this.#watch(now, contest, maxWatches);
         return;
       case "tie":
@@ -113,11 +116,6 @@ export class NameContest {
         // An agent that was about to end anyway is no rival.
         this.#later(now, 0, contest, () => this.#lose(contest, count));
     }
-  }
-
-  #breakTie({ claimants, isSecondVote }: Contest, verdict: VoteVerdict): VoteVerdict {
-    if (verdict !== "tie" || !isSecondVote) return verdict;
-    return winsTie(claimants) ? "stay" : "stop";
   }
 
   #lose({ claimants }: Contest, count: string): void {
@@ -144,15 +142,6 @@ export class NameContest {
         contest.won(end);
       });
     });
-  }
-
-  /**
-   * The loser may not have heard of us: members that believe it pass nothing on that we say. That it is of our
-   * group is known from the members that hold our name there.
-   */
-  #tell(now: Instant, { claimants }: Contest, believers: number): void {
-    const { staying, swim } = this.#parts;
-    if (believers > 0 && staying()) swim.exchange(now, claimants.theirs);
   }
 
   /** Some may have believed the one that lost: they are told when it is gone. */

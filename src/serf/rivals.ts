@@ -28,11 +28,7 @@ export class Rivals {
   /** Oldest first; at most {@link maxRivals}. */
   readonly #known = new Map<string, KnownRival>();
   /** The highest incarnation that was claimed for us elsewhere, and not by us. */
-  #held = 0;
-
-  get held(): number {
-    return this.#held;
-  }
+  held = 0;
 
   /** `released` is the incarnation that we gave away ourselves, `metOthersAt` when we first met a member. */
   note(
@@ -42,7 +38,7 @@ export class Rivals {
     metOthersAt?: Instant,
   ): KnownRival {
     const place = formatAddress(rival.address);
-    if (rival.incarnation !== released) this.#held = Math.max(this.#held, rival.incarnation);
+    if (rival.incarnation !== released) this.held = Math.max(this.held, rival.incarnation);
     const isNew = now - (metOthersAt ?? now) < newcomerTime;
     const younger = rival.source === "join" && isNew;
     const known = this.#known.get(place);

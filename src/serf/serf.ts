@@ -199,7 +199,7 @@ export class Serf {
     done: (report: KeyReport) => void,
   ): void {
     this.#own.now = now;
-    this.#keys.ask(now, operation, key, done);
+    this.#keys.ask(now, { operation, key, done });
   }
 
   /** Answers a delivered query. Throws {@link OperatorError} if it is over, answered, or too long. */

@@ -37,7 +37,7 @@ export function holdingsOf(parts: SerfParts) {
     /** Members of which a coordinate is known, ourselves included. */
     coordinates: coordinates.size,
     /** Intents of members that were not met yet. */
-    intents: membership.bufferedIntents,
+    intents: membership.intents.size,
     /** What the remembered user events weigh, in bytes. */
     eventBytes: userEvents.recent.weight,
     queriesRemembered: inbox.recent.weight,

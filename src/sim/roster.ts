@@ -8,6 +8,7 @@ import { encodeOwnTags } from "../serf/tags.js";
 import { type MemberRecord, type SwimMember, stateOf } from "../swim/member.js";
 import type { MemberStore, PreparedEntries, Ring } from "../swim/member-store.js";
 import { EncodedList, type ListChange, ListFinder } from "../wire/encoded-list.js";
+import { noBytes } from "../wire/plain-bytes.js";
 import { encodeStatusLtime } from "../wire/serf-codec.js";
 import { encodeMemberState } from "../wire/stream.js";
 
@@ -20,8 +21,6 @@ interface Entries<Held> {
   /** True if the list says the same of the member at `place`. */
   isShared(record: Held, place: number): boolean;
 }
-
-const nothing: Bytes = new Uint8Array();
 
 /**
  * Members that know each other from the beginning, all of them alive: one list for the tables of all of
@@ -204,7 +203,7 @@ function sharedEntries<Held>(records: Overlay<Held>, entries: Entries<Held>): Pr
       changes.push({ place, bytes: encode(record, name) });
     }
     for (const name of records.goneNames()) {
-      changes.push({ place: placeOf(name) ?? 0, bytes: nothing });
+      changes.push({ place: placeOf(name) ?? 0, bytes: noBytes });
     }
     return changes.sort((one, other) => one.place - other.place);
   };

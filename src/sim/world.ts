@@ -192,10 +192,6 @@ export class World {
     this.#events.add(when, item);
   }
 
-  feed<Result>(process: Process, input: (now: Instant) => Result): Result {
-    return process.feed(input);
-  }
-
   run(duration: Millis): void {
     this.runUntil(this.now + duration);
   }

@@ -58,8 +58,9 @@ export class Gossiper {
   /** Something new is to be gossiped. */
   wake(): void {
     const due = this.#due;
-    if (due !== undefined) this.#hurrySoon();
-    if (!this.#asleep || due === undefined) return;
+    if (due === undefined) return;
+    this.#hurrySoon();
+    if (!this.#asleep) return;
     this.#asleep = false;
     // If that is over by now we learn the time, and which turn is the next.
     this.#parts.host.sendTimers.at(due, (now) => {
@@ -176,8 +177,8 @@ export class Allowance {
   }
 
   #fill(now: Instant): void {
-    if (now > this.#at)
-      this.#left = Math.min(this.#burst, this.#left + (now - this.#at) * this.#perMilli);
-    this.#at = Math.max(this.#at, now);
+    if (now <= this.#at) return;
+    this.#left = Math.min(this.#burst, this.#left + (now - this.#at) * this.#perMilli);
+    this.#at = now;
   }
 }

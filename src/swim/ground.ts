@@ -13,9 +13,6 @@ import { Members } from "./members.js";
 import { Neighbours } from "./neighbours.js";
 import { copiedTo } from "./scaling.js";
 
-/** Members in the table: no more than a push/pull can carry. */
-const maxMembers = maxPushPullMembers;
-
 /** Claims that wait to be gossiped: one for each member, and a refutation; push/pull carries the rest. */
 const maxBroadcasts = 65_536;
 
@@ -26,7 +23,8 @@ export function createGround(config: SwimConfig, host: Host, delegate: Delegate)
   const { advertise: address, name, versions } = config;
   const { lifeguard = wholeLifeguard, thoroughness = wholeThoroughness } = config;
   const { awarenessMaxMultiplier, retransmitMult } = config.timing;
-  const members = new Members(host.random, maxMembers, config.store);
+  // No more members than a push/pull can carry.
+  const members = new Members(host.random, maxPushPullMembers, config.store);
   const known = members.get(name);
   const local = known
     ? members.own(known)

@@ -1,21 +1,9 @@
 import type { Address } from "../base/address.js";
 import type { Bytes } from "../base/units.js";
 import { compoundOverheadBytes, compoundPartBytes, packCompound } from "../wire/compound.js";
-import {
-  encryptionOverheadBytes,
-  labelOverheadBytes,
-  type PacketSealing,
-  sealPacket,
-} from "../wire/envelope.js";
+import { envelopeOverheadBytes, type PacketSealing, sealPacket } from "../wire/envelope.js";
 import { encodePacketMessage } from "../wire/packet.js";
-import type {
-  Alive,
-  Dead,
-  IndirectPing,
-  PacketMessage,
-  Ping,
-  Suspect,
-} from "../wire/swim-messages.js";
+import type { Claim, IndirectPing, PacketMessage, Ping } from "../wire/swim-messages.js";
 import type { SwimConfig } from "./config.js";
 import { add, type PacketKind, packetKindOf } from "./counters.js";
 import type { Ground } from "./ground.js";
@@ -99,7 +87,7 @@ export class Sender {
    * Lets a claim travel with what is sent from now on; it replaces the waiting one of the same name.
    * `finished` is called once, as soon as it needs no more copies or is replaced.
    */
-  spread(claim: Alive | Suspect | Dead, name: string, finished?: () => void): void {
+  spread(claim: Claim, name: string, finished?: () => void): void {
     const message = encodePacketMessage(claim);
     if (message.length + compoundPartBytes > packetRoom(this.#parts.config)) {
       // Only a claim with a forged accuser is that long. It would wait for ever.
@@ -135,7 +123,6 @@ export class Sender {
 }
 
 /** What a packet can carry besides the overhead of its envelope and of a compound. */
-export function packetRoom({ keyring, label }: Pick<SwimConfig, "keyring" | "label">): number {
-  const envelope = labelOverheadBytes(label) + encryptionOverheadBytes(keyring);
-  return packetBytes - compoundOverheadBytes - envelope;
+export function packetRoom(secrets: Pick<SwimConfig, "keyring" | "label">): number {
+  return packetBytes - compoundOverheadBytes - envelopeOverheadBytes(secrets);
 }

@@ -31,14 +31,9 @@ const checksumBytes = 5;
 
 const headBytes = 2;
 
-/** What encryption adds to each packet. */
-export function encryptionOverheadBytes(keyring: Keyring | undefined): number {
-  return keyring === undefined ? 0 : boxOverheadBytes;
-}
-
-/** What the label adds to each packet. */
-export function labelOverheadBytes(label: string): number {
-  return label === "" ? 0 : addLabel(label, noBytes).length;
+/** What label and encryption add to each packet. */
+export function envelopeOverheadBytes({ keyring, label }: PacketSecrets): number {
+  return addLabel(label, noBytes).length + (keyring === undefined ? 0 : boxOverheadBytes);
 }
 
 /**

@@ -12,13 +12,7 @@ export function plainBytes(bytes: Bytes): Bytes {
 }
 
 export function concat(pieces: readonly Bytes[]): Bytes {
-  const whole = new Uint8Array(pieces.reduce((sum, { length }) => sum + length, 0));
-  let position = 0;
-  for (const piece of pieces) {
-    whole.set(piece, position);
-    position += piece.length;
-  }
-  return whole;
+  return plainBytes(Buffer.concat(pieces));
 }
 
 /** The big-endian number in the `size` bytes from `at` on, which must be there. */

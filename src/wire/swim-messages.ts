@@ -83,6 +83,8 @@ export interface Suspect {
 /** `from` equal to `node` means that it left on purpose. */
 export type Dead = Omit<Suspect, "kind"> & { readonly kind: "dead" };
 
+export type Claim = Alive | Suspect | Dead;
+
 /** A message of the layer above; in a packet the payload has no length of its own. */
 interface UserMessage {
   readonly kind: "user";
@@ -121,7 +123,7 @@ export interface EncodedPushPull {
 }
 
 /** What a packet may carry. */
-export type PacketMessage = Ping | IndirectPing | Ack | Nack | Alive | Suspect | Dead | UserMessage;
+export type PacketMessage = Ping | IndirectPing | Ack | Nack | Claim | UserMessage;
 
 /** What a stream may carry. */
 export type StreamMessage = PushPullMessage | Ping | Ack | UserMessage | ErrorMessage;

@@ -3,12 +3,15 @@ import { plainBytes } from "./plain-bytes.js";
 
 const replacement = "\ufffd";
 
+/** Also matches the low half of some pairs. */
+const maybeEscape = /[\udc80-\udcff]/;
+
 /**
  * The bytes of a text: UTF-8, and one byte 80..ff for each lone surrogate U+DC80..U+DCFF, so that
  * whatever {@link decodeText} gave comes back unchanged. Other lone surrogates become U+FFFD.
  */
 export function encodeText(text: string): Bytes {
-  if (!hasEscape(text)) return plainBytes(Buffer.from(text, "utf8"));
+  if (!maybeEscape.test(text)) return plainBytes(Buffer.from(text, "utf8"));
   const bytes: number[] = [];
   for (const character of text) {
     const code = character.codePointAt(0) as number;
@@ -30,14 +33,6 @@ export function decodeText(bytes: Bytes): string {
 
 function isEscape(code: number): boolean {
   return code >= 0xdc80 && code <= 0xdcff;
-}
-
-/** May err on the side of true: the low half of a pair looks the same. */
-function hasEscape(text: string): boolean {
-  for (let index = 0; index < text.length; index += 1) {
-    if (isEscape(text.charCodeAt(index))) return true;
-  }
-  return false;
 }
 
 function decodeWithEscapes(bytes: Bytes): string {

@@ -64,10 +64,7 @@ export const tagMap = {
   absent: new Map<string, string>(),
   write(writer, tags) {
     writer.map(tags.size);
-    for (const key of [...tags.keys()].sort()) {
-      writer.text(key);
-      writer.text(tags.get(key) as string);
-    }
+    for (const key of [...tags.keys()].sort()) writer.key(key).text(tags.get(key) as string);
   },
   /** Puts the tags into `tags` one by one: what came before a fault stays there. */
   read(reader, tags: Map<string, string> = new Map()): ReadonlyMap<string, string> {

@@ -33,7 +33,7 @@ class Bench {
 
   start(node: WorldNode, plan: Partial<SeedPlan>): void {
     const process = this.world.start(node);
-    this.world.feed(process, (at) =>
+    process.feed((at) =>
       process.serf.joinSeeds(at, {
         awaited: [],
         others: [],
@@ -151,7 +151,7 @@ test("leaving ends the search", () => {
   const [me, seed] = [bench.world.add("me"), bench.world.add("seed")];
   bench.start(me, { awaited: [bench.sourceOf(seed)], maxRetries: 1 });
   const { process } = me;
-  if (process !== undefined) bench.world.feed(process, (at) => process.serf.leave(at, () => {}));
+  if (process !== undefined) process.feed((at) => process.serf.leave(at, () => {}));
   const before = bench.asked.length;
   bench.world.run(minutes(5));
   expect(bench.asked).toHaveLength(before);

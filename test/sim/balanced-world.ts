@@ -84,7 +84,7 @@ export class BalancedWorld {
     const process = this.world.start(node, { elsewhere: true, config });
     this.#place({ process, isReady: true });
     const seed = { address: this.#agent.address, name: "" };
-    this.world.feed(process, (now) => process.serf.join(now, [seed], false, () => {}));
+    process.feed((now) => process.serf.join(now, [seed], false, () => {}));
   }
 
   crash(node: WorldNode): void {
@@ -95,7 +95,7 @@ export class BalancedWorld {
   leave(node: WorldNode): void {
     const { process } = node;
     if (process === undefined || !this.#leaves(process)) return;
-    this.world.feed(process, (now) => process.serf.leave(now, () => {}));
+    process.feed((now) => process.serf.leave(now, () => {}));
     this.world.at(this.world.now + seconds(6), () => {
       if (node.process === process) this.crash(node);
     });

@@ -1,8 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { InvariantError } from "../../src/base/errors.js";
 import {
-  encryptionOverheadBytes,
-  labelOverheadBytes,
+  envelopeOverheadBytes,
   openPacket,
   type PacketSealing,
   sealPacket,
@@ -46,10 +45,7 @@ describe("a packet", () => {
       const datagram = sealPacket(frame, sealing);
       const expected = sealing.compression ? deflateFrame(frame) : frame;
       expect(hex(openPacket(datagram, sealing))).toBe(hex(expected));
-      const overhead =
-        labelOverheadBytes(sealing.label) +
-        encryptionOverheadBytes(sealing.keyring) +
-        (sealing.checksum ? 5 : 0);
+      const overhead = envelopeOverheadBytes(sealing) + (sealing.checksum ? 5 : 0);
       expect(datagram.length).toBe(expected.length + overhead);
     },
   );
