@@ -2,10 +2,10 @@ import type { Bytes } from "../base/units.js";
 import { BroadcastQueue } from "../swim/broadcast-queue.js";
 import { copiedTo } from "../swim/scaling.js";
 import { packetRoom, userPartBytes } from "../swim/sender.js";
-import type { Ground } from "./ground.js";
+import type { SerfGround } from "./ground.js";
 import type { Membership } from "./membership.js";
 
-type Needs = Ground & { readonly membership: Membership };
+type BroadcastNeeds = SerfGround & { readonly membership: Membership };
 
 /** What Serf gossips, the most important first. */
 const broadcastKinds = ["intent", "query", "event"] as const;
@@ -24,14 +24,14 @@ const queueNames = { intent: "Intent", query: "Query", event: "Event" } as const
 
 /** Serf's three queues of messages to gossip. */
 export class Broadcasts {
-  readonly #parts: Needs;
+  readonly #parts: BroadcastNeeds;
   /**
    * Each holds at most twice what the check leaves in it: a flood between two checks is cut then.
    * Nothing in it is longer than a packet.
    */
   readonly #queues: Readonly<Record<BroadcastKind, BroadcastQueue>>;
 
-  constructor(parts: Needs) {
+  constructor(parts: BroadcastNeeds) {
     this.#parts = parts;
     const { config } = parts;
     const { maxQueueDepth, timing } = config;

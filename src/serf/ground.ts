@@ -55,11 +55,11 @@ export class OwnState {
 }
 
 /** What every part of one Serf machine stands on. A part that calls another one adds it to this type. */
-export interface Ground extends Readonly<ReturnType<typeof createGround>> {
+export interface SerfGround extends Readonly<ReturnType<typeof createSerfGround>> {
   readonly swim: Swim;
 }
 
-export function createGround(config: SerfConfig, host: SerfHost) {
+export function createSerfGround(config: SerfConfig, host: SerfHost) {
   const { name, snapshot } = config;
   const { meter = noMeter, random } = host;
   const own = new OwnState(config.tags);

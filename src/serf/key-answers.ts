@@ -6,7 +6,7 @@ import { DecodeError, tryDecode } from "../wire/errors.js";
 import { noBytes } from "../wire/plain-bytes.js";
 import { decodeSerfMessage, encodeSerfMessage } from "../wire/serf-codec.js";
 import type { KeyResponse } from "../wire/serf-messages.js";
-import type { Ground } from "./ground.js";
+import type { SerfGround } from "./ground.js";
 
 /** What changes a keyring. */
 export type KeyChange = "install" | "use" | "remove";
@@ -32,7 +32,11 @@ const failures: Readonly<Record<KeyChange, string>> = {
  * The answer to a request to change the ring. It says yes only when the change is saved as well:
  * Serf keeps a key that it could not save, and has lost it after the next start.
  */
-export function changeKeys(parts: Ground, change: KeyChange, request: Bytes | undefined): Bytes {
+export function changeKeys(
+  parts: SerfGround,
+  change: KeyChange,
+  request: Bytes | undefined,
+): Bytes {
   const { config, log } = parts;
   const { keyring } = config;
   const asked = tryDecode(decodeSerfMessage, request ?? noBytes);
@@ -57,7 +61,7 @@ export function changeKeys(parts: Ground, change: KeyChange, request: Bytes | un
  * All our keys; as many as `fits` takes if they are too many for one response, undefined if that
  * takes none.
  */
-export function listKeys(parts: Ground, fits: (answer: Bytes) => boolean): Bytes | undefined {
+export function listKeys(parts: SerfGround, fits: (answer: Bytes) => boolean): Bytes | undefined {
   const { config, log } = parts;
   const { keyring } = config;
   if (keyring === undefined) return refuse(log, "Keyring is empty (encryption not enabled)");

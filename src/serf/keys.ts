@@ -27,7 +27,7 @@ export interface KeyReport {
 
 type KeyAnswer = Pick<KeyResponse, "keys" | "message" | "result">;
 
-interface Job {
+interface KeyJob {
   readonly operation: KeyOperation;
   /** Not looked at for a list. */
   readonly key: Bytes | undefined;
@@ -44,7 +44,7 @@ const maxKeys = 1_024;
 export class Keys {
   readonly #parts: SerfParts;
   /** At most {@link maxWaiting}. */
-  readonly #waiting: Job[] = [];
+  readonly #waiting: KeyJob[] = [];
   #busy = false;
 
   constructor(parts: SerfParts) {
@@ -52,7 +52,7 @@ export class Keys {
   }
 
   /** Throws {@link OperatorError} if too many wait already. */
-  ask(now: Instant, job: Job): void {
+  ask(now: Instant, job: KeyJob): void {
     if (this.#waiting.length >= maxWaiting) {
       throw new OperatorError(`more than ${maxWaiting} key operations are waiting`);
     }
@@ -76,7 +76,7 @@ export class Keys {
 function askGroup(
   { log, queries, swim }: SerfParts,
   now: Instant,
-  { key = noBytes, operation }: Job,
+  { key = noBytes, operation }: KeyJob,
   done: (now: Instant, report: KeyReport) => void,
 ): void {
   /** One for each response at most, which are bounded. */

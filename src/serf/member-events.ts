@@ -4,7 +4,7 @@ import { Overlay } from "../base/overlay.js";
 import type { Timers } from "../base/timers.js";
 import type { Instant, Millis } from "../base/units.js";
 import type { LastTold, Member, MemberEventKind, Presence, VersionRange } from "./events.js";
-import type { Ground } from "./ground.js";
+import type { SerfGround } from "./ground.js";
 import { sameTags } from "./tags.js";
 
 /** What became of a member, as {@link Membership} sees it. */
@@ -26,7 +26,7 @@ export interface CoalescePeriods {
 }
 
 /** What happened to one member in the open window. */
-interface Seen {
+interface Collected {
   readonly presence: Presence | "reaped";
   /** With its newest data. */
   readonly member: Member;
@@ -64,14 +64,14 @@ const kinds = {
 export class MemberEvents {
   /** When we first heard of another member. */
   metOthersAt: Instant | undefined;
-  readonly #parts: Ground;
+  readonly #parts: SerfGround;
   readonly #window: CoalesceWindow;
   /** What was told of each member; one that was told to be forgotten is not in it. */
   readonly #told: Overlay<LastTold>;
   /** At most one for each member; emptied with every window. */
-  readonly #seen = new Map<string, Seen>();
+  readonly #seen = new Map<string, Collected>();
 
-  constructor(parts: Ground) {
+  constructor(parts: SerfGround) {
     this.#parts = parts;
     const { coalescePeriod: coalesce, quiescentPeriod: quiescent, stores } = parts.config;
     this.#told = stores?.told ?? new Overlay();
@@ -213,7 +213,7 @@ function departure(how: "left" | "failed", member: Member): MemberChange {
   return { kind, member: { ...member, status: how } };
 }
 
-function follow(before: Seen | undefined, { kind, member }: MemberChange): Seen {
+function follow(before: Collected | undefined, { kind, member }: MemberChange): Collected {
   const { came = false, went } = before ?? {};
   switch (kind) {
     case "member-join":
@@ -230,7 +230,7 @@ function follow(before: Seen | undefined, { kind, member }: MemberChange): Seen 
 }
 
 /** What to tell users, in order, so that they know what was seen. `known`: the last that they were told. */
-function newsOf(known: LastTold | undefined, seen: Seen): MemberChange[] {
+function newsOf(known: LastTold | undefined, seen: Collected): MemberChange[] {
   const { came, member, presence, went = "failed" } = seen;
   const joined = { kind: "member-join", member: asHere(member) } as const;
   if (known?.presence === "here") {

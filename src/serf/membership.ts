@@ -4,12 +4,12 @@ import type { SwimMember } from "../swim/member.js";
 import type { PreparedEntries } from "../swim/member-store.js";
 import type { JoinIntent, LamportTime, LeaveIntent } from "../wire/serf-messages.js";
 import type { Member, MemberStatus } from "./events.js";
-import type { Ground } from "./ground.js";
+import type { SerfGround } from "./ground.js";
 import { IntentBuffer } from "./intents.js";
 import type { MemberEvents } from "./member-events.js";
 import { type LeaveRumour, type MembershipRecord, memberOf } from "./membership-record.js";
 
-type Needs = Ground & { readonly memberEvents: MemberEvents };
+type MembershipNeeds = SerfGround & { readonly memberEvents: MemberEvents };
 
 /**
  * What to do with a leave intent: `spread` it further, `ignore` it, or `refute` it, for it is about
@@ -28,7 +28,7 @@ export class Membership {
   /** What a push/pull says of Lamport times, at hand as bytes; undefined if it is made member by member. */
   readonly ltimes: PreparedEntries | undefined;
   readonly intents: IntentBuffer;
-  readonly #parts: Needs;
+  readonly #parts: MembershipNeeds;
   readonly #capacity: number;
   /** At most {@link #capacity}. Only {@link #own} ones are written to. */
   readonly #records: Overlay<MembershipRecord>;
@@ -37,7 +37,7 @@ export class Membership {
   readonly #left = new Map<string, MembershipRecord>();
   readonly #leaving = new Map<string, MembershipRecord>();
 
-  constructor(parts: Needs, capacity = defaultCapacity) {
+  constructor(parts: MembershipNeeds, capacity = defaultCapacity) {
     const { recentIntentTimeout, stores } = parts.config;
     this.#parts = parts;
     this.#capacity = capacity;

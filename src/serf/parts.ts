@@ -2,7 +2,7 @@ import type { Delegate, Host } from "../swim/host.js";
 import { Swim } from "../swim/swim.js";
 import { Broadcasts } from "./broadcasts.js";
 import type { SerfConfig } from "./config.js";
-import { createGround, type Ground, type SerfHost } from "./ground.js";
+import { createSerfGround, type SerfGround, type SerfHost } from "./ground.js";
 import { successor } from "./lamport.js";
 import { MemberEvents } from "./member-events.js";
 import { Membership } from "./membership.js";
@@ -15,7 +15,7 @@ import { UserEvents } from "./user-events.js";
  * The parts of one Serf machine that others call. Each is given this object, and its own type says which of them
  * it may use. It takes them when it handles an input: while it is made, the parts after it are not there.
  */
-export interface SerfParts extends Ground {
+export interface SerfParts extends SerfGround {
   readonly memberEvents: MemberEvents;
   readonly membership: Membership;
   readonly broadcasts: Broadcasts;
@@ -30,7 +30,7 @@ export function assemble(
   delegateOf: (parts: SerfParts) => Delegate,
 ): SerfParts {
   // No copy by spread: V8 would give each member's object a shape of its own, which slows the simulator by a fifth.
-  const parts = createGround(config, host) as {
+  const parts = createSerfGround(config, host) as {
     -readonly [Part in keyof SerfParts]: SerfParts[Part];
   };
   const { clocks } = parts;
@@ -54,7 +54,7 @@ export function assemble(
   return parts;
 }
 
-function swimHostOf({ meter, own, random, timers }: Ground, host: SerfHost): Host {
+function swimHostOf({ meter, own, random, timers }: SerfGround, host: SerfHost): Host {
   return {
     timers,
     sendTimers: host.sendTimers?.(timers) ?? timers,

@@ -10,10 +10,10 @@ import {
   type QueryResponse,
 } from "../wire/serf-messages.js";
 import type { Broadcasts } from "./broadcasts.js";
-import type { Ground } from "./ground.js";
+import type { SerfGround } from "./ground.js";
 import type { QueryInbox } from "./query-inbox.js";
 
-type Needs = Ground & { readonly broadcasts: Broadcasts; readonly inbox: QueryInbox };
+type QueryNeeds = SerfGround & { readonly broadcasts: Broadcasts; readonly inbox: QueryInbox };
 
 /** A question to the group. */
 export interface QueryQuestion {
@@ -92,14 +92,14 @@ interface Collector extends RunningQuery {
 
 /** Queries of ours: each is gossiped, and its answers are collected until its deadline. */
 export class Queries {
-  readonly #parts: Needs;
+  readonly #parts: QueryNeeds;
   /**
    * By id, at most {@link maxRunning}. Serf goes by the Lamport time alone; here two queries of one
    * time, as a clock at its end gives them, do not replace each other.
    */
   readonly #running = new Map<number, Collector>();
 
-  constructor(parts: Needs) {
+  constructor(parts: QueryNeeds) {
     this.#parts = parts;
   }
 

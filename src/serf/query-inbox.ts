@@ -3,7 +3,7 @@ import type { Bytes, Instant } from "../base/units.js";
 import { DecodeError, tryDecode } from "../wire/errors.js";
 import { decodeFilter } from "../wire/serf-codec.js";
 import { flagAck, flagNoBroadcast, type QueryMessage } from "../wire/serf-messages.js";
-import type { Ground } from "./ground.js";
+import type { SerfGround } from "./ground.js";
 import { InternalQueries, isInternal } from "./internal-queries.js";
 import { expressionCost, PatternCache } from "./pattern.js";
 import { type QueryOrigin, type ReplyParts, sendAck, sendResponse } from "./query-replies.js";
@@ -107,7 +107,7 @@ export class QueryInbox {
  * is invalid or too large, matches no member.
  */
 export function matchesFilters(
-  { config, log, own }: Ground,
+  { config, log, own }: SerfGround,
   patterns: PatternCache,
   filters: readonly Bytes[] = [],
 ): boolean {

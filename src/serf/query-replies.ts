@@ -4,14 +4,14 @@ import type { Bytes } from "../base/units.js";
 import { encodeSerfMessage } from "../wire/serf-codec.js";
 import { flagAck, type QueryMessage, type RelayMessage } from "../wire/serf-messages.js";
 import type { Member } from "./events.js";
-import type { Ground } from "./ground.js";
+import type { SerfGround } from "./ground.js";
 import type { Membership } from "./membership.js";
 
 /*
  * Takes acks and responses to the member that asked, also through others if it wishes that.
  */
 
-export type ReplyParts = Ground & { readonly membership: Membership };
+export type ReplyParts = SerfGround & { readonly membership: Membership };
 
 /** What it takes to answer a query. */
 export type QueryOrigin = Pick<
@@ -23,7 +23,12 @@ export type QueryOrigin = Pick<
 const relayProtocol = 5;
 
 /** A response, unless `flags` make it an ack. */
-export function encodeReply({ config }: Ground, query: QueryOrigin, payload?: Bytes, flags = 0) {
+export function encodeReply(
+  { config }: SerfGround,
+  query: QueryOrigin,
+  payload?: Bytes,
+  flags = 0,
+) {
   const { id, ltime } = query;
   const from = config.name;
   return encodeSerfMessage({ kind: "query-response", ltime, id, from, flags, payload });
@@ -52,7 +57,7 @@ export function sendAck(parts: ReplyParts, query: QueryOrigin): void {
 }
 
 /** Passes on what a member asked us to. */
-export function forwardReply(parts: Ground, relay: RelayMessage): void {
+export function forwardReply(parts: SerfGround, relay: RelayMessage): void {
   send(parts, { ip: relay.destIp, port: relay.destPort }, relay.message);
 }
 
@@ -88,7 +93,7 @@ function pickHelpers({ config, membership, random }: ReplyParts, count: number):
 }
 
 /** False if there is no such address. */
-function send({ log, swim }: Ground, to: Address, message: Bytes): boolean {
+function send({ log, swim }: SerfGround, to: Address, message: Bytes): boolean {
   const valid = (to.ip.length === 4 || to.ip.length === 16) && to.port > 0;
   if (!valid) {
     log.debug({ ip: to.ip.length, port: to.port }, "reply without a usable address dropped");

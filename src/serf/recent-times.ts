@@ -1,5 +1,5 @@
 import type { LamportTime, QueryMessage, UserEventMessage } from "../wire/serf-messages.js";
-import type { Ground } from "./ground.js";
+import type { SerfGround } from "./ground.js";
 import type { LamportClock } from "./lamport.js";
 
 /** Everything of one Lamport time, by what tells one thing from the other. */
@@ -123,7 +123,7 @@ export class RecentTimes<T> {
 
 /** Counts and logs why a user event or a query is not taken in. */
 export function noteDropped(
-  { clocks, counters, log }: Ground,
+  { clocks, counters, log }: SerfGround,
   kind: "event" | "query",
   { ltime, name }: UserEventMessage | QueryMessage,
   novelty: Exclude<Novelty, "new">,

@@ -49,7 +49,7 @@ export function formatRecord(record: SnapshotRecord): string | undefined {
 }
 
 /** The record of a line without its newline; "nothing" for a comment, undefined if it is neither. */
-export function parseLine(line: string): SnapshotRecord | "nothing" | undefined {
+export function parseRecord(line: string): SnapshotRecord | "nothing" | undefined {
   if (line.startsWith("#") || line.startsWith("coordinate: ")) return "nothing";
   if (line === "leave") return { kind: "leave" };
   const label = /^([a-z-]+): /.exec(line);
@@ -77,7 +77,7 @@ export function replaySnapshot(text: string, rejoinAfterLeave: boolean): Replay 
   const tally = new SnapshotTally(rejoinAfterLeave);
   const unknown: string[] = [];
   for (const line of text.split("\n").slice(0, -1)) {
-    const record = parseLine(line);
+    const record = parseRecord(line);
     if (record === "nothing") continue;
     if (record !== undefined) tally.add(record);
     else if (unknown.length < maxReported) unknown.push(line);

@@ -7,11 +7,11 @@ import type { EventSlot, UserEventMessage } from "../wire/serf-messages.js";
 import { decodeText, encodeText } from "../wire/text.js";
 import type { Broadcasts } from "./broadcasts.js";
 import type { UserEvent } from "./events.js";
-import type { Ground } from "./ground.js";
+import type { SerfGround } from "./ground.js";
 import { type CoalescePeriods, CoalesceWindow } from "./member-events.js";
 import { noteDropped, RecentTimes } from "./recent-times.js";
 
-type Needs = Ground & { readonly broadcasts: Broadcasts };
+type UserEventNeeds = SerfGround & { readonly broadcasts: Broadcasts };
 
 /** No user event may be longer than this, whatever is configured (Serf's UserEventSizeLimit). */
 const maxUserEventBytes = 9_216;
@@ -37,11 +37,11 @@ const maxPending = 4_096;
 
 /** User events: each is delivered once and passed on once. */
 export class UserEvents {
-  readonly #parts: Needs;
+  readonly #parts: UserEventNeeds;
   readonly recent: RecentTimes<EventSlot["events"][number]>;
   readonly coalescer: UserCoalescer;
 
-  constructor(parts: Needs) {
+  constructor(parts: UserEventNeeds) {
     this.#parts = parts;
     const { clocks, config, emit, timers } = parts;
     const { userCoalescePeriod: coalesce, userQuiescentPeriod: quiescent } = config;

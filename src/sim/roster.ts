@@ -5,7 +5,7 @@ import type { SerfConfig, SerfStores } from "../serf/config.js";
 import type { LastTold } from "../serf/events.js";
 import { type MembershipRecord, memberOf, versionsOf } from "../serf/membership-record.js";
 import { encodeOwnTags } from "../serf/tags.js";
-import { type MemberRecord, type SwimMember, stateOf } from "../swim/member.js";
+import { asPushed, type MemberRecord, type SwimMember } from "../swim/member.js";
 import type { MemberStore, PreparedEntries, Ring } from "../swim/member-store.js";
 import { EncodedList, type ListChange, ListFinder } from "../wire/encoded-list.js";
 import { noBytes } from "../wire/plain-bytes.js";
@@ -40,7 +40,7 @@ export class Roster {
     );
     this.#byName = new Map(this.records.map((record) => [record.name, record]));
     this.#states = new EncodedList(
-      this.records.map((record) => encodeMemberState(stateOf(record))),
+      this.records.map((record) => encodeMemberState(asPushed(record))),
     );
     this.#places = new Map(this.records.map((record, place) => [record.name, place]));
   }
@@ -54,7 +54,7 @@ export class Roster {
     const states = sharedEntries(records, {
       list: this.#states,
       placeOf: this.placeOf,
-      encode: (record) => encodeMemberState(stateOf(record)),
+      encode: (record) => encodeMemberState(asPushed(record)),
       isShared: (record, place) => sameClaim(record, this.records[place]),
     });
     return { records, ring: new RosterRing(this, records), states };

@@ -57,7 +57,7 @@ export interface Observer {
 }
 
 /** What is under way. Those that come a million times are plain objects, the others functions. */
-type Item =
+type Scheduled =
   | Process
   | (() => void)
   | { readonly from: Address; readonly to: Address; readonly payload: Bytes };
@@ -75,7 +75,7 @@ export class World {
   readonly nodes: readonly WorldNode[] = this.#hosts.nodes;
   observer: Observer | undefined;
   readonly #options: WorldOptions;
-  readonly #events = new EventQueue<Item>();
+  readonly #events = new EventQueue<Scheduled>();
   readonly #streams: SimulatedTcp;
   readonly #random: SeededRandom;
 
@@ -188,7 +188,7 @@ export class World {
     process.catchUp();
   }
 
-  at(when: Instant, item: Item): void {
+  at(when: Instant, item: Scheduled): void {
     this.#events.add(when, item);
   }
 

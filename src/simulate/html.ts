@@ -1,6 +1,6 @@
 import { readFileSync } from "node:fs";
 import type { Plot } from "./plots.js";
-import type { Headline, Table } from "./tables.js";
+import type { Headline, ReportTable } from "./tables.js";
 
 /** What a page says. */
 export interface Page {
@@ -12,7 +12,7 @@ export interface Page {
   readonly version: string;
   readonly headlines: readonly Headline[];
   readonly plots: readonly Plot[];
-  readonly tables: readonly Table[];
+  readonly tables: readonly ReportTable[];
 }
 
 /**
@@ -62,7 +62,7 @@ function plotSection({ note, title }: Plot): string {
   return `<section>\n${heading}\n<div class="plot"></div>\n</section>`;
 }
 
-function tableSection({ columns, note, rows, title }: Table): string {
+function tableSection({ columns, note, rows, title }: ReportTable): string {
   const head = columns.map((cell) => `<th scope="col">${escapeHtml(cell)}</th>`).join("");
   const body = rows.map(
     (row) => `<tr>${row.map((cell) => `<td>${escapeHtml(cell)}</td>`).join("")}</tr>`,

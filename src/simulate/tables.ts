@@ -3,7 +3,7 @@ import type { SizeResult } from "./job.js";
 import { bytes, count, digits, memory, none, range, time } from "./units.js";
 
 /** Figures with a row for each size. */
-export interface Table {
+export interface ReportTable {
   readonly title: string;
   /** What the figures are, in a sentence or two. */
   readonly note: string;
@@ -18,7 +18,7 @@ export interface Headline {
 }
 
 /** All tables that the results have something to say for. */
-export function tablesOf(results: readonly SizeResult[], compression: boolean): Table[] {
+export function tablesOf(results: readonly SizeResult[], compression: boolean): ReportTable[] {
   const summaries = results.map(({ summary }) => summary);
   return [
     joinTable(summaries),
@@ -30,7 +30,7 @@ export function tablesOf(results: readonly SizeResult[], compression: boolean): 
   ].filter(({ rows }) => rows.length > 0);
 }
 
-function joinTable(summaries: readonly SizeSummary[]): Table {
+function joinTable(summaries: readonly SizeSummary[]): ReportTable {
   return {
     title: "Join, all members at once and through one",
     note: "Until so many of the views have every member.",
@@ -41,7 +41,7 @@ function joinTable(summaries: readonly SizeSummary[]): Table {
   };
 }
 
-function newsTable(summaries: readonly SizeSummary[]): Table {
+function newsTable(summaries: readonly SizeSummary[]): ReportTable {
   return {
     title: "News, until so many of the members have it",
     note: "One user event, one member that changes its tags, and all that leave gracefully.",
@@ -65,7 +65,7 @@ function leaveCells({ curve, missed }: DetectionSummary): string[] {
 
 const quantiles = ["median", "p90", "p99", "max"] as const;
 
-function crashTable(summaries: readonly SizeSummary[]): Table {
+function crashTable(summaries: readonly SizeSummary[]): ReportTable {
   const heads = (until: string) => [`${until}: median`, ...quantiles.slice(1)];
   const row = (nodes: number, what: string, { all, first, missed }: DetectionSummary): string[] => {
     const cells = [first, all].flatMap((one) => quantiles.map((name) => time(one[name])));
@@ -82,7 +82,7 @@ function crashTable(summaries: readonly SizeSummary[]): Table {
   };
 }
 
-function trafficTable(summaries: readonly SizeSummary[], compression: boolean): Table {
+function trafficTable(summaries: readonly SizeSummary[], compression: boolean): ReportTable {
   return {
     title: "Traffic that a member sends, per second",
     note: `Steady: while nothing happened. Overall: from the beginning to the end. UDP with the headers of IP and UDP, 28 bytes for each packet, TCP without; ${compression ? "compressed, as agents do by default" : "not compressed, which agents do by default: push/pulls and large packets become smaller then"}.`,
@@ -98,7 +98,7 @@ function trafficTable(summaries: readonly SizeSummary[], compression: boolean): 
   };
 }
 
-function alarmTable(summaries: readonly SizeSummary[]): Table {
+function alarmTable(summaries: readonly SizeSummary[]): ReportTable {
   return {
     title: "False alarms",
     note: "Members that were here and well and were declared failed, and to how many members that was told; those that stood still or left on purpose apart, with the number of members that were told.",
@@ -133,7 +133,7 @@ function excused(members: number, views: number): string {
   return members === 0 ? count(0) : `${count(members)} at ${count(views)}`;
 }
 
-function costTable(results: readonly SizeResult[]): Table {
+function costTable(results: readonly SizeResult[]): ReportTable {
   return {
     title: "The simulation itself",
     note: "Virtual time is that of one run; processor time and memory are those of all runs of the size.",
@@ -172,11 +172,11 @@ export function headlinesOf(results: readonly SizeResult[]): Headline[] {
 const noteWidth = 80;
 
 /** Tables for a terminal: figures end at the same place in each column. */
-export function toText(heading: string, tables: readonly Table[]): string {
+export function toText(heading: string, tables: readonly ReportTable[]): string {
   return [heading, ...tables.map(tableText)].join("\n\n");
 }
 
-function tableText({ columns, note, rows, title }: Table): string {
+function tableText({ columns, note, rows, title }: ReportTable): string {
   const lines = [columns, ...rows];
   const widths = columns.map((_, column) =>
     Math.max(...lines.map((line) => line[column]?.length ?? 0)),

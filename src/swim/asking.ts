@@ -8,7 +8,7 @@ import type { Streams } from "./streams.js";
 /** Called once: with true at the first answer, with false after a gossip interval without one. */
 type Answered = (now: Instant, answered: boolean) => void;
 
-type Needs = Ground & { readonly sender: Sender; readonly streams: Streams };
+type AskingNeeds = Ground & { readonly sender: Sender; readonly streams: Streams };
 
 /**
  * Finds out which member is at an address, by pings that carry a name: a member with another one stays silent,
@@ -18,14 +18,14 @@ type Needs = Ground & { readonly sender: Sender; readonly streams: Streams };
  * with a probe: it may be only our own way to that address that is broken.
  */
 export class Asking {
-  readonly #parts: Needs;
+  readonly #parts: AskingNeeds;
   /**
    * What ends the questions that are open, by the number of their pings: two of an inquiry, a few of our
    * own.
    */
   readonly #open = new Map<number, Answered>();
 
-  constructor(parts: Needs) {
+  constructor(parts: AskingNeeds) {
     this.#parts = parts;
   }
 

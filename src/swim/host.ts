@@ -12,7 +12,7 @@ import type { Observation } from "./observation.js";
 export type StreamId = number;
 
 /** What the core wants done. A driver carries the outputs out in order. */
-export type Output =
+export type SwimOutput =
   /** Send one datagram from the gossip socket. */
   | { readonly kind: "packet"; readonly to: Address; readonly payload: Bytes }
   /** Connect; what is written before the connection stands waits for it. */
@@ -31,7 +31,7 @@ export interface Host {
   readonly sendTimers: Timers;
   readonly random: Random;
   readonly log: Log;
-  emit(output: Output): void;
+  emit(output: SwimOutput): void;
   /** 12 bytes that are never used twice with one key; unpredictable in an agent, seeded in a simulation. */
   nonce(): Bytes;
   /**

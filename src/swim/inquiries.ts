@@ -29,7 +29,7 @@ interface InquiryListener {
 }
 
 /** What an inquiry found at the address where a member was held. */
-interface Finding {
+interface InquiryResult {
   readonly address: Address;
   readonly answered: boolean;
   readonly until: Instant;
@@ -51,7 +51,7 @@ export class Inquiries {
   /** By name, the claim with the highest incarnation so far; at most {@link maxInquiries}. */
   readonly #open = new Map<string, { claim: Alive }>();
   /** By name, oldest first; at most {@link maxFindings}. */
-  readonly #findings = new Map<string, Finding>();
+  readonly #findings = new Map<string, InquiryResult>();
 
   constructor(parts: Ground, asking: Asking) {
     this.#parts = parts;
@@ -140,7 +140,7 @@ export class Inquiries {
     this.#findings.set(name, { address, answered, until });
   }
 
-  #findingAbout(now: Instant, { address, name }: KnownMember): Finding | undefined {
+  #findingAbout(now: Instant, { address, name }: KnownMember): InquiryResult | undefined {
     const finding = this.#findings.get(name);
     if (finding === undefined) return undefined;
     if (now < finding.until && sameAddress(finding.address, address)) return finding;

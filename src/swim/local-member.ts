@@ -10,9 +10,9 @@ import type { KnownMember, SwimMember } from "./member.js";
 import type { Sender } from "./sender.js";
 
 /** Where a member is claimed to be. */
-type Place = Pick<Alive, "incarnation" | "ip" | "node" | "port">;
+type ClaimedPlace = Pick<Alive, "incarnation" | "ip" | "node" | "port">;
 
-type Needs = Ground & { readonly sender: Sender };
+type LocalMemberNeeds = Ground & { readonly sender: Sender };
 
 /** A place where a member still holds us. */
 export type FormerPlace = Pick<SwimMember, "address" | "meta" | "versions">;
@@ -34,9 +34,9 @@ export class LocalMember {
   /** Until then no push/pull tells of us: none begins by itself, and our answers leave us out. */
   hiddenUntil: Instant = Number.NEGATIVE_INFINITY;
 
-  readonly #parts: Needs;
+  readonly #parts: LocalMemberNeeds;
 
-  constructor(parts: Needs) {
+  constructor(parts: LocalMemberNeeds) {
     this.#parts = parts;
   }
 
@@ -57,7 +57,7 @@ export class LocalMember {
    * Takes over the form in which the group that we come to knows our IPv4 address, from a life of ours before
    * this one: Serf's agents treat the other form as another member.
    */
-  heedForm({ incarnation, ip, node, port }: Place, source: ClaimSource): void {
+  heedForm({ incarnation, ip, node, port }: ClaimedPlace, source: ClaimSource): void {
     const { local } = this.#parts;
     if (node !== local.name || sameBytes(local.address.ip, ip)) return;
     const isNews = source === "join" || incarnation >= local.incarnation;

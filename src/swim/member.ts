@@ -36,7 +36,7 @@ export function understands(member: SwimMember, version: number): boolean {
 }
 
 /** As a push/pull describes it. */
-export function stateOf(member: SwimMember): PushedMember {
+export function asPushed(member: SwimMember): PushedMember {
   const { address, incarnation, meta, name, state, versions } = member;
   return { node: name, incarnation, ip: address.ip, port: address.port, meta, state, versions };
 }

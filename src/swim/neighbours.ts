@@ -5,15 +5,15 @@ import type { Members } from "./members.js";
 /** How many we know on each side of us: the second is there for when the first is not. */
 const perSide = 2;
 
-interface Place {
+interface Neighbour {
   readonly name: string;
   readonly distance: number;
 }
 
 /** The nearest on each side, in order; at most {@link perSide} each. */
 interface Sides {
-  readonly after: Place[];
-  readonly before: Place[];
+  readonly after: Neighbour[];
+  readonly before: Neighbour[];
 }
 
 /**
@@ -65,7 +65,7 @@ export class Neighbours {
   /** A member is gone. If it was next to us, the next call of {@link at} looks at all members again. */
   depart({ name }: SwimMember): void {
     const { after = [], before = [] } = this.#sides ?? {};
-    const isIt = (place: Place): boolean => place.name === name;
+    const isIt = (place: Neighbour): boolean => place.name === name;
     if (after.some(isIt) || before.some(isIt)) this.#sides = undefined;
   }
 
@@ -83,7 +83,7 @@ export class Neighbours {
   }
 }
 
-function insert(side: Place[], place: Place): void {
+function insert(side: Neighbour[], place: Neighbour): void {
   const last = side[perSide - 1];
   if (last !== undefined && last.distance <= place.distance) return;
   const index = side.findIndex(({ distance }) => distance > place.distance);

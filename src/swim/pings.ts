@@ -6,7 +6,7 @@ import { Conflicts } from "./inquiries.js";
 import { isGone } from "./member.js";
 import type { Parts } from "./parts.js";
 import { exchange } from "./push-pull.js";
-import type { Reply } from "./streams.js";
+import type { SendReply } from "./streams.js";
 
 /** Gossip has this long to introduce a caller. */
 const patience: Millis = seconds(1);
@@ -34,7 +34,7 @@ export class Pings {
     this.#compareViews(now, ping.sourceNode, caller);
   }
 
-  answerStream(now: Instant, ping: Ping, from: Address, reply: Reply): void {
+  answerStream(now: Instant, ping: Ping, from: Address, reply: SendReply): void {
     if (!this.#isMeant(now, ping, from)) return;
     reply({ kind: "ack", seq: ping.seq, payload: seenAs(ping, from) });
   }

@@ -10,10 +10,10 @@ import { handleDead, handleSuspect, suspectClaim } from "./accusations.js";
 import { handleAlive, isSound } from "./alive-claims.js";
 import { noteFault, pickOthers } from "./ground.js";
 import type { ClaimSource } from "./host.js";
-import { isGone, type SwimMember, stateOf } from "./member.js";
+import { asPushed, isGone, type SwimMember } from "./member.js";
 import type { Parts } from "./parts.js";
 import { pushPullInterval } from "./scaling.js";
-import type { Reply } from "./streams.js";
+import type { SendReply } from "./streams.js";
 
 /*
  * Two members tell each other all they know, over a stream: a newcomer and one it joins, and now and
@@ -95,7 +95,7 @@ export function answerExchange(
   now: Instant,
   from: Address,
   request: PushPullMessage,
-  reply: Reply,
+  reply: SendReply,
 ): void {
   const { counters, host } = parts;
   counters.pushPulls += 1;
@@ -167,7 +167,7 @@ function localState(parts: Parts, now: Instant, join: boolean): SentStreamMessag
     return { kind: "encoded-push-pull", join, members: members.known, states, userState };
   }
   const shown = [...members.all()].filter((member) => !isHidden || member !== local);
-  return { kind: "push-pull", join, members: shown.map(stateOf), userState };
+  return { kind: "push-pull", join, members: shown.map(asPushed), userState };
 }
 
 function versioned({ node, state, versions }: PushedMember): Versioned {

@@ -35,7 +35,7 @@ interface Case {
 }
 
 /** What came of a connection. */
-type Answer = "refusal" | "ack" | "none";
+type DialAnswer = "refusal" | "ack" | "none";
 
 /**
  * Weighs evidence against suspects. To Lifeguard all silence is the same, and it has much patience with
@@ -208,7 +208,7 @@ export class Refusals {
       const claim = suspectClaim(this.#parts, suspect.name, suspect.incarnation);
       sender.sendTogether(suspect, [sender.ping(seq, suspect.name), claim]);
     };
-    const end = (then: Instant, answer: Answer): void => {
+    const end = (then: Instant, answer: DialAnswer): void => {
       acks.forget(seq);
       open.looking = false;
       this.#looks -= 1;
@@ -227,7 +227,7 @@ export class Refusals {
   #dial(
     now: Instant,
     { address, name }: MemberRecord,
-    done: (now: Instant, answer: Answer) => void,
+    done: (now: Instant, answer: DialAnswer) => void,
   ): void {
     const ping = this.#parts.sender.ping(0, name);
     this.#parts.streams.dial(address, ping, now + this.#roundTime / 2, (then, outcome) => {
@@ -240,7 +240,7 @@ export class Refusals {
     });
   }
 
-  #conclude(now: Instant, open: Case, acked: boolean, answer: Answer): void {
+  #conclude(now: Instant, open: Case, acked: boolean, answer: DialAnswer): void {
     if (!isOpen(open)) return;
     const { suspect } = open;
     if (answer === "ack") this.#deaf.delete(suspect);

@@ -23,9 +23,9 @@ export type StreamOutcome =
   | { readonly kind: "failure"; readonly reason: string; readonly refused?: boolean };
 
 /** Answers what came on a stream that another member opened; `reply` sends before the stream closes. */
-type Serve = (from: Address, message: StreamMessage, reply: Reply) => void;
+type Serve = (from: Address, message: StreamMessage, reply: SendReply) => void;
 
-export type Reply = (message: SentStreamMessage) => void;
+export type SendReply = (message: SentStreamMessage) => void;
 
 /** A connection of ours that is open, or is being made. */
 export interface Dialled {
@@ -35,7 +35,7 @@ export interface Dialled {
   readonly ended: boolean;
 }
 
-interface Exchange {
+interface OpenStream {
   readonly stream: StreamId;
   readonly peer: Address;
   readonly reader: StreamReader;
@@ -51,12 +51,12 @@ interface Exchange {
 /** The TCP connections: each carries one message, usually one in return, and has a deadline. */
 export class Streams {
   /** Those of others within the limits above, and ours: a probe's, a push/pull's and the joins'. */
-  readonly #open = new Map<StreamId, Exchange>();
+  readonly #open = new Map<StreamId, OpenStream>();
   readonly #parts: Ground;
   #lastStream: StreamId = 0;
   #inbound = 0;
   /** Those of others that have sent a part of their message; the one that was heard last stands last. */
-  readonly #halfRead = new Set<Exchange>();
+  readonly #halfRead = new Set<OpenStream>();
   #inboundBytes = 0;
 
   constructor(parts: Ground) {
@@ -135,13 +135,13 @@ export class Streams {
     exchange.done?.(now, { kind: "failure", reason: reason ?? "EOF", refused });
   }
 
-  #begin(peer: Address, deadline: Instant, done: Exchange["done"]): Exchange {
+  #begin(peer: Address, deadline: Instant, done: OpenStream["done"]): OpenStream {
     const { config, host, members } = this.#parts;
     const { keyring, label } = config;
     const stream = ++this.#lastStream;
     const secrets = { keyring, label, dialled: done !== undefined };
     const reader = new StreamReader(secrets, () => members.states?.known());
-    const exchange: Exchange = {
+    const exchange: OpenStream = {
       stream,
       peer,
       reader,
@@ -165,7 +165,7 @@ export class Streams {
     exchange.done?.(now, { kind: "failure", reason: "i/o timeout" });
   }
 
-  #refuse(now: Instant, exchange: Exchange, fault: DecodeError): void {
+  #refuse(now: Instant, exchange: OpenStream, fault: DecodeError): void {
     this.#forget(exchange);
     if (exchange.done === undefined && fault.answered) {
       this.#write(exchange, { kind: "error", error: fault.message });
@@ -174,7 +174,7 @@ export class Streams {
     exchange.done?.(now, { kind: "failure", reason: fault.message });
   }
 
-  #finish(now: Instant, exchange: Exchange, message: StreamMessage, serve: Serve): void {
+  #finish(now: Instant, exchange: OpenStream, message: StreamMessage, serve: Serve): void {
     const { received } = this.#parts.counters.traffic.streamed;
     add(received[message.kind], exchange.receivedBytes);
     if (message.kind === "push-pull") {
@@ -198,7 +198,7 @@ export class Streams {
    * If those of others that are half read hold too much with it, the one that was silent longest is cut.
    * memberlist cuts the newest: strangers who send one byte and wait would keep all others out.
    */
-  #hold(exchange: Exchange, chunkBytes: number): void {
+  #hold(exchange: OpenStream, chunkBytes: number): void {
     if (exchange.done !== undefined || chunkBytes === 0) return;
     this.#halfRead.delete(exchange);
     this.#halfRead.add(exchange);
@@ -215,7 +215,7 @@ export class Streams {
     }
   }
 
-  #forget(exchange: Exchange): void {
+  #forget(exchange: OpenStream): void {
     this.#open.delete(exchange.stream);
     if (exchange.done !== undefined) return;
     this.#inbound -= 1;
@@ -223,7 +223,7 @@ export class Streams {
     this.#inboundBytes -= exchange.heldBytes;
   }
 
-  #write(exchange: Exchange, message: SentStreamMessage): void {
+  #write(exchange: OpenStream, message: SentStreamMessage): void {
     const { config, counters, host, meter } = this.#parts;
     const { compression, keyring, label } = config;
     const dialled = exchange.done !== undefined;
@@ -237,7 +237,7 @@ export class Streams {
     host.emit({ kind: "write", stream: exchange.stream, bytes });
   }
 
-  #close(exchange: Exchange): void {
+  #close(exchange: OpenStream): void {
     this.#parts.host.emit({ kind: "close", stream: exchange.stream });
   }
 }

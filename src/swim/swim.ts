@@ -20,7 +20,7 @@ import { Pings } from "./pings.js";
 import { Prober } from "./prober.js";
 import { answerExchange, exchange, exchangeWithAnyMember, startExchanges } from "./push-pull.js";
 import { Refusals } from "./refusals.js";
-import type { Reply, Streams } from "./streams.js";
+import type { SendReply, Streams } from "./streams.js";
 
 /** A member is suspected, and has not refuted it yet. */
 export interface OpenSuspicion {
@@ -272,7 +272,7 @@ export class Swim {
     }
   }
 
-  #serve(now: Instant, from: Address, message: StreamMessage, reply: Reply): void {
+  #serve(now: Instant, from: Address, message: StreamMessage, reply: SendReply): void {
     const { delegate, host } = this.#parts;
     switch (message.kind) {
       case "push-pull":

@@ -51,7 +51,7 @@ export class StructFields<Field extends Named> {
 }
 
 /** {@link StructFields} by their names alone. */
-export function namesOf<Name extends string>(
+export function fieldsOf<Name extends string>(
   ...names: Name[]
 ): StructFields<{ readonly name: Name }> {
   return new StructFields(names.map((name) => ({ name })));

@@ -10,7 +10,7 @@ import {
 import { inflateFrame } from "./lzw.js";
 import { Reader } from "./msgpack-reader.js";
 import { Writer } from "./msgpack-writer.js";
-import { hashOf, matchesAt } from "./recent-values.js";
+import { hashBytes, matchesAt } from "./recent-values.js";
 import { packetMessages } from "./swim-layouts.js";
 import { type Alive, messageTypes, type PacketMessage } from "./swim-messages.js";
 
@@ -126,12 +126,12 @@ function readPacketMessage(frame: Bytes): PacketMessage {
 /** The alive claim in the bytes from `start` to `end`, if they were read lately. */
 function findClaim(bytes: Bytes, start: number, end: number): RecentClaim | undefined {
   if (bytes[start] !== messageTypes.alive) return undefined;
-  const recent = recentClaims.get(hashOf(bytes, start, end));
+  const recent = recentClaims.get(hashBytes(bytes, start, end));
   return recent !== undefined && matchesAt(recent.frame, bytes, start, end) ? recent : undefined;
 }
 
 function rememberClaim(frame: Bytes, claim: Alive): void {
   if (frame.length > maxFrameBytes) return;
   if (recentClaims.size >= maxEntries) recentClaims.clear();
-  recentClaims.set(hashOf(frame, 0, frame.length), { frame: Uint8Array.from(frame), claim });
+  recentClaims.set(hashBytes(frame, 0, frame.length), { frame: Uint8Array.from(frame), claim });
 }

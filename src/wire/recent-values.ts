@@ -80,7 +80,7 @@ function spells(text: string, bytes: Bytes, start: number, end: number): boolean
 }
 
 /** FNV-1a of the bytes from `start` to `end`: 30 bits, which V8 keeps without an object of their own. */
-export function hashOf(bytes: Bytes, start: number, end: number): number {
+export function hashBytes(bytes: Bytes, start: number, end: number): number {
   let hash = 0x811c9dc5 | 0;
   for (let index = start; index < end; index += 1) {
     hash = Math.imul(hash ^ (bytes[index] as number), 0x01000193);
@@ -90,7 +90,7 @@ export function hashOf(bytes: Bytes, start: number, end: number): number {
 
 /** Which of the {@link slots} belongs to the bytes from `start` to `end`. */
 function slotOf(bytes: Bytes, start: number, end: number): number {
-  const hash = hashOf(bytes, start, end);
+  const hash = hashBytes(bytes, start, end);
   return (hash ^ (hash >>> 15)) & (slots - 1);
 }
 

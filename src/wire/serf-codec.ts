@@ -1,7 +1,7 @@
 import type { Bytes } from "../base/units.js";
 import type { KnownValues } from "./encoded-list.js";
 import { DecodeError, tryDecode } from "./errors.js";
-import { fieldCount, namesOf, Reader } from "./msgpack-reader.js";
+import { fieldCount, fieldsOf, Reader } from "./msgpack-reader.js";
 import { Writer } from "./msgpack-writer.js";
 import {
   type LamportTime,
@@ -94,7 +94,7 @@ export interface CoordinateMessage {
   readonly height: number;
 }
 
-const coordinateFields = namesOf("Vec", "Error", "Adjustment", "Height");
+const coordinateFields = fieldsOf("Vec", "Error", "Adjustment", "Height");
 
 /**
  * Written and read by hand, as each ack has one.

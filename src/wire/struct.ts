@@ -22,13 +22,13 @@ export type ValueOf<Given> = Given extends { read(reader: Reader): infer Value }
  * A row for each property, in the order of the Go struct: how the field is called there and what it holds. A
  * bare text, the kind of a message, is not on the wire.
  */
-type Rows = Record<string, string | readonly [name: string, layout: FieldLayout<unknown>]>;
+type StructRows = Record<string, string | readonly [name: string, layout: FieldLayout<unknown>]>;
 
-type Values<Given extends Rows> = {
+type StructValue<Given extends StructRows> = {
   readonly [Key in keyof Given]: Given[Key] extends string ? Given[Key] : ValueOf<Given[Key][1]>;
 };
 
-interface Row {
+interface StructRow {
   readonly key: string;
   readonly name: string;
   readonly layout: FieldLayout<unknown>;
@@ -38,14 +38,14 @@ interface Row {
  * A Go struct as go-msgpack writes and reads it. It is written as a map with its keys in byte order;
  * it is read from a map in any order, or from an array in the order of the rows.
  */
-export class Struct<const Given extends Rows> implements FieldLayout<Values<Given>> {
-  readonly absent: Values<Given>;
-  readonly #fields: StructFields<Row>;
+export class Struct<const Given extends StructRows> implements FieldLayout<StructValue<Given>> {
+  readonly absent: StructValue<Given>;
+  readonly #fields: StructFields<StructRow>;
   readonly #omits: boolean;
 
   constructor(rows: Given) {
     const absent: Record<string, unknown> = {};
-    const fields: Row[] = [];
+    const fields: StructRow[] = [];
     for (const [key, row] of Object.entries(rows)) {
       if (typeof row === "string") absent[key] = row;
       else {
@@ -54,12 +54,12 @@ export class Struct<const Given extends Rows> implements FieldLayout<Values<Give
         fields.push({ key, name, layout });
       }
     }
-    this.absent = absent as Values<Given>;
+    this.absent = absent as StructValue<Given>;
     this.#fields = new StructFields(fields);
     this.#omits = fields.some(({ layout }) => layout.omits !== undefined);
   }
 
-  write(writer: Writer, value: Values<Given>): void {
+  write(writer: Writer, value: StructValue<Given>): void {
     const given = value as Record<string, unknown>;
     const { written } = this.#fields;
     const sent = this.#omits
@@ -72,7 +72,7 @@ export class Struct<const Given extends Rows> implements FieldLayout<Values<Give
     }
   }
 
-  read(reader: Reader): Values<Given> {
+  read(reader: Reader): StructValue<Given> {
     const value = { ...this.absent } as Record<string, unknown>;
     const struct = reader.struct();
     for (let index = 0; index < fieldCount(struct); index += 1) {
@@ -80,7 +80,7 @@ export class Struct<const Given extends Rows> implements FieldLayout<Values<Give
       if (field === undefined) reader.skip();
       else value[field.key] = field.layout.read(reader);
     }
-    return value as Values<Given>;
+    return value as StructValue<Given>;
   }
 }
 

@@ -1,5 +1,5 @@
 import type { Bytes } from "../base/units.js";
-import { fieldCount, maxU16, maxU32, namesOf, type Reader } from "./msgpack-reader.js";
+import { fieldCount, fieldsOf, maxU16, maxU32, type Reader } from "./msgpack-reader.js";
 import { noBytes } from "./plain-bytes.js";
 import { type FieldLayout, type Layout, MessageTable, Struct } from "./struct.js";
 import {
@@ -23,7 +23,7 @@ import { bool, ip, keptBytes, text, u16, u32, unlessEmpty, versions } from "./va
  * costs a simulation a twentieth more. Keys are written in byte order and listed as in the Go structs.
  */
 
-const pingFields = namesOf("SeqNo", "Node", "SourceAddr", "SourcePort", "SourceNode");
+const pingFields = fieldsOf("SeqNo", "Node", "SourceAddr", "SourcePort", "SourceNode");
 
 const ping: Layout<Ping> = {
   /** The source is left out where it is empty. */
@@ -57,7 +57,7 @@ const ping: Layout<Ping> = {
   },
 };
 
-const ackFields = namesOf("SeqNo", "Payload");
+const ackFields = fieldsOf("SeqNo", "Payload");
 
 const ack: Layout<Ack> = {
   write(writer, { payload, seq }) {
@@ -79,7 +79,7 @@ const ack: Layout<Ack> = {
   },
 };
 
-const accusationFields = namesOf("Incarnation", "Node", "From");
+const accusationFields = fieldsOf("Incarnation", "Node", "From");
 
 /** Suspect and dead have one layout. */
 function accusation<Kind extends "suspect" | "dead">(
@@ -109,7 +109,7 @@ function accusation<Kind extends "suspect" | "dead">(
   };
 }
 
-const aliveFields = namesOf("Incarnation", "Node", "Addr", "Port", "Meta", "Vsn");
+const aliveFields = fieldsOf("Incarnation", "Node", "Addr", "Port", "Meta", "Vsn");
 
 const alive: Layout<Alive> = {
   write(writer, claim) {

@@ -6,7 +6,7 @@ import {
   compactionBytes,
   compactSnapshot,
   formatRecord,
-  parseLine,
+  parseRecord,
   replaySnapshot,
   type SnapshotRecord,
 } from "../../src/serf/snapshot.js";
@@ -54,7 +54,7 @@ test("with rejoin a leave forgets nothing", () => {
 
 test("we write the lines of a real agent", () => {
   for (const line of recorded.lines) {
-    const record = parseLine(line);
+    const record = parseRecord(line);
     if (record === undefined || record === "nothing") throw new Error(`unreadable: ${line}`);
     expect(formatRecord(record)).toBe(`${line}\n`);
   }
@@ -143,7 +143,7 @@ test("every record is read as it was written", () => {
     fc.property(record, (one) => {
       const line = formatRecord(one);
       expect(line?.endsWith("\n")).toBe(true);
-      expect(parseLine(line?.slice(0, -1) ?? "")).toEqual(one);
+      expect(parseRecord(line?.slice(0, -1) ?? "")).toEqual(one);
     }),
   );
 });

@@ -2,7 +2,7 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import { SeededRandom } from "../../src/base/random.js";
 import { Roster } from "../../src/sim/roster.js";
-import { type MemberRecord, stateOf } from "../../src/swim/member.js";
+import { asPushed, type MemberRecord } from "../../src/swim/member.js";
 import { Members } from "../../src/swim/members.js";
 import { encodeMemberState, StreamReader, sealStream } from "../../src/wire/stream.js";
 import type { PushPullMessage } from "../../src/wire/swim-messages.js";
@@ -56,7 +56,7 @@ function apply(members: Members, one: Step, now: number): void {
 const viewOf = (members: Members) => ({
   known: members.known,
   here: members.here,
-  all: Array.from(members.all(), stateOf).sort((a, b) => (a.node < b.node ? -1 : 1)),
+  all: Array.from(members.all(), asPushed).sort((a, b) => (a.node < b.node ? -1 : 1)),
 });
 
 test("a table with a roster is like one that its members were added to", () => {
@@ -79,7 +79,7 @@ test("a table with a roster is like one that its members were added to", () => {
         );
         expect(picked[0]).toEqual(picked[1]);
       }
-      expect(Array.from(other.all(), stateOf)).toEqual(names.map(memberOf).map(stateOf));
+      expect(Array.from(other.all(), asPushed)).toEqual(names.map(memberOf).map(asPushed));
     }),
   );
 });
@@ -118,7 +118,7 @@ test("what a table says of a roster in one piece is what it says of each member"
           return members;
         }) as [Members, Members];
         const states = there.states?.encoded() ?? [];
-        const said = Array.from(there.all(), stateOf);
+        const said = Array.from(there.all(), asPushed);
         expect(Buffer.concat(states)).toEqual(Buffer.concat(said.map(encodeMemberState)));
 
         const secrets = { keyring: undefined, label: "", dialled: true };
@@ -142,7 +142,7 @@ test("what a table says of a roster in one piece is what it says of each member"
         for (const state of said) {
           const held = here.get(state.node);
           const isKnown =
-            held !== undefined && JSON.stringify(stateOf(held)) === JSON.stringify(state);
+            held !== undefined && JSON.stringify(asPushed(held)) === JSON.stringify(state);
           if (!isKnown) expect(news).toContain(state.node);
         }
         for (const member of read?.members ?? []) {

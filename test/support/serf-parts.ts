@@ -1,6 +1,6 @@
 import { SeededRandom } from "../../src/base/random.js";
 import { type SerfConfig, serfDefaults } from "../../src/serf/config.js";
-import { createGround } from "../../src/serf/ground.js";
+import { createSerfGround } from "../../src/serf/ground.js";
 import { MemberEvents } from "../../src/serf/member-events.js";
 import type { SerfParts } from "../../src/serf/parts.js";
 import { profiles } from "../../src/swim/config.js";
@@ -39,7 +39,7 @@ export function serfParts(given: Given = {}): SerfParts {
     nonce: () => noBytes,
   };
   const parts = {
-    ...createGround(config, host),
+    ...createSerfGround(config, host),
     ...given,
     config,
   } as unknown as { -readonly [Part in keyof SerfParts]: SerfParts[Part] };

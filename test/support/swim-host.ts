@@ -4,7 +4,7 @@ import { SeededRandom } from "../../src/base/random.js";
 import { TimerQueue } from "../../src/base/timers.js";
 import type { Bytes, Instant, Millis } from "../../src/base/units.js";
 import { profiles, type SwimConfig } from "../../src/swim/config.js";
-import type { Delegate, Host, Output, Rival, StreamId } from "../../src/swim/host.js";
+import type { Delegate, Host, Rival, StreamId, SwimOutput } from "../../src/swim/host.js";
 import type { SwimMember } from "../../src/swim/member.js";
 import type { Observation } from "../../src/swim/observation.js";
 import { Swim } from "../../src/swim/swim.js";
@@ -51,7 +51,7 @@ export class TestHost implements Host {
   readonly timers = new TimerQueue();
   readonly sendTimers = this.timers;
   readonly random: SeededRandom;
-  readonly outputs: Output[] = [];
+  readonly outputs: SwimOutput[] = [];
   readonly lines: string[] = [];
   readonly log: Log;
   readonly meter = new RecordedMeter();
@@ -74,7 +74,7 @@ export class TestHost implements Host {
     };
   }
 
-  emit(output: Output): void {
+  emit(output: SwimOutput): void {
     this.outputs.push(output);
   }
 
@@ -245,7 +245,7 @@ export class SwimBench {
       }));
   }
 
-  takeOutputs(): Output[] {
+  takeOutputs(): SwimOutput[] {
     return this.host.outputs.splice(0);
   }
 

@@ -1,7 +1,7 @@
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { describe, expect, test } from "vitest";
-import type { Output, StreamId } from "../../src/swim/host.js";
+import type { StreamId, SwimOutput } from "../../src/swim/host.js";
 import { Keyring } from "../../src/wire/keyring.js";
 import { StreamReader, sealStream } from "../../src/wire/stream.js";
 import type { Ping, StreamMessage } from "../../src/wire/swim-messages.js";
@@ -23,7 +23,7 @@ function accept(bench: SwimBench): StreamId {
   return stream as StreamId;
 }
 
-function kinds(outputs: readonly Output[]): string[] {
+function kinds(outputs: readonly SwimOutput[]): string[] {
   return outputs.map(({ kind }) => kind);
 }
 
