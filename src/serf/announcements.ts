@@ -41,7 +41,7 @@ function announceJoin({ broadcasts, clocks, config, membership }: SerfParts, now
 }
 
 /**
- * First the intent, so that nobody takes what follows for a failure; then SWIM's claim; then a while
+ * First the intent, so that no member takes what follows for a failure; then SWIM's claim; then a while
  * in which we still answer, until all have heard it. What is not gossiped in time is only warned of,
  * as the newest Serf does.
  */

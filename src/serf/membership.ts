@@ -181,7 +181,7 @@ export class Membership {
     return true;
   }
 
-  /** Forgets those that have been gone for too long, and intents that nobody came for. */
+  /** Forgets those that have been gone for too long, and intents whose members never came. */
   reap(now: Instant): void {
     const { reconnectTimeout, tombstoneTimeout } = this.#parts.config;
     for (const record of this.#failed.values()) {

@@ -66,7 +66,7 @@ export function mergeState(
  * by then is older, and no member that is here is treated as leaving because of it, as in Serf.
  *
  * Members that are alive, also to SWIM now that it has heard the other side, came back and the other
- * side has missed it. Serf treats them as leaving from then on, which nobody contradicts, since they
+ * side has missed it. Serf treats them as leaving from then on, and they do not contradict, since they
  * are not told. If SWIM suspects them it will find out ({@link Membership.noteLeave}).
  */
 function applyIntents(parts: SerfParts, now: Instant, remote: SerfPushPull): void {

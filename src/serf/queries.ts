@@ -72,7 +72,7 @@ const maxRunning = 4_096;
 
 /**
  * How many may answer one query besides those that were here when it was asked: members that join
- * meanwhile. Answers beyond come from nobody real.
+ * meanwhile. Further answers come from no real member.
  */
 const latecomers = 128;
 

@@ -38,7 +38,7 @@ const headStart: Millis = 250;
 /** Calls in one look; a name may stand for hundreds of addresses. */
 const maxCalls = 8;
 
-/** An exchange that brings nobody new costs as much as so many calls that nobody takes. */
+/** An exchange that brings no new member costs as much as so many unanswered calls. */
 const exchangeCost = 10;
 
 /** What the pause before the next look for missing seeds depends on. */
@@ -50,7 +50,7 @@ export interface SeedSearch {
   /** Members that may look for the same seeds, ourselves and failed ones included. */
   readonly searching: number;
   readonly isAlone: boolean;
-  /** What the last look cost, in calls that nobody took. */
+  /** What the last look cost, in unanswered calls. */
   readonly cost: number;
   /** Between 0 and 1. */
   readonly chance: number;
@@ -71,7 +71,7 @@ const costPerSecond = 25;
  * Serf stops for good after the first success. So a seed without seeds of its own, as most load
  * balancers are, stays alone after a restart. Here one rule holds: of two members, of which one has the
  * other for a seed, neither stays without the other for long. {@link pauseOf} says how often we look.
- * Members that left and are nobody's seeds are left alone.
+ * Members that left and are no member's seeds are left alone.
  */
 export class Seeds {
   readonly #plan: SeedPlan;

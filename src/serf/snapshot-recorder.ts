@@ -66,7 +66,7 @@ export class SnapshotRecorder {
   }
 }
 
-/** What a change of a member adds to the file: nothing, if others are to be tried in its stead. */
+/** What a change of a member adds to the file: only its coming and its going count. */
 export function recordOf(kind: MemberEventKind, member: Member): SnapshotRecord | undefined {
   const { address, name } = member;
   switch (kind) {

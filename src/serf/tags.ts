@@ -12,7 +12,7 @@ export function encodeOwnTags(tags: ReadonlyMap<string, string>, delegateVersion
   return meta;
 }
 
-/** Of all members without: an empty map takes more than the rest of a member. */
+/** All members without tags share it: an empty map takes more than the rest of a member. */
 const noTags: ReadonlyMap<string, string> = new Map();
 
 /** The tags of a member; none if what it announces is no tag map. */

@@ -31,7 +31,7 @@ export class PendingAcks {
     this.#handlers.delete(seq);
   }
 
-  /** The first ack counts, later ones and those that nobody waits for are ignored. */
+  /** The first ack counts, later ones and unexpected ones are ignored. */
   handleAck(now: Instant, seq: number, payload: Bytes | undefined, from: Address): void {
     const handler = this.#handlers.get(seq);
     this.#handlers.delete(seq);

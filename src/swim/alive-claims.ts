@@ -66,7 +66,7 @@ export function isSound({ node, ip, meta, versions }: Alive): boolean {
 export function judgeAlive(claim: Alive, knowledge: AliveContext): AliveVerdict {
   const { known, local, leaving, lapsed } = knowledge;
   if (local && leaving) return "ignore";
-  // memberlist makes an entry for incarnation 0 that is dead at once; nobody can tell it from none.
+  // memberlist makes an entry for incarnation 0 that is dead at once; a peer cannot tell it from none.
   if (known === undefined) return claim.incarnation > 0 ? "introduce" : "ignore";
   if (lapsed) return claim.incarnation > 0 ? "accept" : "ignore";
   if (!sameAddress(known.address, claim)) {

@@ -62,7 +62,7 @@ export const wholeLifeguard = {
   buddy: true,
 };
 
-/** What we do beyond memberlist, without another word on the wire, so that gossip misses nobody. */
+/** What we do beyond memberlist, without another word on the wire, so that gossip misses no member. */
 export type Thoroughness = Readonly<typeof wholeThoroughness>;
 
 export const wholeThoroughness = {
@@ -101,7 +101,7 @@ export interface SwimConfig {
   /** Believe only in members whose names have no {@link nodeNameFault}; off unless set. */
   readonly validateNames?: boolean;
   /**
-   * False: nobody is asked for a member that is claimed to be elsewhere, and the claim is not believed.
+   * False: we do not ask for a member that is claimed to be elsewhere, and do not believe the claim.
    * That is memberlist's way; tests have members of both kinds.
    */
   readonly inquires?: boolean;

@@ -13,7 +13,7 @@ const haste = 4;
 /** So many turns' packets may go at once after a silence. */
 const savedTurns = 3;
 
-/** Of so many turns the first is the nearest neighbours', the second the next ones', the last chance's alone. */
+/** The first turn goes to the nearest neighbours, the second to the next ones, the last to random members only. */
 const turnsInRound = 3;
 
 /**
@@ -34,7 +34,7 @@ export class Gossiper {
   #due: Instant | undefined;
   #asleep = true;
   readonly #allowance: Allowance;
-  /** Whose the next turn is, of {@link turnsInRound}. */
+  /** Which of the {@link turnsInRound} comes next. */
   #turn = 0;
   /** True while first copies wait for the end of the input at hand. */
   #hurrying = false;

@@ -99,7 +99,7 @@ export interface Delegate {
    */
   handleConflict(existing: SwimMember, claimed: Address): void;
   /**
-   * Our own name is held or claimed elsewhere; nobody has been asked yet. Called for each such claim,
+   * Our own name is held or claimed elsewhere; we have not asked there yet. Called for each such claim,
    * in a push/pull before all members of it are known.
    */
   handleRival(now: Instant, rival: Rival): void;

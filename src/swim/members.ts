@@ -12,7 +12,7 @@ const graceTimesRemembered = 10;
  * All members that we know of, the local one included, in the order in which they are probed.
  *
  * The order is random and drawn anew with every round, so that each member is probed once a round and
- * nobody can tell when (SWIM section 4.3). It is drawn one by one, as the round goes on (Fisher and
+ * no member can tell when (SWIM section 4.3). It is drawn one by one, as the round goes on (Fisher and
  * Yates): so a new member, wherever it is put, comes at a random time of what is left of the round, and
  * one that is known from the beginning needs no place of its own before its turn.
  */
@@ -96,14 +96,14 @@ export class Members {
   }
 
   /**
-   * The member whose turn it is; undefined if there is nobody to probe. Each round begins with
+   * The member whose turn it is; undefined if there is none to probe. Each round begins with
    * forgetting those that have been gone for longer than {@link graceTimesRemembered} times `graceTime`.
    *
    * memberlist 0.2.2 forgets the dead after the grace time and keeps those that left for ever: names
    * of short-lived members pile up, and with them the size of the group that timeouts and copies grow
    * with. Newer ones forget both; then a member that comes back through a member that has forgotten it
    * is not told that others still treat it as gone, and those ignore its first incarnation. Here
-   * nobody ignores it after the grace time ({@link judgeAlive}), and all tell it for much longer.
+   * no member ignores it after the grace time ({@link judgeAlive}), and all tell it for much longer.
    */
   nextToProbe(now: Instant, local: SwimMember, graceTime: Millis): KnownMember | undefined {
     const ring = this.#ring;

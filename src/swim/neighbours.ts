@@ -20,9 +20,9 @@ interface Sides {
  * The members next to us on a ring that all see alike, in whatever order they learned of each other:
  * the ring of all addresses, each at a place that is made of its bytes.
  *
- * Copies that go to members drawn by chance leave one out now and then: of 8 copies by everyone,
- * one member in 3,000 gets none. If everyone sends one to each of its neighbours as well, a member is
- * missed only if nobody next to it has heard it either, or is there (Voulgaris and van Steen, Hybrid
+ * Copies that go to members drawn by chance leave one out now and then: of 8 copies by each member,
+ * one member in 3,000 gets none. If each member sends one to each of its neighbours as well, a member is
+ * missed only if its neighbours have missed it too, or are gone (Voulgaris and van Steen, Hybrid
  * Dissemination, Middleware 2007). Members that do not do so, like Serf's, still are neighbours of others.
  */
 export class Neighbours {

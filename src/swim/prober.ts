@@ -8,7 +8,7 @@ import type { Parts } from "./parts.js";
 import type { Refusals } from "./refusals.js";
 import type { Dialled } from "./streams.js";
 
-/** What timers of a process that has time are never late by. */
+/** Timers come this late only in an overloaded process. */
 const muchDelay: Millis = 20;
 
 class Probe {

@@ -125,7 +125,7 @@ function merge(
   for (const state of remote.members) mergeMember(parts, now, state, source);
   const theirs = remote.members.reduce((count, state) => count + (isGone(state) ? 0 : 1), 0);
   const differed = counters.aliveClaims !== believed || theirs !== members.here;
-  // That a newcomer knew nobody is no sign of others being missed.
+  // A newcomer knows no members: that is no sign that gossip has missed any.
   surge?.noteExchange(differed && !remote.join);
   if (remote.userState.length === 0) return undefined;
   try {

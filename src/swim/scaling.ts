@@ -3,8 +3,8 @@ import { type SwimConfig, wholeThoroughness } from "./config.js";
 import type { Members } from "./members.js";
 
 /**
- * Of fewer members a limit of 4 holds, and one rumour in twenty to a hundred misses one of them until the
- * next push/pull. They can have the copies of ten: few all the same.
+ * A smaller group sends only 4 copies, and one rumour in twenty to a hundred misses a member until the
+ * next push/pull. So it sends as many as a group of ten, which is still few.
  */
 const leastCopiedTo = 10;
 
@@ -13,7 +13,7 @@ const pushPullThreshold = 32;
 
 /**
  * How often a broadcast is sent before it is forgotten; `known` counts the members that we know of,
- * whatever their state. The logarithm is what an epidemic needs to reach everyone (SWIM section 4.1).
+ * whatever their state. The logarithm is what an epidemic needs to reach all members (SWIM section 4.1).
  */
 export function retransmitLimit(mult: number, known: number): number {
   return mult * Math.ceil(Math.log10(known + 1));

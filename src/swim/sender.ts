@@ -57,7 +57,7 @@ export class Sender {
   send(to: Address, message: PacketMessage): void {
     const frame = encodePacketMessage(message);
     const room = packetRoom(this.#parts.config) - frame.length;
-    // Only the name in a forged indirect ping makes a message that long; we are nobody's amplifier.
+    // Only the name in a forged indirect ping makes a message that long; we do not amplify it.
     if (room < 0) return;
     const others = this.#takeBroadcasts(room);
     const whole = others.length === 0 ? frame : packCompound([frame, ...others]);

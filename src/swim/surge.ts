@@ -18,7 +18,7 @@ const maxExchanges = 5;
  *
  * Serf leaves it to the push/pull that comes after half a minute or, in a large group, minutes. Here
  * one follows soon, and others until one has brought nothing new to either side. In a group where
- * nobody comes, or few do, there are none of them.
+ * few members come or none, there are no such exchanges.
  */
 export class Surge {
   readonly #parts: Ground;

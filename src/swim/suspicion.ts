@@ -1,6 +1,6 @@
 import type { Instant, Millis } from "../base/units.js";
 
-/** Between what the time to refute lies. */
+/** The shortest and the longest time to refute. */
 export interface SuspicionBounds {
   readonly min: Millis;
   readonly max: Millis;
@@ -64,7 +64,7 @@ export class Suspicion {
     return this.#start + suspicionTimeout(this.confirmations, this.#bounds);
   }
 
-  /** When it is at its end if nobody confirms. */
+  /** When it ends if no member confirms. */
   get latest(): Instant {
     return this.#start + suspicionTimeout(0, this.#bounds);
   }
@@ -103,7 +103,7 @@ export interface Witnesses {
 /** So long a suspect can hear of the accusation, and we of its refutation, before there is a verdict. */
 const leastRounds = 2;
 
-/** What stands for a witness that there is not: time, in which a process that restarts is back. */
+/** Time replaces a missing witness: a process that restarts is back by then. */
 const roundsForWitness = 2;
 
 /**

@@ -170,7 +170,7 @@ export class Swim {
 
   /**
    * Tells the group that we leave on purpose. `done(true)` once that was sent as often as a broadcast
-   * is, at once if there is nobody else. We still answer pings until the driver stops.
+   * is, at once if we are alone. We still answer pings until the driver stops.
    */
   leave(now: Instant, timeout: Millis, done: (inTime: boolean) => void): void {
     if (this.self.leaving) {

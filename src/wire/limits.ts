@@ -32,7 +32,7 @@ export const maxStreamBoxBytes = 20 * mebibyte;
 
 /**
  * A message of Serf's, its push/pull state aside. They travel in packets; a user message on a stream
- * may be longer, but nobody sends one, and what is delivered or kept of it would be as long.
+ * may be longer, but no member sends one, and what is delivered or kept of it would be as long.
  */
 export const maxSerfMessageBytes = 65_536;
 

@@ -245,7 +245,7 @@ class ScenarioRun {
   #pick(): Process {
     const { staying } = this.#roles;
     const { process } = this.#world.node(staying[intBelow(this.#random, staying.length)] ?? 0);
-    assert(process !== undefined, "who stays runs");
+    assert(process !== undefined, "a member that stays runs");
     return process;
   }
 
