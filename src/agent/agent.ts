@@ -12,7 +12,7 @@ import { Drain } from "./drain.js";
 import { openSinks } from "./metrics/metric-servers.js";
 import { Metrics } from "./metrics/metrics.js";
 import { now } from "./net/driver.js";
-import type { JoinOutcome } from "./net/joiner.js";
+import type { JoinOutcome } from "./net/join-targets.js";
 import { seedsOf } from "./net/seed-sources.js";
 import { closeSockets, openSockets } from "./net/sockets.js";
 import type { AgentPart } from "./part.js";

@@ -8,7 +8,7 @@ import type { LbHost } from "../lb/host.js";
 import type { LoadBalancer } from "../lb/load-balancer.js";
 import type { LbStatus } from "../lb/report/status.js";
 import type { Serf } from "../serf/serf.js";
-import { LbMembers } from "./lb-members.js";
+import { LbMembers } from "./answers/member-list.js";
 import type { TagKeeper } from "./tag-keeper.js";
 import { type schedule, within } from "./timers.js";
 

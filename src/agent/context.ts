@@ -1,4 +1,5 @@
 import { formatAddress } from "../base/address.js";
+import { encodeBase64 } from "../base/base64.js";
 import { stateTag } from "../base/member-state.js";
 import { inheritedEnvironment } from "../handler/handler-input.js";
 import type { RpcApi } from "../rpc/api.js";
@@ -14,7 +15,7 @@ import type { AgentFiles } from "./disk/agent-files.js";
 import { saveKeyring } from "./disk/keyring-file.js";
 import type { RecoveredSnapshot } from "./disk/snapshot-recovery.js";
 import { EventHub } from "./handlers/event-hub.js";
-import { openJournal } from "./journal/open-journal.js";
+import { HandlerJournal } from "./journal/handler-journal.js";
 import type { Logs } from "./log/logs.js";
 import { MemoryRelease, processMemory } from "./memory-release.js";
 import type { Metrics } from "./metrics/metrics.js";
@@ -23,7 +24,7 @@ import { advertisedAddress } from "./net/addresses.js";
 import { Driver, now } from "./net/driver.js";
 import { NonceSource } from "./net/entropy.js";
 import { isPublic } from "./net/ip-ranges.js";
-import { Joiner } from "./net/joiner.js";
+import { Joiner } from "./net/join-targets.js";
 import { LocalNetwork } from "./net/local-network.js";
 import { OwnAddress } from "./net/own-address.js";
 import { openSockets, type Sockets } from "./net/sockets.js";
@@ -146,8 +147,10 @@ function makeMember(
   return { ...insight, log, serf, arrival, bound, beneath, memory, coordinates };
 }
 
+type Unconnected = AgentHost & Opened & ReturnType<typeof makeMember>;
+
 /** Puts the member on its sockets. Its events go to the agent's own answers first, and otherwise to the handlers. */
-function connect(member: AgentHost & Opened & ReturnType<typeof makeMember>) {
+function connect(member: Unconnected) {
   const { arrival, beneath, chronicle, files, log, logs, metrics, plan, serf } = member;
   const { handlers, settings } = plan.config;
   /** Where clients reach the agent; empty until it serves them. */
@@ -164,7 +167,7 @@ function connect(member: AgentHost & Opened & ReturnType<typeof makeMember>) {
     self: () => serf.local,
     members,
     note: (deed) => chronicle.note(deed),
-    journal: openJournal({ log, settings, files, chronicle }),
+    journal: openJournal(member),
     respond,
     handlerTimeout: settings.handlerTimeout,
     meter: metrics,
@@ -199,4 +202,23 @@ function connect(member: AgentHost & Opened & ReturnType<typeof makeMember>) {
   });
   const takeQuery = ownAnswers({ log, self, tags, respond, balancing, peers: member.peers });
   return { ...member, served, environment, members, hub, driver, tags, names, balancing };
+}
+
+/** The journal of an agent as its settings want it. Throws OperatorError. */
+function openJournal({ chronicle, files, log, plan }: Unconnected): HandlerJournal {
+  const { encryptKey, handlerJournal, httpToken, rpcAuth } = plan.config.settings;
+  return new HandlerJournal({
+    log,
+    now,
+    wallClock: () => Date.now(),
+    path: handlerJournal === "" ? undefined : handlerJournal,
+    // Keys come and go while the agent runs.
+    secrets: () => [
+      encryptKey,
+      rpcAuth,
+      httpToken,
+      ...(files.keyring?.keys().map(encodeBase64) ?? []),
+    ],
+    note: (deed) => chronicle.note(deed),
+  });
 }

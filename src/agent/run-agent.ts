@@ -10,7 +10,7 @@ import type { AgentContext } from "./context.js";
 import { readAgentFiles } from "./disk/agent-files.js";
 import { Logs } from "./log/logs.js";
 import type { Syslog } from "./log/syslog.js";
-import { listed } from "./net/joiner.js";
+import { listed } from "./net/join-targets.js";
 import type { Companion, CompanionMaker } from "./part.js";
 
 /** The signals that an agent understands, by what Go and so Serf's users call them. */

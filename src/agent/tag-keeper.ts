@@ -2,7 +2,7 @@ import { OperatorError } from "../base/errors.js";
 import { isTakenOut, stateTag } from "../base/member-state.js";
 import type { Serf } from "../serf/serf.js";
 import { encodeOwnTags, sameTags } from "../serf/tags.js";
-import { writeTagsFile } from "./disk/tags-file.js";
+import { writeTagsFile } from "./disk/agent-files.js";
 import type { Driver } from "./net/driver.js";
 
 type Tags = ReadonlyMap<string, string>;

@@ -18,8 +18,15 @@ import {
   type StringRecord,
 } from "./members.js";
 import type { KeyReport, QueryOptions, QueryReply } from "./queries.js";
-import { questionOf, repliesTo } from "./replies.js";
-import { joinFailure, keyReportOf, memberOf, patternsOf, statsOf } from "./translation.js";
+import {
+  joinFailure,
+  keyReportOf,
+  memberOf,
+  patternsOf,
+  questionOf,
+  repliesTo,
+  statsOf,
+} from "./translation.js";
 
 /**
  * One member of a cluster, inside this program: what `gossipd agent` runs, without a process of its

@@ -24,13 +24,14 @@ import {
   type StringRecord,
 } from "./members.js";
 import type { KeyReport, QueryOptions, QueryReply } from "./queries.js";
-import { questionOf, repliesTo } from "./replies.js";
 import {
   clusterEvent,
   joinFailure,
   keyReportOf,
   memberOf,
   patternsOf,
+  questionOf,
+  repliesTo,
   statsOf,
 } from "./translation.js";
 

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { OperatorError, type QueryReply } from "../../src/lib/index.js";
-import { type AskedQuery, repliesTo } from "../../src/lib/replies.js";
+import { type AskedQuery, repliesTo } from "../../src/lib/translation.js";
 import type { QueryAnswer } from "../../src/rpc/api.js";
 
 /** A query whose answers and end the test decides. */

@@ -1,4 +1,4 @@
-import { LbMembers } from "../../src/agent/lb-members.js";
+import { LbMembers } from "../../src/agent/answers/member-list.js";
 import { formatIp } from "../../src/base/address.js";
 import { OperatorError } from "../../src/base/errors.js";
 import { intBelow, SeededRandom } from "../../src/base/random.js";

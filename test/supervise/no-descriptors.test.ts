@@ -1,7 +1,7 @@
 import { EventEmitter, once } from "node:events";
 import { afterAll, expect, test, vi } from "vitest";
 import { ownAddresses } from "../../src/agent/net/interfaces.js";
-import { LookupProcess } from "../../src/agent/net/lookup-process.js";
+import { LookupProcess } from "../../src/agent/net/lookup.js";
 import { OperatorError } from "../../src/base/errors.js";
 import type { VirtualIpConfig } from "../../src/lb/config/config.js";
 import { runProgram } from "../../src/lb/run-program.js";

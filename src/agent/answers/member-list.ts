@@ -1,5 +1,6 @@
-import { formatAddress } from "../../base/address.js";
+import { formatAddress, formatIp } from "../../base/address.js";
 import { OperatorError, reasonOf } from "../../base/errors.js";
+import type { LbMember } from "../../lb/model.js";
 import { ViewDigest, type ViewEntry } from "../../observe/view/view-digest.js";
 import { answerView, shortAnswer, viewQuery } from "../../observe/view/view-exchange.js";
 import type { MemberFilter, RpcMember } from "../../rpc/api.js";
@@ -53,6 +54,31 @@ export function answerViews(
     const answer = answerView(new TextDecoder().decode(payload), view(), room);
     return answer === undefined ? undefined : encodeText(answer);
   });
+}
+
+/** The members as balancers and DNS take them. Those that did not change are the same objects. */
+export class LbMembers {
+  readonly #serf: Pick<Serf, "members" | "suspects">;
+  readonly #described = new WeakMap<Member, LbMember>();
+
+  constructor(serf: Pick<Serf, "members" | "suspects">) {
+    this.#serf = serf;
+  }
+
+  all(): readonly LbMember[] {
+    return this.#serf.members().map((member) => this.#describe(member));
+  }
+
+  #describe(member: Member): LbMember {
+    let described = this.#described.get(member);
+    if (described === undefined) {
+      const { address, name, status, tags } = member;
+      const { ip, port: gossipPort } = address;
+      described = { name, ip: formatIp(ip), gossipPort, tags, status, suspected: false };
+      this.#described.set(member, described);
+    }
+    return this.#serf.suspects(member.name) ? { ...described, suspected: true } : described;
+  }
 }
 
 /** Gives the same object for a member that stays as it is, so that what was computed of it is found again. */

@@ -5,7 +5,7 @@ import type { SerfEvent } from "../../serf/events.js";
 import type { AgentContext } from "../context.js";
 import { decodeKey } from "../disk/keyring-file.js";
 import { now } from "../net/driver.js";
-import { listed } from "../net/joiner.js";
+import { listed } from "../net/join-targets.js";
 import { memberList, memberPredicate, rpcMember } from "./member-list.js";
 
 type ApiContext = Pick<

@@ -6,12 +6,10 @@ import { checkUserEventLimit } from "../../serf/user-events.js";
 import { parseChecks } from "../../supervise/checks.js";
 import { parseRestartPolicy, parseStopSignal } from "../../supervise/restart-policy.js";
 import { isRpcOpen } from "../answers/rpc-listener.js";
-import { refuseTagsBesideFile } from "../disk/agent-files.js";
+import { readTagsFile, refuseTagsBesideFile } from "../disk/agent-files.js";
 import { loadKeyring } from "../disk/keyring-file.js";
 import { systemReason } from "../disk/system-errors.js";
-import { readTagsFile } from "../disk/tags-file.js";
-import { parseLevel } from "../log/log-levels.js";
-import { facilityCode } from "../log/syslog-priority.js";
+import { facilityCode, parseLevel } from "../log/log-levels.js";
 import { metricServers } from "../metrics/metric-servers.js";
 import {
   advertisedAddress,
@@ -20,15 +18,14 @@ import {
   resolveBind,
   splitRpcAddress,
 } from "../net/addresses.js";
-import { parseTarget } from "../net/join-targets.js";
-import { seedCommand } from "../net/seed-command.js";
+import { parseTarget, seedCommand } from "../net/join-targets.js";
 import { type Config, type Given, loadConfig } from "./config.js";
 import { dnsPlanOf } from "./dns-plan.js";
 import { attempt, withPrefix } from "./faults.js";
 import { lbConfigOf } from "./lb-config.js";
+import { describeSource, type Source, sourcesOf } from "./merge.js";
 import { checkNodeName, checkProtocol, timingOf } from "./plan.js";
 import type { Settings } from "./settings.js";
-import { describeSource, type Source, sourcesOf } from "./sources.js";
 
 /** What can be said of a configuration before an agent starts with it. */
 export interface ConfigReport {

@@ -1,7 +1,7 @@
 import { formatDuration } from "../../base/duration.js";
 import type { Config } from "./config.js";
+import type { Origins } from "./merge.js";
 import { nameOf, type Option, options, type Settings } from "./settings.js";
-import type { Origins } from "./sources.js";
 
 /** What stands for a secret that is set. */
 const hidden = "(hidden)";

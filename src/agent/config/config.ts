@@ -9,9 +9,17 @@ import { serviceName } from "../net/mdns-records.js";
 import { readConfigPaths } from "./config-file.js";
 import { environmentLayer, unknownVariableWarnings } from "./environment-layer.js";
 import { attempt, type Refuse, refuseAtOnce, withPrefix } from "./faults.js";
-import { defaults, type Layer, type Merged, mergeLayers } from "./merge.js";
+import {
+  defaultSource,
+  defaults,
+  describeSource,
+  type Layer,
+  type Merged,
+  mergeLayers,
+  type Source,
+  sourcesOf,
+} from "./merge.js";
 import { type Option, options, type Settings, takesCommands, type Values } from "./settings.js";
-import { defaultSource, describeSource, type Source, sourcesOf } from "./sources.js";
 
 /** What was given to an agent besides its files. */
 export interface Given {

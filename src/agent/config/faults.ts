@@ -1,5 +1,5 @@
 import { OperatorError } from "../../base/errors.js";
-import type { Source } from "./sources.js";
+import type { Source } from "./merge.js";
 
 /**
  * Takes a fault in the configuration. A start throws it; a check keeps it and goes on with what is right.

@@ -3,7 +3,7 @@ import { OperatorError } from "../../base/errors.js";
 import { lateModule } from "../../base/late-module.js";
 import type { LbConfig } from "../../lb/config/config.js";
 import type { Config } from "./config.js";
-import { describeSource } from "./sources.js";
+import { describeSource } from "./merge.js";
 
 /**
  * What `-lb` or the section `load_balancer` says; undefined without either, and then nothing of the load

@@ -1,8 +1,12 @@
+import { sortedByKey } from "../../base/compare-texts.js";
 import { OperatorError } from "../../base/errors.js";
+import { parseFirstJson } from "../../base/json-value.js";
+import { readTextIfThere } from "../../files/read-text.js";
 import type { Keyring } from "../../wire/keyring.js";
 import type { Settings } from "../config/settings.js";
 import { loadKeyring } from "./keyring-file.js";
-import { readTagsFile } from "./tags-file.js";
+import { replaceFile } from "./replace-file.js";
+import { askingSystem, naming } from "./system-errors.js";
 
 /** What an agent starts with besides its settings. */
 export interface AgentFiles {
@@ -23,4 +27,34 @@ export function refuseTagsBesideFile({ tags, tagsFile }: Settings): void {
   if (tagsFile !== "" && tags.size > 0) {
     throw new OperatorError("Tags config not allowed while using tag files");
   }
+}
+
+/**
+ * The tags kept in a file, undefined if there is none yet. Throws {@link OperatorError} if it cannot
+ * be read or is not an object of strings.
+ */
+export function readTagsFile(path: string): ReadonlyMap<string, string> | undefined {
+  const text = askingSystem(`Failed to read tags file: open ${path}`, () => readTextIfThere(path));
+  if (text === undefined) return undefined;
+  return naming("Failed to decode tags file", () => decodeTags(parseFirstJson(text)));
+}
+
+function decodeTags(value: unknown): ReadonlyMap<string, string> {
+  if (typeof value !== "object" || Array.isArray(value)) {
+    throw new OperatorError("expected an object of strings");
+  }
+  const tags = Object.entries(value ?? {});
+  const odd = tags.find(([, text]) => typeof text !== "string");
+  if (odd !== undefined)
+    throw new OperatorError(`the value of ${JSON.stringify(odd[0])} is no string`);
+  return new Map(tags);
+}
+
+/**
+ * Replaces the file: sorted, indented by two, no newline at the end, readable by the owner alone.
+ * A crash leaves the old file or the new one. Throws {@link OperatorError}.
+ */
+export function writeTagsFile(path: string, tags: ReadonlyMap<string, string>): void {
+  const text = JSON.stringify(Object.fromEntries(sortedByKey(tags)), undefined, 2);
+  askingSystem(`Failed to write tags file: open ${path}`, () => replaceFile(path, text, "owner"));
 }

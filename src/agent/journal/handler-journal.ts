@@ -29,8 +29,8 @@ import {
   type RunEnd,
   type RunOrigin,
   type RunRecord,
+  withoutSecrets,
 } from "./run-record.js";
-import { withoutSecrets } from "./secret-mask.js";
 
 export interface JournalParts {
   /** Of the component `agent`. */

@@ -5,8 +5,7 @@ import { OperatorError } from "../../base/errors.js";
 import { RecordOutlet } from "../../base/record-outlet.js";
 import { type Millis, seconds } from "../../base/units.js";
 import { named, systemCode } from "../disk/system-errors.js";
-import type { Level } from "./log-levels.js";
-import { facilityCode, priorityName, priorityOf } from "./syslog-priority.js";
+import { facilityCode, type Level, priorityName, priorityOf } from "./log-levels.js";
 
 /** Where systems have the socket of their syslog daemon; the first one that is there is taken, as in Go. */
 const socketPaths = ["/dev/log", "/var/run/syslog", "/var/run/log"];

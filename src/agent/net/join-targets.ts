@@ -3,16 +3,80 @@ import {
   type Address,
   formatAddress,
   formatHostPort,
+  formatIp,
   parseIp,
   sameIp,
 } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
-import type { JoinTarget } from "../../swim/join.js";
-import { named } from "../disk/system-errors.js";
+import type { Log } from "../../base/log.js";
+import { OutputTail } from "../../base/output-tail.js";
+import { type Millis, seconds } from "../../base/units.js";
+import { inheritedEnvironment } from "../../handler/handler-input.js";
+import type { JoinResult, JoinTarget } from "../../swim/join.js";
+import { Child } from "../../system/child.js";
+import { named, systemReason } from "../disk/system-errors.js";
+import { within } from "../timers.js";
 import { splitHostPort, usualPort } from "./addresses.js";
 import { isLoopback } from "./ip-ranges.js";
 import { lookupHost, lookupService } from "./lookup.js";
-import { seedCommand } from "./seed-command.js";
+
+/** How a join went: it failed if no address was contacted. */
+export interface JoinOutcome {
+  /** Addresses that answered, our own included. */
+  readonly contacted: number;
+  /** One line for each address that could not be resolved, or that did not answer. */
+  readonly failures: readonly string[];
+}
+
+export interface JoinerParts {
+  /** Of the component `agent`. */
+  readonly log: Log;
+  /** Stands in for a port that is not given. */
+  readonly bindPort: number;
+  /** Exchanges all with the targets. Rejects with OperatorError while leaving. */
+  readonly contact: (targets: readonly JoinTarget[], replay: boolean) => Promise<JoinResult>;
+}
+
+/** Joins addresses as operators write them, looked up anew each time. */
+export class Joiner {
+  readonly #parts: JoinerParts;
+
+  constructor(parts: JoinerParts) {
+    this.#parts = parts;
+  }
+
+  /**
+   * Contacts all that is behind `addresses`, each as soon as it is found: none waits for another one's name
+   * server. Rejects with OperatorError while leaving.
+   */
+  async join(addresses: readonly string[], replay: boolean): Promise<JoinOutcome> {
+    const { bindPort, contact, log } = this.#parts;
+    log.info({}, `joining: [${addresses.join(" ")}] replay: ${replay}`);
+    const tried = new Set<string>();
+    const joins = addresses.map(async (text) => {
+      const found = await resolveTargets([text], bindPort);
+      const targets = found.targets.filter(({ address }) => !tried.has(formatAddress(address)));
+      for (const { address } of targets) tried.add(formatAddress(address));
+      return { unresolved: found.failures, ...(await contact(targets, replay)) };
+    });
+    const results = await Promise.all(joins);
+    const contacted = results.reduce((sum, result) => sum + result.contacted, 0);
+    const silent = results.flatMap((result) => result.failures);
+    const failures = [
+      ...results.flatMap(({ unresolved }) => unresolved),
+      ...silent.map(({ address, reason }) => `Failed to join ${formatIp(address.ip)}: ${reason}`),
+    ];
+    if (contacted > 0) log.info({}, `joined: ${contacted} nodes`);
+    if (failures.length > 0) log.warn({}, `error joining: ${failures.join("; ")}`);
+    return { contacted, failures };
+  }
+}
+
+/** Failures as Serf's agent and client print them: a count, then a list. */
+export function listed(failures: readonly string[]): string {
+  const count = failures.length === 1 ? "1 error occurred:" : `${failures.length} errors occurred:`;
+  return `${count}\n${failures.map((line) => `\t* ${line}\n`).join("")}\n`;
+}
 
 /** What the addresses to join came to: the targets to contact, and which could not be resolved. */
 export interface ResolvedTargets {
@@ -128,4 +192,47 @@ function unique(targets: readonly JoinTarget[]): JoinTarget[] {
     seen.add(key);
     return isNew;
   });
+}
+
+/** Entries of `-retry-join` that begin so are shell commands that print addresses. */
+const commandPrefix = "exec=";
+
+const commandTimeout: Millis = seconds(10);
+
+/** More than a thousand addresses; of what is beyond the end counts. */
+const outputBytes = 64 * 1_024;
+const errorBytes = 1_024;
+
+/** The command of an entry of `-retry-join`; undefined if it is none. */
+export function seedCommand(entry: string): string | undefined {
+  return entry.startsWith(commandPrefix) ? entry.slice(commandPrefix.length) : undefined;
+}
+
+/**
+ * The addresses that a shell command prints, with blanks between them, as programs for go-netaddrs do. It is ended
+ * after ten seconds, with all that it started. Rejects with {@link OperatorError} if it fails.
+ */
+export async function runSeedCommand(command: string): Promise<string[]> {
+  const [output, errors] = [new OutputTail(outputBytes), new OutputTail(errorBytes)];
+  const child = new Child(["/bin/sh", "-c", command], {
+    env: inheritedEnvironment(process.env, ""),
+    output: (chunk) => output.write(chunk),
+    errors: (chunk) => errors.write(chunk),
+    isBound: true,
+  });
+  const ended = await within(commandTimeout, child.ended);
+  if (!ended) {
+    child.signal("SIGKILL");
+    child.closeOutput();
+  }
+  const { fault, signal, status } = await child.ended;
+  if (status === 0 && ended) return textOf(output).split(/\s+/).filter(Boolean);
+  const said = textOf(errors).trim().split("\n").at(-1);
+  const exit = signal ?? (fault ? systemReason(fault) : `exit status ${status}`);
+  const parts = [commandPrefix + command, ended ? exit : "it took too long", said];
+  throw new OperatorError(parts.filter(Boolean).join(": "));
+}
+
+function textOf(tail: OutputTail): string {
+  return Buffer.from(tail.bytes()).toString();
 }

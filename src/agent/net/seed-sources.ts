@@ -3,8 +3,7 @@ import type { SeedPlan, SeedSource } from "../../serf/seeds.js";
 import type { JoinTarget } from "../../swim/join.js";
 import type { Settings } from "../config/settings.js";
 import type { Driver } from "./driver.js";
-import { resolveTarget, resolveTargets } from "./join-targets.js";
-import { runSeedCommand, seedCommand } from "./seed-command.js";
+import { resolveTarget, resolveTargets, runSeedCommand, seedCommand } from "./join-targets.js";
 
 /**
  * What knows where members are: the names of `-retry-join`, the local network. All are asked in the same

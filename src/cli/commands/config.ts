@@ -1,7 +1,7 @@
 import type { Config } from "../../agent/config/config.js";
 import { checkConfig } from "../../agent/config/config-check.js";
 import { type ListedOption, listSettings } from "../../agent/config/config-listing.js";
-import { describeSource, type Source } from "../../agent/config/sources.js";
+import { describeSource, type Source } from "../../agent/config/merge.js";
 import { configuredScripts } from "../../agent/handlers/handler-spec.js";
 import { defaultPath } from "../../system/paths.js";
 import { UsageError, unknownSubcommand } from "../argv.js";

@@ -8,7 +8,7 @@ import { EventHub } from "../../../src/agent/handlers/event-hub.js";
 import { parseHandlerSpec } from "../../../src/agent/handlers/handler-spec.js";
 import { Logs } from "../../../src/agent/log/logs.js";
 import { now } from "../../../src/agent/net/driver.js";
-import { Joiner } from "../../../src/agent/net/joiner.js";
+import { Joiner } from "../../../src/agent/net/join-targets.js";
 import { TagKeeper } from "../../../src/agent/tag-keeper.js";
 import { until } from "../../../src/kit/waiting.js";
 import type { QueryRecord, RpcApi, RpcQuestion, StreamRecord } from "../../../src/rpc/api.js";

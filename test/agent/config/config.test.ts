@@ -9,9 +9,8 @@ import {
   loadConfig,
 } from "../../../src/agent/config/config.js";
 import { refuseAtOnce } from "../../../src/agent/config/faults.js";
-import { defaults, type Layer, mergeLayers } from "../../../src/agent/config/merge.js";
+import { defaults, type Layer, mergeLayers, type Source } from "../../../src/agent/config/merge.js";
 import { options, type Settings, type Values } from "../../../src/agent/config/settings.js";
-import type { Source } from "../../../src/agent/config/sources.js";
 import { tempDir } from "../temp-dir.js";
 
 /** `-node x` and the like, as the command line parser hands them over. */

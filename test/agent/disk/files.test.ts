@@ -2,9 +2,12 @@ import { chmodSync, lstatSync, readdirSync, readFileSync, statSync, symlinkSync 
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { defaults } from "../../../src/agent/config/merge.js";
-import { readAgentFiles } from "../../../src/agent/disk/agent-files.js";
+import {
+  readAgentFiles,
+  readTagsFile,
+  writeTagsFile,
+} from "../../../src/agent/disk/agent-files.js";
 import { loadKeyring } from "../../../src/agent/disk/keyring-file.js";
-import { readTagsFile, writeTagsFile } from "../../../src/agent/disk/tags-file.js";
 import { asOrdinaryUser } from "../ordinary-user.js";
 import { tempDir } from "../temp-dir.js";
 

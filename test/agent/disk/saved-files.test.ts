@@ -4,14 +4,14 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { readConfigPaths } from "../../../src/agent/config/config-file.js";
 import { refuseAtOnce } from "../../../src/agent/config/faults.js";
+import { readTagsFile } from "../../../src/agent/disk/agent-files.js";
 import { loadKeyring } from "../../../src/agent/disk/keyring-file.js";
-import { readTagsFile } from "../../../src/agent/disk/tags-file.js";
 import { readJournal } from "../../../src/agent/journal/journal-file.js";
 import { readMembers } from "../../../src/cli/handlers/members-file.js";
 import { readLbConfig } from "../../../src/lb/config/config-file.js";
 import { keptLog } from "../handler-events.js";
-import "../../support/seed.js";
 import { tempDir } from "../temp-dir.js";
+import "../../support/seed.js";
 
 const lb =
   '{"balancers": [{"kind": "haproxy", "config": "/h", "pools": [{"members": "role=web"}]}]}';

@@ -6,7 +6,7 @@ import {
   openStatsd,
   openStatsite,
   type ServerAddress,
-} from "../../../src/agent/metrics/server-sink.js";
+} from "../../../src/agent/metrics/metric-servers.js";
 import { until } from "../../../src/kit/waiting.js";
 import { RecordedLog } from "../../support/recorded-log.js";
 

@@ -1,6 +1,5 @@
 import { expect, test } from "vitest";
-import { lookupHost } from "../../../src/agent/net/lookup.js";
-import { isNode, LookupProcess } from "../../../src/agent/net/lookup-process.js";
+import { isNode, LookupProcess, lookupHost } from "../../../src/agent/net/lookup.js";
 
 test("a process of its own finds what the system's resolver knows, for all who ask", async () => {
   const apart = new LookupProcess();
