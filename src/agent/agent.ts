@@ -105,9 +105,9 @@ export class Agent {
   async enter(ended: () => void = () => {}): Promise<JoinOutcome | undefined> {
     if (this.isLeaving) return undefined;
     this.#beginCompanion(ended);
-    const { joiner, live } = this.context;
+    const { join, live } = this.context;
     const { replayOnJoin, startJoin } = live.settings;
-    const joining = startJoin.length === 0 ? undefined : joiner.join(startJoin, replayOnJoin);
+    const joining = startJoin.length === 0 ? undefined : join(startJoin, replayOnJoin);
     this.#joining = Promise.resolve(joining);
     const outcome = await joining;
     if (!this.isLeaving && this.#stopped === undefined && outcome?.contacted !== 0) this.#seek();

@@ -8,7 +8,7 @@ import type { LbHost } from "../lb/host.js";
 import type { LoadBalancer } from "../lb/load-balancer.js";
 import type { LbStatus } from "../lb/report/status.js";
 import type { Serf } from "../serf/serf.js";
-import { LbMembers } from "./answers/member-list.js";
+import { lbMembers } from "./answers/member-list.js";
 import type { TagKeeper } from "./tag-keeper.js";
 import { type schedule, within } from "./timers.js";
 
@@ -52,11 +52,9 @@ export class Balancing {
   #stopped: Promise<void> | undefined;
   #cancelTick: () => void = () => {};
   #toldHealth = "";
-  readonly #members: LbMembers;
 
   constructor(parts: BalancingParts) {
     this.#parts = parts;
-    this.#members = new LbMembers(parts.serf);
   }
 
   /** Opens what `config` says, if there is any. Rejects with {@link OperatorError}. */
@@ -242,7 +240,7 @@ export class Balancing {
     this.#toldHealth = this.#health();
     const { loadBalancer } = this.#open;
     const { isJoined, now, serf } = this.#parts;
-    const members = this.#members.all();
+    const members = lbMembers(serf);
     // A member that is alone may be told later which to join: what was served before its start stays till then,
     // unless it serves itself.
     const joined = (members.length > 1 || loadBalancer.mayServeItself) && isJoined();

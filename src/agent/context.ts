@@ -22,9 +22,9 @@ import type { Metrics } from "./metrics/metrics.js";
 import { Names } from "./names.js";
 import { advertisedAddress } from "./net/addresses.js";
 import { Driver, now } from "./net/driver.js";
-import { NonceSource } from "./net/entropy.js";
+import { nonce } from "./net/entropy.js";
 import { isPublic } from "./net/ip-ranges.js";
-import { Joiner } from "./net/join-targets.js";
+import { joiner } from "./net/join-targets.js";
 import { LocalNetwork } from "./net/local-network.js";
 import { OwnAddress } from "./net/own-address.js";
 import { openSockets, type Sockets } from "./net/sockets.js";
@@ -101,8 +101,8 @@ export function contextOf(host: AgentHost, opened: Opened, noteChange: () => voi
       };
       driver.feed((at) => serf.join(at, targets, replay, done));
     });
-  const joiner = new Joiner({ log, bindPort: bound.port, contact });
-  return { ...member, live, network, address, joiner, noteContact };
+  const join = joiner({ log, bindPort: bound.port, contact });
+  return { ...member, live, network, address, join, noteContact };
 }
 
 /** The state machine, and what watches it. */
@@ -125,13 +125,12 @@ function makeMember(
   const beneath = new Map<string, string>(companion === undefined ? [] : [[stateTag, "starting"]]);
   const tags = toldTags({ beneath, kept: files.tags, passing: new Map() });
   const own = { advertise: advertised, bindPort: bound.port, keyring: files.keyring, tags };
-  const nonces = new NonceSource();
   const memory =
     host.hasProcess === true ? new MemoryRelease({ ...processMemory, now, schedule }) : undefined;
   const serf = new Serf(serfConfig(plan, { ...own, snapshot: snapshot?.state }), {
     random: { next: Math.random },
     logs: { serf: logs.of("serf"), swim: swimLog },
-    nonce: () => nonces.next(),
+    nonce,
     meter: metrics,
     observe: (observation) => {
       insight.chronicle.observe(observation);

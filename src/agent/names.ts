@@ -8,7 +8,7 @@ import type { Directory, DnsView } from "../dns/directory.js";
 import type { LbMember } from "../lb/model.js";
 import type { Resolution } from "../observe/resolution.js";
 import type { Serf } from "../serf/serf.js";
-import { LbMembers } from "./answers/member-list.js";
+import { lbMembers } from "./answers/member-list.js";
 import { type DnsPlan, dnsPlanOf, namingOf } from "./config/dns-plan.js";
 import type { Settings } from "./config/settings.js";
 import type { DnsFigures, DnsServer } from "./net/dns-server.js";
@@ -36,7 +36,6 @@ export class Names implements AgentPart {
   /** Where DNS is answered, as `host:port`. */
   readonly addresses: string[] = [];
   readonly #parts: NamesParts;
-  readonly #members: LbMembers;
   /** undefined unless DNS is answered. */
   #open: { readonly server: DnsServer; plan: DnsPlan } | undefined;
   /** Of the members as they are now; undefined: they have changed since, or no client has asked yet. */
@@ -48,7 +47,6 @@ export class Names implements AgentPart {
 
   constructor(parts: NamesParts) {
     this.#parts = parts;
-    this.#members = new LbMembers(parts.serf);
   }
 
   /** Begins to answer, if the agent is to. Rejects with {@link OperatorError}. */
@@ -121,7 +119,7 @@ export class Names implements AgentPart {
   #view(): DnsView {
     const { now, serf } = this.#parts;
     const isAlone = serf.health(now()).isolated;
-    const members = this.#members.all().map((member) => {
+    const members = lbMembers(serf).map((member) => {
       const before = member.status === "failed" ? this.#alive.get(member.name) : undefined;
       return isAlone && before !== undefined ? before : member;
     });

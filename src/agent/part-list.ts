@@ -1,6 +1,7 @@
 import { OperatorError } from "../base/errors.js";
 import { lateModule } from "../base/late-module.js";
 import { stateTag } from "../base/member-state.js";
+import { whyQuery } from "../observe/why/account.js";
 import type { RpcApi } from "../rpc/api.js";
 import { RpcServer } from "../rpc/server.js";
 import { answerDoctor } from "./answers/doctor-answers.js";
@@ -9,7 +10,7 @@ import { answerViews } from "./answers/member-list.js";
 import { pathCheck } from "./answers/path-check.js";
 import { rpcListener } from "./answers/rpc-listener.js";
 import { Standing } from "./answers/standing.js";
-import { WhyAnswers } from "./answers/why-answers.js";
+import { answerWhy } from "./answers/why-answers.js";
 import type { AgentContext } from "./context.js";
 import { answerAboutHandlers } from "./handlers/handler-topics.js";
 import { healthFile } from "./health-file.js";
@@ -69,7 +70,7 @@ export function partsOf(
 
 /** What the agent tells its own commands and other agents, beside what Serf has. */
 function offerAnswers(context: AgentContext, standing: Standing): void {
-  const { chronicle, companion, files, live, names, serf, topics } = context;
+  const { chronicle, companion, files, live, names, peers, serf, topics } = context;
   const { nodeName: self, queryResponseSizeLimit: responseLimit } = live.settings;
   topics.on("members", (ask) => ({ members: standing.infos.matching(ask) }));
   topics.on("self", () => standing.info());
@@ -86,7 +87,8 @@ function offerAnswers(context: AgentContext, standing: Standing): void {
     self,
     responseLimit,
   });
-  new WhyAnswers({ chronicle, wallClock: Date.now, self, responseLimit }).offer(context);
+  const witness = { chronicle, wallClock: Date.now, self, responseLimit };
+  peers.set(whyQuery, (payload, from) => answerWhy(witness, payload, from));
 }
 
 function pathCheckOf({ chronicle, files, log, serf }: AgentContext): AgentPart {

@@ -1,6 +1,6 @@
 import { onTestFinished } from "vitest";
 import { Driver } from "../../src/agent/net/driver.js";
-import { NonceSource } from "../../src/agent/net/entropy.js";
+import { nonce } from "../../src/agent/net/entropy.js";
 import { openSockets, type Sockets } from "../../src/agent/net/sockets.js";
 import type { TcpLimits } from "../../src/agent/net/tcp.js";
 import { type Address, parseIp, unmapped } from "../../src/base/address.js";
@@ -45,7 +45,6 @@ export async function startMember(
   const sockets = await openSockets({ ip, port: 0 }, tcpLimits, log);
   const { port } = sockets.tcp.bound;
   const address = over.advertise === undefined ? { ip, port } : { ip: over.advertise.ip, port };
-  const nonces = new NonceSource();
   const serf = new Serf(
     {
       ...serfDefaults,
@@ -62,7 +61,7 @@ export async function startMember(
     {
       random: { next: Math.random },
       logs: { serf: log, swim: log },
-      nonce: () => nonces.next(),
+      nonce,
     },
   );
   const events: SerfEvent[] = [];

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { WhyAnswers } from "../../src/agent/answers/why-answers.js";
+import { answerWhy } from "../../src/agent/answers/why-answers.js";
 import { Chronicle } from "../../src/observe/chronicle.js";
 import type { Deed } from "../../src/observe/deed.js";
 import type { RpcQuestion } from "../../src/rpc/api.js";
@@ -23,7 +23,7 @@ class Group {
         if (question.filterNodes.length > 0 && !question.filterNodes.includes(name)) continue;
         sink({ kind: "ack", from: name });
         const parts = { chronicle, wallClock: Date.now, self: name, responseLimit: 1_024 };
-        const payload = new WhyAnswers(parts).answer(question.payload, "asker");
+        const payload = answerWhy(parts, question.payload, "asker");
         if (payload !== undefined) sink({ kind: "response", from: name, payload });
       }
       setTimeout(() => sink({ kind: "done" }), 50);

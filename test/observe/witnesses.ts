@@ -1,4 +1,4 @@
-import { WhyAnswers } from "../../src/agent/answers/why-answers.js";
+import { answerWhy } from "../../src/agent/answers/why-answers.js";
 import { formatAddress } from "../../src/base/address.js";
 import type { Millis } from "../../src/base/units.js";
 import { Chronicle } from "../../src/observe/chronicle.js";
@@ -83,12 +83,12 @@ export class Witnesses {
     return [...witnesses].map((name) => {
       const chronicle = this.#chronicles.get(name) ?? new Chronicle(() => 0);
       const wallClock = this.#clocks.get(name) ?? (() => 0);
-      const answers = new WhyAnswers({ chronicle, wallClock, self: name, responseLimit: 1_024 });
+      const parts = { chronicle, wallClock, self: name, responseLimit: 1_024 };
       const items: Item[] = [];
       let reach = 0;
       for (let page = 0; ; page += 1) {
         const question = encodeText(JSON.stringify({ node, within: 3_600_000, page }));
-        const bytes = answers.answer(question, "asker") ?? new Uint8Array(0);
+        const bytes = answerWhy(parts, question, "asker") ?? new Uint8Array(0);
         const answer = readAnswer(unpackJson(bytes, dictionary), node, this.cluster.now);
         if (answer === undefined) throw new Error(`${name} gave no answer`);
         if (page === 0) reach = this.cluster.now - answer.reach;

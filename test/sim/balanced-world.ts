@@ -1,4 +1,4 @@
-import { LbMembers } from "../../src/agent/answers/member-list.js";
+import { lbMembers } from "../../src/agent/answers/member-list.js";
 import { formatIp } from "../../src/base/address.js";
 import { OperatorError } from "../../src/base/errors.js";
 import { intBelow, SeededRandom } from "../../src/base/random.js";
@@ -244,9 +244,9 @@ export class BalancedWorld {
   /** Shows the balancer the members as its agent sees them, if that is another view than before. */
   #tell({ serf }: Process): void {
     const { now } = this.world;
-    const members = new LbMembers(serf)
-      .all()
-      .map((member): LbMember => ({ ...member, ip: this.#homes.get(member.ip) ?? member.ip }));
+    const members = lbMembers(serf).map(
+      (member): LbMember => ({ ...member, ip: this.#homes.get(member.ip) ?? member.ip }),
+    );
     const health = serf.health(now);
     const seen = members.map(({ ip, name, status, suspected }) => [ip, name, status, suspected]);
     const told = JSON.stringify([seen, health]);

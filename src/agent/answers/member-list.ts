@@ -57,29 +57,15 @@ export function answerViews(
 }
 
 /** The members as balancers and DNS take them. Those that did not change are the same objects. */
-export class LbMembers {
-  readonly #serf: Pick<Serf, "members" | "suspects">;
-  readonly #described = new WeakMap<Member, LbMember>();
-
-  constructor(serf: Pick<Serf, "members" | "suspects">) {
-    this.#serf = serf;
-  }
-
-  all(): readonly LbMember[] {
-    return this.#serf.members().map((member) => this.#describe(member));
-  }
-
-  #describe(member: Member): LbMember {
-    let described = this.#described.get(member);
-    if (described === undefined) {
-      const { address, name, status, tags } = member;
-      const { ip, port: gossipPort } = address;
-      described = { name, ip: formatIp(ip), gossipPort, tags, status, suspected: false };
-      this.#described.set(member, described);
-    }
-    return this.#serf.suspects(member.name) ? { ...described, suspected: true } : described;
-  }
+export function lbMembers(serf: Pick<Serf, "members" | "suspects">): readonly LbMember[] {
+  const members = serf.members().map(lbMember);
+  return members.map((one) => (serf.suspects(one.name) ? { ...one, suspected: true } : one));
 }
+
+const lbMember = oncePerMember(({ address, name, status, tags }): LbMember => {
+  const { ip, port: gossipPort } = address;
+  return { name, ip: formatIp(ip), gossipPort, tags, status, suspected: false };
+});
 
 /** Gives the same object for a member that stays as it is, so that what was computed of it is found again. */
 function oncePerMember<Form>(describe: (member: Member) => Form): (member: Member) => Form {

@@ -10,7 +10,7 @@ import { decodePacket, encodePacketMessage } from "../../wire/packet.js";
 import { StreamReader, sealStream } from "../../wire/stream.js";
 import type { Ping } from "../../wire/swim-messages.js";
 import { systemCode } from "../disk/system-errors.js";
-import { NonceSource } from "../net/entropy.js";
+import { nonce } from "../net/entropy.js";
 
 export interface ReachProbe {
   readonly address: Address;
@@ -65,7 +65,7 @@ function pingOverTcp({ address, keyring, timeout }: ReachProbe): Promise<TcpAnsw
     const timer = setTimeout(() => end(stands ? "mute" : "silent"), timeout);
     socket.once("connect", () => {
       stands = true;
-      socket.write(sealStream(ping(), { ...secrets, compression: false, nonce: nonces() }));
+      socket.write(sealStream(ping(), { ...secrets, compression: false, nonce }));
     });
     socket.on("data", (chunk: Bytes) => {
       try {
@@ -104,7 +104,7 @@ function pingOverUdp({ address, keyring, timeout }: ReachProbe): Promise<Reached
       resolve(reached);
     };
     const message = ping();
-    const sealing = { keyring, label, compression: false, checksum: false, nonce: nonces() };
+    const sealing = { keyring, label, compression: false, checksum: false, nonce };
     const noteError = (error: Error | null): void => {
       if (error !== null) refusal = reachedBy(error);
     };
@@ -140,11 +140,6 @@ function confirms(packet: Bytes, seq: number, keyring: Keyring | undefined): boo
 function ping(): Ping {
   const nowhere = { sourceIp: new Uint8Array(0), sourcePort: 0, sourceNode: "" };
   return { kind: "ping", seq: Math.floor(Math.random() * 2 ** 31), node: "", ...nowhere };
-}
-
-function nonces(): () => Bytes {
-  const source = new NonceSource();
-  return () => source.next();
 }
 
 const unreachable = ["EHOSTUNREACH", "ENETUNREACH", "EADDRNOTAVAIL", "EACCES", "EPERM"];

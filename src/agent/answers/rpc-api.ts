@@ -10,12 +10,12 @@ import { memberList, memberPredicate, rpcMember } from "./member-list.js";
 
 type ApiContext = Pick<
   AgentContext,
-  "coordinates" | "driver" | "hub" | "joiner" | "log" | "logs" | "serf" | "tags" | "topics"
+  "coordinates" | "driver" | "hub" | "join" | "log" | "logs" | "serf" | "tags" | "topics"
 > & { readonly balancing: Pick<AgentContext["balancing"], "statusFile"> };
 
 /** What RPC clients can ask of the agent. After `leave` it goes on answering until it is stopped. */
 export function agentApi(context: ApiContext, leave: () => Promise<unknown>): RpcApi {
-  const { coordinates, driver, hub, joiner, log, logs, serf, tags, topics } = context;
+  const { coordinates, driver, hub, join, log, logs, serf, tags, topics } = context;
   const members = memberList(serf);
   return {
     members: members.all,
@@ -29,7 +29,7 @@ export function agentApi(context: ApiContext, leave: () => Promise<unknown>): Rp
     respond: (id, payload) => driver.feed((at) => serf.respond(at, id, payload)),
 
     async join(existing, replay) {
-      const { contacted, failures } = await joiner.join(existing, replay);
+      const { contacted, failures } = await join(existing, replay);
       return { contacted, error: contacted > 0 || failures.length === 0 ? "" : listed(failures) };
     },
 

@@ -60,7 +60,7 @@ export class Standing implements AgentPart {
       rssBytes: process.memoryUsage.rss(),
       members: this.infos.counts(),
       balancers: balancing.names,
-      handlers: hub.handlerCount,
+      handlers: hub.scripts().length,
       profile: live.settings.profile,
       rpc: served.rpc,
       dns: names.addresses,

@@ -1,12 +1,12 @@
 import { parseJson } from "../../base/json-object.js";
 import type { Bytes } from "../../base/units.js";
 import type { Chronicle, WallTime } from "../../observe/chronicle.js";
-import { maxPages, whyQuery } from "../../observe/why/account.js";
+import { maxPages } from "../../observe/why/account.js";
 import { readQuestion, whyDictionary, writeAnswer } from "../../observe/why/answer.js";
 import { type Item, itemsAbout } from "../../observe/why/telling.js";
 import { packJson } from "../../rpc/packed-json.js";
 import { decodeText, encodeText } from "../../wire/text.js";
-import { type Insight, type Responder, roomFor } from "./insight.js";
+import { type Responder, roomFor } from "./insight.js";
 
 export interface WhyAnswersParts extends Responder {
   readonly chronicle: Chronicle;
@@ -18,43 +18,33 @@ const dictionary = encodeText(whyDictionary);
 /** Items that are tried for one page: more than have room in one of 1,024 bytes. */
 const maxItems = 128;
 
-/** Answers the query `gossipd-why`: what the agent saw of a member. */
-export class WhyAnswers {
-  readonly #parts: WhyAnswersParts;
-
-  constructor(parts: WhyAnswersParts) {
-    this.#parts = parts;
-  }
-
-  offer({ peers }: Pick<Insight, "peers">): void {
-    peers.set(whyQuery, (payload, from) => this.answer(payload, from));
-  }
-
-  /** Undefined if the question is none, or nothing fits into an answer. */
-  answer(payload: Bytes, from: string): Bytes | undefined {
-    const question = readQuestion(parseJson(decodeText(payload)));
-    if (question === undefined || question.page >= maxPages) return undefined;
-    const { chronicle, self, wallClock } = this.#parts;
-    const { node, page, within } = question;
-    const now = wallClock();
-    const room = roomFor(from, this.#parts);
-    const items = itemsAbout(node, {
-      self,
-      entries: chronicle.since(now - within),
-      roundTrips: chronicle.roundTrips(node).filter(({ at }) => at >= now - within),
-    });
-    const pack = (some: readonly Item[], more: boolean): Bytes => {
-      const reach = Math.min(within, now - (chronicle.since(0)[0]?.at ?? now));
-      return packJson(writeAnswer({ reach, more, items: some }, node, now), dictionary);
-    };
-    const fits = (some: readonly Item[]): boolean => pack(some, true).length <= room;
-    if (!fits([])) return undefined;
-    let rest: readonly Item[] = items;
-    for (let skipped = 0; skipped < page; skipped += 1) rest = rest.slice(takenOf(rest, fits));
-    const taken = takenOf(rest, fits);
-    const own = rest.slice(0, taken).filter((item) => fits([item]));
-    return pack(own, taken < rest.length);
-  }
+/**
+ * Answers the query `gossipd-why`: what the agent saw of a member. Undefined if the question is none, or nothing
+ * fits into an answer.
+ */
+export function answerWhy(parts: WhyAnswersParts, payload: Bytes, from: string): Bytes | undefined {
+  const question = readQuestion(parseJson(decodeText(payload)));
+  if (question === undefined || question.page >= maxPages) return undefined;
+  const { chronicle, self, wallClock } = parts;
+  const { node, page, within } = question;
+  const now = wallClock();
+  const room = roomFor(from, parts);
+  const items = itemsAbout(node, {
+    self,
+    entries: chronicle.since(now - within),
+    roundTrips: chronicle.roundTrips(node).filter(({ at }) => at >= now - within),
+  });
+  const pack = (some: readonly Item[], more: boolean): Bytes => {
+    const reach = Math.min(within, now - (chronicle.since(0)[0]?.at ?? now));
+    return packJson(writeAnswer({ reach, more, items: some }, node, now), dictionary);
+  };
+  const fits = (some: readonly Item[]): boolean => pack(some, true).length <= room;
+  if (!fits([])) return undefined;
+  let rest: readonly Item[] = items;
+  for (let skipped = 0; skipped < page; skipped += 1) rest = rest.slice(takenOf(rest, fits));
+  const taken = takenOf(rest, fits);
+  const own = rest.slice(0, taken).filter((item) => fits([item]));
+  return pack(own, taken < rest.length);
 }
 
 /** How many of `items` one page has; those that do not fit even alone go with the page before. */

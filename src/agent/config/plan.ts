@@ -4,6 +4,7 @@ import type { Bytes } from "../../base/units.js";
 import { type SerfConfig, serfDefaults } from "../../serf/config.js";
 import { profiles, type Timing } from "../../swim/config.js";
 import { nodeNameFault } from "../../swim/member.js";
+import { openFilesLimit } from "../../system/processes.js";
 import { checkEncryptKey } from "../disk/keyring-file.js";
 import { metricServers } from "../metrics/metric-servers.js";
 import {
@@ -12,7 +13,7 @@ import {
   resolveAdvertise,
   resolveBind,
 } from "../net/addresses.js";
-import { connectionLimits, descriptorLimit } from "../net/connection-limits.js";
+import { connectionLimits } from "../net/connection-limits.js";
 import { isUnspecified } from "../net/ip-ranges.js";
 import { ownSeeds } from "../net/join-targets.js";
 import { addressTowards } from "../net/route.js";
@@ -40,6 +41,7 @@ export async function planAgent(config: Config) {
   const lb = await lbConfigOf(config);
   const own = ownSeeds([...settings.startJoin, ...settings.retryJoin], bind);
   const notices = [notice, route?.notice, ...own, ...faults].filter((one) => one !== undefined);
+  const descriptors = openFilesLimit("self")?.soft ?? Number.POSITIVE_INFINITY;
   return {
     config,
     bind,
@@ -52,7 +54,7 @@ export async function planAgent(config: Config) {
     metricServers: servers,
     http,
     dns,
-    connections: connectionLimits(descriptorLimit(), http.length),
+    connections: connectionLimits(descriptors, http.length),
     lb,
     /** For the operator, in order. */
     notices,

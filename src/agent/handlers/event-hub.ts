@@ -117,11 +117,6 @@ export class EventHub {
     this.stateHandlers.replace(specs.filter(isStateSpec));
   }
 
-  /** How many are configured: a script behind several filters is one. */
-  get handlerCount(): number {
-    return this.scripts().length;
-  }
-
   /** Script by `FILTER:NAME`, for the statistics; scripts of one filter are joined by a comma. */
   handlers(): ReadonlyMap<string, string> {
     const scripts = new Map<string, string>();

@@ -1,5 +1,4 @@
 import { rpcLimits } from "../../rpc/host.js";
-import { openFilesLimit } from "../../system/processes.js";
 
 /** How many connections of each kind may be open at once. */
 export interface ConnectionLimits {
@@ -32,9 +31,4 @@ export function connectionLimits(descriptors: number, httpAddresses: number): Co
   const share = Math.min(1, free / (gossip + dialled + rpc + http * httpAddresses));
   const of = (count: number): number => Math.max(1, Math.floor(count * share));
   return { gossip: of(gossip), dialled: of(dialled), rpc: of(rpc), http: of(http) };
-}
-
-/** How many files this process may have open (`ulimit -n`); where the system does not say, as many as needed. */
-export function descriptorLimit(): number {
-  return openFilesLimit("self")?.soft ?? Number.POSITIVE_INFINITY;
 }

@@ -37,20 +37,12 @@ export interface JoinerParts {
   readonly contact: (targets: readonly JoinTarget[], replay: boolean) => Promise<JoinResult>;
 }
 
-/** Joins addresses as operators write them, looked up anew each time. */
-export class Joiner {
-  readonly #parts: JoinerParts;
-
-  constructor(parts: JoinerParts) {
-    this.#parts = parts;
-  }
-
-  /**
-   * Contacts all that is behind `addresses`, each as soon as it is found: none waits for another one's name
-   * server. Rejects with OperatorError while leaving.
-   */
-  async join(addresses: readonly string[], replay: boolean): Promise<JoinOutcome> {
-    const { bindPort, contact, log } = this.#parts;
+/**
+ * Joins addresses as operators write them, looked up anew each time. Each is contacted as soon as it is found: none
+ * waits for another one's name server. A join rejects with OperatorError while the agent leaves.
+ */
+export function joiner({ bindPort, contact, log }: JoinerParts) {
+  return async (addresses: readonly string[], replay: boolean): Promise<JoinOutcome> => {
     log.info({}, `joining: [${addresses.join(" ")}] replay: ${replay}`);
     const tried = new Set<string>();
     const joins = addresses.map(async (text) => {
@@ -69,7 +61,7 @@ export class Joiner {
     if (contacted > 0) log.info({}, `joined: ${contacted} nodes`);
     if (failures.length > 0) log.warn({}, `error joining: ${failures.join("; ")}`);
     return { contacted, failures };
-  }
+  };
 }
 
 /** Failures as Serf's agent and client print them: a count, then a list. */
@@ -143,14 +135,8 @@ async function resolveService(service: string): Promise<JoinTarget[]> {
   return targets;
 }
 
-interface ParsedTarget {
-  readonly name: string;
-  readonly host: string;
-  readonly port: number;
-}
-
 /** Takes `[name/]host[:port]` apart; unlike in `-bind`, an IPv6 address needs no brackets. */
-export function parseTarget(text: string, defaultPort: number): ParsedTarget {
+export function parseTarget(text: string, defaultPort: number) {
   if (seedCommand(text) !== undefined) {
     throw new OperatorError("only the agent's own -retry-join may be a command");
   }

@@ -8,7 +8,7 @@ import { EventHub } from "../../../src/agent/handlers/event-hub.js";
 import { parseHandlerSpec } from "../../../src/agent/handlers/handler-spec.js";
 import { Logs } from "../../../src/agent/log/logs.js";
 import { now } from "../../../src/agent/net/driver.js";
-import { Joiner } from "../../../src/agent/net/join-targets.js";
+import { joiner } from "../../../src/agent/net/join-targets.js";
 import { TagKeeper } from "../../../src/agent/tag-keeper.js";
 import { until } from "../../../src/kit/waiting.js";
 import type { QueryRecord, RpcApi, RpcQuestion, StreamRecord } from "../../../src/rpc/api.js";
@@ -50,7 +50,7 @@ async function startApi(
     handlerTimeout: 1_000,
     environment: () => ({}),
   });
-  const joiner = new Joiner({
+  const joinAll = joiner({
     log,
     bindPort: member.address.port,
     contact: (targets) => member.join(...targets.map(({ address }) => address)),
@@ -71,7 +71,7 @@ async function startApi(
     hub,
     logs,
     log,
-    joiner,
+    join: joinAll,
     tags,
     coordinates,
     balancing: { statusFile },

@@ -1,7 +1,7 @@
 import { createHash } from "node:crypto";
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { WhyAnswers } from "../../../src/agent/answers/why-answers.js";
+import { answerWhy, type WhyAnswersParts } from "../../../src/agent/answers/why-answers.js";
 import { Chronicle } from "../../../src/observe/chronicle.js";
 import type { Deed } from "../../../src/observe/deed.js";
 import { maxPages } from "../../../src/observe/why/account.js";
@@ -16,16 +16,11 @@ const dictionary = encodeText(whyDictionary);
 class Teller {
   now = 1_000_000;
   readonly chronicle = new Chronicle(() => this.now);
-  readonly #answers: WhyAnswers;
+  readonly #parts: WhyAnswersParts;
 
   constructor(responseLimit = 1_024) {
     const { chronicle } = this;
-    this.#answers = new WhyAnswers({
-      chronicle,
-      wallClock: () => this.now,
-      self: "a",
-      responseLimit,
-    });
+    this.#parts = { chronicle, wallClock: () => this.now, self: "a", responseLimit };
   }
 
   tell(...deeds: readonly Deed[]): void {
@@ -37,7 +32,7 @@ class Teller {
 
   ask(page = 0, within = 3_600_000): { bytes: number; more: boolean; items: readonly Item[] } {
     const question = encodeText(JSON.stringify({ node: "web", within, page }));
-    const bytes = this.#answers.answer(question, "asker");
+    const bytes = answerWhy(this.#parts, question, "asker");
     const answer =
       bytes === undefined
         ? undefined
@@ -60,7 +55,7 @@ class Teller {
   }
 
   answerTo(payload: Uint8Array): Uint8Array | undefined {
-    return this.#answers.answer(payload, "asker");
+    return answerWhy(this.#parts, payload, "asker");
   }
 }
 

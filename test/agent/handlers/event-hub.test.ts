@@ -67,7 +67,7 @@ test("a script behind several filters is one handler", () => {
     "user=a.sh",
     "state=a.sh",
   ]);
-  expect(hub.handlerCount).toBe(2);
+  expect(hub.scripts()).toHaveLength(2);
 });
 
 test("of whom it tells is noted, before it does; of many at once only the first and the count", () => {
