@@ -8,6 +8,7 @@ import type { LbHost } from "../lb/host.js";
 import type { LoadBalancer } from "../lb/load-balancer.js";
 import type { LbStatus } from "../lb/report/status.js";
 import type { Serf } from "../serf/serf.js";
+import { asFault } from "../system/faults.js";
 import { lbMembers } from "./answers/member-list.js";
 import type { TagKeeper } from "./tag-keeper.js";
 import { type schedule, within } from "./timers.js";
@@ -198,8 +199,7 @@ export class Balancing {
     try {
       return await this.#opened(config);
     } catch (thrown) {
-      if (!(thrown instanceof OperatorError)) throw thrown;
-      const fields = { reason: thrown.message };
+      const fields = { reason: asFault(thrown).message };
       this.#parts.log.error(fields, "load balancer cannot go on, the proxies stay as they are");
       return undefined;
     }

@@ -1,4 +1,3 @@
-import { OperatorError } from "../base/errors.js";
 import { lateModule } from "../base/late-module.js";
 import { balancerTag, isTakenOut, stateTag } from "../base/member-state.js";
 import type { Millis } from "../base/units.js";
@@ -6,6 +5,7 @@ import type { Acknowledgement } from "../lb/acknowledgement.js";
 import type { RpcApi } from "../rpc/api.js";
 import { askMembers, queryWithin } from "../rpc/ask-members.js";
 import type { RpcClient } from "../rpc/client.js";
+import { asFault } from "../system/faults.js";
 import type { AgentContext } from "./context.js";
 import { now } from "./net/driver.js";
 import { schedule } from "./timers.js";
@@ -50,8 +50,7 @@ export class Drain {
       }
     } catch (thrown) {
       // A leave that cannot ask is still a leave: query_size_limit may be too small.
-      if (!(thrown instanceof OperatorError)) throw thrown;
-      log.warn({ reason: thrown.message }, "load balancers cannot be asked");
+      log.warn({ reason: asFault(thrown).message }, "load balancers cannot be asked");
     }
   }
 

@@ -1,6 +1,7 @@
 import { formatAddress } from "../base/address.js";
 import { OperatorError } from "../base/errors.js";
 import { type Millis, seconds } from "../base/units.js";
+import { asFault } from "../system/faults.js";
 import { Agent } from "./agent.js";
 import { type Given, loadConfig } from "./config/config.js";
 import { rethrowWith, withPrefix } from "./config/faults.js";
@@ -271,8 +272,7 @@ class AgentRun {
       const fault = agent.reload(config);
       if (fault !== undefined) this.#say(fault);
     } catch (error) {
-      if (!(error instanceof OperatorError)) throw error;
-      this.#say(error.message);
+      this.#say(asFault(error).message);
       this.#say("Failed to reload configs");
     }
   }

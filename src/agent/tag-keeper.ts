@@ -1,4 +1,3 @@
-import { OperatorError } from "../base/errors.js";
 import { isTakenOut, stateTag } from "../base/member-state.js";
 import type { Serf } from "../serf/serf.js";
 import { encodeOwnTags, sameTags } from "../serf/tags.js";
@@ -109,14 +108,7 @@ export class TagKeeper {
     // The file first: if it cannot be written nothing changes.
     if (file !== "") writeTagsFile(file, layers.kept);
     this.#layers = layers;
-    await new Promise<void>((resolve, reject) => {
-      driver.feed((at) =>
-        serf.setTags(at, tags, (error) => {
-          if (error === undefined) resolve();
-          else reject(new OperatorError(error));
-        }),
-      );
-    });
+    await driver.command((at, done) => serf.setTags(at, tags, done));
   }
 }
 

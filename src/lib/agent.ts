@@ -216,7 +216,7 @@ export class Agent {
       this.#life.check();
       const question = questionOf(name, payload, options);
       const { stop, done } = queryWithin(this.#embedded.api, question, sink);
-      return { stop: () => void stop(), done: this.#life.whileIt(() => done) };
+      return { stop, done: this.#life.whileIt(() => done) };
     });
   }
 

@@ -1,20 +1,13 @@
 import { OperatorError } from "../base/errors.js";
+import { memberEvents } from "../observe/deed.js";
 import { checkFunction, type Payload, textOf } from "./arguments.js";
 import type { Member } from "./members.js";
-
-const memberEvents = [
-  "member-join",
-  "member-leave",
-  "member-failed",
-  "member-update",
-  "member-reap",
-] as const;
 
 /**
  * What can happen to members: they join; leave on purpose; fail; change their tags; are forgotten, long after
  * they left or failed. One that returns at another address has failed, or left, there and joins here.
  */
-export type MemberEventType = (typeof memberEvents)[number];
+export type MemberEventType = `member-${"join" | "leave" | "failed" | "update" | "reap"}`;
 
 /**
  * Members changed. Changes are collected until a second has passed without another, three seconds at
@@ -85,7 +78,7 @@ export type EventOf<Name extends EventName> = Name extends MemberEventType
 export type Listener<Event> = (event: Event) => unknown;
 
 export function isMemberEvent(name: string): name is MemberEventType {
-  return memberEvents.some((type) => type === name);
+  return memberEvents.some((type: MemberEventType) => type === name);
 }
 
 /** Checks the arguments of `on`. Throws {@link OperatorError}. */

@@ -198,12 +198,7 @@ export class RpcClient {
     payload: Payload = "",
     options: QueryOptions = {},
   ): AsyncGenerator<QueryReply, void, undefined> {
-    return repliesTo(async (sink) => {
-      const question = questionOf(name, payload, options);
-      const { stop, done } = await this.#connection.query(question, sink);
-      // A caller that leaves the loop does not care whether the agent heard of it.
-      return { stop: () => void stop().catch(() => {}), done };
-    });
+    return repliesTo((sink) => this.#connection.query(questionOf(name, payload, options), sink));
   }
 
   /**

@@ -1,7 +1,7 @@
 import { formatIp } from "../base/address.js";
 import { OperatorError } from "../base/errors.js";
 import type * as rpc from "../rpc/api.js";
-import type { QueryAnswer, RpcQuestion } from "../rpc/api.js";
+import type { RemoteQuery } from "../rpc/client.js";
 import { longestQuery } from "../rpc/messages.js";
 import { bytesOf, flagOf, type Payload, pairsOf, textOf, textsOf } from "./arguments.js";
 import { type ClusterEvent, isMemberEvent } from "./events.js";
@@ -55,16 +55,8 @@ export function clusterEvent(
   }
 }
 
-/** A query that was sent. */
-export interface AskedQuery {
-  /** Ends it early. */
-  readonly stop: () => void;
-  /** Resolves at its end; rejects with OperatorError if that cannot come any more. */
-  readonly done: Promise<void>;
-}
-
 /** Throws {@link OperatorError} if an option is out of range or of a wrong type. */
-export function questionOf(name: string, payload: Payload, options: QueryOptions): RpcQuestion {
+export function questionOf(name: string, payload: Payload, options: QueryOptions): rpc.RpcQuestion {
   const { filterNodes = [], filterTags = {}, requestAck = false, timeout = 0 } = options;
   const { relayFactor = 0 } = options;
   if (!Number.isInteger(relayFactor) || relayFactor < 0 || relayFactor > 255) {
@@ -86,7 +78,7 @@ export function questionOf(name: string, payload: Payload, options: QueryOptions
 
 /** Asks when the first reply is wanted, and gives one reply after the other until the query is over. */
 export async function* repliesTo(
-  ask: (sink: (answer: QueryAnswer) => void) => Promise<AskedQuery>,
+  ask: (sink: (answer: rpc.QueryAnswer) => void) => Promise<RemoteQuery>,
 ): AsyncGenerator<QueryReply, void, undefined> {
   /** At most an ack and a response of each member. */
   const waiting: QueryReply[] = [];
@@ -111,11 +103,12 @@ export async function* repliesTo(
     }
     await done;
   } finally {
-    if (!isOver) stop();
+    // A caller that leaves the loop does not care whether the agent heard of it.
+    if (!isOver) stop().catch(() => {});
   }
 }
 
-function replyOf(answer: QueryAnswer): QueryReply {
+function replyOf(answer: rpc.QueryAnswer): QueryReply {
   const { kind, from } = answer;
   return kind === "ack" ? { type: kind, from } : { type: kind, from, payload: answer.payload };
 }

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { OperatorError, type QueryReply } from "../../src/lib/index.js";
-import { type AskedQuery, repliesTo } from "../../src/lib/translation.js";
+import { repliesTo } from "../../src/lib/translation.js";
 import type { QueryAnswer } from "../../src/rpc/api.js";
 
 /** A query whose answers and end the test decides. */
@@ -10,14 +10,14 @@ class ScriptedQuery {
   answer: (answer: QueryAnswer) => void = () => {};
   end: () => void = () => {};
   fail: (error: Error) => void = () => {};
-  readonly replies = repliesTo(async (sink): Promise<AskedQuery> => {
+  readonly replies = repliesTo(async (sink) => {
     this.asked += 1;
     this.answer = sink;
     const done = new Promise<void>((resolve, reject) => {
       this.end = resolve;
       this.fail = reject;
     });
-    const stop = (): void => {
+    const stop = async (): Promise<void> => {
       this.stopped += 1;
     };
     return { stop, done };

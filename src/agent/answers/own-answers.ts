@@ -3,6 +3,7 @@ import type { Log } from "../../base/log.js";
 import { stateTag } from "../../base/member-state.js";
 import type { Bytes } from "../../base/units.js";
 import type { QueryEvent } from "../../serf/events.js";
+import { asFault } from "../../system/faults.js";
 import { encodeText } from "../../wire/text.js";
 import type { Balancing } from "../balancing.js";
 import type { TagKeeper } from "../tag-keeper.js";
@@ -77,8 +78,7 @@ export function ownAnswers(parts: OwnAnswersParts): (query: QueryEvent) => boole
       else await tags.change(new Map([[stateTag, state]]), []);
       respond(query, `${state}\n`);
     } catch (thrown) {
-      if (!(thrown instanceof OperatorError)) throw thrown;
-      respond(query, `error: ${thrown.message}\n`);
+      respond(query, `error: ${asFault(thrown).message}\n`);
     }
   }
 
@@ -86,8 +86,7 @@ export function ownAnswers(parts: OwnAnswersParts): (query: QueryEvent) => boole
     try {
       parts.respond(id, typeof answer === "string" ? encodeText(answer) : answer);
     } catch (thrown) {
-      if (!(thrown instanceof OperatorError)) throw thrown;
-      log.debug({ query: name, reason: thrown.message }, "query was not answered");
+      log.debug({ query: name, reason: asFault(thrown).message }, "query was not answered");
     }
   }
 }

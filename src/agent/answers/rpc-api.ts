@@ -1,7 +1,7 @@
 import { arch, availableParallelism } from "node:os";
-import { OperatorError } from "../../base/errors.js";
 import type { KeyOperation, KeyReport, RpcApi, Stats, StreamRecord } from "../../rpc/api.js";
 import type { SerfEvent } from "../../serf/events.js";
+import { asFault } from "../../system/faults.js";
 import type { AgentContext } from "../context.js";
 import { decodeKey } from "../disk/keyring-file.js";
 import { now } from "../net/driver.js";
@@ -40,14 +40,7 @@ export function agentApi(context: ApiContext, leave: () => Promise<unknown>): Rp
 
     forceLeave(node, prune) {
       log.info({}, `Force leaving node: ${node}`);
-      return new Promise((resolve, reject) => {
-        driver.feed((at) =>
-          serf.forceLeave(at, node, prune, (error) => {
-            if (error === undefined) resolve();
-            else reject(new OperatorError(error));
-          }),
-        );
-      });
+      return driver.command((at, done) => serf.forceLeave(at, node, prune, done));
     },
 
     userEvent(name, payload, coalesce) {
@@ -77,8 +70,7 @@ export function agentApi(context: ApiContext, leave: () => Promise<unknown>): Rp
           driver.feed((at) => serf.keys(at, operation, key, resolve));
         });
       } catch (thrown) {
-        if (!(thrown instanceof OperatorError)) throw thrown;
-        return { ...nothingAsked, error: thrown.message };
+        return { ...nothingAsked, error: asFault(thrown).message };
       }
     },
   };

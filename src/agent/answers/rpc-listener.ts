@@ -1,6 +1,7 @@
 import { parseIp } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
 import type { RpcServer } from "../../rpc/server.js";
+import { asFault } from "../../system/faults.js";
 import type { Settings } from "../config/settings.js";
 import type { AgentContext } from "../context.js";
 import { localAddress, splitRpcAddress } from "../net/addresses.js";
@@ -16,8 +17,7 @@ export function rpcListener({ live, log, served }: AgentContext, server: RpcServ
       const listening = host === "" ? listenEverywhere(server, port) : server.listen(host, port);
       served.rpc = localAddress(host, await listening);
     } catch (error) {
-      if (!(error instanceof OperatorError)) throw error;
-      const reason = error.message.replace(/^address/, "listen tcp: address");
+      const reason = asFault(error).message.replace(/^address/, "listen tcp: address");
       throw new OperatorError(`Error starting RPC listener: ${reason}`, { cause: error });
     }
     if (isRpcOpen(live.settings)) {

@@ -5,10 +5,11 @@ import { encodeOwnTags } from "../../serf/tags.js";
 import { checkUserEventLimit } from "../../serf/user-events.js";
 import { parseChecks } from "../../supervise/checks.js";
 import { parseRestartPolicy, parseStopSignal } from "../../supervise/restart-policy.js";
+import { asFault } from "../../system/faults.js";
 import { isRpcOpen } from "../answers/rpc-listener.js";
 import { readTagsFile, refuseTagsBesideFile } from "../disk/agent-files.js";
 import { loadKeyring } from "../disk/keyring-file.js";
-import { systemReason } from "../disk/system-errors.js";
+import { askingSystem } from "../disk/system-errors.js";
 import { facilityCode, parseLevel } from "../log/log-levels.js";
 import { metricServers } from "../metrics/metric-servers.js";
 import {
@@ -59,7 +60,7 @@ const checks: readonly Check[] = [
   { fields: ["protocol"], run: checkProtocol },
   { fields: ["nodeName", "validateNodeNames"], run: checkNodeName },
   { fields: ["tags", "tagsFile"], run: refuseTagsBesideFile },
-  ofValue("tagsFile", keptTags),
+  ofValue("tagsFile", readTagsFile),
   { fields: ["tags", "tagsFile"], run: measureTags },
   ofValue("rpcAddr", splitRpcAddress),
   ofValue("httpAddr", (httpAddr) => httpAddr.map(parseHttpAddress)),
@@ -91,17 +92,15 @@ export async function checkConfig(given: Given): Promise<ConfigReport> {
     try {
       await run(config.settings);
     } catch (error) {
-      if (!(error instanceof OperatorError)) throw error;
       const from = fields.flatMap((field) => sourcesOf(config.origins[field]));
-      refuse(error, from);
+      refuse(asFault(error), from);
     }
   }
   try {
     await lbConfigOf(config);
   } catch (error) {
-    if (!(error instanceof OperatorError)) throw error;
     // Its lines say where they come from.
-    for (const line of error.message.split("\n")) refuse(new OperatorError(line));
+    for (const line of asFault(error).message.split("\n")) refuse(new OperatorError(line));
   }
   for (const field of ["startJoin", "retryJoin"] as const) {
     for (const [index, text] of config.settings[field].entries()) {
@@ -119,12 +118,8 @@ async function findAdvertised(settings: Settings): Promise<void> {
   advertisedAddress(await resolveAdvertise(settings.advertise), address);
 }
 
-function keptTags(path: string): ReadonlyMap<string, string> | undefined {
-  return path === "" ? undefined : readTagsFile(path);
-}
-
 function measureTags({ protocol, tags, tagsFile }: Settings): void {
-  encodeOwnTags(keptTags(tagsFile) ?? tags, protocol);
+  encodeOwnTags(readTagsFile(tagsFile) ?? tags, protocol);
 }
 
 function checkFacility({ enableSyslog, syslogFacility }: Settings): void {
@@ -134,16 +129,13 @@ function checkFacility({ enableSyslog, syslogFacility }: Settings): void {
 /** A snapshot need not be there, but its folder does, and the agent must be able to write both. */
 function checkSnapshotPath(path: string): void {
   if (path === "") return;
-  try {
+  askingSystem(`failed to open snapshot: open ${path}`, () => {
     const found = statSync(path, { throwIfNoEntry: false });
     if (found?.isDirectory()) throw new OperatorError("is a directory");
     if (found?.isFile() === false) throw new OperatorError("is not a regular file");
     accessSync(dirname(path), constants.W_OK | constants.X_OK);
     if (found !== undefined) accessSync(path, constants.R_OK | constants.W_OK);
-  } catch (error) {
-    const reason = `open ${path}: ${systemReason(error)}`;
-    throw new OperatorError(`failed to open snapshot: ${reason}`, { cause: error });
-  }
+  });
 }
 
 function checkSeed(field: "startJoin" | "retryJoin", text: string): void {

@@ -6,7 +6,7 @@ import { isObject } from "../../base/json-object.js";
 import { parseFirstJson } from "../../base/json-value.js";
 import { suggest } from "../../base/suggest.js";
 import { readTextFile } from "../../files/read-text.js";
-import { systemReason } from "../disk/system-errors.js";
+import { askingSystem } from "../disk/system-errors.js";
 import { attempt, type Refuse } from "./faults.js";
 import type { Layer } from "./merge.js";
 import { type Option, options, type Settings, type Values } from "./settings.js";
@@ -46,12 +46,7 @@ function readConfigFile(path: string, refuse: Refuse): Layer {
 }
 
 function reading<T>(path: string, read: () => T): T {
-  try {
-    return read();
-  } catch (error) {
-    const reason = `open ${path}: ${systemReason(error)}`;
-    throw new OperatorError(`Error reading '${path}': ${reason}`, { cause: error });
-  }
+  return askingSystem(`Error reading '${path}': open ${path}`, read);
 }
 
 /**

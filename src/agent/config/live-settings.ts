@@ -2,6 +2,7 @@ import { formatDuration } from "../../base/duration.js";
 import { OperatorError } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 import { sameTags } from "../../serf/tags.js";
+import { asFault, attempt } from "../../system/faults.js";
 import { refuseTagsBesideFile } from "../disk/agent-files.js";
 import type { EventHub } from "../handlers/event-hub.js";
 import { moreVerbose, parseLevel } from "../log/log-levels.js";
@@ -43,7 +44,8 @@ export class LiveSettings {
     const before = this.#settings;
     const { hub, log, logs } = this.#parts;
     refuseTagsBesideFile({ ...given, tagsFile: before.tagsFile });
-    const fault = levelFault(given.logLevel);
+    const level = attempt(() => parseLevel(given.logLevel));
+    const fault = level instanceof OperatorError ? level.message : undefined;
     const settings = fault === undefined ? given : { ...given, logLevel: before.logLevel };
     hub.setHandlers(handlers);
     this.#settings = reloadedSettings(before, settings);
@@ -61,23 +63,12 @@ export class LiveSettings {
       await tags.reconfigure(after.tags);
       logTags(log, before, after);
     } catch (error) {
-      if (!(error instanceof OperatorError)) throw error;
-      log.error({ reason: error.message }, "tags could not be changed");
+      log.error({ reason: asFault(error).message }, "tags could not be changed");
       // The next reload tells of them again, unless it came first.
       if (this.#settings.tags === after.tags) {
         this.#settings = { ...this.#settings, tags: before.tags };
       }
     }
-  }
-}
-
-function levelFault(level: string): string | undefined {
-  try {
-    parseLevel(level);
-    return undefined;
-  } catch (error) {
-    if (!(error instanceof OperatorError)) throw error;
-    return error.message;
   }
 }
 

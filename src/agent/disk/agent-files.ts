@@ -17,9 +17,7 @@ export interface AgentFiles {
 /** Reads tags file and keyring. Throws {@link OperatorError} if they contradict the settings. */
 export function readAgentFiles(settings: Settings): AgentFiles {
   refuseTagsBesideFile(settings);
-  const { tags, tagsFile } = settings;
-  const kept = tagsFile === "" ? undefined : readTagsFile(tagsFile);
-  return { tags: kept ?? tags, keyring: loadKeyring(settings) };
+  return { tags: readTagsFile(settings.tagsFile) ?? settings.tags, keyring: loadKeyring(settings) };
 }
 
 /** With a tags file, tags come from nowhere else. Throws {@link OperatorError}. */
@@ -30,10 +28,11 @@ export function refuseTagsBesideFile({ tags, tagsFile }: Settings): void {
 }
 
 /**
- * The tags kept in a file, undefined if there is none yet. Throws {@link OperatorError} if it cannot
+ * The tags kept in a file, undefined without a path or a file. Throws {@link OperatorError} if it cannot
  * be read or is not an object of strings.
  */
 export function readTagsFile(path: string): ReadonlyMap<string, string> | undefined {
+  if (path === "") return undefined;
   const text = askingSystem(`Failed to read tags file: open ${path}`, () => readTextIfThere(path));
   if (text === undefined) return undefined;
   return naming("Failed to decode tags file", () => decodeTags(parseFirstJson(text)));

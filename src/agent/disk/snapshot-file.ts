@@ -88,6 +88,7 @@ export class SnapshotFile {
   #compacted: Promise<void> = Promise.resolve();
   #lastWrite: Instant = Number.NEGATIVE_INFINITY;
   #cancelFlush: (() => void) | undefined;
+  /** Nothing may hide a leave: after it the file is not written anew any more. */
   #hasLeft = false;
   #isClosed = false;
 
@@ -112,8 +113,10 @@ export class SnapshotFile {
       this.#dropWaiting();
       this.#isBehind = true;
     }
-    if (record.kind === "leave") this.#leave();
-    else this.#flushSoon();
+    if (record.kind === "leave") {
+      this.#hasLeft = true;
+      this.#flush();
+    } else this.#flushSoon();
   }
 
   /** Writes what waits and closes the file. */
@@ -123,12 +126,6 @@ export class SnapshotFile {
     this.#writeForGood();
     await this.#compacted;
     this.#surroundings.disk.close(this.#open.file);
-  }
-
-  /** From now on nothing may hide that we left: the file is not written anew any more. */
-  #leave(): void {
-    this.#hasLeft = true;
-    this.#flush();
   }
 
   #writeForGood(): void {

@@ -1,6 +1,7 @@
 import { OperatorError } from "../../base/errors.js";
 import { type EventTold, maxNamed } from "../../observe/deed.js";
 import type { Member, MemberEvent, SerfEvent } from "../../serf/events.js";
+import { asFault } from "../../system/faults.js";
 import { HandlerJournal } from "../journal/handler-journal.js";
 import { onceMore, type RunRecord } from "../journal/run-record.js";
 import { type Schedule, schedule } from "../timers.js";
@@ -195,8 +196,7 @@ export class EventHub {
     try {
       await this.repeat(spec.script, { event, cause: "recovery", of: id });
     } catch (error) {
-      if (!(error instanceof OperatorError)) throw error;
-      log.warn({ run: id, script: name, reason: error.message }, "run is not made up for");
+      log.warn({ run: id, script: name, reason: asFault(error).message }, "run is not made up for");
     }
   }
 }

@@ -1,4 +1,5 @@
 import { OperatorError } from "../../base/errors.js";
+import { memberEvents } from "../../observe/deed.js";
 import type { SerfEvent } from "../../serf/events.js";
 import type { JournalledHandler } from "../journal/run-record.js";
 
@@ -58,16 +59,7 @@ export function passes(filter: EventFilter, event: SerfEvent): boolean {
 
 const everything: EventFilter = { kind: "*", name: "" };
 
-const kinds: readonly EventFilter["kind"][] = [
-  "*",
-  "member-join",
-  "member-leave",
-  "member-failed",
-  "member-update",
-  "member-reap",
-  "user",
-  "query",
-];
+const kinds: readonly EventFilter["kind"][] = ["*", ...memberEvents, "user", "query"];
 
 function parseFilters(text: string, refusalOf: (filter: string) => string): EventFilter[] {
   if (text === "") return [everything];

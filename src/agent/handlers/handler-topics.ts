@@ -5,6 +5,7 @@ import { maxNamed } from "../../observe/deed.js";
 import type { HandlerState, Rerun, RunResult } from "../../observe/handler-run.js";
 import type { Topics } from "../../observe/topics.js";
 import type { TopicAnswers } from "../answers/insight.js";
+import { isoTime } from "../answers/member-infos.js";
 import type { HandlerJournal } from "../journal/handler-journal.js";
 import { handlerRun, onceMore, type RunRecord } from "../journal/run-record.js";
 import { now } from "../net/driver.js";
@@ -47,11 +48,13 @@ function stateOf({ hub, members }: Subject, configured: ConfiguredScript): Handl
     retries,
     running: running === undefined ? null : handlerRun(running),
     waiting,
-    resting: rest ? { attempt: rest.attempt, until: iso(Date.now() + rest.until - now()) } : null,
+    resting: rest
+      ? { attempt: rest.attempt, until: isoTime(Date.now() + rest.until - now()) }
+      : null,
     counts: { ...counts },
     times: structuredClone(times),
     lastRun: last === undefined ? null : handlerRun(last),
-    lastSuccessAt: success === undefined ? null : iso(success),
+    lastSuccessAt: success === undefined ? null : isoTime(success),
     seen: hearsAll ? journal.seen(script, isQuiet ? members() : undefined) : null,
   };
 }
@@ -134,8 +137,4 @@ function runsCalled(journal: HandlerJournal, script: string | undefined): readon
 
 function refuseUnless(isRight: boolean, fault: string): asserts isRight {
   if (!isRight) throw new OperatorError(fault);
-}
-
-function iso(at: number): string {
-  return new Date(at).toISOString();
 }

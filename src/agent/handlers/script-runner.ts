@@ -1,10 +1,10 @@
-import { OperatorError } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 import type { Meter } from "../../base/meter.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
 import { type HandlerNews, handlerEnvironment, handlerInput } from "../../handler/handler-input.js";
 import { runLimits, type ScriptResult, ScriptRun } from "../../handler/handler-runner.js";
 import type { Member, QueryEvent, SerfEvent } from "../../serf/events.js";
+import { asFault } from "../../system/faults.js";
 import type { Environment } from "../../system/process-group.js";
 import type { HandlerJournal } from "../journal/handler-journal.js";
 import type { RunOrigin } from "../journal/run-record.js";
@@ -136,8 +136,10 @@ export class ScriptRunner {
     try {
       this.#host.respond(query.id, output);
     } catch (error) {
-      if (!(error instanceof OperatorError)) throw error;
-      this.#host.log.warn({}, `Failed to respond to query '${query.name}': ${error.message}`);
+      this.#host.log.warn(
+        {},
+        `Failed to respond to query '${query.name}': ${asFault(error).message}`,
+      );
     }
   }
 }

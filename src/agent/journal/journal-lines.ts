@@ -1,5 +1,6 @@
 import { formatIp, parseIp } from "../../base/address.js";
 import { isCount, isObject, parseObject } from "../../base/json-object.js";
+import type { Fields } from "../../base/log.js";
 import type { RunCause } from "../../observe/handler-run.js";
 import type { Member } from "../../serf/events.js";
 import { maxLost, type RunEnd, type RunRecord } from "./run-record.js";
@@ -34,8 +35,6 @@ export function parseLine(text: string): JournalLine | undefined {
   if ("ended" in fields) return readEnded(fields);
   return "present" in fields ? readSeen(fields) : undefined;
 }
-
-type Fields = Readonly<Record<string, unknown>>;
 
 /** Lines and fields may be added; what an older agent would take for something else gets the next number. */
 const version = 1;

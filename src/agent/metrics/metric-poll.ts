@@ -85,7 +85,7 @@ export class MetricPoll implements AgentPart {
       const grown = value - (this.#last.get(name) ?? 0);
       if (grown === 0) continue;
       this.#last.set(name, value);
-      metrics.countTimes(name, grown);
+      metrics.count(name, 1, grown);
     }
   }
 

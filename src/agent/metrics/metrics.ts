@@ -58,13 +58,11 @@ export class Metrics implements Meter {
     return this.#sinks.length > 0;
   }
 
-  count(name: string, by = 1): void {
-    this.#count(name, by, 1);
-  }
-
-  /** Something happened `times` times since it was last told. */
-  countTimes(name: string, times: number): void {
-    this.#count(name, 1, times);
+  /** `times`: so often since it was last told, each time by as much. */
+  count(name: string, by = 1, times = 1): void {
+    const time = this.#options.clock();
+    aggregateOf(this.#current(time).counters, keptName(prefix + name))?.add(by, time, times);
+    this.#send(prefix + name, by * times, "c");
   }
 
   sample(name: string, value: number): void {
@@ -91,12 +89,6 @@ export class Metrics implements Meter {
   /** Sends what waits, and nothing more. */
   close(): void {
     for (const sink of this.#sinks) sink.close();
-  }
-
-  #count(name: string, value: number, times: number): void {
-    const time = this.#options.clock();
-    aggregateOf(this.#current(time).counters, keptName(prefix + name))?.add(value, time, times);
-    this.#send(prefix + name, value * times, "c");
   }
 
   #current(time: number): MetricInterval {

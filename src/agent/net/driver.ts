@@ -1,5 +1,6 @@
 import { performance } from "node:perf_hooks";
 import { type Address, sameAddress } from "../../base/address.js";
+import { OperatorError } from "../../base/errors.js";
 import { type Bytes, type Instant, longestTimer } from "../../base/units.js";
 import type { SerfEvent, SerfOutput } from "../../serf/events.js";
 import type { Serf } from "../../serf/serf.js";
@@ -94,6 +95,15 @@ export class Driver {
     } finally {
       this.#settle();
     }
+  }
+
+  /** Feeds a command that ends later. Rejects with {@link OperatorError} if it ends with a fault. */
+  command(input: (now: Instant, done: (fault?: string) => void) => void): Promise<void> {
+    return new Promise((resolve, reject) => {
+      const done = (fault?: string) =>
+        fault === undefined ? resolve() : reject(new OperatorError(fault));
+      this.feed((at) => input(at, done));
+    });
   }
 
   /** Ends without telling other members. */

@@ -14,6 +14,7 @@ import { type Millis, seconds } from "../../base/units.js";
 import { inheritedEnvironment } from "../../handler/handler-input.js";
 import type { JoinResult, JoinTarget } from "../../swim/join.js";
 import { Child } from "../../system/child.js";
+import { asFault } from "../../system/faults.js";
 import { named, systemReason } from "../disk/system-errors.js";
 import { within } from "../timers.js";
 import { splitHostPort, usualPort } from "./addresses.js";
@@ -89,8 +90,7 @@ export async function resolveTargets(
   const failures: string[] = [];
   const found = addresses.map((text) =>
     resolveTarget(text, defaultPort).catch((error: unknown) => {
-      if (!(error instanceof OperatorError)) throw error;
-      failures.push(error.message);
+      failures.push(asFault(error).message);
       return [];
     }),
   );

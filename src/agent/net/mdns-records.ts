@@ -106,12 +106,8 @@ function instanceLabels(nodeName: string): string {
 
 /** The beginning of a text, whole characters only. */
 function cut(text: string, maxBytes: number): string {
-  let end = "";
-  for (const character of text) {
-    if (Buffer.byteLength(end + character) > maxBytes) break;
-    end += character;
-  }
-  return end;
+  const room = new Uint8Array(Math.max(0, maxBytes));
+  return text.slice(0, new TextEncoder().encodeInto(text, room).read);
 }
 
 /** Names do not differ by case. */

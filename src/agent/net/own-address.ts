@@ -3,6 +3,7 @@ import { OperatorError } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 import { type Bytes, type Millis, seconds } from "../../base/units.js";
 import type { Member } from "../../serf/events.js";
+import { asFault } from "../../system/faults.js";
 import type { AgentPlan } from "../config/plan.js";
 import { schedule } from "../timers.js";
 import { addressToAdvertise, usableAddress } from "./interfaces.js";
@@ -97,8 +98,7 @@ export class OwnAddress {
       else await this.#tellOfLoss();
     } catch (thrown) {
       // As between the loss of one address and the other.
-      if (!(thrown instanceof OperatorError)) throw thrown;
-      log.debug({ reason: thrown.message }, "this host has no other address yet");
+      log.debug({ reason: asFault(thrown).message }, "this host has no other address yet");
     }
     if (this.#cancel !== undefined) this.#wait();
   }

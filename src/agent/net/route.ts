@@ -42,7 +42,7 @@ export async function addressTowards(
 /** The address of this host at which the ways to `targets` begin; undefined if there is none. */
 export async function sourceTowards(
   targets: readonly Address[],
-  finder: RouteFinder = systemRoutes,
+  finder: RouteFinder,
 ): Promise<Bytes | undefined> {
   const routes = await Promise.all(
     targets.slice(0, maxTargets).map(async (to) => ({ to, source: await finder.sourceFor(to) })),

@@ -1,6 +1,7 @@
 import { OperatorError } from "../../base/errors.js";
 import type { SeedPlan, SeedSource } from "../../serf/seeds.js";
 import type { JoinTarget } from "../../swim/join.js";
+import { asFault } from "../../system/faults.js";
 import type { Settings } from "../config/settings.js";
 import type { Driver } from "./driver.js";
 import { resolveTarget, resolveTargets, runSeedCommand, seedCommand } from "./join-targets.js";
@@ -38,10 +39,7 @@ function seedSource({ find, text }: AddressSource, driver: Driver): SeedSource {
   return {
     text,
     find: async (_now, done) => {
-      const found = await find().catch((error: unknown) => {
-        if (error instanceof OperatorError) return error.message;
-        throw error;
-      });
+      const found = await find().catch((error: unknown) => asFault(error).message);
       driver.feed((now) => done(now, found));
     },
   };

@@ -37,7 +37,7 @@ test("the dump has the format of go-metrics", () => {
   const { metrics } = bench;
   bench.time = begin + 5_987.5;
   metrics.gauge("runtime.sys_bytes", 18_005_008);
-  metrics.countTimes("memberlist.msg.alive", 2);
+  metrics.count("memberlist.msg.alive", 1, 2);
   for (const value of [1.224, 2.236]) metrics.sample("memberlist.probeNode", value);
   for (const _ of "four") metrics.sample("serf.msgs.sent", 33);
   metrics.count("memberlist.tcp.sent", 220);
@@ -90,7 +90,7 @@ test("an interval tells 4,096 names of a kind apart, whatever is run or said", (
 test("lines carry six decimals, and the host in the names of gauges alone", () => {
   const { lines, metrics } = new Bench(true);
   metrics.count("agent.ipc.accept");
-  metrics.countTimes("agent.ipc.command", 4);
+  metrics.count("agent.ipc.command", 1, 4);
   metrics.count("memberlist.udp.sent", 135);
   metrics.sample("memberlist.probeNode", 2.2368674);
   metrics.gauge("runtime.alloc_bytes", 1_878_816);
