@@ -114,42 +114,6 @@ export class Agent {
     return outcome;
   }
 
-  /** See `LiveSettings.reload`. */
-  reload(config: Config): string | undefined {
-    const { balancing, live, names } = this.context;
-    const fault = live.reload(config);
-    void balancing.reload(() => lbConfigOf(config));
-    void names.reload(config.settings);
-    return fault;
-  }
-
-  /**
-   * Leaves once, and in the same way for a signal, an RPC client and a program: balancers take the member out, its
-   * application ends, the other members are told. Resolves when they know or the agent has stopped; with false if
-   * telling them takes longer than `limit`. The agent goes on answering until {@link stop}.
-   */
-  async leave(limit?: Millis): Promise<boolean> {
-    this.#readyToLeave ??= this.#drainAndEndCompanion();
-    await this.#readyToLeave;
-    this.#othersTold ??= this.#tellOthers();
-    if (limit !== undefined) return await within(limit, this.#othersTold);
-    await this.#othersTold;
-    return true;
-  }
-
-  /** Leaves without waiting for balancers, as the application has ended. */
-  leaveAtOnce(limit: Millis): Promise<boolean> {
-    // A member that is just being joined would hear of this one after its leave, and see it fail.
-    this.#readyToLeave ??= within(joinGrace, this.#joining).then(() => this.#withdraw());
-    return this.leave(limit);
-  }
-
-  /** Ends everything. Without a leave before, the others will see this member fail. Later calls wait for the first. */
-  stop(): Promise<void> {
-    this.#stopped ??= this.#end();
-    return this.#stopped;
-  }
-
   #beginCompanion(ended: () => void): void {
     const { companion, environment, log, tags } = this.context;
     const tell = (state: string): void => {
@@ -174,6 +138,36 @@ export class Agent {
     for (const part of this.#parts) part.changed?.();
   }
 
+  /** See `LiveSettings.reload`. */
+  reload(config: Config): string | undefined {
+    const { balancing, live, names } = this.context;
+    const fault = live.reload(config);
+    void balancing.reload(() => lbConfigOf(config));
+    void names.reload(config.settings);
+    return fault;
+  }
+
+  /** Leaves without waiting for balancers, as the application has ended. */
+  leaveAtOnce(limit: Millis): Promise<boolean> {
+    // A member that is just being joined would hear of this one after its leave, and see it fail.
+    this.#readyToLeave ??= within(joinGrace, this.#joining).then(() => this.#withdraw());
+    return this.leave(limit);
+  }
+
+  /**
+   * Leaves once, and in the same way for a signal, an RPC client and a program: balancers take the member out, its
+   * application ends, the other members are told. Resolves when they know or the agent has stopped; with false if
+   * telling them takes longer than `limit`. The agent goes on answering until {@link stop}.
+   */
+  async leave(limit?: Millis): Promise<boolean> {
+    this.#readyToLeave ??= this.#drainAndEndCompanion();
+    await this.#readyToLeave;
+    this.#othersTold ??= this.#tellOthers();
+    if (limit !== undefined) return await within(limit, this.#othersTold);
+    await this.#othersTold;
+    return true;
+  }
+
   async #drainAndEndCompanion(): Promise<void> {
     const began = now();
     await this.#drain.begin();
@@ -193,6 +187,12 @@ export class Agent {
       this.#giveUpLeave = resolve;
       driver.feed((at) => serf.leave(at, resolve));
     });
+  }
+
+  /** Ends everything. Without a leave before, the others will see this member fail. Later calls wait for the first. */
+  stop(): Promise<void> {
+    this.#stopped ??= this.#end();
+    return this.#stopped;
   }
 
   async #end(): Promise<void> {

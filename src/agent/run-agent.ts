@@ -1,5 +1,5 @@
 import { formatAddress } from "../base/address.js";
-import { OperatorError } from "../base/errors.js";
+import type { OperatorError } from "../base/errors.js";
 import { type Millis, seconds } from "../base/units.js";
 import { asFault } from "../system/faults.js";
 import { Agent } from "./agent.js";
@@ -74,33 +74,20 @@ export async function runAgent(
   // Without a listener for SIGUSR1 Node.js would open a debugger port.
   if (make === undefined) on("SIGUSR1", () => terminal.err(run.dumpMetrics()));
   else for (const signal of passedOn) on(signal, () => run.passOn(signal));
-  const code = await run.toTheEnd(make);
+  run.start(make).catch((thrown: unknown) => run.refuseStart(asFault(thrown)));
+  const code = await run.finish();
   for (const remove of removals) remove();
   return code;
 }
 
-/** On SIGTERM the agent leaves unless it is told not to; Serf stops unless it is told to leave. */
-export function reactionTo(
-  signal: AgentSignal,
-  settings: Pick<Settings, "leaveOnTerminate" | "skipLeaveOnInterrupt">,
-): Reaction {
-  if (signal === "SIGHUP") return "reload";
-  const leaves = signal === "SIGINT" ? !settings.skipLeaveOnInterrupt : settings.leaveOnTerminate;
-  return leaves ? "leave" : "stop";
-}
-
-/** The status of an application counts, unless the agent failed before it was told to leave. */
-function exitCode(outcome: Outcome, isLeaving: boolean, companion: Companion | undefined): number {
-  if (companion === undefined) return outcome === "left" ? 0 : 1;
-  if (outcome !== "failed") return companion.status ?? 0;
-  return isLeaving ? (companion.status ?? 1) : 1;
-}
-
-/** One agent from its start to its end, and what the operator sees of it. */
+/** One agent from its start to its end, in that order, and what the operator sees of it. */
 class AgentRun {
   readonly #given: Given;
   readonly #terminal: AgentTerminal;
   #resolve: (outcome: Outcome) => void = () => {};
+  readonly #outcome = new Promise<Outcome>((resolve) => {
+    this.#resolve = resolve;
+  });
   /** The outcome is known, and what is left is being ended. */
   #isOver = false;
   #interruptedAt = Number.NEGATIVE_INFINITY;
@@ -116,70 +103,7 @@ class AgentRun {
     this.#terminal = terminal;
   }
 
-  async toTheEnd(make: CompanionMaker | undefined): Promise<number> {
-    const outcome = await new Promise<Outcome>((resolve) => {
-      this.#resolve = resolve;
-      this.#start(make).catch((thrown: unknown) => {
-        if (!(thrown instanceof OperatorError)) throw thrown;
-        this.#say(thrown.message);
-        if (agentPortTaken.test(thrown.message)) this.#say(portsAdvice);
-        if (this.#agent?.isLeaving !== true) this.#end("failed");
-      });
-    });
-    const agent = this.#agent;
-    await agent?.stop();
-    this.#syslog?.close();
-    return exitCode(outcome, agent?.isLeaving === true, this.#companion);
-  }
-
-  handle(signal: AgentSignal): void {
-    if (signal === "SIGINT" && this.#isEcho()) return;
-    this.#say(`Caught signal: ${signalNames[signal]}`);
-    const agent = this.#agent;
-    if (agent === undefined) {
-      this.#end("failed");
-      return;
-    }
-    // The start may still be under way, and what comes now belongs to the log.
-    agent.context.logs.open();
-    const reaction = reactionTo(signal, agent.context.live.settings);
-    if (reaction === "reload") this.#reload(agent);
-    // The operator who sends a second signal does not want to wait any longer.
-    else if (this.#isOver) process.exit(1);
-    else if (this.#isTold) {
-      this.#companion?.kill();
-      this.#end("failed");
-    } else if (reaction === "stop") this.#end("stopped");
-    else {
-      this.#isTold = true;
-      this.#say("Gracefully shutting down agent...");
-      this.#endAfter(agent.leave(leaveLimit));
-    }
-  }
-
-  /** A ctrl-C reaches every process in front of a terminal, and an init there passes it on once more. */
-  #isEcho(): boolean {
-    const last = this.#interruptedAt;
-    this.#interruptedAt = performance.now();
-    return this.#interruptedAt - last < echoTime;
-  }
-
-  /** A signal for the companion, unless it is what ends that. */
-  passOn(signal: NodeJS.Signals): void {
-    const companion = this.#companion;
-    if (companion === undefined) return;
-    if (signal !== companion.stopSignal) {
-      companion.signal(signal);
-      if (stopsSome.includes(signal)) this.#passedOn = { signal, at: performance.now() };
-    } else if (signal !== "SIGHUP") this.handle("SIGTERM");
-  }
-
-  /** Empty before the agent runs. */
-  dumpMetrics(): string {
-    return this.#agent?.context.metrics.dump() ?? "";
-  }
-
-  async #start(make: CompanionMaker | undefined): Promise<void> {
+  async start(make: CompanionMaker | undefined): Promise<void> {
     const { program } = this.#terminal;
     const title = program.slice(0, 1).toUpperCase() + program.slice(1);
     const config = loadConfig(this.#given);
@@ -236,14 +160,10 @@ class AgentRun {
     this.#syslog = syslog;
   }
 
-  /** Ends when the others know that the agent leaves, or have not heard it in time. */
-  #endAfter(leave: Promise<boolean>): void {
-    void leave.then((isKnown) => this.#end(isKnown ? "left" : "failed"));
-  }
-
-  #end(outcome: Outcome): void {
-    this.#isOver = true;
-    this.#resolve(outcome);
+  refuseStart({ message }: OperatorError): void {
+    this.#say(message);
+    if (agentPortTaken.test(message)) this.#say(portsAdvice);
+    if (this.#agent?.isLeaving !== true) this.#end("failed");
   }
 
   #companionEnded(agent: Agent): void {
@@ -277,6 +197,72 @@ class AgentRun {
     }
   }
 
+  /** A signal for the companion, unless it is what ends that. */
+  passOn(signal: NodeJS.Signals): void {
+    const companion = this.#companion;
+    if (companion === undefined) return;
+    if (signal !== companion.stopSignal) {
+      companion.signal(signal);
+      if (stopsSome.includes(signal)) this.#passedOn = { signal, at: performance.now() };
+    } else if (signal !== "SIGHUP") this.handle("SIGTERM");
+  }
+
+  /** Empty before the agent runs. */
+  dumpMetrics(): string {
+    return this.#agent?.context.metrics.dump() ?? "";
+  }
+
+  handle(signal: AgentSignal): void {
+    if (signal === "SIGINT" && this.#isEcho()) return;
+    this.#say(`Caught signal: ${signalNames[signal]}`);
+    const agent = this.#agent;
+    if (agent === undefined) {
+      this.#end("failed");
+      return;
+    }
+    // The start may still be under way, and what comes now belongs to the log.
+    agent.context.logs.open();
+    const reaction = reactionTo(signal, agent.context.live.settings);
+    if (reaction === "reload") this.#reload(agent);
+    // The operator who sends a second signal does not want to wait any longer.
+    else if (this.#isOver) process.exit(1);
+    else if (this.#isTold) {
+      this.#companion?.kill();
+      this.#end("failed");
+    } else if (reaction === "stop") this.#end("stopped");
+    else {
+      this.#isTold = true;
+      this.#say("Gracefully shutting down agent...");
+      this.#endAfter(agent.leave(leaveLimit));
+    }
+  }
+
+  /** A ctrl-C reaches every process in front of a terminal, and an init there passes it on once more. */
+  #isEcho(): boolean {
+    const last = this.#interruptedAt;
+    this.#interruptedAt = performance.now();
+    return this.#interruptedAt - last < echoTime;
+  }
+
+  /** Ends when the others know that the agent leaves, or have not heard it in time. */
+  #endAfter(leave: Promise<boolean>): void {
+    void leave.then((isKnown) => this.#end(isKnown ? "left" : "failed"));
+  }
+
+  #end(outcome: Outcome): void {
+    this.#isOver = true;
+    this.#resolve(outcome);
+  }
+
+  /** Waits for the outcome, stops the agent, and resolves with the exit code. */
+  async finish(): Promise<number> {
+    const outcome = await this.#outcome;
+    const agent = this.#agent;
+    await agent?.stop();
+    this.#syslog?.close();
+    return exitCode(outcome, agent?.isLeaving === true, this.#companion);
+  }
+
   #say(text: string): void {
     this.#terminal.out(`==> ${text}\n`);
   }
@@ -284,6 +270,23 @@ class AgentRun {
   #tell(text: string): void {
     this.#terminal.out(text === "" ? "\n" : `    ${text}\n`);
   }
+}
+
+/** On SIGTERM the agent leaves unless it is told not to; Serf stops unless it is told to leave. */
+export function reactionTo(
+  signal: AgentSignal,
+  settings: Pick<Settings, "leaveOnTerminate" | "skipLeaveOnInterrupt">,
+): Reaction {
+  if (signal === "SIGHUP") return "reload";
+  const leaves = signal === "SIGINT" ? !settings.skipLeaveOnInterrupt : settings.leaveOnTerminate;
+  return leaves ? "leave" : "stop";
+}
+
+/** The status of an application counts, unless the agent failed before it was told to leave. */
+function exitCode(outcome: Outcome, isLeaving: boolean, companion: Companion | undefined): number {
+  if (companion === undefined) return outcome === "left" ? 0 : 1;
+  if (outcome !== "failed") return companion.status ?? 0;
+  return isLeaving ? (companion.status ?? 1) : 1;
 }
 
 /** What an agent says about itself when it runs; a label ends where Serf's ends. */
