@@ -13,19 +13,19 @@ import { lbMembers } from "./answers/member-list.js";
 import type { TagKeeper } from "./tag-keeper.js";
 import { type schedule, within } from "./timers.js";
 
-/** How often our own health is looked at, which changes without a word. */
+/** How often the agent looks at its own health, which changes without a word. */
 const healthInterval: Millis = seconds(1);
 
 /** How long a start waits for another process that has the state folder, a pass that is just ending. */
 const openLimit: Millis = seconds(3);
 
-/** How long our end waits for a round that is under way; what is cut off is repaired at the next start. */
+/** How long the agent's end waits for a round that is under way; what is cut off is repaired at the next start. */
 const stopLimit: Millis = seconds(5);
 
 export interface BalancingParts extends Pick<LbHost, "log" | "now" | "noteRound" | "proxies"> {
   readonly schedule: typeof schedule;
   readonly serf: Pick<Serf, "health" | "local" | "members" | "suspects">;
-  /** False while the members that we see are not all there is. */
+  /** False while the agent may not know all members. */
   readonly isJoined: () => boolean;
   readonly tags: Pick<TagKeeper, "cover">;
 }
@@ -63,7 +63,7 @@ export class Balancing {
     this.#open = config && (await this.#opened(config));
   }
 
-  /** Begins to show what we see: we are a member from now on. */
+  /** Begins to show the members: the agent is one of them from now on. */
   start(): void {
     this.#isRunning = true;
     this.#announce();
@@ -111,7 +111,7 @@ export class Balancing {
     return open.loadBalancer.order(open.questions.parseOrder(text, this.#parts.now()));
   }
 
-  /** Whether a balancer of ours sends requests to our own member. */
+  /** Whether a balancer of this agent sends requests to its own member. */
   get servesItself(): boolean {
     if (this.#open === undefined || this.#stopped !== undefined) return false;
     const { loadBalancer } = this.#open;
@@ -136,7 +136,7 @@ export class Balancing {
 
   /**
    * Shows nothing more, and ends what is under way: the proxies stay as they are. So it comes before
-   * we leave, after which what we see of others would be worth nothing. Later calls wait for the first.
+   * the leave, after which what the agent sees of others would be worth nothing. Later calls wait for the first.
    */
   stop(): Promise<void> {
     this.#stopped ??= this.#close();

@@ -11,7 +11,7 @@ import type { AgentContext } from "./context.js";
 import { readAgentFiles } from "./disk/agent-files.js";
 import { Logs } from "./log/logs.js";
 import type { Syslog } from "./log/syslog.js";
-import { listed } from "./net/join-targets.js";
+import { failureList } from "./net/join-targets.js";
 import type { Companion, CompanionMaker } from "./part.js";
 
 /** The signals that an agent understands, by what Go and so Serf's users call them. */
@@ -22,7 +22,7 @@ export type AgentSignal = keyof typeof signalNames;
 export type Reaction = "leave" | "stop" | "reload";
 
 /** How a run ends: the others know of its leave, a signal stops it without one, or something has failed. */
-type Outcome = "left" | "stopped" | "failed";
+type AgentEnd = "left" | "stopped" | "failed";
 
 /** A leave that takes longer is cut off. */
 const leaveLimit: Millis = seconds(3);
@@ -84,8 +84,8 @@ export async function runAgent(
 class AgentRun {
   readonly #given: Given;
   readonly #terminal: AgentTerminal;
-  #resolve: (outcome: Outcome) => void = () => {};
-  readonly #outcome = new Promise<Outcome>((resolve) => {
+  #resolve: (outcome: AgentEnd) => void = () => {};
+  readonly #outcome = new Promise<AgentEnd>((resolve) => {
     this.#resolve = resolve;
   });
   /** The outcome is known, and what is left is being ended. */
@@ -117,7 +117,7 @@ class AgentRun {
     this.#say(`Starting ${title} agent...`);
     const failedTo = (what: string): string => `Failed to ${what} the ${title} agent`;
     const files = withPrefix(failedTo("setup"), () => readAgentFiles(config.settings));
-    const exit = (outcome: Outcome): void => {
+    const exit = (outcome: AgentEnd): void => {
       logs.open();
       this.#end(outcome);
     };
@@ -140,7 +140,7 @@ class AgentRun {
     const { replayOnJoin, startJoin } = agent.context.live.settings;
     if (startJoin.length > 0) this.#say(`Joining cluster...(replay: ${replayOnJoin})`);
     const outcome = await agent.enter(() => this.#companionEnded(agent));
-    if (outcome?.contacted === 0) this.#say(listed(outcome.failures));
+    if (outcome?.contacted === 0) this.#say(failureList(outcome.failures));
     else if (outcome !== undefined)
       this.#tell(`Join completed. Synced with ${outcome.contacted} initial agents`);
     // An operator who told the agent to end meanwhile has the last word.
@@ -249,7 +249,7 @@ class AgentRun {
     void leave.then((isKnown) => this.#end(isKnown ? "left" : "failed"));
   }
 
-  #end(outcome: Outcome): void {
+  #end(outcome: AgentEnd): void {
     this.#isOver = true;
     this.#resolve(outcome);
   }
@@ -283,7 +283,7 @@ export function reactionTo(
 }
 
 /** The status of an application counts, unless the agent failed before it was told to leave. */
-function exitCode(outcome: Outcome, isLeaving: boolean, companion: Companion | undefined): number {
+function exitCode(outcome: AgentEnd, isLeaving: boolean, companion: Companion | undefined): number {
   if (companion === undefined) return outcome === "left" ? 0 : 1;
   if (outcome !== "failed") return companion.status ?? 0;
   return isLeaving ? (companion.status ?? 1) : 1;

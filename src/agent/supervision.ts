@@ -2,7 +2,7 @@ import { longestTimer, type Millis, seconds } from "../base/units.js";
 import type { ApplicationCheck } from "../observe/setup.js";
 import { ProcessApplication } from "../supervise/application.js";
 import { askAll } from "../supervise/ask.js";
-import { type Check, parseChecks } from "../supervise/checks.js";
+import { parseChecks, type ReadyCheck } from "../supervise/checks.js";
 import { Guard } from "../supervise/guard.js";
 import { parseRestartPolicy, parseStopSignal } from "../supervise/restart-policy.js";
 import { notBegun, Supervisor } from "../supervise/supervisor.js";
@@ -84,7 +84,7 @@ function supervised(settings: Settings, program: string, args: readonly string[]
   };
 }
 
-function checkOf(check: Check): ApplicationCheck {
+function checkOf(check: ReadyCheck): ApplicationCheck {
   switch (check.kind) {
     case "tcp":
       return { kind: "tcp", target: `${check.host}:${check.port}` };

@@ -41,7 +41,7 @@ const nameLength = 32 * 1024;
  * What a script finds in its environment: what the agent itself was given (see
  * {@link inheritedEnvironment}), and above it the variables of Serf.
  *
- * Ours alone is `SERF_MEMBER_PORTS`, set for member events and state handlers: a line `NAME<TAB>IP:PORT` for each
+ * Serf lacks `SERF_MEMBER_PORTS`, set for member events and state handlers: a line `NAME<TAB>IP:PORT` for each
  * member on stdin, NAME being spelt as there, since the four columns have no room for the port. It
  * ends after 64 KiB; `SERF_MEMBER_PORTS_OMITTED` tells how many members found no room and is set only
  * then. Of tags whose variables are spelt alike the last in byte order wins. A NUL, which no variable

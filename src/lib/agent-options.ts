@@ -30,7 +30,7 @@ export interface AgentOptions {
   readonly compression?: boolean | undefined;
   /** Whether members whose hosts refuse connections are declared failed early. Default: true. */
   readonly refusalDetection?: boolean | undefined;
-  /** Whether silent members are given more time while nobody at all is heard. Default: true. */
+  /** Whether silent members are given more time while no member at all is heard. Default: true. */
   readonly isolationCheck?: boolean | undefined;
 
   /** Key that encrypts the gossip: 16, 24 or 32 bytes in base64, the same on all members. */
@@ -100,7 +100,7 @@ export interface AgentOptions {
   /** Addresses and networks that are answered by DNS. Default: this machine and private networks. */
   readonly dnsAllow?: readonly string[] | undefined;
 
-  /** Takes the lines of the log, without newlines, as `gossipd agent` prints them. Default: nobody. */
+  /** Takes the lines of the log, without newlines, as `gossipd agent` prints them. Default: they are dropped. */
   readonly log?: ((line: string) => void) | undefined;
   /** The least important lines that `log` is given. Default: `info`. */
   readonly logLevel?: "trace" | "debug" | "info" | "warn" | "err" | undefined;

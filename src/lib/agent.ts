@@ -21,11 +21,11 @@ import type { KeyReport, QueryOptions, QueryReply } from "./queries.js";
 import {
   joinFailure,
   keyReportOf,
-  memberOf,
   patternsOf,
+  publicMember,
+  publicStats,
   questionOf,
   repliesTo,
-  statsOf,
 } from "./translation.js";
 
 /**
@@ -80,7 +80,7 @@ export class Agent {
 
   /** This member, with its tags as they are now and the address that others are told. */
   get self(): Member {
-    return memberOf(this.#embedded.self);
+    return publicMember(this.#embedded.self);
   }
 
   /** Where RPC clients on this host reach the agent, as `host:port`; undefined without `rpcAddr`. */
@@ -95,7 +95,7 @@ export class Agent {
   members(filter?: MemberFilter): readonly Member[] {
     const { api } = this.#embedded;
     const found = filter === undefined ? api.members() : api.membersFiltered(patternsOf(filter));
-    return found.map(memberOf);
+    return found.map(publicMember);
   }
 
   /**
@@ -109,7 +109,7 @@ export class Agent {
 
   /** Numbers and facts about this member, as `gossipd info` shows them. */
   stats(): Stats {
-    return statsOf(this.#embedded.api.stats());
+    return publicStats(this.#embedded.api.stats());
   }
 
   /**
@@ -125,7 +125,7 @@ export class Agent {
 
   /**
    * Joins the cluster of those at `addresses`, `host` or `host:port` each. Resolves with how many
-   * answered, at least one; rejects with an {@link OperatorError} if nobody did, or after a leave.
+   * answered, at least one; rejects with an {@link OperatorError} if none did, or after a leave.
    * With `replay` (default false) listeners are also told the user events from before.
    */
   async join(

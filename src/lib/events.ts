@@ -41,7 +41,7 @@ export interface QueryEvent {
   readonly ltime: number;
   /**
    * Answers, once, until the time of the query is over. Rejects with an {@link OperatorError} if it
-   * is too late, answered already, or longer than `queryResponseSizeLimit`. Nobody has to wait for
+   * is too late, answered already, or longer than `queryResponseSizeLimit`. The program need not wait for
    * it: a rejection that is not looked at does no harm.
    */
   respond(payload: Payload): Promise<void>;
@@ -73,7 +73,7 @@ export type EventOf<Name extends EventName> = Name extends MemberEventType
 
 /**
  * Is called with one event after the other. What it throws, or rejects with, is told as a process
- * warning (`process.on("warning")`; by default Node.js prints it) and disturbs nobody else.
+ * warning (`process.on("warning")`; by default Node.js prints it) and disturbs no other listener.
  */
 export type Listener<Event> = (event: Event) => unknown;
 

@@ -7,7 +7,7 @@ import {
   type Listener,
 } from "./events.js";
 
-interface Entry {
+interface ListenerEntry {
   readonly name: EventName;
   readonly listener: Listener<ClusterEvent>;
 }
@@ -18,13 +18,13 @@ const maxHeld = 1_024;
 /** The program's listeners, each with the events that it wants. */
 export class Listeners {
   /** As many as the program adds. */
-  readonly #entries = new Set<Entry>();
+  readonly #entries = new Set<ListenerEntry>();
   /** At most {@link maxHeld}; undefined once they are released. */
   #held: ClusterEvent[] | undefined = [];
 
   /** Returns what ends it; calling that twice is harmless. */
   add<Name extends EventName>(name: Name, listener: Listener<EventOf<Name>>): () => void {
-    const entry: Entry = { name, listener: listener as Listener<ClusterEvent> };
+    const entry: ListenerEntry = { name, listener: listener as Listener<ClusterEvent> };
     this.#entries.add(entry);
     return () => {
       this.#entries.delete(entry);

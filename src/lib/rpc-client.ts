@@ -28,11 +28,11 @@ import {
   clusterEvent,
   joinFailure,
   keyReportOf,
-  memberOf,
   patternsOf,
+  publicMember,
+  publicStats,
   questionOf,
   repliesTo,
-  statsOf,
 } from "./translation.js";
 
 /** Where an agent serves RPC clients. */
@@ -64,7 +64,7 @@ export class RpcClient {
 
   /**
    * Connects, and authenticates if there is a key; without one that is wanted, every method rejects.
-   * Rejects with an {@link OperatorError} if nobody answers within ten seconds, or the key is wrong.
+   * Rejects with an {@link OperatorError} if no agent answers within ten seconds, or the key is wrong.
    */
   static async connect(to: RpcAddress = {}): Promise<RpcClient> {
     const target = rpcTarget(to);
@@ -86,7 +86,7 @@ export class RpcClient {
       filter === undefined
         ? this.#connection.members()
         : this.#connection.membersFiltered(patternsOf(filter));
-    return (await found).map(memberOf);
+    return (await found).map(publicMember);
   }
 
   /**
@@ -99,7 +99,7 @@ export class RpcClient {
 
   /** Numbers and facts about the agent, as `gossipd info` shows them. */
   async stats(): Promise<Stats> {
-    return statsOf(await this.#connection.stats());
+    return publicStats(await this.#connection.stats());
   }
 
   /**
@@ -140,7 +140,7 @@ export class RpcClient {
 
   /**
    * Makes the agent join the cluster of those at `addresses`, `host` or `host:port` each. Resolves
-   * with how many answered, at least one; rejects with an {@link OperatorError} if nobody did. With
+   * with how many answered, at least one; rejects with an {@link OperatorError} if none did. With
    * `replay` (default false) the agent is also told the user events from before.
    */
   async join(

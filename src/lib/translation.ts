@@ -10,7 +10,7 @@ import { KeyError, type KeyReport, type QueryOptions, type QueryReply } from "./
 
 const statuses: ReadonlySet<string> = new Set<MemberStatus>(["alive", "leaving", "left", "failed"]);
 
-export function memberOf({ name, addr, port, tags, status }: rpc.RpcMember): Member {
+export function publicMember({ name, addr, port, tags, status }: rpc.RpcMember): Member {
   const known = statuses.has(status) ? (status as MemberStatus) : "none";
   return { name, address: formatIp(addr), port, tags: recordOf(tags), status: known };
 }
@@ -24,7 +24,7 @@ export function patternsOf({ name = "", status = "", tags = {} }: MemberFilter):
   };
 }
 
-export function statsOf(sections: rpc.Stats): Stats {
+export function publicStats(sections: rpc.Stats): Stats {
   return recordOf([...sections].map(([name, pairs]) => [name, recordOf(pairs)]));
 }
 
@@ -36,7 +36,7 @@ export function clusterEvent(
   switch (event.kind) {
     case "member": {
       if (!isMemberEvent(event.event)) return undefined;
-      return { type: event.event, members: event.members.map(memberOf) };
+      return { type: event.event, members: event.members.map(publicMember) };
     }
     case "user": {
       const { name, payload, ltime, coalesce } = event;

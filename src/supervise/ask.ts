@@ -5,26 +5,26 @@ import { systemFault } from "../base/system-texts.js";
 import { longestTimer, type Millis } from "../base/units.js";
 import { Child, type ChildEnd } from "../system/child.js";
 import type { Environment } from "../system/process-group.js";
-import type { Check } from "./checks.js";
+import type { ReadyCheck } from "./checks.js";
 
 /** What a check found wrong; undefined: nothing. */
-type Fault = string | undefined;
+type Complaint = string | undefined;
 
 /** How much of what a command says is kept: its last line is told. */
 const keptBytes = 512;
 
 /** Runs all checks at once, and resolves with the fault of the first that has one. Never rejects. */
 export async function askAll(
-  checks: readonly Check[],
+  checks: readonly ReadyCheck[],
   timeout: Millis,
   environment: Environment,
-): Promise<Fault> {
+): Promise<Complaint> {
   const limit = Math.min(timeout, longestTimer);
   const faults = await Promise.all(checks.map((check) => ask(check, limit, environment)));
   return faults.find((fault) => fault !== undefined);
 }
 
-async function ask(check: Check, limit: Millis, environment: Environment): Promise<Fault> {
+async function ask(check: ReadyCheck, limit: Millis, environment: Environment): Promise<Complaint> {
   try {
     switch (check.kind) {
       case "tcp":
@@ -39,10 +39,10 @@ async function ask(check: Check, limit: Millis, environment: Environment): Promi
   }
 }
 
-function askTcp(host: string, port: number, limit: Millis): Promise<Fault> {
+function askTcp(host: string, port: number, limit: Millis): Promise<Complaint> {
   return new Promise((resolve) => {
     const socket = connect({ host, port });
-    const end = (fault: Fault): void => {
+    const end = (fault: Complaint): void => {
       clearTimeout(timer);
       socket.destroy();
       resolve(fault === undefined ? undefined : `TCP ${host}:${port}: ${fault}`);
@@ -54,13 +54,13 @@ function askTcp(host: string, port: number, limit: Millis): Promise<Fault> {
 }
 
 /** A redirection counts as an answer, and is not followed. The certificate is not verified. */
-async function askHttp(url: string, limit: Millis): Promise<Fault> {
+async function askHttp(url: string, limit: Millis): Promise<Complaint> {
   const isSecure = url.startsWith("https:");
   const { request } = isSecure ? await import("node:https") : await import("node:http");
   return await new Promise((resolve) => {
     const headers = { "user-agent": "gossipd", connection: "close" };
     const asking = request(url, { agent: false, headers, rejectUnauthorized: false });
-    const end = (fault: Fault): void => {
+    const end = (fault: Complaint): void => {
       clearTimeout(timer);
       asking.destroy();
       resolve(fault === undefined ? undefined : `GET ${bareUrl(url)}: ${fault}`);
@@ -79,7 +79,7 @@ async function askCommand(
   command: string,
   limit: Millis,
   environment: Environment,
-): Promise<Fault> {
+): Promise<Complaint> {
   const tail = new OutputTail(keptBytes);
   const child = new Child(["/bin/sh", "-c", command], {
     env: environment,
@@ -103,7 +103,7 @@ async function askCommand(
   return `${command.slice(0, 100)}: ${said === "" ? fault : `${fault}: ${said}`}`;
 }
 
-function faultOf({ fault, signal, status }: ChildEnd): Fault {
+function faultOf({ fault, signal, status }: ChildEnd): Complaint {
   if (fault !== undefined) return systemFault(fault);
   if (signal !== null) return `ended by ${signal}`;
   return status === 0 ? undefined : `exit status ${status}`;

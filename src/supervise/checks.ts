@@ -1,7 +1,7 @@
 import { OperatorError } from "../base/errors.js";
 
 /** One question whose answer tells whether the application can take requests. */
-export type Check =
+export type ReadyCheck =
   | { readonly kind: "tcp"; readonly host: string; readonly port: number }
   | { readonly kind: "http"; readonly url: string }
   | { readonly kind: "exec"; readonly command: string };
@@ -16,7 +16,7 @@ export interface CheckTexts {
 }
 
 /** Reads what an operator wants checked. Throws {@link OperatorError}. */
-export function parseChecks({ checkExec, checkHttp, checkTcp }: CheckTexts): readonly Check[] {
+export function parseChecks({ checkExec, checkHttp, checkTcp }: CheckTexts): readonly ReadyCheck[] {
   const checks = [
     ...checkTcp.map(parseTcpCheck),
     ...checkHttp.map(parseHttpCheck),
@@ -29,7 +29,7 @@ export function parseChecks({ checkExec, checkHttp, checkTcp }: CheckTexts): rea
 }
 
 /** `8080`, `:8080`, `host:8080` or `[::1]:8080`. */
-function parseTcpCheck(text: string): Check {
+function parseTcpCheck(text: string): ReadyCheck {
   const [, host = "", port] = /^(?:(\[[\da-fA-F:.]+\]|[^\s:[\]/]*):)?(\d{1,5})$/.exec(text) ?? [];
   if (port === undefined || !isPort(Number(port))) {
     throw new OperatorError(
@@ -41,7 +41,7 @@ function parseTcpCheck(text: string): Check {
 }
 
 /** A URL, or the end of one that begins with `http://127.0.0.1`. */
-function parseHttpCheck(text: string): Check {
+function parseHttpCheck(text: string): ReadyCheck {
   const whole = /^https?:\/\//i.test(text) ? text : `http://${withHost(text)}`;
   const url = URL.canParse(whole) ? new URL(whole) : undefined;
   if (url !== undefined && isPort(Number(url.port || 80))) return { kind: "http", url: url.href };
@@ -60,7 +60,7 @@ function isPort(port: number): boolean {
   return port >= 1 && port <= 65_535;
 }
 
-function parseExecCheck(command: string): Check {
+function parseExecCheck(command: string): ReadyCheck {
   if (command.trim() !== "" && !command.includes("\0")) return { kind: "exec", command };
   throw new OperatorError("-check-exec (check_exec): the command is empty, or has a NUL in it");
 }

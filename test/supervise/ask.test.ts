@@ -6,17 +6,17 @@ import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { until } from "../../src/kit/waiting.js";
 import { askAll } from "../../src/supervise/ask.js";
-import type { Check } from "../../src/supervise/checks.js";
+import type { ReadyCheck } from "../../src/supervise/checks.js";
 import { runs } from "../agent/run-process.js";
 
 const patience = 5_000;
 
-function ask(check: Check, limit = patience): Promise<string | undefined> {
+function ask(check: ReadyCheck, limit = patience): Promise<string | undefined> {
   return askAll([check], limit, { ...process.env, GIVEN: "given" });
 }
 
 describe("a command", () => {
-  const exec = (command: string): Check => ({ kind: "exec", command });
+  const exec = (command: string): ReadyCheck => ({ kind: "exec", command });
 
   test.for<{ command: string; fault: string | undefined }>([
     { command: 'test "$GIVEN" = given', fault: undefined },
@@ -99,7 +99,7 @@ describe("a port", () => {
 
   test("of several checks the first that fails is told", async () => {
     status = 200;
-    const checks: Check[] = [
+    const checks: ReadyCheck[] = [
       { kind: "http", url: url() },
       { kind: "exec", command: "exit 1" },
       { kind: "exec", command: "exit 2" },

@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
-import { type Check, type CheckTexts, parseChecks } from "../../src/supervise/checks.js";
+import { type CheckTexts, parseChecks, type ReadyCheck } from "../../src/supervise/checks.js";
 
 const none = { checkTcp: [], checkHttp: [], checkExec: [] };
 
-test.for<{ text: string; check: Check }>([
+test.for<{ text: string; check: ReadyCheck }>([
   { text: "8080", check: { kind: "tcp", host: "127.0.0.1", port: 8080 } },
   { text: ":8080", check: { kind: "tcp", host: "127.0.0.1", port: 8080 } },
   { text: "db.example:5432", check: { kind: "tcp", host: "db.example", port: 5432 } },

@@ -12,7 +12,7 @@ const maxText = 200;
 const maxRemedies = 4;
 
 /** What the doctor finds of the agent's application. `port` is the member's tag of that name. */
-export function examine(state: ApplicationState, port: string | undefined) {
+export function findingsAbout(state: ApplicationState, port: string | undefined) {
   const path = process.env.PATH ?? defaultPath;
   return examineApplication({ state, path, portTag: readPortTag(port) });
 }

@@ -75,10 +75,10 @@ export function answerDoctor({ peers, topics }: Insight, parts: DoctorParts): vo
   async function withApplication(answer: ReachAnswer, skip: number, room: number): Promise<Bytes> {
     const state = application();
     if (state === undefined) return encodeText(JSON.stringify({ ...answer, application: null }));
-    const { examine, packReport } = await lateModule(() => import("./application-report.js"));
+    const { findingsAbout, packReport } = await lateModule(() => import("./application-report.js"));
     if (faults === undefined || performance.now() - faults.at > reportAge) {
       const own = members().find(({ name }) => name === self);
-      faults = { at: performance.now(), found: examine(state, own?.tags.get("port")) };
+      faults = { at: performance.now(), found: findingsAbout(state, own?.tags.get("port")) };
     }
     const found = (await faults.found).slice(0, maxFaults);
     return packReport(found, skip, room, (report) => ({ ...answer, application: report }));

@@ -9,14 +9,14 @@ import type { MetricSource } from "../prometheus/family.js";
 import type { OpenMetrics } from "../prometheus/open.js";
 import type { Standing } from "./standing.js";
 
-interface HttpContext extends AgentContext, Pick<MetricSource, "handlerStates" | "rpc"> {
+interface ServiceContext extends AgentContext, Pick<MetricSource, "handlerStates" | "rpc"> {
   readonly api: HttpHost["api"];
   readonly standing: Standing;
   readonly isLeaving: () => boolean;
 }
 
 /** The agent's HTTP server. Nothing of it is loaded without an address, and nothing of Prometheus before a scrape. */
-export function httpService(context: HttpContext): AgentPart {
+export function httpService(context: ServiceContext): AgentPart {
   const { plan, served } = context;
   let server: HttpServer | undefined;
   return {
@@ -32,7 +32,7 @@ export function httpService(context: HttpContext): AgentPart {
   };
 }
 
-function httpHost(context: HttpContext, figures: () => HttpFigures | undefined): HttpHost {
+function httpHost(context: ServiceContext, figures: () => HttpFigures | undefined): HttpHost {
   const { api, arrival, balancing, chronicle, isLeaving, live, logs, standing } = context;
   let opening: Promise<OpenMetrics> | undefined;
   return {
@@ -63,7 +63,7 @@ function httpHost(context: HttpContext, figures: () => HttpFigures | undefined):
 }
 
 async function loadMetrics(
-  context: HttpContext,
+  context: ServiceContext,
   http: () => HttpFigures | undefined,
 ): Promise<OpenMetrics> {
   const { arrival, balancing, driver, hub, names, standing } = context;

@@ -18,7 +18,7 @@ export type PeerAnswer = (
   from: string,
 ) => Bytes | undefined | Promise<Bytes | undefined>;
 
-type Answer<Name extends TopicName> = (
+type TopicAnswer<Name extends TopicName> = (
   ask: Partial<Topics[Name]["ask"]>,
 ) => Topics[Name]["answer"] | Promise<Topics[Name]["answer"]>;
 
@@ -27,7 +27,7 @@ export class TopicAnswers {
   readonly #answers = new Map<string, (ask: object) => unknown>();
 
   /** `answer` checks what it is asked: that comes from a client. It throws {@link OperatorError} then. */
-  on<Name extends TopicName>(topic: Name, answer: Answer<Name>): void {
+  on<Name extends TopicName>(topic: Name, answer: TopicAnswer<Name>): void {
     this.#answers.set(topic, answer);
   }
 

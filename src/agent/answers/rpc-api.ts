@@ -5,7 +5,7 @@ import { asFault } from "../../system/faults.js";
 import type { AgentContext } from "../context.js";
 import { decodeKey } from "../disk/keyring-file.js";
 import { now } from "../net/driver.js";
-import { listed } from "../net/join-targets.js";
+import { failureList } from "../net/join-targets.js";
 import { memberList, memberPredicate, rpcMember } from "./member-list.js";
 
 type ApiContext = Pick<
@@ -30,7 +30,10 @@ export function agentApi(context: ApiContext, leave: () => Promise<unknown>): Rp
 
     async join(existing, replay) {
       const { contacted, failures } = await join(existing, replay);
-      return { contacted, error: contacted > 0 || failures.length === 0 ? "" : listed(failures) };
+      return {
+        contacted,
+        error: contacted > 0 || failures.length === 0 ? "" : failureList(failures),
+      };
     },
 
     async leave() {

@@ -22,7 +22,7 @@ import {
 import { parseTarget, seedCommand } from "../net/join-targets.js";
 import { type Config, type Given, loadConfig } from "./config.js";
 import { dnsPlanOf } from "./dns-plan.js";
-import { attempt, withPrefix } from "./faults.js";
+import { orRefuse, withPrefix } from "./faults.js";
 import { lbConfigOf } from "./lb-config.js";
 import { describeSource, type Source, sourcesOf } from "./merge.js";
 import { checkNodeName, checkProtocol, timingOf } from "./plan.js";
@@ -36,7 +36,7 @@ export interface ConfigReport {
 }
 
 /** One thing that an agent's start asks of its settings. */
-interface Check {
+interface SettingCheck {
   /** The settings that are at fault if it fails. */
   readonly fields: readonly (keyof Settings)[];
   /** Throws {@link OperatorError}. */
@@ -46,11 +46,11 @@ interface Check {
 function ofValue<Field extends keyof Settings>(
   field: Field,
   run: (value: Settings[Field]) => unknown,
-): Check {
+): SettingCheck {
   return { fields: [field], run: (settings) => run(settings[field]) };
 }
 
-const checks: readonly Check[] = [
+const checks: readonly SettingCheck[] = [
   ofValue("logLevel", parseLevel),
   { fields: ["bind", "interface"], run: resolveBind },
   ofValue("advertise", resolveAdvertise),
@@ -104,7 +104,7 @@ export async function checkConfig(given: Given): Promise<ConfigReport> {
   }
   for (const field of ["startJoin", "retryJoin"] as const) {
     for (const [index, text] of config.settings[field].entries()) {
-      attempt(refuse, () => checkSeed(field, text), config.origins[field].slice(index, index + 1));
+      orRefuse(refuse, () => checkSeed(field, text), config.origins[field].slice(index, index + 1));
     }
   }
   const { rpcAddr } = config.settings;

@@ -7,7 +7,7 @@ import { parseFirstJson } from "../../base/json-value.js";
 import { suggest } from "../../base/suggest.js";
 import { readTextFile } from "../../files/read-text.js";
 import { askingSystem } from "../disk/system-errors.js";
-import { attempt, type Refuse } from "./faults.js";
+import { orRefuse, type Refuse } from "./faults.js";
 import type { Layer } from "./merge.js";
 import { type Option, options, type Settings, type Values } from "./settings.js";
 
@@ -16,8 +16,8 @@ import { type Option, options, type Settings, type Values } from "./settings.js"
  * bytes, but no sub-directories. Faults name the file.
  */
 export function readConfigPaths(paths: readonly string[], refuse: Refuse): Layer[] {
-  const files = paths.flatMap((path) => attempt(refuse, () => configFiles(path)) ?? []);
-  return files.flatMap((path) => attempt(refuse, () => readConfigFile(path, refuse)) ?? []);
+  const files = paths.flatMap((path) => orRefuse(refuse, () => configFiles(path)) ?? []);
+  return files.flatMap((path) => orRefuse(refuse, () => readConfigFile(path, refuse)) ?? []);
 }
 
 function configFiles(path: string): string[] {
@@ -39,7 +39,7 @@ function readConfigFile(path: string, refuse: Refuse): Layer {
   const refuseContent: Refuse = (fault) => {
     refuse(new OperatorError(`Error decoding '${path}': ${fault.message}`, { cause: fault }));
   };
-  const object = attempt(refuseContent, () => parseFirstJson(text)) ?? null;
+  const object = orRefuse(refuseContent, () => parseFirstJson(text)) ?? null;
   const { values, faults } = decodeValues(object);
   if (faults.length > 0) refuseContent(new OperatorError(faults.join("; ")));
   return { values, sourceOf: () => ({ kind: "file", name: path }) };
@@ -126,7 +126,7 @@ function decodeValue(option: Option, key: string, value: unknown, faults: string
     case "duration":
     case "limit":
       if (typeof value !== "string") return expect("string", false);
-      return value === "" ? undefined : attempt(refuse, () => parseDuration(value));
+      return value === "" ? undefined : orRefuse(refuse, () => parseDuration(value));
     case "list":
       if (!Array.isArray(value)) {
         faults.push(`'${key}': source data must be an array or slice, got ${goKind(value)}`);

@@ -8,7 +8,7 @@ import { interfaceAddresses } from "../net/interfaces.js";
 import { serviceName } from "../net/mdns-records.js";
 import { readConfigPaths } from "./config-file.js";
 import { environmentLayer, unknownVariableWarnings } from "./environment-layer.js";
-import { attempt, type Refuse, refuseAtOnce, withPrefix } from "./faults.js";
+import { orRefuse, type Refuse, refuseAtOnce, withPrefix } from "./faults.js";
 import {
   defaultSource,
   defaults,
@@ -70,7 +70,7 @@ function checked(merged: Merged, refuse: Refuse): Config {
   settings.nodeName ||= hostname();
   const handlers = settings.eventHandlers.flatMap((text, index) => {
     const from = origins.eventHandlers.slice(index, index + 1);
-    return attempt(refuse, () => parseHandler(text), from) ?? [];
+    return orRefuse(refuse, () => parseHandler(text), from) ?? [];
   });
   refuseBadNetwork(merged, refuse);
   if (settings.role !== "") {
@@ -123,7 +123,7 @@ function refuseBadNetwork({ settings, origins }: Merged, refuse: Refuse): void {
   const { discover, mdnsDisableIpv4, mdnsDisableIpv6, mdnsInterface } = settings;
   for (const field of ["interface", "mdnsInterface"] as const) {
     const name = settings[field];
-    if (name !== "") attempt(refuse, () => interfaceAddresses(name), [origins[field]]);
+    if (name !== "") orRefuse(refuse, () => interfaceAddresses(name), [origins[field]]);
   }
   const fail = (from: Source, text: string): void => refuse(new OperatorError(text), [from]);
   if (mdnsInterface !== "" && discover === "") {
@@ -132,7 +132,7 @@ function refuseBadNetwork({ settings, origins }: Merged, refuse: Refuse): void {
     // Without -mdns-iface Serf starts, is found by the others and finds no member itself.
     fail(origins.mdnsDisableIpv6, "-mdns-iface: both IPv4 and IPv6 are disabled for mDNS");
   }
-  if (discover !== "") attempt(refuse, () => serviceName(discover), [origins.discover]);
+  if (discover !== "") orRefuse(refuse, () => serviceName(discover), [origins.discover]);
 }
 
 /** An option as the operator may have given it: `-snapshot (snapshot_path)`. */
@@ -145,7 +145,7 @@ function spelled({ flag, key }: Option): string {
 export function flagLayer(given: readonly GivenFlag[], refuse: Refuse): Layer {
   const values: Partial<Record<keyof Settings, unknown>> = {};
   for (const { flag, value } of given) {
-    attempt(refuse, () => {
+    orRefuse(refuse, () => {
       const option = options.find((one) => one.flag === flag || one.alias?.flag === flag);
       if (option === undefined) throw new OperatorError(`flag provided but not defined: -${flag}`);
       values[option.field] = flagValue(option, flag, value, values[option.field]);

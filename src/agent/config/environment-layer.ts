@@ -6,7 +6,7 @@ import { unquoted } from "../../base/shell-words.js";
 import { suggest } from "../../base/suggest.js";
 import type { Environment } from "../../system/process-group.js";
 import { healthFileVariable } from "../health-file.js";
-import { attempt, type Refuse } from "./faults.js";
+import { orRefuse, type Refuse } from "./faults.js";
 import type { Layer } from "./merge.js";
 import { type Option, options, type Settings, takesCommands, type Values } from "./settings.js";
 
@@ -25,7 +25,7 @@ export function environmentLayer(environment: Environment, refuse: Refuse): Laye
     const given = (name === undefined ? undefined : environment[name]) ?? "";
     const text = isLiteral(option, given) ? given : unquoted(given);
     if (name === undefined || text === "") continue;
-    const value = attempt(refuse, () => readVariable(option, name, text));
+    const value = orRefuse(refuse, () => readVariable(option, name, text));
     if (value !== undefined) values[option.field] = value;
   }
   return {

@@ -12,7 +12,11 @@ export const refuseAtOnce: Refuse = (fault) => {
 };
 
 /** What `step` comes to; if it throws an OperatorError that is handed to `refuse`. */
-export function attempt<T>(refuse: Refuse, step: () => T, from?: readonly Source[]): T | undefined {
+export function orRefuse<T>(
+  refuse: Refuse,
+  step: () => T,
+  from?: readonly Source[],
+): T | undefined {
   try {
     return step();
   } catch (error) {

@@ -38,7 +38,7 @@ const empty: KindValues = {
 };
 
 /** Where a setting can be given, and what it is if it is not. */
-interface Row<Kind extends keyof KindValues> {
+interface SettingRow<Kind extends keyof KindValues> {
   readonly kind: Kind;
   /** Without dashes; after a blank what stands for the value in the help. */
   readonly flag?: string;
@@ -60,7 +60,7 @@ interface Row<Kind extends keyof KindValues> {
   readonly negated?: true;
 }
 
-type AnyRow = { [Kind in keyof KindValues]: Row<Kind> }[keyof KindValues];
+type AnyRow = { [Kind in keyof KindValues]: SettingRow<Kind> }[keyof KindValues];
 
 /** Everything that an operator can set. {@link help} says what it is. */
 const rows = {
@@ -293,7 +293,7 @@ const help: Readonly<Record<keyof Settings, string>> = {
 
 /** One setting, with all that the layers, the help and the completion need to know of it. */
 export type Option = {
-  [Field in keyof Settings]: Omit<Row<(typeof rows)[Field]["kind"]>, "flag"> & {
+  [Field in keyof Settings]: Omit<SettingRow<(typeof rows)[Field]["kind"]>, "flag"> & {
     readonly field: Field;
     /** Without dashes. */
     readonly flag: string | undefined;

@@ -67,7 +67,7 @@ interface Compaction {
  * and shorter.
  *
  * A disk that fails does not disturb the agent: what it did not take is tried again later. At every
- * moment the file on disk is what was recorded up to some point, so that the next start, ours or
+ * moment the file on disk is what was recorded up to some point, so that the next start, gossipd's or
  * Serf's, can read it wherever this process ends. Serf removes the old file before it renames the new
  * one; here the new one replaces it.
  */

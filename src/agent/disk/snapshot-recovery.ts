@@ -23,7 +23,7 @@ import { reasonOfRefusal, systemCode } from "./system-errors.js";
 /** Serf's: all users may read where members are. */
 const defaultMode = 0o644;
 
-/** A file that is longer is none of ours: members by the hundred thousand fit into a tenth of it. */
+/** A file that is longer is no snapshot: members by the hundred thousand fit into a tenth of it. */
 const maxSnapshotBytes = 256 * 1_048_576;
 
 const lineFeed = 0x0a;
@@ -40,7 +40,7 @@ export interface RecoveredSnapshot {
 }
 
 /** The place of a snapshot, and what works with it. */
-type Site = SnapshotSurroundings & { readonly path: string };
+type SnapshotSite = SnapshotSurroundings & { readonly path: string };
 
 /** The snapshot that the settings ask for, undefined if none. Throws {@link OperatorError}. */
 export function recoverSnapshot(
@@ -101,7 +101,7 @@ export function openSnapshot(
 }
 
 /** True if there is no snapshot yet. */
-function prepare({ disk, log, path }: Site): boolean {
+function prepare({ disk, log, path }: SnapshotSite): boolean {
   try {
     const kind = disk.kindOf(path);
     if (kind === "file") return false;
@@ -117,7 +117,7 @@ function prepare({ disk, log, path }: Site): boolean {
   }
 }
 
-function read({ disk, log, path }: Site): Bytes | undefined {
+function read({ disk, log, path }: SnapshotSite): Bytes | undefined {
   try {
     return disk.read(path, maxSnapshotBytes);
   } catch (error) {
@@ -127,7 +127,7 @@ function read({ disk, log, path }: Site): Bytes | undefined {
 }
 
 /** Gives way to a new file; false if the old one cannot be moved. */
-function setAside({ disk, log, path }: Site): boolean {
+function setAside({ disk, log, path }: SnapshotSite): boolean {
   try {
     const kept = freeName(disk, path);
     disk.rename(path, kept);
@@ -144,7 +144,7 @@ function setAside({ disk, log, path }: Site): boolean {
  * Keeps the file under another name and puts one in its place that says what could be read; returns
  * how long that is.
  */
-function replaceDamaged({ disk, log, path: given }: Site, replay: Replay): number {
+function replaceDamaged({ disk, log, path: given }: SnapshotSite, replay: Replay): number {
   const path = disk.realPath(given);
   const kept = freeName(disk, given);
   const mode = disk.modeOf(path);

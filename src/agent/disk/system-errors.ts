@@ -40,7 +40,7 @@ export function askingSystem<T>(what: string, step: () => T): T {
   }
 }
 
-/** Why the system, or we, refused something; any other error is thrown on. */
+/** Why the system or the agent refused something; any other error is thrown on. */
 export function reasonOfRefusal(error: unknown): string {
   if (error instanceof OperatorError || systemCode(error) !== undefined) return systemReason(error);
   throw error;

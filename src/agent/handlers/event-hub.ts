@@ -29,7 +29,7 @@ export interface EventHubOptions extends Omit<HandlerHost, "journal" | "schedule
   readonly schedule?: Schedule;
 }
 
-type Sink = (event: SerfEvent) => void;
+type EventSink = (event: SerfEvent) => void;
 
 /**
  * How many scripts run at once at most. Each lane runs one, and few agents have more than three, so
@@ -47,7 +47,7 @@ export class EventHub {
   readonly stateHandlers: StateHandlers;
   readonly #options: EventHubOptions;
   readonly #context: LaneContext & { readonly runner: ScriptRunner };
-  readonly #sinks = new Set<Sink>();
+  readonly #sinks = new Set<EventSink>();
   #specs: readonly AnyHandlerSpec[] = [];
   #lanes: HandlerLane[] = [];
   /** Lanes of earlier configurations that have something left to do. */
@@ -92,9 +92,9 @@ export class EventHub {
    * Tells `sink` of every event that passes the filters of `filterText`,
    * before any handler runs for it. Returns what ends this. Throws OperatorError("Invalid event filter").
    */
-  subscribe(filterText: string, sink: Sink): () => void {
+  subscribe(filterText: string, sink: EventSink): () => void {
     const filters = parseStreamFilters(filterText);
-    const filtered: Sink = (event) => {
+    const filtered: EventSink = (event) => {
       if (filters.some((filter) => passes(filter, event))) sink(event);
     };
     this.#sinks.add(filtered);

@@ -224,7 +224,7 @@ export class HandlerLane {
 /**
  * Which handlers share a lane.
  *
- * Serf runs all scripts one after the other. We let a slow one hold up no other, except where order
+ * Serf runs all scripts one after the other. Here a slow one holds up no other, except where order
  * between two scripts is part of what they do:
  *
  * - the same script never runs twice at a time, whatever filters it stands behind;

@@ -51,7 +51,7 @@ interface RunOutcome extends ScriptResult {
 }
 
 /** What a handler has done since the agent's start. */
-class Tally {
+class RunTally {
   readonly counts = {
     runs: 0,
     failures: 0,
@@ -91,7 +91,7 @@ export class HandlerJournal {
   /** By script, the members that it believes to be here. Only of those that hear of both joins and losses. */
   readonly #present = new Map<string, Set<string>>();
   /** By {@link keyOf}. Only of those that are configured. */
-  readonly #tallies = new Map<string, Tally>();
+  readonly #tallies = new Map<string, RunTally>();
   /** By {@link keyOf}. */
   #filters: ReadonlyMap<string, readonly string[]> = new Map();
   readonly #file: JournalFile | undefined;
@@ -199,9 +199,9 @@ export class HandlerJournal {
   }
 
   /** The tally itself, which changes with later runs. */
-  tallyOf({ kind, script }: HandlerName): Tally {
+  tallyOf({ kind, script }: HandlerName): RunTally {
     const key = keyOf({ kind, script: this.nameOf(script) });
-    const tally = this.#tallies.get(key) ?? new Tally();
+    const tally = this.#tallies.get(key) ?? new RunTally();
     this.#tallies.set(key, tally);
     return tally;
   }

@@ -14,7 +14,12 @@ import { asideName } from "../../files/aside.js";
 import { withoutMark } from "../../files/file-text.js";
 import { replaceFile } from "../disk/replace-file.js";
 import { reasonOfRefusal, systemCode, systemReason } from "../disk/system-errors.js";
-import { formatLine, isOfLaterRelease, type JournalLine, parseLine } from "./journal-lines.js";
+import {
+  isOfLaterRelease,
+  type JournalLine,
+  journalText,
+  parseJournalLine,
+} from "./journal-lines.js";
 
 /** What is appended before the file is written anew and shorter; at most twice what it then had, if that is more. */
 const leastGrowth = 1_048_576;
@@ -61,7 +66,7 @@ export class JournalFile {
       return;
     }
     this.#attempt(() => {
-      const text = formatLine(line);
+      const text = journalText(line);
       this.#appended += text.length;
       if (this.#appended > Math.max(leastGrowth, this.#base)) this.#rewrite();
       else if (this.#file !== undefined) appendFileSync(this.#file, text);
@@ -75,7 +80,7 @@ export class JournalFile {
 
   #rewrite(): void {
     const { lines, path } = this.#parts;
-    const text = Array.from(lines(), formatLine).join("");
+    const text = Array.from(lines(), journalText).join("");
     replaceFile(path, text, "owner");
     this.#closeFile();
     this.#file = openSync(path, "a", 0o600);
@@ -120,7 +125,7 @@ export function readJournal(path: string, log: Log): readonly JournalLine[] | un
   }
   const lines = text.split("\n").filter((line) => line !== "");
   if (isOfLaterRelease(lines[0] ?? "")) return keepAside(path, log) ? [] : undefined;
-  const read = lines.flatMap((line) => parseLine(line) ?? []);
+  const read = lines.flatMap((line) => parseJournalLine(line) ?? []);
   if (text !== "" && read[0]?.kind !== "head") {
     throw new OperatorError(
       `-handler-journal ${path}: this file is no journal of ours, and it is left alone; name another one, or remove it`,

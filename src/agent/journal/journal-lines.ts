@@ -16,7 +16,7 @@ export type JournalLine =
   | { readonly kind: "seen"; readonly script: string; readonly present: readonly string[] };
 
 /** With its newline. */
-export function formatLine(line: JournalLine): string {
+export function journalText(line: JournalLine): string {
   return `${JSON.stringify(plain(line))}\n`;
 }
 
@@ -27,7 +27,7 @@ export function isOfLaterRelease(head: string): boolean {
 }
 
 /** Undefined if the text is no line of a journal. */
-export function parseLine(text: string): JournalLine | undefined {
+export function parseJournalLine(text: string): JournalLine | undefined {
   const fields = parseObject(text);
   if (fields === undefined) return undefined;
   if ("gossipdHandlerJournal" in fields) return readHead(fields);

@@ -1,5 +1,5 @@
 // The build for browsers hands records over as they are. The one for Node.js makes JSON of them, and
-// loads worker threads to do so: a tenth of our start-up time and 2 MB that nothing here needs.
+// loads worker threads to do so: a tenth of the start-up time and 2 MB that nothing here needs.
 
 import { pino } from "pino/browser.js";
 import { OperatorError } from "../../base/errors.js";
@@ -18,7 +18,7 @@ type LineSink = (line: string) => void;
 /** Takes what stdout gets as well, without time, level and newline. */
 type TextSink = (level: Level, text: string) => void;
 
-interface Follower {
+interface LogMonitor {
   readonly severity: number;
   readonly sink: LineSink;
 }
@@ -47,7 +47,7 @@ export class Logs {
   /** A ring of the last {@link keptRecords}. */
   readonly #kept: LogRecord[] = [];
   #next = 0;
-  readonly #followers = new Set<Follower>();
+  readonly #followers = new Set<LogMonitor>();
   #copy: TextSink | undefined;
 
   /** `write` takes text for stdout, newlines included. Throws OperatorError on an unknown level. */

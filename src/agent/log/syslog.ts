@@ -90,7 +90,7 @@ export class Syslog {
 
 /**
  * Most daemons take datagrams, which Node.js cannot send on such a socket: the system's own program
- * for that does it for us. An addon could as well, but would have to be compiled at each install.
+ * for that sends them. An addon could as well, but would have to be compiled at each install.
  */
 async function findTransport(paths: readonly string[]): Promise<Transport> {
   for (const path of paths) {
@@ -134,7 +134,7 @@ function stamp(date: Date): string {
 }
 
 /**
- * Sends to syslog with the system's program `logger`, which reads our lines from its stdin.
+ * Sends to syslog with the system's program `logger`, which reads the lines from its stdin.
  *
  * That of util-linux takes the priority in front of each line, so that one process keeps all in
  * order. Others, as busybox's, take it on the command line: one process for each that occurs.

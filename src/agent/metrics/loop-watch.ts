@@ -28,14 +28,14 @@ export interface LoopWatchParts {
   readonly onStall: (stall: Pick<Stalled, "how" | "took">) => void;
 }
 
-interface Reading {
+interface ClockTimes {
   readonly at: Instant;
   readonly wall: WallTime;
   readonly processor: Millis;
 }
 
 /**
- * Watches how late timers come: acks that wait meanwhile make others look bad, and us look dead. A long
+ * Watches how late timers come: acks that wait meanwhile make others look bad, and this agent dead. A long
  * delay in which the process took processor time was work of its own; one in which it took none was none
  * of its doing: it was stopped, waited for a disk, or its machine stood still or had no time for it.
  */
@@ -44,7 +44,7 @@ export class LoopWatch {
   /** In a ring. */
   readonly #delays = new Float64Array(maxDelays);
   #count = 0;
-  #last: Reading;
+  #last: ClockTimes;
   #told: { readonly at: Instant; readonly took: Millis } | undefined;
   #takeOff: () => void = () => {};
 
@@ -96,7 +96,7 @@ export class LoopWatch {
     this.#parts.onStall({ how, took: Math.round(delay) });
   }
 
-  #read(): Reading {
+  #read(): ClockTimes {
     const { now, processorTime, wallClock } = this.#parts;
     return { at: now(), wall: wallClock(), processor: processorTime() };
   }

@@ -5,7 +5,7 @@ import { OperatorError } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 import { RecordOutlet } from "../../base/record-outlet.js";
 import { type Millis, minutes, seconds } from "../../base/units.js";
-import { attempt, type Refuse, refuseAtOnce } from "../config/faults.js";
+import { orRefuse, type Refuse, refuseAtOnce } from "../config/faults.js";
 import type { Settings } from "../config/settings.js";
 import { naming, systemReason } from "../disk/system-errors.js";
 import { splitRpcAddress } from "../net/addresses.js";
@@ -27,8 +27,8 @@ export function metricServers(
   refuse: Refuse = refuseAtOnce,
 ): MetricServers {
   return {
-    statsd: attempt(refuse, () => parseServer("statsd_addr", settings.statsdAddr)),
-    statsite: attempt(refuse, () => parseServer("statsite_addr", settings.statsiteAddr)),
+    statsd: orRefuse(refuse, () => parseServer("statsd_addr", settings.statsdAddr)),
+    statsite: orRefuse(refuse, () => parseServer("statsite_addr", settings.statsiteAddr)),
   };
 }
 
@@ -200,7 +200,7 @@ export function openStatsite(address: ServerAddress, log: Log, wait = firstRetry
       if (failures > 0 && !sink.isClosed) log.info({ server }, "statsite server is reached again");
       failures = 0;
     });
-    // The server says nothing that we want to know, but only a reader sees its end.
+    // The server says nothing of interest, but only a reader sees its end.
     socket.resume();
     socket.on("error", () => {});
     socket.on("close", () => {

@@ -55,7 +55,7 @@ export function splitRpcAddress(text: string): { host: string; port: number } {
 }
 
 /** Where the agent listens, and what it tells the operator about the choice. */
-export interface BindAddress {
+export interface BindChoice {
   readonly address: Address;
   readonly notice: string | undefined;
   /** The interface whose address it is, as none was given. */
@@ -65,7 +65,7 @@ export interface BindAddress {
 /** Resolves `-bind` and `-iface`. Throws {@link OperatorError}. */
 export async function resolveBind(
   settings: Pick<Settings, "bind" | "interface">,
-): Promise<BindAddress> {
+): Promise<BindChoice> {
   const { ip, port = usualPort } = await resolveOne("bind", settings.bind);
   const name = settings.interface;
   if (name === "") return { address: { ip, port }, notice: undefined };

@@ -4,7 +4,7 @@ import { rpcLimits } from "../../rpc/host.js";
 export interface ConnectionLimits {
   /** Those of other members, or of strangers, to the gossip's port; those included that are about to close. */
   readonly gossip: number;
-  /** Ours to other members. */
+  /** The agent's own to other members. */
   readonly dialled: number;
   readonly rpc: number;
   /** At each HTTP address. */

@@ -17,7 +17,7 @@ export interface DriverParts extends Sockets {
   readonly onEvent: (event: SerfEvent) => void;
   /** Called only with a snapshot. */
   readonly onRecord?: (record: SnapshotRecord) => void;
-  /** Another member has the better right to our name. */
+  /** Another member has the better right to this member's name. */
   readonly onStop: (reason: string) => void;
 }
 
@@ -154,7 +154,7 @@ export class Driver {
     }
   }
 
-  /** What we answer ourselves needs no network: our address may not be there any more. */
+  /** What the member sends to itself needs no network: its address may not be there any more. */
   #send(to: Address, payload: Bytes): void {
     const { address } = this.#serf.local;
     if (!sameAddress(to, address)) {

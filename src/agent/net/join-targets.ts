@@ -23,7 +23,7 @@ import { lookupHost, lookupService } from "./lookup.js";
 
 /** How a join went: it failed if no address was contacted. */
 export interface JoinOutcome {
-  /** Addresses that answered, our own included. */
+  /** Addresses that answered, the agent's own included. */
   readonly contacted: number;
   /** One line for each address that could not be resolved, or that did not answer. */
   readonly failures: readonly string[];
@@ -66,7 +66,7 @@ export function joiner({ bindPort, contact, log }: JoinerParts) {
 }
 
 /** Failures as Serf's agent and client print them: a count, then a list. */
-export function listed(failures: readonly string[]): string {
+export function failureList(failures: readonly string[]): string {
   const count = failures.length === 1 ? "1 error occurred:" : `${failures.length} errors occurred:`;
   return `${count}\n${failures.map((line) => `\t* ${line}\n`).join("")}\n`;
 }
@@ -81,7 +81,7 @@ export interface ResolvedTargets {
 
 /**
  * Resolves addresses of the form `[name/]host[:port]`, all IP addresses of each host in turn. DNS is
- * asked anew each time; the port is `defaultPort` (our own bind port) if not given.
+ * asked anew each time; the port is `defaultPort` (the agent's bind port) if not given.
  */
 export async function resolveTargets(
   addresses: readonly string[],

@@ -101,7 +101,7 @@ interface FoundHost {
   readonly addresses: readonly { readonly address: string }[];
 }
 
-/** What the process runs: it ends with us, whatever it waits for. */
+/** What the process runs: it ends with the agent, whatever it waits for. */
 const program = `const { lookup } = require("node:dns");
 process.on("disconnect", () => process.kill(process.pid, "SIGKILL"));
 process.on("message", (host) =>
@@ -110,7 +110,7 @@ process.on("message", (host) =>
 
 /**
  * Whether `path` is Node.js, which runs what it is told to. A program that was made one file with Node.js, as
- * others make theirs with ours in it, would only start itself again.
+ * others make theirs with gossipd in it, would only start itself again.
  */
 export function isNode(path: string): boolean {
   return /^node(js)?[-\d.]*$/.test(basename(path));
@@ -119,8 +119,8 @@ export function isNode(path: string): boolean {
 /**
  * Asks the system's resolver in a process of its own.
  *
- * It cannot be interrupted, and waits for silent name servers for up to a minute. In our own process it
- * would keep one of Node's few threads from others' files, and ourselves from ending, for that long.
+ * It cannot be interrupted, and waits for silent name servers for up to a minute. In the agent's process it
+ * would keep one of Node's few threads from others' files, and the agent from ending, for that long.
  */
 export class LookupProcess {
   #process: ChildProcess | undefined;

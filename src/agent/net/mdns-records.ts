@@ -39,7 +39,7 @@ export interface Announcement {
   readonly advertised: Address;
 }
 
-/** Empty if the question is none for us. */
+/** Empty if the question is not for this member. */
 export type MdnsAnswers = (question: Pick<DnsQuestion, "name" | "type">) => readonly DnsRecord[];
 
 /** What a member says of itself when it is asked: the records of Serf. */

@@ -74,7 +74,7 @@ export function discoveryOn({ advertised, cluster }: Announcement, link: MdnsLin
   const found = new Map<string, JoinTarget>();
   const take: TakeRecords = (records) => {
     for (const address of peersIn(records, service)) {
-      // We hear ourselves as well, which tells nothing of the others.
+      // The agent hears itself as well, which tells nothing of the others.
       if (sameAddress(address, advertised) || found.size >= maxFound) continue;
       found.set(formatAddress(address), { address, name: "" });
     }
@@ -98,7 +98,7 @@ function linkOf(responders: readonly Socket[], options: DiscoveryOptions): MdnsL
     for (const socket of askers.splice(0)) socket.close();
     if (!ipv4 && !ipv6) throw new OperatorError("both IPv4 and IPv6 are disabled for mDNS");
     const asked = waysOf(options).map(async (way) => {
-      // A port of its own, as in Serf: answers come to us, and not to other programs that share mDNS's port.
+      // A port of its own, as in Serf: answers come to the agent, and not to other programs that share mDNS's port.
       const socket = createSocket(way.type);
       askers.push(socket);
       socket.on("message", (packet) => {
@@ -200,7 +200,7 @@ function noteTrouble(log: Log, error: unknown): void {
   log.debug({ reason: systemReason(error) }, "mdns socket has trouble");
 }
 
-/** undefined: it asks nothing that we know, or from port 0, to which Node.js refuses to send. */
+/** undefined: it asks nothing that the agent knows, or from port 0, to which Node.js refuses to send. */
 function answerTo(packet: Buffer, from: RemoteInfo, answers: MdnsAnswers): Buffer | undefined {
   const header = from.port === 0 ? undefined : readHeader(packet);
   if (header === undefined || header.isResponse || header.opcode !== 0) return undefined;

@@ -9,7 +9,7 @@ import { schedule } from "../timers.js";
 import { addressToAdvertise, usableAddress } from "./interfaces.js";
 import { type RouteFinder, sourceTowards, systemRoutes } from "./route.js";
 
-/** How often the host's addresses are read: soon enough that no member has given us up before. */
+/** How often the host's addresses are read: soon enough that no member has given this one up before. */
 const interval: Millis = seconds(1);
 
 /** Every so many looks an address that the host still has is chosen anew, while no other member is there. */
@@ -24,14 +24,14 @@ export interface OwnAddressParts {
   /** Where the agent listens at first. */
   readonly bound: Address;
   readonly seeds: () => readonly string[];
-  /** Our own member. */
+  /** The agent's own member. */
   readonly self: () => Member;
   readonly members: () => readonly Member[];
-  /** Tells the cluster that we are reached there. */
+  /** Tells the cluster that the agent is reached there. */
   readonly move: (address: Address) => void;
   /** Listens there and nowhere else. Rejects with {@link OperatorError} if that is not possible. */
   readonly listen: (address: Address) => Promise<void>;
-  /** The host has the address `to` in place of `from`, which we go on to tell the others. */
+  /** The host has the address `to` in place of `from`, which the agent still tells the others. */
   readonly noteLoss: (from: Address, to: Address) => void;
   readonly routes?: RouteFinder;
   readonly schedule?: typeof schedule;
@@ -58,12 +58,12 @@ export class OwnAddress {
     this.#bound = parts.bound;
   }
 
-  /** Where we listen. */
+  /** Where the agent listens. */
   get bound(): Address {
     return this.#bound;
   }
 
-  /** Where others are told to reach us. */
+  /** Where others are told to reach the agent. */
   get advertised(): Address {
     return this.#parts.self().address;
   }

@@ -8,7 +8,7 @@ import { ownAddresses } from "./interfaces.js";
 import { isRouted } from "./ip-ranges.js";
 import { resolveTargets } from "./join-targets.js";
 
-/** How long names are looked up again that are not known yet, as those of containers that start with ours. */
+/** How long names are looked up again that are not known yet, as those of containers that start with the agent's. */
 const patience: Millis = seconds(3);
 
 /** Between two lookups. */
@@ -25,7 +25,7 @@ export type RouteFinder = typeof systemRoutes;
 
 /**
  * Of several addresses of this host the one that the seeds see: it belongs to the network in which they
- * are, and so the others reach us there. Undefined if there is nothing to choose, or nothing to go by.
+ * are, and so the others reach the agent there. Undefined if there is nothing to choose, or nothing to go by.
  *
  * The system's routes tell, without a packet. Only if the ways to the seeds begin at different addresses it
  * counts which seed answers.
@@ -93,7 +93,7 @@ export const systemRoutes = {
     const found = resolveTargets(seeds, usualPort);
     return (await within(time, found)) ? (await found).targets.map(({ address }) => address) : [];
   },
-  /** Our own address on the way there; undefined if there is no way. */
+  /** This host's address on the way there; undefined if there is no way. */
   sourceFor: (to: Address): Promise<Bytes | undefined> =>
     new Promise((resolve) => {
       const ip = unmapped(to.ip);

@@ -35,7 +35,7 @@ export async function closeSockets({ tcp, udp }: Sockets): Promise<void> {
   await Promise.all([udp.close(), tcp.stop()]);
 }
 
-/** What a burst of gossip may take before we get to read it; the system may grant less. */
+/** What a burst of gossip may take before the agent gets to read it; the system may grant less. */
 const receiveBufferBytes = 2 * 1_048_576;
 
 /** The gossip socket: all datagrams come and go here, for peers answer to where one came from. */

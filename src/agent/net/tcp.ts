@@ -46,7 +46,7 @@ export class TcpStreams {
   readonly #server: Server;
   readonly #texts: IpTexts;
   readonly #limits: TcpLimits;
-  /** The peers that dialled us. One that has said all, and was told all, or has not said anything whole yet, may be a stranger. */
+  /** The peers that dialled the agent. One that has said all, and was told all, or has not said anything whole yet, may be a stranger. */
   readonly #places: Places<Socket>;
   readonly bound: BoundTo;
   #handler: StreamHandler | undefined;
@@ -136,7 +136,7 @@ export class TcpStreams {
     const socket = this.#open.get(stream);
     if (socket === undefined) return;
     this.#open.delete(stream);
-    // An unread rest would turn our close into a reset, and the peer might lose our last words.
+    // An unread rest would turn the close into a reset, and the peer might lose the last bytes.
     socket.end();
     const timer = setTimeout(() => socket.destroy(), flushTimeout);
     socket.on("end", () => socket.destroySoon());

@@ -6,7 +6,13 @@ import type {
   ServerStatus,
   VirtualIpStatus,
 } from "../../lb/report/status.js";
-import { counted, each, type Families, type MetricSource, type Reading } from "./family.js";
+import {
+  counterFamilies,
+  each,
+  type Families,
+  type MetricSource,
+  type MetricValue,
+} from "./family.js";
 
 /** Pools of one balancer that are told; they come from the configurations of gossipd and of its proxy. */
 const maxPools = 100;
@@ -79,7 +85,7 @@ const ofBalancer: Families<BalancerStatus> = {
     help: "1 of the condition that the balancer is in, 0 of the others",
     read: ({ condition }) => conditions.map((one) => [one, one === condition]),
   },
-  ...counted(({ counters }: BalancerStatus) => counters, {
+  ...counterFamilies(({ counters }: BalancerStatus) => counters, {
     passes:
       "gossipd_balancer_rounds_total Times that the proxy was compared with what the members say",
     changes: "gossipd_balancer_changes_total Rounds that changed the file or the proxy",
@@ -164,7 +170,7 @@ function countsOf<Value extends string>(
   values: readonly Value[],
   servers: readonly ServerStatus[],
   readOf: (server: ServerStatus) => Value | undefined,
-): Reading {
+): MetricValue {
   const counts = new Map(values.map((value) => [value, 0]));
   for (const server of servers) {
     const value = readOf(server);

@@ -13,23 +13,23 @@ import type { DnsFigures } from "../net/dns-server.js";
  * A number, or readings by the values of the next label. A truth counts as 1 or 0. `undefined` is not told at
  * all: it is not known, or there is nothing of the kind here.
  */
-export type Reading =
+export type MetricValue =
   | number
   | boolean
   | undefined
-  | { readonly [value: string]: Reading }
-  | (readonly [value: string, Reading])[];
+  | { readonly [value: string]: MetricValue }
+  | (readonly [value: string, MetricValue])[];
 
 /** All numbers of one name, read at each scrape. */
 export interface Family<Of = MetricSource> {
   /** One sentence without a full stop. */
   readonly help: string;
-  readonly read: (of: Of) => Reading;
+  readonly read: (of: Of) => MetricValue;
 }
 
 /**
  * By `name` or `name{label,label}`. Names follow Prometheus: base units, and `_total` for a counter; all others
- * are gauges. No label takes its values from what other members say, so that they cannot grow our answer.
+ * are gauges. No label takes its values from what other members say, so that they cannot grow the answer.
  */
 export type Families<Of = MetricSource> = Readonly<Record<string, Family<Of>>>;
 
@@ -39,7 +39,7 @@ export function parseKey(key: string): { name: string; labels: string[] } {
 }
 
 /** Plain counters of one part of the agent: by the field a name, a blank and the help. */
-export function counted<Field extends string, Of = MetricSource>(
+export function counterFamilies<Field extends string, Of = MetricSource>(
   countersOf: (of: Of) => NoInfer<Readonly<Record<Field, number>>>,
   rows: Readonly<Record<Field, string>>,
 ): Families<Of> {
@@ -58,7 +58,7 @@ export function each<Of, Thing extends { readonly name: string }>(
 ): Families<Of> {
   const families = Object.entries(ofOne).map(([key, { help, read }]) => {
     const { labels, name } = parseKey(key);
-    const readAll = (of: Of): Reading => thingsOf(of).map((thing) => [thing.name, read(thing)]);
+    const readAll = (of: Of): MetricValue => thingsOf(of).map((thing) => [thing.name, read(thing)]);
     return [`${name}{${[label, ...labels]}}`, { help, read: readAll }] as const;
   });
   return Object.fromEntries(families);
@@ -82,12 +82,12 @@ export interface MetricSource {
     | "stats"
     | "swimCounters"
   >;
-  /** False while the members that we see are not all there is. */
+  /** False while the agent may not know all members. */
   readonly isJoined: () => boolean;
   /** Joined, no member is suspected, and nothing has changed lately. */
   readonly isSettled: () => boolean;
   readonly chronicle: Pick<Chronicle, "follow" | "followRoundTrips" | "since">;
-  /** Datagrams that our own machine did not send. */
+  /** Datagrams that this machine did not send. */
   readonly sendErrors: () => number;
   readonly handlers: () => QueueCounts;
   /** In the order of the configuration. */

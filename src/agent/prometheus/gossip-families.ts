@@ -1,5 +1,5 @@
 import type { Tally } from "../../swim/counters.js";
-import { counted, type Families, type Reading } from "./family.js";
+import { counterFamilies, type Families, type MetricValue } from "./family.js";
 
 /** The members, and what the agent thinks of itself. */
 export const memberFamilies: Families = {
@@ -42,10 +42,10 @@ export const memberFamilies: Families = {
     help: "Lifeguard's score of our own health: 0 is well, 8 the worst",
     read: ({ now, serf }) => serf.health(now()).awareness,
   },
-  ...counted(({ serf }) => serf.swimCounters, {
+  ...counterFamilies(({ serf }) => serf.swimCounters, {
     conflicts: "gossipd_name_conflicts_total Claims that a name which is taken is somewhere else",
   }),
-  ...counted(({ serf }) => serf.counters, {
+  ...counterFamilies(({ serf }) => serf.counters, {
     membersRefused:
       "gossipd_members_refused_total Names that the full table of members had no place for",
   }),
@@ -61,7 +61,7 @@ export const detectorFamilies: Families = {
       dead: of.deadClaims,
     }),
   },
-  ...counted(({ serf }) => serf.swimCounters, {
+  ...counterFamilies(({ serf }) => serf.swimCounters, {
     claimsRefused:
       "gossipd_claims_refused_total Claims that no member could have made, and names that found no place",
     probes: "gossipd_probes_total Probes of members that were begun",
@@ -132,7 +132,7 @@ export const trafficFamilies: Families = {
       return { claim: serf.queuedClaims, event, intent, query };
     },
   },
-  ...counted(({ serf }) => serf.swimCounters, {
+  ...counterFamilies(({ serf }) => serf.swimCounters, {
     streamsRefused:
       "gossipd_streams_refused_total Gossip connections that were refused or cut because there were too many",
     pushPulls: "gossipd_push_pulls_total Exchanges of the whole state that we began",
@@ -143,7 +143,7 @@ export const trafficFamilies: Families = {
 
 type Directions = Record<"received" | "sent", Readonly<Record<string, Tally>>>;
 
-function byKind({ received, sent }: Directions, figure: keyof Tally): Reading {
+function byKind({ received, sent }: Directions, figure: keyof Tally): MetricValue {
   return Object.entries({ received, sent }).map(([direction, kinds]) => [
     direction,
     Object.entries(kinds).map(([kind, tally]) => [kind, tally[figure]]),
@@ -176,7 +176,7 @@ export const eventFamilies: Families = {
     help: "Coordinates and round-trip times of others that cannot be",
     read: ({ serf }) => serf.coordinateCounters.rejected,
   },
-  ...counted(({ serf }) => serf.counters, {
+  ...counterFamilies(({ serf }) => serf.counters, {
     userEvents: "gossipd_user_events_total User events that were delivered here",
     queries: "gossipd_queries_total Queries that were taken in here",
     unsendable: "gossipd_messages_unsendable_total Messages that are too long for any packet",

@@ -3,7 +3,7 @@ import Gauge from "prom-client/lib/gauge.js";
 import Registry from "prom-client/lib/registry.js";
 import { clientFamilies, handlerFamilies, processFamilies } from "./agent-families.js";
 import { balancerFamilies } from "./balancer-families.js";
-import { type Families, type MetricSource, parseKey, type Reading } from "./family.js";
+import { type Families, type MetricSource, type MetricValue, parseKey } from "./family.js";
 import {
   detectorFamilies,
   eventFamilies,
@@ -48,7 +48,7 @@ export function openMetrics(source: MetricSource): OpenMetrics {
     const asked = { ...source, balancing: () => balancing, handlerStates: () => states };
     for (const { labels, metric, read } of metrics) {
       metric.reset();
-      // What has no labels is 0 after a reset; what we do not know is not told.
+      // What has no labels is 0 after a reset; what the agent does not know is not told.
       if (labels.length === 0) metric.remove();
       put(metric, [], read(asked));
     }
@@ -59,7 +59,7 @@ export function openMetrics(source: MetricSource): OpenMetrics {
 }
 
 /** `values`: of the labels that lead to `reading`. */
-function put(metric: Counter | Gauge, values: readonly string[], reading: Reading): void {
+function put(metric: Counter | Gauge, values: readonly string[], reading: MetricValue): void {
   if (reading === undefined) return;
   if (typeof reading === "object") {
     const entries = Array.isArray(reading) ? reading : Object.entries(reading);

@@ -1,7 +1,7 @@
 // biome-ignore-all lint/style/noDefaultExport: these are CommonJS, as they are
 /**
- * The parts of prom-client that we use. Its entry also loads its figures of whole processes, Node's
- * cluster module and OpenTelemetry: that costs an agent 5 MB and is of no use to us.
+ * The parts of prom-client that the agent uses. Its entry also loads its figures of whole processes, Node's
+ * cluster module and OpenTelemetry: that costs an agent 5 MB and is of no use here.
  */
 declare module "prom-client/lib/registry.js" {
   export { Registry as default } from "prom-client";

@@ -1,7 +1,7 @@
 import { appendFileSync, readFileSync, statSync, truncateSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { parseLine } from "../../../src/agent/journal/journal-lines.js";
+import { parseJournalLine } from "../../../src/agent/journal/journal-lines.js";
 import { OperatorError } from "../../../src/base/errors.js";
 import type { HandlerRan } from "../../../src/observe/deed.js";
 import { member, memberEvent, query, userEvent } from "../handler-events.js";
@@ -250,6 +250,6 @@ test("no line of the file makes its reader throw", () => {
     '{"gossipdHandlerJournal":2,"nextId":1}',
     '{"present":1}',
   ]) {
-    expect(parseLine(text), text).toBeUndefined();
+    expect(parseJournalLine(text), text).toBeUndefined();
   }
 });
