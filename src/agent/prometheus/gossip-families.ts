@@ -1,4 +1,4 @@
-import type { Tally } from "../../swim/counters.js";
+import type { Tally, Traffic } from "../../swim/counters.js";
 import { counterFamilies, type Families, type MetricValue } from "./family.js";
 
 /** The members, and what the agent thinks of itself. */
@@ -82,11 +82,11 @@ export const detectorFamilies: Families = {
 export const trafficFamilies: Families = {
   "gossipd_packets_total{direction,kind}": {
     help: "Gossip packets over UDP, by what their first message is for",
-    read: ({ serf }) => byKind(serf.swimCounters.traffic, "count"),
+    read: ({ serf }) => byKind(packetsOf(serf.swimCounters.traffic), "count"),
   },
   "gossipd_packet_bytes_total{direction,kind}": {
     help: "Bytes of gossip packets over UDP, without the headers of IP and UDP",
-    read: ({ serf }) => byKind(serf.swimCounters.traffic, "bytes"),
+    read: ({ serf }) => byKind(packetsOf(serf.swimCounters.traffic), "bytes"),
   },
   gossipd_packet_send_errors_total: {
     help: "Packets that our own machine did not send",
@@ -143,8 +143,12 @@ export const trafficFamilies: Families = {
 
 type Directions = Record<"received" | "sent", Readonly<Record<string, Tally>>>;
 
-function byKind({ received, sent }: Directions, figure: keyof Tally): MetricValue {
-  return Object.entries({ received, sent }).map(([direction, kinds]) => [
+function packetsOf({ received, sent }: Traffic): Directions {
+  return { received, sent };
+}
+
+function byKind(directions: Directions, figure: keyof Tally): MetricValue {
+  return Object.entries(directions).map(([direction, kinds]) => [
     direction,
     Object.entries(kinds).map(([kind, tally]) => [kind, tally[figure]]),
   ]);
