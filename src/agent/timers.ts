@@ -15,7 +15,5 @@ export async function within(time: Millis, work: Promise<unknown>): Promise<bool
   const late = new Promise<boolean>((resolve) => {
     timer = setTimeout(() => resolve(false), time);
   });
-  const inTime = await Promise.race([work.then(() => true), late]);
-  clearTimeout(timer);
-  return inTime;
+  return await Promise.race([work.then(() => true), late]).finally(() => clearTimeout(timer));
 }
