@@ -1,5 +1,5 @@
 import { join } from "node:path";
-import { OperatorError, reasonOf } from "../base/errors.js";
+import { asFault, OperatorError, reasonOf } from "../base/errors.js";
 import { lateModule } from "../base/late-module.js";
 import { balancerTag } from "../base/member-state.js";
 import { type Bytes, type Millis, seconds } from "../base/units.js";
@@ -8,7 +8,6 @@ import type { LbHost } from "../lb/host.js";
 import type { LoadBalancer } from "../lb/load-balancer.js";
 import type { LbStatus } from "../lb/report/status.js";
 import type { Serf } from "../serf/serf.js";
-import { asFault } from "../system/faults.js";
 import { lbMembers } from "./answers/member-list.js";
 import type { TagKeeper } from "./tag-keeper.js";
 import { type schedule, within } from "./timers.js";

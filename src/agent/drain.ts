@@ -1,3 +1,4 @@
+import { asFault } from "../base/errors.js";
 import { lateModule } from "../base/late-module.js";
 import { balancerTag, isTakenOut, stateTag } from "../base/member-state.js";
 import type { Millis } from "../base/units.js";
@@ -5,7 +6,6 @@ import type { Acknowledgement } from "../lb/acknowledgement.js";
 import type { RpcApi } from "../rpc/api.js";
 import { askMembers, queryWithin } from "../rpc/ask-members.js";
 import type { RpcClient } from "../rpc/client.js";
-import { asFault } from "../system/faults.js";
 import type { AgentContext } from "./context.js";
 import { now } from "./net/driver.js";
 import { schedule } from "./timers.js";

@@ -1,10 +1,9 @@
 import { formatAddress } from "../base/address.js";
 import type { OperatorError } from "../base/errors.js";
+import { asFault, introduce, withPrefix } from "../base/errors.js";
 import { type Millis, seconds } from "../base/units.js";
-import { asFault } from "../system/faults.js";
 import { Agent } from "./agent.js";
 import { type Given, loadConfig } from "./config/config.js";
-import { rethrowWith, withPrefix } from "./config/faults.js";
 import { planAgent } from "./config/plan.js";
 import type { Settings } from "./config/settings.js";
 import type { AgentContext } from "./context.js";
@@ -123,7 +122,7 @@ class AgentRun {
     };
     const rpcServed = (): void => this.#say(`Starting ${title} agent RPC...`);
     const host = { plan, files, logs, title, exit, rpcServed, companion, hasProcess: true };
-    const agent = await Agent.start(host).catch(rethrowWith(failedTo("start")));
+    const agent = await introduce(failedTo("start"), () => Agent.start(host));
     this.#agent = agent;
     // A signal that came before there was an agent had nothing to stop.
     if (this.#isOver) return await agent.stop();

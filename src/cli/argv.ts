@@ -1,8 +1,7 @@
 import { parseDuration } from "../base/duration.js";
-import { OperatorError } from "../base/errors.js";
+import { OperatorError, unlessFault } from "../base/errors.js";
 import { parseBoolean, parseInteger } from "../base/go-values.js";
 import { type Millis, nanosPerMilli } from "../base/units.js";
-import { unlessFault } from "../system/faults.js";
 import type { Arguments, Command, OptionSpec } from "./command.js";
 
 /** The longest time that Go can tell: 63 bits of nanoseconds. */

@@ -1,8 +1,8 @@
+import { introduce } from "../base/errors.js";
 import { type Bytes, seconds } from "../base/units.js";
 import type { MemberFilter, QueryAnswer, RpcMember } from "../rpc/api.js";
 import { askMembers, collectAnswers, type Inquiry } from "../rpc/ask-members.js";
 import type { RpcClient } from "../rpc/client.js";
-import { introduce } from "./rpc-options.js";
 
 /** The name of the agent's own member. */
 export async function ownName(agent: RpcClient, failure = "Error querying agent"): Promise<string> {

@@ -1,10 +1,9 @@
 import { formatHostPort } from "../base/address.js";
-import { OperatorError } from "../base/errors.js";
+import { asFault, introduce, OperatorError } from "../base/errors.js";
 import { unquoted } from "../base/shell-words.js";
 import { portNumber } from "../files/port-number.js";
 import { RpcClient } from "../rpc/client.js";
 import type { RpcTimeouts } from "../rpc/connection.js";
-import { asFault } from "../system/faults.js";
 import { type Arguments, flags, type Terminal } from "./command.js";
 
 const defaultAddress = "127.0.0.1:7373";
@@ -89,16 +88,6 @@ export function interrupted(terminal: Terminal): Promise<void> {
 export function unlessInterrupted(terminal: Terminal, run: () => Promise<number>): Promise<number> {
   const stopped = interrupted(terminal).then(() => 1);
   return Promise.race([run(), stopped]);
-}
-
-/** Puts `failure` in front of an OperatorError of `run`. */
-export async function introduce<T>(failure: string, run: () => Promise<T>): Promise<T> {
-  try {
-    return await run();
-  } catch (thrown) {
-    if (!(thrown instanceof OperatorError)) throw thrown;
-    throw new OperatorError(`${failure}: ${thrown.message}`, { cause: thrown });
-  }
 }
 
 function agentAddress(args: Arguments, env: Terminal["env"]): { host: string; port: number } {

@@ -1,4 +1,5 @@
 import { sortedByKey } from "../base/compare-texts.js";
+import { introduce } from "../base/errors.js";
 import { balancerTag } from "../base/member-state.js";
 import { firstOf } from "../base/phrases.js";
 import { type Millis, seconds } from "../base/units.js";
@@ -11,7 +12,6 @@ import { aliveNames, askPeers, membersOf } from "./asking.js";
 import { askDigests, viewOf } from "./members/agreement.js";
 import { memberChanges } from "./members/changes.js";
 import { escapeControls, escapeWord } from "./output.js";
-import { introduce } from "./rpc-options.js";
 
 /** Something that a script waits for. It looks once, and rejects with OperatorError if it cannot. */
 export type Condition = (agent: RpcClient) => Promise<ConditionState>;

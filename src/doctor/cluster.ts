@@ -1,8 +1,8 @@
 import { formatAddress } from "../base/address.js";
+import { asFault } from "../base/errors.js";
 import type { Reach } from "../observe/reach.js";
 import type { RpcMember } from "../rpc/api.js";
 import type { RpcClient } from "../rpc/client.js";
-import { asFault } from "../system/faults.js";
 import { type CheckName, Findings, type Found, nameList, operand } from "./finding.js";
 import type { Peers, ReachAnswers } from "./peers.js";
 

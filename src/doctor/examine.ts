@@ -1,9 +1,8 @@
 import { lookup } from "node:dns/promises";
 import { formatHostPort } from "../base/address.js";
-import { OperatorError } from "../base/errors.js";
+import { asFault, OperatorError } from "../base/errors.js";
 import { longestTimer } from "../base/units.js";
 import type { Resolution } from "../observe/resolution.js";
-import { asFault } from "../system/faults.js";
 import {
   agentTarget,
   askIfKnown,

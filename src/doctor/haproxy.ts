@@ -1,5 +1,6 @@
 import { stat } from "node:fs/promises";
 import { canonicalIp } from "../base/address.js";
+import { asFault } from "../base/errors.js";
 import { statRows } from "../lb/haproxy/answers.js";
 import { bindAddresses } from "../lb/haproxy/binds.js";
 import { checkFile } from "../lb/haproxy/check.js";
@@ -8,7 +9,6 @@ import { ConfigText, type Section } from "../lb/haproxy/config-text.js";
 import { isHaproxy } from "../lb/haproxy/process-table.js";
 import { MasterSocket, RuntimeSocket } from "../lb/haproxy/sockets.js";
 import { AroundHaproxy, readCommandLine } from "../lb/haproxy/start.js";
-import { asFault } from "../system/faults.js";
 import { type Owner, ownerOf, readListeners } from "../system/listeners.js";
 import { argumentsOf, startedAt } from "../system/processes.js";
 import { Findings, type Found } from "./finding.js";

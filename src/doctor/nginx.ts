@@ -1,4 +1,5 @@
 import { readFile } from "node:fs/promises";
+import { ignoreFault } from "../base/errors.js";
 import { findBlocks } from "../lb/file/marker.js";
 import { checkNginx } from "../lb/nginx/check.js";
 import {
@@ -8,7 +9,6 @@ import {
   nginxProcesses,
 } from "../lb/nginx/installation.js";
 import { upstreamsOf } from "../lb/nginx/lines.js";
-import { ignoreFault } from "../system/faults.js";
 import { Findings, type Found } from "./finding.js";
 import type { Inspection, ProxyQuestion } from "./inspection.js";
 

@@ -1,3 +1,4 @@
+import { ignoreFault } from "../base/errors.js";
 import { isObject, parseObject } from "../base/json-object.js";
 import { parseStatusAnswers, type StatusAnswer } from "../lb/questions.js";
 import {
@@ -11,7 +12,6 @@ import type { ApplicationFault, ApplicationReport } from "../observe/setup.js";
 import type { TopicName, Topics } from "../observe/topics.js";
 import { askMembers, collectAnswers } from "../rpc/ask-members.js";
 import type { RpcClient } from "../rpc/client.js";
-import { ignoreFault } from "../system/faults.js";
 import { Findings, type Found } from "./finding.js";
 
 /** An answer with the times around it, by our own clock. */

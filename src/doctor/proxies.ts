@@ -1,5 +1,6 @@
 import { basename, resolve } from "node:path";
 import { formatIp } from "../base/address.js";
+import { attempt, unlessFault } from "../base/errors.js";
 import { balancerTag, stateOf } from "../base/member-state.js";
 import { firstCommand, shellWord } from "../base/shell-words.js";
 import { readAnyText } from "../files/read-text.js";
@@ -11,7 +12,6 @@ import { lbMember } from "../lb/model.js";
 import { readStatus, statusFileIn } from "../lb/report/read-status.js";
 import type { Setup } from "../observe/setup.js";
 import type { RpcMember } from "../rpc/api.js";
-import { attempt, unlessFault } from "../system/faults.js";
 import { listenersOf } from "../system/listeners.js";
 import { kindOfPath } from "../system/paths.js";
 import type { Environment } from "../system/process-group.js";

@@ -1,5 +1,5 @@
+import { asFault, attempt } from "../base/errors.js";
 import { readAnyText } from "../files/read-text.js";
-import { asFault, attempt } from "../system/faults.js";
 import { Findings, type Found } from "./finding.js";
 import { inspectHaproxy } from "./haproxy.js";
 import type { Inspection, ProxyQuestion } from "./inspection.js";

@@ -1,8 +1,7 @@
 import { formatHostPort } from "../base/address.js";
-import { assert, OperatorError } from "../base/errors.js";
+import { asFault, assert, OperatorError } from "../base/errors.js";
 import { isObject } from "../base/json-object.js";
 import type { Millis } from "../base/units.js";
-import { asFault } from "../system/faults.js";
 import type { BalancerConfig, CommandConfig } from "./config/config.js";
 import { findBlocks, replaceBlocks, withBlocksOf } from "./file/marker.js";
 import { renderTemplate } from "./file/template.js";

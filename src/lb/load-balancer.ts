@@ -1,9 +1,8 @@
 import { join } from "node:path";
-import { OperatorError, reasonOf } from "../base/errors.js";
+import { attempt, OperatorError, reasonOf } from "../base/errors.js";
 import { lateModule } from "../base/late-module.js";
 import { balancerTag, isTakenOut } from "../base/member-state.js";
 import type { Instant, Millis } from "../base/units.js";
-import { attempt } from "../system/faults.js";
 import type { BalancerConfig, LbConfig } from "./config/config.js";
 import { ConfigStore } from "./file/config-store.js";
 import { StateDir, StateInUseError } from "./file/state-dir.js";

@@ -1,8 +1,7 @@
 import { parseDuration } from "../base/duration.js";
-import { OperatorError } from "../base/errors.js";
+import { asFault, OperatorError } from "../base/errors.js";
 import { parseObject, present } from "../base/json-object.js";
 import type { Bytes, Instant } from "../base/units.js";
-import { asFault } from "../system/faults.js";
 import type { DrainAnswer, LbOrder } from "./host.js";
 import type { LoadBalancer } from "./load-balancer.js";
 import { type Admission, admissions } from "./model.js";

@@ -1,7 +1,7 @@
+import { introduce } from "../../base/errors.js";
 import { lateModule } from "../../base/late-module.js";
 import type { HttpHost } from "../../http/host.js";
 import type { HttpFigures, HttpServer } from "../../http/server.js";
-import { rethrowWith } from "../config/faults.js";
 import type { AgentContext } from "../context.js";
 import { now } from "../net/driver.js";
 import type { AgentPart } from "../part.js";
@@ -24,9 +24,11 @@ export function httpService(context: ServiceContext): AgentPart {
       if (plan.http.length === 0) return;
       const { HttpServer } = await import("../../http/server.js");
       const host = httpHost(context, () => server?.figures);
-      server = new HttpServer(host, plan.connections.http);
-      const refuse = rethrowWith("Error starting HTTP listener");
-      for (const address of plan.http) served.http.push(await server.listen(address).catch(refuse));
+      const opened = new HttpServer(host, plan.connections.http);
+      server = opened;
+      await introduce("Error starting HTTP listener", async () => {
+        for (const address of plan.http) served.http.push(await opened.listen(address));
+      });
     },
     stop: () => server?.close(),
   };

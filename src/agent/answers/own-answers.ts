@@ -1,9 +1,8 @@
-import { OperatorError, reasonOf } from "../../base/errors.js";
+import { asFault, OperatorError, reasonOf } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 import { stateTag } from "../../base/member-state.js";
 import type { Bytes } from "../../base/units.js";
 import type { QueryEvent } from "../../serf/events.js";
-import { asFault } from "../../system/faults.js";
 import { encodeText } from "../../wire/text.js";
 import type { Balancing } from "../balancing.js";
 import type { TagKeeper } from "../tag-keeper.js";

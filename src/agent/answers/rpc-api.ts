@@ -1,7 +1,7 @@
 import { arch, availableParallelism } from "node:os";
+import { asFault } from "../../base/errors.js";
 import type { KeyOperation, KeyReport, RpcApi, Stats, StreamRecord } from "../../rpc/api.js";
 import type { SerfEvent } from "../../serf/events.js";
-import { asFault } from "../../system/faults.js";
 import type { AgentContext } from "../context.js";
 import { decodeKey } from "../disk/keyring-file.js";
 import { now } from "../net/driver.js";

@@ -1,7 +1,6 @@
 import { parseIp } from "../../base/address.js";
-import { OperatorError } from "../../base/errors.js";
+import { asFault, OperatorError } from "../../base/errors.js";
 import type { RpcServer } from "../../rpc/server.js";
-import { asFault } from "../../system/faults.js";
 import type { Settings } from "../config/settings.js";
 import type { AgentContext } from "../context.js";
 import { localAddress, splitRpcAddress } from "../net/addresses.js";

@@ -1,11 +1,10 @@
 import { accessSync, constants, statSync } from "node:fs";
 import { dirname } from "node:path";
-import { OperatorError } from "../../base/errors.js";
+import { asFault, OperatorError, withPrefix } from "../../base/errors.js";
 import { encodeOwnTags } from "../../serf/tags.js";
 import { checkUserEventLimit } from "../../serf/user-events.js";
 import { parseChecks } from "../../supervise/checks.js";
 import { parseRestartPolicy, parseStopSignal } from "../../supervise/restart-policy.js";
-import { asFault } from "../../system/faults.js";
 import { isRpcOpen } from "../answers/rpc-listener.js";
 import { readTagsFile, refuseTagsBesideFile } from "../disk/agent-files.js";
 import { loadKeyring } from "../disk/keyring-file.js";
@@ -22,7 +21,7 @@ import {
 import { parseTarget, seedCommand } from "../net/join-targets.js";
 import { type Config, type Given, loadConfig } from "./config.js";
 import { dnsPlanOf } from "./dns-plan.js";
-import { orRefuse, withPrefix } from "./faults.js";
+import { orRefuse } from "./faults.js";
 import { lbConfigOf } from "./lb-config.js";
 import { describeSource, type Source, sourcesOf } from "./merge.js";
 import { checkNodeName, checkProtocol, timingOf } from "./plan.js";

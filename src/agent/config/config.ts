@@ -1,6 +1,6 @@
 import { hostname } from "node:os";
 import { formatDuration, parseDuration } from "../../base/duration.js";
-import { OperatorError } from "../../base/errors.js";
+import { OperatorError, withPrefix } from "../../base/errors.js";
 import { unquoted } from "../../base/shell-words.js";
 import type { Environment } from "../../system/process-group.js";
 import { type AnyHandlerSpec, parseHandler } from "../handlers/handler-spec.js";
@@ -8,7 +8,7 @@ import { interfaceAddresses } from "../net/interfaces.js";
 import { serviceName } from "../net/mdns-records.js";
 import { readConfigPaths } from "./config-file.js";
 import { environmentLayer, unknownVariableWarnings } from "./environment-layer.js";
-import { orRefuse, type Refuse, refuseAtOnce, withPrefix } from "./faults.js";
+import { orRefuse, type Refuse, refuseAtOnce } from "./faults.js";
 import {
   defaultSource,
   defaults,

@@ -1,10 +1,9 @@
-import { OperatorError } from "../../base/errors.js";
+import { OperatorError, withPrefix } from "../../base/errors.js";
 import { lateModule } from "../../base/late-module.js";
 import type { Naming } from "../../dns/directory.js";
 import type { Selector } from "../../lb/selector.js";
 import { parsePortAddress } from "../net/addresses.js";
 import { type IpRange, parseRange } from "../net/ip-ranges.js";
-import { withPrefix } from "./faults.js";
 import type { Settings } from "./settings.js";
 
 /** How the names of the members are answered for. */

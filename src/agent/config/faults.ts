@@ -25,20 +25,3 @@ export function orRefuse<T>(
     return undefined;
   }
 }
-
-/** What `step` returns. An OperatorError that it throws gets `prefix` before its message. */
-export function withPrefix<T>(prefix: string, step: () => T): T {
-  try {
-    return step();
-  } catch (error) {
-    return rethrowWith(prefix)(error);
-  }
-}
-
-/** The same for the `catch` of a promise. */
-export function rethrowWith(prefix: string): (error: unknown) => never {
-  return (error) => {
-    if (!(error instanceof OperatorError)) throw error;
-    throw new OperatorError(`${prefix}: ${error.message}`, { cause: error });
-  };
-}

@@ -1,8 +1,7 @@
 import { formatDuration } from "../../base/duration.js";
-import { OperatorError } from "../../base/errors.js";
+import { asFault, attempt, OperatorError } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 import { sameTags } from "../../serf/tags.js";
-import { asFault, attempt } from "../../system/faults.js";
 import { refuseTagsBesideFile } from "../disk/agent-files.js";
 import type { EventHub } from "../handlers/event-hub.js";
 import { moreVerbose, parseLevel } from "../log/log-levels.js";

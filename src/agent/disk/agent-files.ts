@@ -1,12 +1,12 @@
 import { sortedByKey } from "../../base/compare-texts.js";
-import { OperatorError } from "../../base/errors.js";
+import { OperatorError, withPrefix } from "../../base/errors.js";
 import { parseFirstJson } from "../../base/json-value.js";
 import { readTextIfThere } from "../../files/read-text.js";
 import type { Keyring } from "../../wire/keyring.js";
 import type { Settings } from "../config/settings.js";
 import { loadKeyring } from "./keyring-file.js";
 import { replaceFile } from "./replace-file.js";
-import { askingSystem, naming } from "./system-errors.js";
+import { askingSystem } from "./system-errors.js";
 
 /** What an agent starts with besides its settings. */
 export interface AgentFiles {
@@ -35,7 +35,7 @@ export function readTagsFile(path: string): ReadonlyMap<string, string> | undefi
   if (path === "") return undefined;
   const text = askingSystem(`Failed to read tags file: open ${path}`, () => readTextIfThere(path));
   if (text === undefined) return undefined;
-  return naming("Failed to decode tags file", () => decodeTags(parseFirstJson(text)));
+  return withPrefix("Failed to decode tags file", () => decodeTags(parseFirstJson(text)));
 }
 
 function decodeTags(value: unknown): ReadonlyMap<string, string> {

@@ -1,12 +1,12 @@
 import { encodeBase64 } from "../../base/base64.js";
-import { OperatorError } from "../../base/errors.js";
+import { OperatorError, withPrefix } from "../../base/errors.js";
 import { parseFirstJson } from "../../base/json-value.js";
 import type { Bytes } from "../../base/units.js";
 import { readTextFile } from "../../files/read-text.js";
 import { Keyring } from "../../wire/keyring.js";
 import type { Settings } from "../config/settings.js";
 import { replaceFile } from "./replace-file.js";
-import { askingSystem, naming } from "./system-errors.js";
+import { askingSystem } from "./system-errors.js";
 
 /**
  * The keys that the settings ask for, undefined without encryption.
@@ -23,9 +23,9 @@ export function loadKeyring(
   const keys = readKeys(keyringFile);
   if (keys.length === 0) throw new OperatorError("Keyring file contains no keys");
   const decoded = keys.map((key) =>
-    naming("Failed to decode key from keyring", () => decodeKey(key)),
+    withPrefix("Failed to decode key from keyring", () => decodeKey(key)),
   );
-  return naming("Failed to restore keyring", () => new Keyring(decoded));
+  return withPrefix("Failed to restore keyring", () => new Keyring(decoded));
 }
 
 /**
@@ -45,12 +45,12 @@ export function checkEncryptKey({ encryptKey }: Pick<Settings, "encryptKey">): v
 }
 
 function singleKey(text: string): Keyring {
-  return naming("Invalid encryption key", () => new Keyring([decodeKey(text)]));
+  return withPrefix("Invalid encryption key", () => new Keyring([decodeKey(text)]));
 }
 
 function readKeys(path: string): readonly string[] {
   const text = askingSystem(`open ${path}`, () => readTextFile(path));
-  const value = naming("Failed to decode keyring file", () => parseFirstJson(text));
+  const value = withPrefix("Failed to decode keyring file", () => parseFirstJson(text));
   if (Array.isArray(value) && value.every((key) => typeof key === "string")) return value;
   throw new OperatorError("Failed to decode keyring file: expected a list of strings");
 }

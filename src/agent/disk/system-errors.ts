@@ -16,21 +16,6 @@ export function systemCode(thrown: unknown): string | undefined {
   return typeof errno === "number" && errno < 0 ? getSystemErrorName(errno) : undefined;
 }
 
-/** An {@link OperatorError} with `what` in front; any other error as it is. */
-export function named(what: string, thrown: unknown): unknown {
-  if (!(thrown instanceof OperatorError)) return thrown;
-  return new OperatorError(`${what}: ${thrown.message}`, { cause: thrown });
-}
-
-/** Runs `step`; its {@link OperatorError} gets `what` in front. */
-export function naming<T>(what: string, step: () => T): T {
-  try {
-    return step();
-  } catch (error) {
-    throw named(what, error);
-  }
-}
-
 /** Runs `step`, which calls the system. Throws {@link OperatorError} with `what` before the system's reason. */
 export function askingSystem<T>(what: string, step: () => T): T {
   try {

@@ -1,7 +1,6 @@
-import { OperatorError } from "../../base/errors.js";
+import { asFault, OperatorError } from "../../base/errors.js";
 import { type EventTold, maxNamed } from "../../observe/deed.js";
 import type { Member, MemberEvent, SerfEvent } from "../../serf/events.js";
-import { asFault } from "../../system/faults.js";
 import { HandlerJournal } from "../journal/handler-journal.js";
 import { onceMore, type RunRecord } from "../journal/run-record.js";
 import { type Schedule, schedule } from "../timers.js";

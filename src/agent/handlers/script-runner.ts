@@ -1,10 +1,10 @@
+import { asFault } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 import type { Meter } from "../../base/meter.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
 import { type HandlerNews, handlerEnvironment, handlerInput } from "../../handler/handler-input.js";
 import { runLimits, type ScriptResult, ScriptRun } from "../../handler/handler-runner.js";
 import type { Member, QueryEvent, SerfEvent } from "../../serf/events.js";
-import { asFault } from "../../system/faults.js";
 import type { Environment } from "../../system/process-group.js";
 import type { HandlerJournal } from "../journal/handler-journal.js";
 import type { RunOrigin } from "../journal/run-record.js";

@@ -1,10 +1,10 @@
 import { spawn, spawnSync } from "node:child_process";
 import { statSync } from "node:fs";
 import { connect, type Socket } from "node:net";
-import { OperatorError } from "../../base/errors.js";
+import { OperatorError, prefixed } from "../../base/errors.js";
 import { RecordOutlet } from "../../base/record-outlet.js";
 import { type Millis, seconds } from "../../base/units.js";
-import { named, systemCode } from "../disk/system-errors.js";
+import { systemCode } from "../disk/system-errors.js";
 import { facilityCode, type Level, priorityName, priorityOf } from "./log-levels.js";
 
 /** Where systems have the socket of their syslog daemon; the first one that is there is taken, as in Go. */
@@ -47,7 +47,7 @@ export class Syslog {
     try {
       return new Syslog(facilityCode(facility), await findTransport(paths));
     } catch (error) {
-      throw named("Syslog setup failed", error);
+      throw prefixed("Syslog setup failed", error);
     }
   }
 

@@ -1,13 +1,13 @@
 import { createSocket } from "node:dgram";
 import { connect } from "node:net";
 import { formatHostPort, formatIp, parseIp } from "../../base/address.js";
-import { OperatorError } from "../../base/errors.js";
+import { OperatorError, withPrefix } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 import { RecordOutlet } from "../../base/record-outlet.js";
 import { type Millis, minutes, seconds } from "../../base/units.js";
 import { orRefuse, type Refuse, refuseAtOnce } from "../config/faults.js";
 import type { Settings } from "../config/settings.js";
-import { naming, systemReason } from "../disk/system-errors.js";
+import { systemReason } from "../disk/system-errors.js";
 import { splitRpcAddress } from "../net/addresses.js";
 import { lookupOne, socketLookup } from "../net/lookup.js";
 import type { MetricSink } from "./metrics.js";
@@ -39,7 +39,7 @@ export function openSinks({ statsd, statsite }: MetricServers, log: Log): Metric
 
 function parseServer(key: string, text: string): ServerAddress | undefined {
   if (text === "") return undefined;
-  return naming(`Invalid ${key}`, () => {
+  return withPrefix(`Invalid ${key}`, () => {
     const { host, port } = splitRpcAddress(text);
     if (port === 0) throw new OperatorError(`address ${text}: invalid port`);
     // Go takes an empty host for this one.

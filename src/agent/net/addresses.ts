@@ -7,12 +7,11 @@ import {
   parseIp,
   sameIp,
 } from "../../base/address.js";
-import { OperatorError } from "../../base/errors.js";
+import { OperatorError, prefixed, withPrefix } from "../../base/errors.js";
 import type { Bytes } from "../../base/units.js";
 import { portNumber } from "../../files/port-number.js";
 import type { HttpAddress } from "../../http/server.js";
 import type { Settings } from "../config/settings.js";
-import { named, naming } from "../disk/system-errors.js";
 import { addressToAdvertise, interfaceAddresses, usableAddress } from "./interfaces.js";
 import { isUnspecified } from "./ip-ranges.js";
 import { holdFor, lookupOne } from "./lookup.js";
@@ -123,7 +122,7 @@ async function resolveOne(option: string, text: string): Promise<AdvertiseChoice
     const ip = host === "" ? new Uint8Array(4) : parseIp(host);
     return { ip: ip ?? (await holdFor(lookupOne(host))), port };
   } catch (error) {
-    throw named(`Invalid ${option} address`, error);
+    throw prefixed(`Invalid ${option} address`, error);
   }
 }
 
@@ -157,7 +156,7 @@ export function parsePortAddress(
   text: string,
   forms: string,
 ): { readonly host: string; readonly port: number } {
-  return naming(`${flag} ${text}`, () => {
+  return withPrefix(`${flag} ${text}`, () => {
     const { host, port } = splitHostPort(/^\d+$/.test(text) ? `:${text}` : text);
     if (port === undefined) throw new OperatorError(`no port: say ${forms}`);
     return { host: host === "" ? defaultHost : host, port };

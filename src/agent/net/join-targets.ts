@@ -7,15 +7,14 @@ import {
   parseIp,
   sameIp,
 } from "../../base/address.js";
-import { OperatorError } from "../../base/errors.js";
+import { asFault, OperatorError, prefixed } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 import { OutputTail } from "../../base/output-tail.js";
 import { type Millis, seconds } from "../../base/units.js";
 import { inheritedEnvironment } from "../../handler/handler-input.js";
 import type { JoinResult, JoinTarget } from "../../swim/join.js";
 import { Child } from "../../system/child.js";
-import { asFault } from "../../system/faults.js";
-import { named, systemReason } from "../disk/system-errors.js";
+import { systemReason } from "../disk/system-errors.js";
 import { within } from "../timers.js";
 import { splitHostPort, usualPort } from "./addresses.js";
 import { isLoopback } from "./ip-ranges.js";
@@ -110,7 +109,7 @@ export async function resolveTarget(text: string, defaultPort: number): Promise<
     const ips = ip === undefined ? await lookupHost(host) : [ip];
     return ips.map((one) => ({ address: { ip: one, port }, name }));
   } catch (error) {
-    throw named(`Failed to resolve ${text}`, error);
+    throw prefixed(`Failed to resolve ${text}`, error);
   }
 }
 

@@ -1,9 +1,8 @@
 import { type Address, formatAddress, formatIp, mapped, sameIp } from "../../base/address.js";
-import { OperatorError } from "../../base/errors.js";
+import { asFault, OperatorError } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 import { type Bytes, type Millis, seconds } from "../../base/units.js";
 import type { Member } from "../../serf/events.js";
-import { asFault } from "../../system/faults.js";
 import type { AgentPlan } from "../config/plan.js";
 import { schedule } from "../timers.js";
 import { addressToAdvertise, usableAddress } from "./interfaces.js";

@@ -1,7 +1,6 @@
-import { OperatorError } from "../../base/errors.js";
+import { asFault, OperatorError } from "../../base/errors.js";
 import type { SeedPlan, SeedSource } from "../../serf/seeds.js";
 import type { JoinTarget } from "../../swim/join.js";
-import { asFault } from "../../system/faults.js";
 import type { Settings } from "../config/settings.js";
 import type { Driver } from "./driver.js";
 import { resolveTarget, resolveTargets, runSeedCommand, seedCommand } from "./join-targets.js";

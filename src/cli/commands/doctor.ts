@@ -9,6 +9,7 @@ import { resolveBind, splitHostPort, splitRpcAddress } from "../../agent/net/add
 import { resolveTargets, seedCommand } from "../../agent/net/join-targets.js";
 import { holdFor } from "../../agent/net/lookup.js";
 import { formatAddress, formatIp, parseIp } from "../../base/address.js";
+import { ignoreFault, unlessFault } from "../../base/errors.js";
 import { counted } from "../../base/phrases.js";
 import { shellWord } from "../../base/shell-words.js";
 import { seconds } from "../../base/units.js";
@@ -16,7 +17,6 @@ import type { Diagnosis, PlannedAgent } from "../../doctor/examination.js";
 import { examine } from "../../doctor/examine.js";
 import { causalOrder, type Finding } from "../../doctor/finding.js";
 import type { HandlerSetup } from "../../doctor/handlers.js";
-import { ignoreFault, unlessFault } from "../../system/faults.js";
 import { type Arguments, type Command, flags, type OptionSpec, type Terminal } from "../command.js";
 import { escapeControls, formatOption, outputFormat, toJson } from "../output.js";
 import { agentOptions, givenToAgent } from "./agent.js";

@@ -1,10 +1,11 @@
 import { formatDuration } from "../../base/duration.js";
+import { introduce } from "../../base/errors.js";
 import { type Millis, seconds } from "../../base/units.js";
 import { type HealthFacts, verdictOn } from "../../observe/health.js";
 import { type RpcClient, UnknownTopicError } from "../../rpc/client.js";
 import { UsageError } from "../argv.js";
 import { type Command, flags } from "../command.js";
-import { introduce, rpcOptions, withAgent } from "../rpc-options.js";
+import { rpcOptions, withAgent } from "../rpc-options.js";
 
 /** Docker and Kubernetes kill a check that takes longer, and what it would have said is lost. */
 const defaultTimeout: Millis = seconds(3);

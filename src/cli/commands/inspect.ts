@@ -1,10 +1,11 @@
 import { sortedByKey } from "../../base/compare-texts.js";
+import { introduce } from "../../base/errors.js";
 import type { Stats } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { type Command, flags, type Terminal } from "../command.js";
 import { eventInfo } from "../go-syntax.js";
 import { escapeControls, formatOption, outputFormat, toJson, toObject } from "../output.js";
-import { askAgent, interrupted, introduce, rpcOptions, withAgent } from "../rpc-options.js";
+import { askAgent, interrupted, rpcOptions, withAgent } from "../rpc-options.js";
 
 export const infoCommand: Command = {
   name: "info",

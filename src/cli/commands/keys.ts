@@ -1,8 +1,7 @@
 import { sortedByKey } from "../../base/compare-texts.js";
-import { OperatorError } from "../../base/errors.js";
+import { asFault, OperatorError } from "../../base/errors.js";
 import type { KeyReport } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
-import { asFault } from "../../system/faults.js";
 import { UsageError } from "../argv.js";
 import { type Arguments, type Command, flags, type Terminal } from "../command.js";
 import { escapeControls, escapeWord, layOut } from "../output.js";

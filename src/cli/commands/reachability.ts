@@ -1,9 +1,10 @@
 import { compareTexts } from "../../base/compare-texts.js";
+import { introduce } from "../../base/errors.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { aliveNames, sendQuery } from "../asking.js";
 import { type Arguments, type Command, flags, type Terminal } from "../command.js";
 import { escapeControls } from "../output.js";
-import { interrupted, introduce, rpcOptions, withAgent } from "../rpc-options.js";
+import { interrupted, rpcOptions, withAgent } from "../rpc-options.js";
 
 const advice = `
 What to look at:

@@ -1,5 +1,5 @@
 import { distanceNanos } from "../../base/coordinate-distance.js";
-import { OperatorError } from "../../base/errors.js";
+import { introduce, OperatorError } from "../../base/errors.js";
 import { nanosPerMilli } from "../../base/units.js";
 import type { RpcCoordinate } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
@@ -7,7 +7,7 @@ import { UsageError } from "../argv.js";
 import { ownName } from "../asking.js";
 import type { Command } from "../command.js";
 import { quote } from "../go-syntax.js";
-import { introduce, rpcOptions, withAgent } from "../rpc-options.js";
+import { rpcOptions, withAgent } from "../rpc-options.js";
 
 export const rttCommand: Command = {
   name: "rtt",

@@ -1,6 +1,6 @@
 import { compareTexts } from "../../base/compare-texts.js";
 import { formatDuration } from "../../base/duration.js";
-import { OperatorError } from "../../base/errors.js";
+import { introduce, OperatorError } from "../../base/errors.js";
 import { balancerTag } from "../../base/member-state.js";
 import { counted } from "../../base/phrases.js";
 import { type Millis, seconds } from "../../base/units.js";
@@ -17,7 +17,7 @@ import { UsageError } from "../argv.js";
 import { ownName } from "../asking.js";
 import { type Arguments, type Command, flags, type Terminal } from "../command.js";
 import { escapeControls } from "../output.js";
-import { introduce, rpcOptions, unlessInterrupted, withAgent } from "../rpc-options.js";
+import { rpcOptions, unlessInterrupted, withAgent } from "../rpc-options.js";
 import { StatusLine } from "../status-line.js";
 
 /** One of the commands that change what a member says of itself to load balancers. */

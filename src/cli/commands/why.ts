@@ -1,4 +1,4 @@
-import { OperatorError } from "../../base/errors.js";
+import { introduce, OperatorError } from "../../base/errors.js";
 import { hours, type Millis } from "../../base/units.js";
 import type { Account } from "../../observe/why/account.js";
 import type { RpcClient } from "../../rpc/client.js";
@@ -7,7 +7,7 @@ import { aliveNames, membersOf } from "../asking.js";
 import { type Command, flags } from "../command.js";
 import { gossipAddress } from "../members/list.js";
 import { escapeWord, formatOption, outputFormat } from "../output.js";
-import { introduce, rpcOptions, unlessInterrupted, withAgent } from "../rpc-options.js";
+import { rpcOptions, unlessInterrupted, withAgent } from "../rpc-options.js";
 import { hearMembers } from "../why/inquiry.js";
 import { isExplained, jsonReport, textReport, type WhyReport } from "../why/report.js";
 

@@ -1,6 +1,5 @@
-import { OperatorError } from "../../base/errors.js";
+import { asFault, OperatorError } from "../../base/errors.js";
 import type { LbConfig } from "../../lb/config/config.js";
-import { asFault } from "../../system/faults.js";
 import { UsageError } from "../argv.js";
 import type { Arguments, Command, OptionSpec, Terminal } from "../command.js";
 import { adviceFor } from "../rpc-options.js";

@@ -1,5 +1,5 @@
 import { compareTexts, sortedByKey } from "../../base/compare-texts.js";
-import { OperatorError } from "../../base/errors.js";
+import { introduce, OperatorError } from "../../base/errors.js";
 import { balancerTag } from "../../base/member-state.js";
 import type { Bytes } from "../../base/units.js";
 import type { lbQuestions } from "../../lb/questions.js";
@@ -7,7 +7,6 @@ import { collectAnswers } from "../../rpc/ask-members.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { aliveNames, membersOf } from "../asking.js";
 import { type Arguments, flags } from "../command.js";
-import { introduce } from "../rpc-options.js";
 
 export const askOptions = flags({
   "-node NAME...": { value: "member", help: "Ask only the balancers of this member." },

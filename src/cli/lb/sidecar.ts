@@ -1,3 +1,4 @@
+import { asFault, ignoreFault } from "../../base/errors.js";
 import { balancerTag } from "../../base/member-state.js";
 import type { Millis } from "../../base/units.js";
 import type { LbHost } from "../../lb/host.js";
@@ -8,7 +9,6 @@ import { answerQuestion, lbQuestions } from "../../lb/questions.js";
 import { claimTag } from "../../lb/vip/claim.js";
 import type { RpcEvent } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
-import { asFault, ignoreFault } from "../../system/faults.js";
 import { memberEvents } from "../live/agent-feed.js";
 import { selfOf } from "./host.js";
 

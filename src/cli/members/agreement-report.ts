@@ -1,6 +1,6 @@
+import { asFault } from "../../base/errors.js";
 import { counted } from "../../base/phrases.js";
 import type { ViewDifference } from "../../observe/view/view-exchange.js";
-import { asFault } from "../../system/faults.js";
 import type { Arguments, Terminal } from "../command.js";
 import { escapeControls, escapeWord, layOut, toJson } from "../output.js";
 import { adviceFor, withAgent } from "../rpc-options.js";

@@ -1,10 +1,9 @@
 import { formatAddress } from "../../base/address.js";
 import { byName, sortedByKey } from "../../base/compare-texts.js";
-import { OperatorError } from "../../base/errors.js";
+import { ignoreFault, OperatorError } from "../../base/errors.js";
 import { statusOf } from "../../lb/report/read-status.js";
 import type { MemberFilter, RpcMember } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
-import { ignoreFault } from "../../system/faults.js";
 import type { Arguments, Terminal } from "../command.js";
 import { clockText, escapeControls, escapeWord, layOut, toJson, toObject } from "../output.js";
 import { askAgent } from "../rpc-options.js";

@@ -1,3 +1,4 @@
+import { introduce } from "../../base/errors.js";
 import { type Millis, seconds } from "../../base/units.js";
 import type { MemberFilter, RpcMember } from "../../rpc/api.js";
 import type { Arguments, Screen, Terminal } from "../command.js";
@@ -11,7 +12,7 @@ import {
 } from "../live/live-view.js";
 import { type Cell, cut, painter, tableLines } from "../live/table.js";
 import { clockText, escapeControls, escapeWord } from "../output.js";
-import { connectAgent, interrupted, introduce } from "../rpc-options.js";
+import { connectAgent, interrupted } from "../rpc-options.js";
 import { memberChanges } from "./changes.js";
 import { type MemberListing, memberObject, memberRow, membersText, readListing } from "./list.js";
 

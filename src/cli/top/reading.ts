@@ -1,6 +1,7 @@
 import { formatAddress } from "../../base/address.js";
 import { byName } from "../../base/compare-texts.js";
 import { distanceNanos } from "../../base/coordinate-distance.js";
+import { ignoreFault, introduce, unlessFault } from "../../base/errors.js";
 import { type Millis, nanosPerMilli, seconds } from "../../base/units.js";
 import { askIfKnown } from "../../doctor/agent-contact.js";
 import { processRuns, staleness, statusOf } from "../../lb/report/read-status.js";
@@ -9,10 +10,8 @@ import type { HandlerState } from "../../observe/handler-run.js";
 import type { MemberInfo, SelfInfo } from "../../observe/member-info.js";
 import type { MemberFilter, RpcMember, Stats } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
-import { ignoreFault, unlessFault } from "../../system/faults.js";
 import { aliveNames, membersOf } from "../asking.js";
 import { toObject } from "../output.js";
-import { introduce } from "../rpc-options.js";
 
 /** All that is shown of an agent at one time. What an agent of Serf does not know is null. */
 export interface TopReading {

@@ -1,11 +1,10 @@
 import { readFileSync, statSync } from "node:fs";
 import { basename, dirname, resolve } from "node:path";
-import { OperatorError } from "../../base/errors.js";
+import { attempt, OperatorError } from "../../base/errors.js";
 import { isObject, present } from "../../base/json-object.js";
 import { parseFirstJson } from "../../base/json-value.js";
 import { decodeAnyText } from "../../files/file-text.js";
 import { readTextFile } from "../../files/read-text.js";
-import { attempt } from "../../system/faults.js";
 import type { BalancerConfig, LbConfig, PoolConfig, ProxyConfig, ProxyKind } from "./config.js";
 import { balancerKeys, maxBalancers, type poolKeys, proxyKeys, topKeys } from "./config-keys.js";
 import { isWord, oneOf } from "./config-kinds.js";

@@ -1,7 +1,7 @@
 import { resolve } from "node:path";
 import { formatDuration, parseDuration } from "../../base/duration.js";
+import { attempt, unlessFault } from "../../base/errors.js";
 import { longestTimer, type Millis } from "../../base/units.js";
-import { attempt, unlessFault } from "../../system/faults.js";
 import { parseSelector } from "../selector.js";
 import { parseNetwork } from "../vip/ipv4-network.js";
 import { type Decoded, list, refined, shown, type ValueKind, written, wrong } from "./decode.js";

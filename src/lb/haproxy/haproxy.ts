@@ -1,8 +1,7 @@
-import { assert, OperatorError, reasonOf } from "../../base/errors.js";
+import { asFault, assert, OperatorError, reasonOf, unlessFault } from "../../base/errors.js";
 import { isObject } from "../../base/json-object.js";
 import { lateModule } from "../../base/late-module.js";
 import type { Instant } from "../../base/units.js";
-import { asFault, unlessFault } from "../../system/faults.js";
 import { listenersOf } from "../../system/listeners.js";
 import type { BalancerConfig, HaproxyConfig } from "../config/config.js";
 import { KnownText } from "../file/disk.js";

@@ -1,6 +1,6 @@
 import { canonicalIp } from "../../base/address.js";
+import { asFault, ignoreFault } from "../../base/errors.js";
 import type { Instant } from "../../base/units.js";
-import { asFault, ignoreFault } from "../../system/faults.js";
 import { byPoolAndName, type ProxyObservation, type ServedServer, unobserved } from "../model.js";
 import {
   addressesIn,

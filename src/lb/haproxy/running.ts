@@ -1,5 +1,4 @@
-import { OperatorError, reasonOf } from "../../base/errors.js";
-import { asFault } from "../../system/faults.js";
+import { asFault, OperatorError, reasonOf } from "../../base/errors.js";
 import type { HaproxyConfig } from "../config/config.js";
 import { type ProxyObservation, unobserved } from "../model.js";
 import type { ProxyDeps } from "../proxy.js";

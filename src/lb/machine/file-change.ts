@@ -1,6 +1,5 @@
-import { OperatorError, reasonOf } from "../../base/errors.js";
+import { OperatorError, reasonOf, unlessFault } from "../../base/errors.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
-import { unlessFault } from "../../system/faults.js";
 import type { Desired, Hold, ProxyObservation } from "../model.js";
 import type { Notes, Proxy } from "../proxy.js";
 import { textHash } from "../text-hash.js";

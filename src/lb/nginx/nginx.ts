@@ -1,8 +1,7 @@
 import { stat } from "node:fs/promises";
 import { bareUrl } from "../../base/address.js";
-import { OperatorError } from "../../base/errors.js";
+import { asFault, OperatorError, unlessFault } from "../../base/errors.js";
 import type { Instant, Millis } from "../../base/units.js";
-import { asFault, unlessFault } from "../../system/faults.js";
 import { startedAt } from "../../system/processes.js";
 import type { BalancerConfig, NginxConfig } from "../config/config.js";
 import { KnownText } from "../file/disk.js";
