@@ -2,6 +2,7 @@ import { hostname } from "node:os";
 import { stateTag } from "../base/member-state.js";
 import { type Millis, seconds } from "../base/units.js";
 import type { RpcApi, RpcMember } from "../rpc/api.js";
+import { within } from "../system/timers.js";
 import { rpcMember } from "./answers/member-list.js";
 import { agentApi } from "./answers/rpc-api.js";
 import type { Config } from "./config/config.js";
@@ -17,7 +18,6 @@ import { seedsOf } from "./net/seed-sources.js";
 import { closeSockets, openSockets } from "./net/sockets.js";
 import type { AgentPart } from "./part.js";
 import { partsOf } from "./part-list.js";
-import { within } from "./timers.js";
 
 /** When the application has ended, the leave waits this long for a join: a seed may be silent for longer. */
 const joinGrace: Millis = seconds(1);

@@ -8,9 +8,9 @@ import type { LbHost } from "../lb/host.js";
 import type { LoadBalancer } from "../lb/load-balancer.js";
 import type { LbStatus } from "../lb/report/status.js";
 import type { Serf } from "../serf/serf.js";
+import { type schedule, within } from "../system/timers.js";
 import { lbMembers } from "./answers/member-list.js";
 import type { TagKeeper } from "./tag-keeper.js";
-import { type schedule, within } from "./timers.js";
 
 /** How often the agent looks at its own health, which changes without a word. */
 const healthInterval: Millis = seconds(1);

@@ -5,6 +5,7 @@ import { inheritedEnvironment } from "../handler/handler-input.js";
 import type { RpcApi } from "../rpc/api.js";
 import { Serf } from "../serf/serf.js";
 import type { JoinResult, JoinTarget } from "../swim/join.js";
+import { schedule } from "../system/timers.js";
 import { newInsight } from "./answers/insight.js";
 import { ownAnswers } from "./answers/own-answers.js";
 import { Arrival } from "./arrival.js";
@@ -30,7 +31,6 @@ import { OwnAddress } from "./net/own-address.js";
 import { openSockets, type Sockets } from "./net/sockets.js";
 import type { Companion } from "./part.js";
 import { TagKeeper, toldTags } from "./tag-keeper.js";
-import { schedule } from "./timers.js";
 
 /** What an agent gets of the program that starts it. */
 export interface AgentHost {

@@ -6,9 +6,9 @@ import type { Acknowledgement } from "../lb/acknowledgement.js";
 import type { RpcApi } from "../rpc/api.js";
 import { askMembers, queryWithin } from "../rpc/ask-members.js";
 import type { RpcClient } from "../rpc/client.js";
+import { schedule } from "../system/timers.js";
 import type { AgentContext } from "./context.js";
 import { now } from "./net/driver.js";
-import { schedule } from "./timers.js";
 
 /**
  * Has the load balancers of the cluster take the member out before it leaves: a tag says that it wants to go, and

@@ -1,8 +1,8 @@
 import { getHeapStatistics, setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { type Instant, type Millis, minutes, seconds } from "../base/units.js";
+import type { Schedule } from "../system/timers.js";
 import type { AgentPart } from "./part.js";
-import type { Schedule } from "./timers.js";
 
 /** After the last change of the members: the start is over, or a crowd has joined. */
 const calm: Millis = seconds(3);

@@ -8,13 +8,13 @@ import type { Directory, DnsView } from "../dns/directory.js";
 import type { LbMember } from "../lb/model.js";
 import type { Resolution } from "../observe/resolution.js";
 import type { Serf } from "../serf/serf.js";
+import type { schedule } from "../system/timers.js";
 import { lbMembers } from "./answers/member-list.js";
 import { type DnsPlan, dnsPlanOf, namingOf } from "./config/dns-plan.js";
 import type { Settings } from "./config/settings.js";
 import type { DnsFigures, DnsServer } from "./net/dns-server.js";
 import { isIn, isLinkLocal, isPrivate, isPublic, isUnspecified } from "./net/ip-ranges.js";
 import type { AgentPart } from "./part.js";
-import type { schedule } from "./timers.js";
 
 export interface NamesParts {
   /** Of the component `agent.dns`. */

@@ -1,4 +1,4 @@
-import { longestTimer, type Millis, seconds } from "../base/units.js";
+import { type Millis, seconds } from "../base/units.js";
 import type { ApplicationCheck } from "../observe/setup.js";
 import { ProcessApplication } from "../supervise/application.js";
 import { askAll } from "../supervise/ask.js";
@@ -6,10 +6,10 @@ import { parseChecks, type ReadyCheck } from "../supervise/checks.js";
 import { Guard } from "../supervise/guard.js";
 import { parseRestartPolicy, parseStopSignal } from "../supervise/restart-policy.js";
 import { notBegun, Supervisor } from "../supervise/supervisor.js";
+import { schedule, within } from "../system/timers.js";
 import type { Settings } from "./config/settings.js";
 import { now } from "./net/driver.js";
 import type { Companion, CompanionMaker } from "./part.js";
-import { schedule, within } from "./timers.js";
 
 /** Docker kills after 10 s. A drain takes 6 s at most by default, and the leave after all 2 s as a rule. */
 const timeToEnd: Millis = seconds(7);
@@ -77,7 +77,7 @@ function supervised(settings: Settings, program: string, args: readonly string[]
     async end(spent) {
       if (supervisor === undefined) return;
       const rest = spent === undefined ? 0 : Math.max(0, settings.stopDelay - spent);
-      if (rest > 0) await within(Math.min(Math.ceil(rest), longestTimer), over);
+      if (rest > 0) await within(rest, over);
       supervisor.stop(stopSignal, stopTime(settings, (spent ?? 0) + rest));
       await over;
     },

@@ -1,8 +1,8 @@
 import { lookup } from "node:dns/promises";
 import { formatHostPort } from "../base/address.js";
 import { asFault, OperatorError } from "../base/errors.js";
-import { longestTimer } from "../base/units.js";
 import type { Resolution } from "../observe/resolution.js";
+import { within } from "../system/timers.js";
 import {
   agentTarget,
   askIfKnown,
@@ -58,10 +58,6 @@ function addressed(finding: Finding, examination: Examination): Finding {
 async function gather(parts: readonly ExaminedPart[], timeout: number): Promise<Diagnosis> {
   const findings: Finding[] = [];
   const open = new Set(parts);
-  let timer: NodeJS.Timeout | undefined;
-  const end = new Promise<void>((resolve) => {
-    timer = setTimeout(resolve, Math.min(timeout, longestTimer));
-  });
   const all = parts.map(async (part) => {
     const [title, found] = part;
     // An agent that goes away meanwhile ends one part, not all.
@@ -70,8 +66,7 @@ async function gather(parts: readonly ExaminedPart[], timeout: number): Promise<
     findings.push(...(await Promise.resolve(found).catch(failed)));
     open.delete(part);
   });
-  await Promise.race([Promise.all(all), end]);
-  clearTimeout(timer);
+  await within(timeout, Promise.all(all));
   return { findings: [...findings], cutOff: [...open].map(([title]) => title) };
 }
 

@@ -1,9 +1,10 @@
 import { constants } from "node:os";
 import { reasonOf } from "../base/errors.js";
 import { OutputTail } from "../base/output-tail.js";
-import { type Bytes, longestTimer, type Millis, minutes, seconds } from "../base/units.js";
+import { type Bytes, type Millis, minutes, seconds } from "../base/units.js";
 import { Child } from "../system/child.js";
 import type { Environment } from "../system/process-group.js";
+import { schedule } from "../system/timers.js";
 
 /** How much of a script's output is kept, counted from its end. */
 const outputBytes = 8 * 1024;
@@ -124,13 +125,8 @@ export class ScriptRun {
   }
 
   #after(delay: Millis, run: () => void): void {
-    this.#cancels.push((this.#options.schedule ?? realTimer)(delay, run));
+    this.#cancels.push((this.#options.schedule ?? schedule)(delay, run));
   }
-}
-
-function realTimer(delay: Millis, run: () => void): () => void {
-  const timer = setTimeout(run, Math.min(delay, longestTimer));
-  return () => clearTimeout(timer);
 }
 
 function failureOf(code: number | null, signal: NodeJS.Signals | null): string | undefined {

@@ -16,10 +16,10 @@ import { onTestFinished } from "vitest";
 import { systemCode } from "../../src/agent/disk/system-errors.js";
 import { EventHub, type EventHubOptions } from "../../src/agent/handlers/event-hub.js";
 import { parseHandler } from "../../src/agent/handlers/handler-spec.js";
-import { schedule } from "../../src/agent/timers.js";
 import { TimerQueue } from "../../src/base/timers.js";
 import type { Millis } from "../../src/base/units.js";
 import { until } from "../../src/kit/waiting.js";
+import { schedule } from "../../src/system/timers.js";
 import { findProgram } from "../support/programs.js";
 import { keptLog, member } from "./handler-events.js";
 

@@ -9,8 +9,8 @@ import {
   type SnapshotRecord,
   type SnapshotTally,
 } from "../../serf/snapshot.js";
+import type { Schedule } from "../../system/timers.js";
 import { encodeText } from "../../wire/text.js";
-import type { Schedule } from "../timers.js";
 import { DiskTrouble, type Handle, type SnapshotDisk } from "./snapshot-disk.js";
 import { systemCode } from "./system-errors.js";
 

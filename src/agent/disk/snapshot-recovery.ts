@@ -12,10 +12,10 @@ import {
   type SnapshotState,
   SnapshotTally,
 } from "../../serf/snapshot.js";
+import { schedule } from "../../system/timers.js";
 import { decodeText, encodeText } from "../../wire/text.js";
 import type { Settings } from "../config/settings.js";
 import { now } from "../net/driver.js";
-import { schedule } from "../timers.js";
 import { type SnapshotDisk, systemDisk } from "./snapshot-disk.js";
 import { compactPath, SnapshotFile, type SnapshotSurroundings, writeAll } from "./snapshot-file.js";
 import { reasonOfRefusal, systemCode } from "./system-errors.js";

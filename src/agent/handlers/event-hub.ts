@@ -1,9 +1,9 @@
 import { asFault, OperatorError } from "../../base/errors.js";
 import { type EventTold, maxNamed } from "../../observe/deed.js";
 import type { Member, MemberEvent, SerfEvent } from "../../serf/events.js";
+import { type Schedule, schedule } from "../../system/timers.js";
 import { HandlerJournal } from "../journal/handler-journal.js";
 import { onceMore, type RunRecord } from "../journal/run-record.js";
-import { type Schedule, schedule } from "../timers.js";
 import { arrangeLanes, HandlerLane, type Repetition } from "./handler-lane.js";
 import type { QueueCounts } from "./handler-queue.js";
 import {

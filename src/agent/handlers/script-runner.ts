@@ -6,9 +6,9 @@ import { type HandlerNews, handlerEnvironment, handlerInput } from "../../handle
 import { runLimits, type ScriptResult, ScriptRun } from "../../handler/handler-runner.js";
 import type { Member, QueryEvent, SerfEvent } from "../../serf/events.js";
 import type { Environment } from "../../system/process-group.js";
+import type { Schedule } from "../../system/timers.js";
 import type { HandlerJournal } from "../journal/handler-journal.js";
 import type { RunOrigin } from "../journal/run-record.js";
-import type { Schedule } from "../timers.js";
 
 /** What the handlers need of the agent. */
 export interface HandlerHost {

@@ -2,7 +2,7 @@ import type { Instant, Millis } from "../../base/units.js";
 import type { WallTime } from "../../observe/chronicle.js";
 import type { Stalled } from "../../observe/deed.js";
 import type { LoopDelays } from "../../observe/member-info.js";
-import type { Schedule } from "../timers.js";
+import type { Schedule } from "../../system/timers.js";
 
 /** A timer that does nothing else comes so often. */
 const period: Millis = 200;

@@ -7,8 +7,8 @@ import type { Log } from "../../base/log.js";
 import { Places } from "../../base/places.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
 import { type Asker, answer, type DnsAnswer, type Zone } from "../../dns/answer.js";
+import type { schedule } from "../../system/timers.js";
 import { systemCode, systemReason } from "../disk/system-errors.js";
-import type { schedule } from "../timers.js";
 import { isLoopback } from "./ip-ranges.js";
 import { IpTexts } from "./ip-text.js";
 

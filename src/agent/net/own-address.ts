@@ -3,8 +3,8 @@ import { asFault, OperatorError } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 import { type Bytes, type Millis, seconds } from "../../base/units.js";
 import type { Member } from "../../serf/events.js";
+import { schedule } from "../../system/timers.js";
 import type { AgentPlan } from "../config/plan.js";
-import { schedule } from "../timers.js";
 import { addressToAdvertise, usableAddress } from "./interfaces.js";
 import { type RouteFinder, sourceTowards, systemRoutes } from "./route.js";
 

@@ -2,7 +2,7 @@ import { createSocket } from "node:dgram";
 import { connect } from "node:net";
 import { type Address, formatIp, parseIp, sameIp, unmapped } from "../../base/address.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
-import { within } from "../timers.js";
+import { within } from "../../system/timers.js";
 import { usualPort } from "./addresses.js";
 import { ownAddresses } from "./interfaces.js";
 import { isRouted } from "./ip-ranges.js";

@@ -1,6 +1,7 @@
 import { formatDuration } from "../../base/duration.js";
-import { longestTimer, type Millis, seconds } from "../../base/units.js";
+import { type Millis, seconds } from "../../base/units.js";
 import type { RpcClient } from "../../rpc/client.js";
+import { schedule } from "../../system/timers.js";
 import { UsageError } from "../argv.js";
 import { type Arguments, type Command, flags, type Terminal } from "../command.js";
 import { type FeedState, followAgent } from "../live/agent-feed.js";
@@ -108,7 +109,7 @@ async function waitFor(conditions: readonly Condition[], args: Arguments, termin
     end = resolve;
   });
   const ticks = setInterval(showProgress, seconds(1));
-  const timer = timeout > 0 ? setTimeout(end, Math.min(timeout, longestTimer)) : undefined;
+  const cancel = timeout > 0 ? schedule(timeout, end) : undefined;
   try {
     const read = (agent: RpcClient) => lookAt(conditions, agent);
     const exitCode = unlessInterrupted(terminal, () => ended.then(conclude));
@@ -119,7 +120,7 @@ async function waitFor(conditions: readonly Condition[], args: Arguments, termin
   } finally {
     clearInterval(ticks);
     // The timer would keep the process alive after an interrupt or an error.
-    clearTimeout(timer);
+    cancel?.();
   }
 
   /** An agent that is out of reach, or silent, gets about the time that is left. */

@@ -1,13 +1,14 @@
 import { OperatorError } from "../../base/errors.js";
 import { escapeControls } from "../../base/escape-controls.js";
 import type { Fields, Log } from "../../base/log.js";
-import { longestTimer, type Millis } from "../../base/units.js";
+import type { Millis } from "../../base/units.js";
 import type { LbConfig } from "../../lb/config/config.js";
 import type { LbHost } from "../../lb/host.js";
 import type { LoadBalancer } from "../../lb/load-balancer.js";
 import { lbMember, type View } from "../../lb/model.js";
 import type { Stats } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
+import { schedule } from "../../system/timers.js";
 
 // What a command gives the balancer that it runs: clocks, a log, and the members by an agent's RPC.
 
@@ -15,10 +16,7 @@ import type { RpcClient } from "../../rpc/client.js";
 export const processClock: Pick<LbHost, "after" | "now" | "wallClock"> = {
   now: () => performance.now(),
   wallClock: () => new Date().toISOString(),
-  after: (delay, run) => {
-    const timer = setTimeout(run, Math.min(Math.max(0, delay), longestTimer));
-    return () => clearTimeout(timer);
-  },
+  after: schedule,
 };
 
 /** As {@link LoadBalancer.open}; its code is loaded only now. */

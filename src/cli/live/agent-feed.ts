@@ -2,6 +2,7 @@ import { OperatorError } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { rpcErrors } from "../../rpc/messages.js";
+import { schedule } from "../../system/timers.js";
 
 /** What is known of an agent at one time. */
 export type FeedState<T> =
@@ -93,9 +94,9 @@ export async function followAgent<T, End>(feed: AgentFeed<T>, until: Promise<End
 
   function pause(time: Millis): Promise<void> {
     return new Promise((resolve) => {
-      const timer = setTimeout(resolve, time);
+      const cancel = schedule(time, resolve);
       endPause = () => {
-        clearTimeout(timer);
+        cancel();
         resolve();
       };
     });

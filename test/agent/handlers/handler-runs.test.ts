@@ -1,10 +1,10 @@
 import { existsSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { schedule } from "../../../src/agent/timers.js";
 import { OperatorError } from "../../../src/base/errors.js";
 import { until } from "../../../src/kit/waiting.js";
 import type { SerfEvent } from "../../../src/serf/events.js";
+import { schedule } from "../../../src/system/timers.js";
 import { member, memberEvent, query, userEvent } from "../handler-events.js";
 import { hubWith, isGone } from "../handler-scripts.js";
 

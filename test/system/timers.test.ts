@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { within } from "../../src/agent/timers.js";
+import { within } from "../../src/system/timers.js";
 
 const timers = (): number =>
   process.getActiveResourcesInfo().filter((kind) => kind === "Timeout").length;
