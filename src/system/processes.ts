@@ -1,4 +1,4 @@
-import { readFileSync } from "node:fs";
+import { readdirSync, readFileSync } from "node:fs";
 import { readdir, readFile, readlink, stat } from "node:fs/promises";
 import type { Millis } from "../base/units.js";
 
@@ -119,6 +119,22 @@ export function openFilesLimit(
   const count = (text: string): number =>
     text === "unlimited" ? Number.POSITIVE_INFINITY : Number(text);
   return soft && hard ? { soft: count(soft), hard: count(hard) } : undefined;
+}
+
+/** How many files our process has open; known on Linux only. */
+export function openFiles(): number | undefined {
+  try {
+    return readdirSync("/proc/self/fd").length;
+  } catch {
+    return undefined;
+  }
+}
+
+/** When a process began: of which boot, and how long after it. undefined if it is gone, or the system does not tell. */
+export async function birthOf(pid: number): Promise<string | undefined> {
+  const entry = await entryOf(pid);
+  const boot = (await procText("sys/kernel/random/boot_id")) ?? "";
+  return entry && `${boot.trim()} ${entry.ticks}`;
 }
 
 async function entriesOf(words: readonly string[]): Promise<readonly ProcessEntry[]> {

@@ -1,6 +1,6 @@
-import { readdirSync } from "node:fs";
 import { programOf } from "../../base/shell-words.js";
 import type { HandlerState } from "../../observe/handler-run.js";
+import { openFiles } from "../../system/processes.js";
 import { packageVersion } from "../answers/package-version.js";
 import type { Families, Family } from "./family.js";
 
@@ -44,15 +44,6 @@ export const processFamilies: Families = {
     read: openFiles,
   },
 };
-
-/** Known on Linux only. */
-function openFiles(): number | undefined {
-  try {
-    return readdirSync("/proc/self/fd").length;
-  } catch {
-    return undefined;
-  }
-}
 
 /** Scripts that have labels of their own; they come from the configuration. */
 export const maxScripts = 64;

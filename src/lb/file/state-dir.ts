@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { OperatorError, reasonOf } from "../../base/errors.js";
 import { isCount, isObject, parseObject } from "../../base/json-object.js";
 import type { Log } from "../../base/log.js";
-import { entryOf } from "../../system/processes.js";
+import { birthOf } from "../../system/processes.js";
 import type { Notes } from "../proxy.js";
 import { processRuns } from "../report/read-status.js";
 import { shortHash } from "../text-hash.js";
@@ -144,7 +144,7 @@ async function lockFolder(folder: string): Promise<() => Promise<void>> {
   drafts += 1;
   // It gets its name with its content: an empty lock would look free.
   const draft = join(folder, `.lock-${process.pid}-${drafts}`);
-  const started = (await startOf(process.pid)) ?? "";
+  const started = (await birthOf(process.pid)) ?? "";
   await writeFile(draft, JSON.stringify({ pid: process.pid, started }), { mode: 0o600 });
   try {
     for (let tries = 0; tries < maxTries; tries += 1) {
@@ -189,14 +189,7 @@ async function numbersIn(folder: string): Promise<number[]> {
 
 /** `started` tells it apart from a later process with its number; empty where the system does not say. */
 async function runs(pid: number, started: unknown): Promise<boolean> {
-  const start = await startOf(pid);
+  const start = await birthOf(pid);
   if (start !== undefined) return start === started;
   return started === "" && processRuns(pid);
-}
-
-/** When a process began: of which boot, and how long after it. undefined if it is gone, or the system does not tell. */
-async function startOf(pid: number): Promise<string | undefined> {
-  const entry = await entryOf(pid);
-  const boot = await readFile("/proc/sys/kernel/random/boot_id", "utf8").catch(() => "");
-  return entry && `${boot.trim()} ${entry.ticks}`;
 }
