@@ -1,9 +1,8 @@
 import { OperatorError } from "../base/errors.js";
 import type { HandlerState } from "../observe/handler-run.js";
 import type { ApplicationState, Setup } from "../observe/setup.js";
-import type { TopicName, Topics } from "../observe/topics.js";
 import type { Stats } from "../rpc/api.js";
-import { RpcClient, UnknownTopicError } from "../rpc/client.js";
+import { RpcClient } from "../rpc/client.js";
 import type { ClusterQuestion } from "./cluster.js";
 import type { Examination, PlannedAgent } from "./examination.js";
 import { Findings, type Found } from "./finding.js";
@@ -36,9 +35,9 @@ export async function reachAgent(examination: Examination): Promise<Contact> {
     const [members, stats] = await Promise.all([agent.members(), agent.stats()]);
     // An agent of Serf's misreads what follows an unknown command: that connection is of no use afterwards.
     const spare = await connect();
-    const setup = await askIfKnown(spare, "setup", {}).finally(() => spare.close());
-    const runs = setup && (await askIfKnown(agent, "handlers", {}))?.handlers;
-    const own = setup && (await askIfKnown(agent, "application", {}));
+    const setup = await spare.askIfKnown("setup", {}).finally(() => spare.close());
+    const runs = setup && (await agent.askIfKnown("handlers", {}))?.handlers;
+    const own = setup && (await agent.askIfKnown("application", {}));
     const application = own?.application ?? undefined;
     const self = stats.get("agent")?.get("name") ?? "";
     const peers = new Peers(agent, self, setup && connect);
@@ -48,21 +47,6 @@ export async function reachAgent(examination: Examination): Promise<Contact> {
   } catch (thrown) {
     agent.close();
     throw thrown;
-  }
-}
-
-/** undefined: it is an agent of Serf's, or an older one. */
-export async function askIfKnown<Name extends TopicName>(
-  agent: RpcClient,
-  topic: Name,
-  ask: Topics[Name]["ask"],
-): Promise<Topics[Name]["answer"] | undefined> {
-  try {
-    return await agent.ask(topic, ask);
-  } catch (thrown) {
-    const isOlder = thrown instanceof OperatorError && /knows no topic/.test(thrown.message);
-    if (!(thrown instanceof UnknownTopicError) && !isOlder) throw thrown;
-    return undefined;
   }
 }
 

@@ -5,7 +5,6 @@ import type { Resolution } from "../observe/resolution.js";
 import { within } from "../system/timers.js";
 import {
   agentTarget,
-  askIfKnown,
   type Contact,
   defaultRpc,
   examineAgent,
@@ -123,7 +122,7 @@ function* clusterParts(contact: Contact): Generator<ExaminedPart> {
   const matters = ({ check }: Finding) => check !== "reach" || setup?.successor === undefined;
   yield ["the cluster", examineCluster(contact).then((found) => found.filter(matters))];
   if (setup === undefined) return;
-  const asked = askIfKnown(agent, "resolve", { name: `${self}.node` });
+  const asked = agent.askIfKnown("resolve", { name: `${self}.node` });
   yield ["names in DNS", asked.then(examineNames)];
 }
 

@@ -33,6 +33,7 @@ function faultOf({ self, state }: HealthFacts, mustBeReady: boolean): string | u
   if (state === "starting") {
     return "healthy: its state is starting, the application has not passed its checks";
   }
+  // Only the states that the help names: a probe must not fail for a tag `state` of the user's own.
   if (mustBeReady && (state === "draining" || state === "maint")) {
     return `ready: its state is ${state}`;
   }

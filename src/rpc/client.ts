@@ -186,6 +186,20 @@ export class RpcClient {
     return JSON.parse(answer) as Topics[Name]["answer"];
   }
 
+  /** As {@link ask}; undefined if it is an agent of Serf's, or an older one. */
+  async askIfKnown<Name extends TopicName>(
+    topic: Name,
+    ask: Topics[Name]["ask"],
+  ): Promise<Topics[Name]["answer"] | undefined> {
+    try {
+      return await this.ask(topic, ask);
+    } catch (thrown) {
+      const isOlder = thrown instanceof OperatorError && /knows no topic/.test(thrown.message);
+      if (!(thrown instanceof UnknownTopicError) && !isOlder) throw thrown;
+      return undefined;
+    }
+  }
+
   close(): void {
     this.#connection.end("connection closed");
   }

@@ -1,8 +1,9 @@
-import { existsSync, readFileSync } from "node:fs";
+import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { until } from "../../src/kit/waiting.js";
 import { programFailure, runProgram } from "../../src/lb/run-program.js";
+import { isGone } from "../agent/handler-scripts.js";
 import { tempDir } from "../agent/temp-dir.js";
 
 const patience = { timeout: 20_000 };
@@ -56,14 +57,8 @@ test("a program that hangs is killed with all that it started", async () => {
     "sh did not end within 1500 ms and was killed: begun",
   );
   const child = readFileSync(pidFile, "utf8").trim();
-  await until("the child is gone", () => isGone(child));
+  await until("the child is gone", () => isGone(Number(child)));
 });
-
-/** Nobody may have collected its exit status yet. */
-function isGone(pid: string): boolean {
-  if (!existsSync(`/proc/${pid}/stat`)) return true;
-  return / [ZX] /.test(readFileSync(`/proc/${pid}/stat`, "utf8"));
-}
 
 test("what a program leaves behind on purpose goes on and is not waited for", async () => {
   const pidFile = join(tempDir(), "pid");

@@ -7,13 +7,13 @@ import { type LbMember, lbMember } from "../../lb/model.js";
 import { type SettleConfig, WarmUp } from "../../lb/policy/warm-up.js";
 import { answerQuestion, lbQuestions } from "../../lb/questions.js";
 import { claimTag } from "../../lb/vip/claim.js";
+import { memberEvents } from "../../observe/deed.js";
 import type { RpcEvent } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
-import { memberEvents } from "../live/agent-feed.js";
 import { selfOf } from "./host.js";
 
 /** Events only wake: what counts is the list of members, since an agent may merge or drop events. */
-const eventFilter = [memberEvents, ...lbQuestions.map((name) => `query:${name}`)].join(",");
+const eventFilter = [...memberEvents, ...lbQuestions.map((name) => `query:${name}`)].join(",");
 
 /** Between two tries to reach the agent: doubled each time, up to the second. */
 const reconnectWaits: readonly [Millis, Millis] = [250, 5_000];

@@ -1,5 +1,6 @@
 import { OperatorError } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
+import { memberEvents } from "../../observe/deed.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { rpcErrors } from "../../rpc/messages.js";
 import { schedule } from "../../system/timers.js";
@@ -19,9 +20,6 @@ export interface AgentFeed<T> {
   readonly isPatient?: boolean;
   readonly onState: (state: FeedState<T>) => void;
 }
-
-/** The filter of a stream that tells of every change of the members. */
-export const memberEvents = "member-join,member-leave,member-failed,member-update,member-reap";
 
 /** What an agent will say again however often it is asked. */
 const finalErrors = [rpcErrors.authInvalid, rpcErrors.authRequired, "Failed to compile regex"];
@@ -71,7 +69,7 @@ export async function followAgent<T, End>(feed: AgentFeed<T>, until: Promise<End
     try {
       if (isOver) return;
       // Before the first reading, or what happens in between is missed.
-      await agent.stream(memberEvents, wake);
+      await agent.stream(memberEvents.join(","), wake);
       const lost = agent.closed.then((reason) => Promise.reject(new OperatorError(reason)));
       lost.catch(() => {});
       while (!isOver) {

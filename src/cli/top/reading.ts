@@ -3,7 +3,6 @@ import { byName } from "../../base/compare-texts.js";
 import { distanceNanos } from "../../base/coordinate-distance.js";
 import { ignoreFault, introduce, unlessFault } from "../../base/errors.js";
 import { type Millis, nanosPerMilli, seconds } from "../../base/units.js";
-import { askIfKnown } from "../../doctor/agent-contact.js";
 import { processRuns, staleness, statusOf } from "../../lb/report/read-status.js";
 import type { BalancerStatus } from "../../lb/report/status.js";
 import type { HandlerState } from "../../observe/handler-run.js";
@@ -48,7 +47,7 @@ export function topReader(filter: MemberFilter): (agent: RpcClient) => Promise<T
   return async (agent) => {
     const stats = await introduce("Error querying agent", () => agent.stats());
     const node = stats.get("agent")?.get("name") ?? "";
-    const self = await askIfKnown(agent, "self", {});
+    const self = await agent.askIfKnown("self", {});
     const health = Number(stats.get("serf")?.get("health_score") ?? "");
     return {
       at: new Date().toISOString(),
@@ -57,7 +56,7 @@ export function topReader(filter: MemberFilter): (agent: RpcClient) => Promise<T
       health: Number.isNaN(health) ? null : health,
       encrypted: stats.get("serf")?.get("encrypted") === "true",
       members: await (self === undefined ? serfMembers(agent, node) : ourMembers(agent, filter)),
-      handlers: (self && (await askIfKnown(agent, "handlers", {})))?.handlers ?? null,
+      handlers: (self && (await agent.askIfKnown("handlers", {})))?.handlers ?? null,
       balancers: balancersIn(stats),
     };
   };
