@@ -20,7 +20,7 @@ export function repeat(timers: Timers, now: Instant, interval: Millis, run: Time
   timers.at(now + interval, again);
 }
 
-interface Entry {
+interface PendingTimer {
   readonly when: Instant;
   readonly order: number;
   readonly run: TimerCallback;
@@ -29,7 +29,7 @@ interface Entry {
 /** Timers of one member, earliest first; equal instants run in the order in which they were asked for. */
 export class TimerQueue implements Timers {
   /** A binary heap. At most one entry per running suspicion, probe, exchange and periodic task. */
-  readonly #heap: Entry[] = [];
+  readonly #heap: PendingTimer[] = [];
   #order = 0;
 
   get length(): number {
@@ -67,11 +67,11 @@ export class TimerQueue implements Timers {
 
   #siftUp(from: number): void {
     const heap = this.#heap;
-    const entry = heap[from] as Entry;
+    const entry = heap[from] as PendingTimer;
     let index = from;
     while (index > 0) {
       const above = (index - 1) >> 1;
-      const parent = heap[above] as Entry;
+      const parent = heap[above] as PendingTimer;
       if (!earlier(entry, parent)) break;
       heap[index] = parent;
       index = above;
@@ -81,14 +81,14 @@ export class TimerQueue implements Timers {
 
   #siftDown(): void {
     const heap = this.#heap;
-    const entry = heap[0] as Entry;
+    const entry = heap[0] as PendingTimer;
     let index = 0;
     for (;;) {
       let below = 2 * index + 1;
       if (below >= heap.length) break;
       const right = heap[below + 1];
-      if (right !== undefined && earlier(right, heap[below] as Entry)) below += 1;
-      const child = heap[below] as Entry;
+      if (right !== undefined && earlier(right, heap[below] as PendingTimer)) below += 1;
+      const child = heap[below] as PendingTimer;
       if (!earlier(child, entry)) break;
       heap[index] = child;
       index = below;
@@ -97,6 +97,6 @@ export class TimerQueue implements Timers {
   }
 }
 
-function earlier(one: Entry, other: Entry): boolean {
+function earlier(one: PendingTimer, other: PendingTimer): boolean {
   return one.when === other.when ? one.order < other.order : one.when < other.when;
 }

@@ -16,7 +16,7 @@ const utf8Mark = Buffer.of(0xef, 0xbb, 0xbf);
 const utf16leMark = Buffer.of(0xff, 0xfe);
 const utf16beMark = Buffer.of(0xfe, 0xff);
 
-/** The text of any file, for {@link encodeText} to turn back: every byte that is not changed stays as it was. */
+/** The text of any file, for {@link encodeFileText} to turn back: every byte that is not changed stays as it was. */
 export function decodeAnyText(bytes: Buffer): FileText {
   if (startsWith(bytes, utf8Mark) && isUtf8(bytes)) {
     return { text: bytes.toString("utf8", utf8Mark.length), encoding: "utf8 bom" };
@@ -33,7 +33,7 @@ export function decodeAnyText(bytes: Buffer): FileText {
 }
 
 /** The opposite of {@link decodeAnyText}. A text with characters that no single byte stands for becomes UTF-8. */
-export function encodeText({ text, encoding }: FileText): Buffer {
+export function encodeFileText({ text, encoding }: FileText): Buffer {
   switch (encoding) {
     case "utf8":
       return Buffer.from(text);
@@ -52,7 +52,7 @@ export function encodeText({ text, encoding }: FileText): Buffer {
  * The text of a file that is meant for us: UTF-8, or UTF-16 with a byte-order mark. Throws
  * {@link OperatorError} for what could be read in several ways, with nothing of what the file says.
  */
-export function decodeText(bytes: Buffer): string {
+export function decodeFileText(bytes: Buffer): string {
   const { text, encoding } = decodeAnyText(bytes);
   if (text.includes("\0")) throw new OperatorError(`${nulFault(bytes)}; save it as UTF-8`);
   if (encoding !== "bytes") return text;

@@ -2,7 +2,7 @@ import { closeSync, fstatSync, openSync, readSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { OperatorError } from "../base/errors.js";
 import { systemFault } from "../base/system-texts.js";
-import { decodeAnyText, decodeText } from "./file-text.js";
+import { decodeAnyText, decodeFileText } from "./file-text.js";
 
 /** Files that people write are a hundred times shorter, and what is longer would hold up the agent. */
 const usualLimit = 1_048_576;
@@ -10,13 +10,13 @@ const usualLimit = 1_048_576;
 const chunkBytes = 65_536;
 
 /**
- * The text of a file, also of a pipe, that is meant for us; see {@link decodeText}.
+ * The text of a file, also of a pipe, that is meant for us; see {@link decodeFileText}.
  *
  * Throws {@link OperatorError} that says why it cannot be had, but not the path; its `cause` is the error
  * of the system, if there is one.
  */
 export function readTextFile(path: string, maxBytes = usualLimit): string {
-  return decodeText(readLimited(path, maxBytes));
+  return decodeFileText(readLimited(path, maxBytes));
 }
 
 /** As {@link readTextFile}, but undefined if there is no such file. */

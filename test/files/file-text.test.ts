@@ -1,7 +1,12 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
-import { decodeAnyText, decodeText, encodeText, withoutMark } from "../../src/files/file-text.js";
+import {
+  decodeAnyText,
+  decodeFileText,
+  encodeFileText,
+  withoutMark,
+} from "../../src/files/file-text.js";
 
 const text = '{"node_name": "Zürich 日本 🚦"}\r\n';
 const utf16 = Buffer.from(text, "utf16le");
@@ -13,7 +18,7 @@ describe("a file that is meant for us", () => {
     { saved: "UTF-16LE with a mark", bytes: Buffer.from(`\ufeff${text}`, "utf16le") },
     { saved: "UTF-16BE with a mark", bytes: Buffer.from(`\ufeff${text}`, "utf16le").swap16() },
   ])("is read as $saved", ({ bytes }) => {
-    expect(decodeText(bytes)).toBe(text);
+    expect(decodeFileText(bytes)).toBe(text);
   });
 
   test.for([
@@ -39,7 +44,7 @@ describe("a file that is meant for us", () => {
       says: /NUL/,
     },
   ])("is refused as $saved, with the remedy and nothing of its content", ({ bytes, says }) => {
-    const reading = () => decodeText(bytes);
+    const reading = () => decodeFileText(bytes);
     expect(reading).toThrow(OperatorError);
     expect(reading).toThrow(says);
     expect(reading).not.toThrow(/rich|node/);
@@ -49,7 +54,7 @@ describe("a file that is meant for us", () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 40 }), (bytes) => {
         try {
-          decodeText(Buffer.from(bytes));
+          decodeFileText(Buffer.from(bytes));
         } catch (thrown) {
           expect(thrown).toBeInstanceOf(OperatorError);
         }
@@ -65,20 +70,20 @@ describe("the file of another program", () => {
     fc.assert(
       fc.property(marks, fc.uint8Array({ maxLength: 60 }), (mark, rest) => {
         const bytes = Buffer.from([...mark, ...rest]);
-        expect(encodeText(decodeAnyText(bytes))).toEqual(bytes);
+        expect(encodeFileText(decodeAnyText(bytes))).toEqual(bytes);
       }),
     );
   });
 
   test("keeps its encoding when its text changes", () => {
     const file = decodeAnyText(Buffer.from("\ufeffold", "utf16le"));
-    const changed = encodeText({ ...file, text: `${file.text} and new` });
+    const changed = encodeFileText({ ...file, text: `${file.text} and new` });
     expect(changed).toEqual(Buffer.from("\ufeffold and new", "utf16le"));
   });
 
   test("becomes UTF-8 when its single bytes cannot say the new text", () => {
     const { encoding } = decodeAnyText(Buffer.from("Zürich", "latin1"));
-    expect(encodeText({ text: "日本", encoding })).toEqual(Buffer.from("日本"));
+    expect(encodeFileText({ text: "日本", encoding })).toEqual(Buffer.from("日本"));
   });
 });
 

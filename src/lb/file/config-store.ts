@@ -1,7 +1,7 @@
 import type { FileHandle } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import { assert, OperatorError } from "../../base/errors.js";
-import { decodeAnyText, type Encoding, encodeText } from "../../files/file-text.js";
+import { decodeAnyText, type Encoding, encodeFileText } from "../../files/file-text.js";
 import { isOnlyInPlace, writesInPlace } from "../../files/in-place.js";
 import { BackupRing } from "./backup-ring.js";
 import {
@@ -114,7 +114,7 @@ export class ConfigStore {
    * with a dot, so that no `include *` finds it. In a folder that is read-only it is in ours instead.
    */
   async stage(text: string): Promise<string> {
-    const bytes = encodeText({ text, encoding: this.#encoding });
+    const bytes = encodeFileText({ text, encoding: this.#encoding });
     try {
       const target = await this.#target();
       const owner = await this.#disk.stat(target).catch(ignoreMissing);

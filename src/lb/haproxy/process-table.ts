@@ -10,7 +10,7 @@ export interface ProcessFamily {
 }
 
 /** The family of a worker or of a master; undefined if the system does not tell, or it has no master. */
-export async function familyOf(pid: number): Promise<ProcessFamily | undefined> {
+export async function haproxyFamilyOf(pid: number): Promise<ProcessFamily | undefined> {
   const own = await entryOf(pid);
   if (own === undefined || !isHaproxy(own)) return undefined;
   const parent = await entryOf(own.parent);

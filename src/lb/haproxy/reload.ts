@@ -8,7 +8,7 @@ import type { ProxyObservation, ProxyPlan, ServedServer } from "../model.js";
 import { FileRefused, ProxyBusy } from "../proxy.js";
 import { faults } from "./check.js";
 import { observeHaproxy } from "./observe.js";
-import { familyOf } from "./process-table.js";
+import { haproxyFamilyOf } from "./process-table.js";
 import type { PlannedPool } from "./runtime-slot.js";
 import type { ServerLine } from "./server-lines.js";
 import type { MasterSocket, MasterState, RuntimeSocket } from "./sockets.js";
@@ -111,7 +111,7 @@ async function stateOf(
 async function bySignal(paths: ReloadPaths, master: number, end: Instant): Promise<number> {
   // A master that starts itself anew ignores the signal for a moment, as when a rollback follows a failed reload.
   while (ignores(master, "SIGUSR2") && paths.now() < end) await sleep(pollInterval);
-  const before = (await familyOf(master))?.workers ?? [];
+  const before = (await haproxyFamilyOf(master))?.workers ?? [];
   const past = await waitingWith(master);
   try {
     process.kill(master, "SIGUSR2");
@@ -126,7 +126,7 @@ async function bySignal(paths: ReloadPaths, master: number, end: Instant): Promi
     await sleep(pollInterval);
     // Before its workers: a master that waits again has begun the new one by then, if it did.
     const waiting = await waitingWith(master);
-    const workers = (await familyOf(master))?.workers ?? [];
+    const workers = (await haproxyFamilyOf(master))?.workers ?? [];
     const fresh = workers.find((pid) => !before.includes(pid));
     const old = workers.filter((pid) => before.includes(pid));
     if (fresh !== undefined && (await haveStopped(old, fresh))) return fresh;

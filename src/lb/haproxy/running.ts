@@ -11,7 +11,7 @@ import {
 } from "./check.js";
 import type { ConfigText, PoolPlace } from "./config-text.js";
 import { observeHaproxy, type RuntimePool, withOldWorkers } from "./observe.js";
-import { familyOf, masterAt, masterOf } from "./process-table.js";
+import { haproxyFamilyOf, masterAt, masterOf } from "./process-table.js";
 import { MasterSocket, type MasterState, RuntimeSocket } from "./sockets.js";
 import type { AroundHaproxy } from "./start.js";
 
@@ -92,7 +92,7 @@ export class RunningHaproxy {
     const asked = this.stats(live)?.ask(["show info"]);
     const [info = ""] = (await asked?.catch(() => undefined)) ?? [];
     const running = readDescriptors(info);
-    const family = await familyOf(Number(fieldOf(info, "Pid")));
+    const family = await haproxyFamilyOf(Number(fieldOf(info, "Pid")));
     if (running === undefined || family === undefined) return;
     const limit = await descriptorsAllowed(family.master);
     checkDescriptors(neededDescriptors(running, live, next), limit, this.#file);
@@ -115,7 +115,7 @@ export class RunningHaproxy {
       const { worker, reloads } = await this.master.state();
       return `${worker ?? ""}@reload ${reloads}`;
     }
-    const family = await familyOf(await this.masterProcess(config));
+    const family = await haproxyFamilyOf(await this.masterProcess(config));
     if (family === undefined) throw new OperatorError(this.noSocket);
     return `${family.workers[0] ?? ""}@`;
   }
@@ -142,7 +142,7 @@ export class RunningHaproxy {
 
   async #lingering(process: string): Promise<number> {
     if (this.#masterState !== undefined) return this.#masterState.lingering.length;
-    const family = await familyOf(Number.parseInt(process, 10));
+    const family = await haproxyFamilyOf(Number.parseInt(process, 10));
     return family === undefined ? 0 : Math.max(0, family.workers.length - 1);
   }
 }

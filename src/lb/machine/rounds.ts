@@ -36,13 +36,13 @@ export interface Own extends Pick<SyncParts, "proxy" | "notes"> {
 }
 
 /** What goes on beside each other, each at most once. */
-type Errand = "round" | "rescue" | "watch";
+type ProxyVisit = "round" | "rescue" | "watch";
 
 /** When a balancer goes to its proxy: for a round, for a rescue beside it, and for a look between two rounds. */
 export class Rounds {
   readonly sync: Sync;
   readonly record = new ServiceRecord();
-  readonly running = new Set<Errand>();
+  readonly running = new Set<ProxyVisit>();
   /** Without a version before the first decision. */
   desired: Desired = { pools: [], version: "", refused: [], holds: [], frozen: true };
   /** How long other balancers go before with reloads. */
@@ -198,7 +198,12 @@ export class Rounds {
     });
   }
 
-  #start<T>(job: Errand, work: Work<T>, end: (result: T) => void, carryOut = this.#carryOut): void {
+  #start<T>(
+    job: ProxyVisit,
+    work: Work<T>,
+    end: (result: T) => void,
+    carryOut = this.#carryOut,
+  ): void {
     this.running.add(job);
     begin(work, carryOut, (result) => {
       this.running.delete(job);

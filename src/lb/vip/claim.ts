@@ -12,7 +12,7 @@ const stands = ["holds", "yields", "ready", "held", "unfit"] as const;
 export type Stand = (typeof stands)[number];
 
 /** What a balancer says of itself. */
-export interface Claim {
+export interface AddressClaim {
   /** Without its prefix; several pairs of balancers may have one each. */
   readonly address: string;
   readonly stand: Stand;
@@ -23,12 +23,12 @@ export interface Claim {
 /** A member can write what it likes: a higher term would leave no higher one for the others. */
 const highestTerm = 2 ** 40;
 
-export function formatClaim({ address, stand, term }: Claim): string {
+export function formatClaim({ address, stand, term }: AddressClaim): string {
   return `${address} ${stand} ${term}`;
 }
 
 /** Reads what a member's tag says; undefined if it is no claim. */
-export function parseClaim(text: string | undefined): Claim | undefined {
+export function parseClaim(text: string | undefined): AddressClaim | undefined {
   const [address = "", word, number = "", ...more] = (text ?? "").split(" ");
   const stand = stands.find((one) => one === word);
   if (stand === undefined || more.length > 0 || !/^\d{1,13}$/.test(number)) return undefined;

@@ -2,7 +2,14 @@ import { stateOf, stateTag } from "../../base/member-state.js";
 import { type Instant, type Millis, minutes, seconds } from "../../base/units.js";
 import type { LbMember, View } from "../model.js";
 import type { VirtualIpStatus } from "../report/status.js";
-import { type Claim, claimTag, compareClaims, isHolding, parseClaim, termAfter } from "./claim.js";
+import {
+  type AddressClaim,
+  claimTag,
+  compareClaims,
+  isHolding,
+  parseClaim,
+  termAfter,
+} from "./claim.js";
 
 /** So many checks in a row have to fail: one may be lost with a packet. */
 const fall = 2;
@@ -58,7 +65,7 @@ export interface ElectionConfig {
 }
 
 /** A member and what it claims. */
-type Claimant = LbMember & Claim;
+type Claimant = LbMember & AddressClaim;
 
 /**
  * Which balancer has the address that moves.
