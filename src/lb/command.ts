@@ -19,6 +19,11 @@ import { shortHash } from "./text-hash.js";
 /** What the last reload loaded. */
 const key = "command";
 
+interface LastLoad {
+  readonly version?: string;
+  readonly servers: readonly ServedServer[];
+}
+
 /**
  * Any program that reads a file: what it serves is what it was told to load last, as far as it does not
  * say otherwise when it is asked.
@@ -28,6 +33,8 @@ export function openCommand(config: BalancerConfig, deps: ProxyDeps): Proxy {
   assert(command.kind === "command", "a proxy is opened by its kind");
   const { check, confirm, reload } = command;
   const names = config.pools.map(({ name }) => name);
+  /** What was loaded before a reload that failed: a roll-back loads that text again, with the servers of then. */
+  let beforeFailure: LastLoad | undefined;
   return {
     async observe(): Promise<ProxyObservation> {
       const at = deps.now();
@@ -84,11 +91,16 @@ export function openCommand(config: BalancerConfig, deps: ProxyDeps): Proxy {
     },
 
     async reload(desired: Desired, text: string): Promise<void> {
+      const version = shortHash(text);
+      const servers =
+        beforeFailure?.version === version ? beforeFailure.servers : servedBy(desired);
+      beforeFailure ??= readLoaded(deps.notes.read(key));
       // From here on it is unknown what it serves, until it said that all went well.
       deps.notes.write(key, undefined);
       await run(withFile(reload, file), reloadTimeout);
       if (confirm !== undefined) await run(confirm, reloadTimeout);
-      deps.notes.write(key, { version: shortHash(text), servers: servedBy(desired) });
+      deps.notes.write(key, { version, servers });
+      beforeFailure = undefined;
     },
   };
 }
@@ -127,7 +139,7 @@ function servedBy({ pools }: Desired): readonly ServedServer[] {
 }
 
 /** Notes may be of another version: what cannot be read costs one reload. */
-function readLoaded(value: unknown): { version?: string; servers: readonly ServedServer[] } {
+function readLoaded(value: unknown): LastLoad {
   const { version, servers } = isObject(value) ? value : {};
   if (typeof version !== "string" || !Array.isArray(servers)) return { servers: [] };
   return { version, servers: servers.filter(isServed) };

@@ -144,7 +144,7 @@ export interface ProxyObservation {
   readonly at: Instant;
   /** Why it cannot be asked, in one line; undefined if it answered. All else is empty then. */
   readonly trouble: string | undefined;
-  /** Names the process that serves now: another one after each restart and each reload. */
+  /** Names the process that serves now: another one after each restart and each reload. Empty: not known. */
   readonly process: string;
   /** True if the file surely got its present content after the process began, which has loaded another one. */
   readonly isOutdated?: boolean;

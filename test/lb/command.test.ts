@@ -85,6 +85,17 @@ test("what failed is tried again, though the file is the same", async () => {
   expect(works.plan(0, desiredOf(web1), "text", await works.observe()).reload).toBeDefined();
 });
 
+test("after a roll-back it serves the servers of the old text, not those that were wanted", async () => {
+  const folder = tempDir({ "some.conf": "old" });
+  const proxy = opened(folder, { reload: ["grep", "-q", "old", "%f"] });
+  await proxy.reload(desiredOf(web1), "old");
+  writeFileSync(join(folder, "some.conf"), "new");
+  await expect(proxy.reload(desiredOf(), "new")).rejects.toThrow("grep ended with status 1");
+  writeFileSync(join(folder, "some.conf"), "old");
+  await proxy.reload(desiredOf(), "old");
+  expect((await proxy.observe()).servers).toMatchObject([{ node: "web1" }]);
+});
+
 test("the staged file is checked, by a name that is only an argument", async () => {
   const folder = tempDir();
   const proxy = opened(folder, { check: ["test", "%f", "=", "/x/$(id) &"] });

@@ -97,8 +97,8 @@ export class Balancer {
   }
 
   drained(node: string): DrainAnswer {
-    const { record, sync } = this.#rounds;
-    return { balancer: this.config.name, node, ...record.drained(node, sync.steering) };
+    const { record } = this.#rounds.sync.steering;
+    return { balancer: this.config.name, node, ...record.drained(node) };
   }
 
   /** Resolves when the proxy is in step with `view`, a round has failed, or it is `until`. */

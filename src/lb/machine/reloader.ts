@@ -58,7 +58,7 @@ export class Reloader {
     this.isReloading = true;
     governor.reloading(host.now());
     try {
-      yield* this.#steering.change(desired, ask("reload", desired, text));
+      yield* this.#steering.record.change(desired, ask("reload", desired, text));
       governor.reloaded(true);
     } catch (error) {
       governor.reloaded(error instanceof ProxyBusy);

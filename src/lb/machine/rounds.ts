@@ -9,7 +9,6 @@ import type { BalancerStatus } from "../report/status.js";
 import { type Agenda, never } from "./agenda.js";
 import { Governor } from "./governor.js";
 import { noCounts, Round, type RoundResult, rounded, type SyncParts } from "./round.js";
-import { ServiceRecord } from "./service-record.js";
 import { Sync } from "./sync.js";
 import { begin, type CarryOut, type Work } from "./work.js";
 
@@ -41,7 +40,6 @@ type ProxyVisit = "round" | "rescue" | "watch";
 /** When a balancer goes to its proxy: for a round, for a rescue beside it, and for a look between two rounds. */
 export class Rounds {
   readonly sync: Sync;
-  readonly record = new ServiceRecord();
   readonly running = new Set<ProxyVisit>();
   /** Without a version before the first decision. */
   desired: Desired = { pools: [], version: "", refused: [], holds: [], frozen: true };
@@ -207,7 +205,6 @@ export class Rounds {
     this.running.add(job);
     begin(work, carryOut, (result) => {
       this.running.delete(job);
-      this.record.note(this.sync.steering.observed);
       end(result);
       this.#agenda.arm();
     });

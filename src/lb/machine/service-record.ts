@@ -1,35 +1,67 @@
 import type { DrainAnswer } from "../host.js";
-import type { ProxyObservation } from "../model.js";
-import type { Steering } from "./steering.js";
+import type { Desired, ProxyObservation } from "../model.js";
+import type { Work } from "./work.js";
 
 /**
- * Remembers which nodes old workers may still serve, so that no node stops under their last requests.
+ * Which nodes may get requests, so that no node stops under its last ones.
  *
- * A reload starts a new process; the old one goes on with its connections by its own old idea of the
- * pool, and does not say which servers it uses.
+ * The last observation is not enough. A change takes effect before it is observed. And after a reload the old process
+ * goes on with its connections by its own old idea of the pool, and does not say which servers it uses.
  */
 export class ServiceRecord {
+  /** The newest observation in which the proxy said what it serves, and whether that is the newest of all. */
   #last: ProxyObservation | undefined;
+  #isKnown = false;
+  /** Observations are numbered as they begin, since a slow one may end after a later one. */
+  #begun = 0;
+  #newest = 0;
+  /** Changes that only an observation with a number above `after` shows. */
+  #unseen: { readonly goal: Desired; after: number }[] = [];
   /** At most as many as the pools had servers since the last time without old workers. */
   readonly #oldOnes = new Set<string>();
 
-  note(observed: ProxyObservation | undefined): void {
-    if (observed === undefined || observed.trouble !== undefined) return;
+  /** Whether the proxy was changed since its servers were observed. */
+  get isBehind(): boolean {
+    return this.#unseen.length > 0;
+  }
+
+  /** Does `work`, which changes the proxy towards `goal`: wholly, or in part if it fails. */
+  *change(goal: Desired, work: Work<unknown>): Work<void> {
+    const change = { goal, after: Number.POSITIVE_INFINITY };
+    this.#unseen.push(change);
+    try {
+      yield* work;
+    } finally {
+      change.after = this.#begun;
+    }
+  }
+
+  /** An observation begins; gives the number for {@link note}. */
+  begin(): number {
+    this.#begun += 1;
+    return this.#begun;
+  }
+
+  note(number: number, observed: ProxyObservation): void {
+    if (number < this.#newest) return;
+    this.#newest = number;
+    this.#unseen = this.#unseen.filter(({ after }) => after >= number);
+    this.#isKnown = observed.trouble === undefined && observed.process !== "";
+    if (!this.#isKnown) return;
     if (this.#last !== undefined && this.#last.process !== observed.process) {
       for (const { node, state, inUse } of this.#last.servers) {
         if (node !== undefined && (state !== "maint" || inUse > 0)) this.#oldOnes.add(node);
       }
     }
-    if (observed.lingering === 0) this.#oldOnes.clear();
+    // In the middle of a reload the new process may be seen before the old one is counted.
+    if (observed.lingering === 0 && !this.isBehind) this.#oldOnes.clear();
     this.#last = observed;
   }
 
-  /** Whether `node` may stop, by what was observed last. One that is just being put in may not. */
-  drained(node: string, steering: Steering): Pick<DrainAnswer, "state" | "inUse"> {
-    const { observed } = steering;
-    if (observed === undefined || observed.trouble !== undefined) {
-      return { state: "unknown", inUse: 0 };
-    }
+  /** Whether `node` may stop. */
+  drained(node: string): Pick<DrainAnswer, "state" | "inUse"> {
+    const observed = this.#last;
+    if (observed === undefined || !this.#isKnown) return { state: "unknown", inUse: 0 };
     const own = observed.servers.filter((server) => server.node === node);
     const old = this.#oldOnes.has(node) ? observed.lingering : 0;
     // A proxy that knows which old workers use it has counted them already.
@@ -39,6 +71,13 @@ export class ServiceRecord {
     );
     if (own.some(({ state }) => state === "ready")) return { state: "serving", inUse };
     const isOut = inUse === 0 && own.every(({ state }) => state === "maint");
-    return { state: isOut && !steering.mayHaveAdmitted(node) ? "out" : "draining", inUse };
+    const mayGetMore = this.#oldOnes.has(node) || this.#isComingIn(node);
+    return { state: isOut && !mayGetMore ? "out" : "draining", inUse };
+  }
+
+  #isComingIn(node: string): boolean {
+    return this.#unseen
+      .flatMap(({ goal }) => goal.pools)
+      .some(({ servers }) => servers.some((one) => one.node === node && one.admission === "ready"));
   }
 }

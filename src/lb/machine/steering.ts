@@ -12,6 +12,7 @@ import {
 } from "../model.js";
 import type { FileChange } from "./file-change.js";
 import type { Round, SyncParts } from "./round.js";
+import { ServiceRecord } from "./service-record.js";
 import { ask, Turn, type Work } from "./work.js";
 
 /** Between rounds a proxy is asked for no more servers than this: a pool of 1,000 every ten seconds. */
@@ -46,11 +47,10 @@ export class Steering {
    * checker hangs, a file is refused, or a reload has to wait.
    */
   lookAgain: Millis | undefined;
+  readonly record = new ServiceRecord();
   readonly #parts: SyncParts;
   readonly #file: FileChange;
   readonly #turn = new Turn();
-  /** Changes of the proxy that {@link observed} may not show yet. */
-  readonly #unseen = new Set<{ readonly goal: Desired; isOver: boolean }>();
   #observedAt: Instant = 0;
 
   constructor(parts: SyncParts, file: FileChange) {
@@ -104,30 +104,12 @@ export class Steering {
     const steps = plan.steps.filter(isDoable);
     if (steps.length > 0) {
       const { counters } = this.#parts;
-      yield* this.change(goal, ask("perform", steps));
+      yield* this.record.change(goal, ask("perform", steps));
       counters.runtimeSteps += steps.length;
       counters.urgentSteps += steps.filter(({ urgent }) => urgent).length;
       round?.notePerformed(steps);
     }
     return { goal, observed, plan, steps };
-  }
-
-  /** Does `work`, which changes the proxy towards `goal`: wholly, or in part if it fails. */
-  *change(goal: Desired, work: Work<unknown>): Work<void> {
-    const change = { goal, isOver: false };
-    this.#unseen.add(change);
-    try {
-      yield* work;
-    } finally {
-      change.isOver = true;
-    }
-  }
-
-  /** Whether `node` may get requests by a change that has not been observed yet. */
-  mayHaveAdmitted(node: string): boolean {
-    return [...this.#unseen]
-      .flatMap(({ goal }) => goal.pools)
-      .some(({ servers }) => servers.some((one) => one.node === node && one.admission === "ready"));
   }
 
   plan(desired: Desired, text: string, observed: ProxyObservation): ProxyPlan {
@@ -142,8 +124,9 @@ export class Steering {
   /** Between rounds. Of a large pool mostly only whether the same processes are still there. */
   *glance(): Work<ProxyObservation> {
     if (this.#needsServers()) return yield* this.observe();
+    const number = this.record.begin();
     const seen = yield* ask("observe", "process");
-    if (seen.servers.length > 0) return this.#note(seen);
+    if (seen.servers.length > 0) return this.#note(number, seen);
     const known = this.observed;
     const filled = { ...seen, servers: known?.servers ?? [] };
     return known !== undefined && servesSame(known, filled) ? filled : yield* this.observe();
@@ -151,20 +134,19 @@ export class Steering {
 
   #needsServers(): boolean {
     const servers = this.observed?.servers ?? [];
-    if (servers.length <= serversPerSecond || this.#unseen.size > 0) return true;
+    if (servers.length <= serversPerSecond || this.record.isBehind) return true;
     // A member that is out may ask whether it is drained, and gets no old answer.
     if (servers.some(({ node, state }) => node !== undefined && state !== "ready")) return true;
     return this.#parts.host.now() >= this.#observedAt + seconds(servers.length / serversPerSecond);
   }
 
   *observe(): Work<ProxyObservation> {
-    const over = [...this.#unseen].filter(({ isOver }) => isOver);
-    const seen = yield* ask("observe");
-    for (const change of over) this.#unseen.delete(change);
-    return this.#note(seen);
+    const number = this.record.begin();
+    return this.#note(number, yield* ask("observe"));
   }
 
-  #note(seen: ProxyObservation): ProxyObservation {
+  #note(number: number, seen: ProxyObservation): ProxyObservation {
+    this.record.note(number, seen);
     this.#observedAt = this.#parts.host.now();
     if (this.observed === undefined || !servesSame(this.observed, seen)) this.observed = seen;
     return seen;

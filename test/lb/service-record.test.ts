@@ -1,0 +1,36 @@
+import { expect, test } from "vitest";
+import { ServiceRecord } from "../../src/lb/machine/service-record.js";
+import { FakeProxy } from "./support/fake-proxy.js";
+import { servingBalancer } from "./support/virtual-balancer.js";
+import { VirtualHost } from "./support/virtual-host.js";
+
+const serving = new FakeProxy(
+  new VirtualHost(),
+  "server web web1 10.0.0.1 80 1 ready",
+).observeNow();
+
+test("a slow observation does not take the place of one that began later", () => {
+  const record = new ServiceRecord();
+  const slow = record.begin();
+  record.note(record.begin(), serving);
+  record.note(slow, { ...serving, servers: [] });
+  expect(record.drained("web1").state).toBe("serving");
+});
+
+test("a program of which it is not known what it has loaded lets no node go", () => {
+  const record = new ServiceRecord();
+  record.note(record.begin(), serving);
+  record.note(record.begin(), { ...serving, process: "", servers: [] });
+  expect(record.drained("web1").state).toBe("unknown");
+});
+
+test("old workers count from the first look after a reload, not from the end of its round", async () => {
+  const world = await servingBalancer(["web1", "web2"], {}, false);
+  await world.host.advance(20_000);
+  world.proxy.lingering = 1;
+  world.file.confirm = () => world.host.sleep(1_000);
+  world.set("web2", { tag: ["state", "draining"] });
+  await world.host.advance(100);
+  expect(world.proxy.ready).toEqual(["web1"]);
+  expect(world.balancer.drained("web2")).toMatchObject({ state: "draining", inUse: 1 });
+});
