@@ -4,6 +4,7 @@ import { formatHostPort } from "../base/address.js";
 import { OperatorError, reasonOf } from "../base/errors.js";
 import { systemFault } from "../base/system-texts.js";
 import type { Millis } from "../base/units.js";
+import { longestTimer } from "../base/units.js";
 import { FramingError, ValueReader } from "./framing.js";
 import {
   commands,
@@ -134,9 +135,12 @@ export class RpcConnection {
     const { explains, request, response } = commands[command];
     this.#socket.write(packMessage(requestHeader.encode({ command, seq }), request.encode(body)));
     return await new Promise((resolve, reject) => {
-      const timer = setTimeout(() => {
-        this.end(`no answer from the agent within ${patience / 1_000} s`);
-      }, patience);
+      const timer = setTimeout(
+        () => {
+          this.end(`no answer from the agent within ${patience / 1_000} s`);
+        },
+        Math.min(patience, longestTimer),
+      );
       const settle = (error: string, value?: unknown): void => {
         const isRead = value !== undefined && (error === "" || explains);
         resolve({ error, body: isRead ? response.decode(value) : undefined });
@@ -198,7 +202,7 @@ export class RpcConnection {
     }
     clearTimeout(this.#stalled);
     if (this.#reason !== undefined || !(this.#reader.partial || this.#header)) return;
-    const limit = this.timeouts.answer;
+    const limit = Math.min(this.timeouts.answer, longestTimer);
     this.#stalled = setTimeout(
       () => this.end("the agent stopped in the middle of an answer"),
       limit,
@@ -233,7 +237,7 @@ async function dial(host: string, port: number, timeout: Millis): Promise<Socket
   const socket = connect({ host, port, ...socketOptions });
   const attempt = `dial tcp ${formatHostPort(host, port)}`;
   const giveUp = () => socket.destroy(new OperatorError(`${attempt}: i/o timeout`));
-  const timer = setTimeout(giveUp, timeout);
+  const timer = setTimeout(giveUp, Math.min(timeout, longestTimer));
   try {
     await once(socket, "connect");
     return socket;

@@ -1,6 +1,6 @@
 import { once } from "node:events";
 import { createServer, type Socket } from "node:net";
-import { expect, onTestFinished, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { runProgram } from "../../src/cli/main.js";
 import type { SelfInfo } from "../../src/observe/member-info.js";
 import { Bench } from "../rpc/bench.js";
@@ -91,6 +91,13 @@ test("an agent that does not answer is waited for no longer than -timeout", asyn
   expect(terminal.stdout).toBe(
     "Error connecting to Serf agent: no answer from the agent within 0.2 s\n",
   );
+});
+
+test("a -timeout longer than the longest timer of Node.js is not cut to a millisecond", async () => {
+  const warn = vi.spyOn(process, "emitWarning");
+  onTestFinished(() => warn.mockRestore());
+  expect((await run(await agent(""), "health", "-timeout=1000h")).code).toBe(0);
+  expect(warn).not.toHaveBeenCalled();
 });
 
 test("only the local agent is asked", async () => {
