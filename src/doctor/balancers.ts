@@ -140,7 +140,7 @@ async function examinePool(
 ): Promise<Found> {
   if (view === undefined) return [];
   const findings = new Findings("pool-members", `pool ${pool.name} of balancer ${balancer.name}`);
-  const candidates = Candidates.of(pool, rosterOf(view));
+  const candidates = new Candidates(pool, rosterOf(view));
   const found = [...candidates.byKey.values()];
   const ready = found.filter(({ wish }) => wish === "ready");
   for (const { node, reason } of candidates.refused.slice(0, 10)) {

@@ -5,7 +5,7 @@ import { Candidates, rosterOf } from "../../src/lb/policy/backends.js";
 import { type MemberTraits, member, viewOf, webPool, webs } from "./support/policy.js";
 
 function candidates(members: readonly LbMember[], pool: Partial<PoolConfig> = {}): Candidates {
-  return Candidates.of({ ...webPool, ...pool }, rosterOf(viewOf(members)));
+  return new Candidates({ ...webPool, ...pool }, rosterOf(viewOf(members)));
 }
 
 const nodes = (found: Candidates): string[] => [...found.byKey.values()].map(({ node }) => node);

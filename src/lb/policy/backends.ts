@@ -101,7 +101,7 @@ export class Candidates {
   /** Addresses of members that are alive. */
   readonly #taken = new Set<string>();
 
-  private constructor(pool: PoolConfig, roster: MemberIndex) {
+  constructor(pool: PoolConfig, roster: MemberIndex) {
     this.#pool = pool;
     this.#roster = roster;
     this.#fill(this.#dedupe(this.#matching()));
@@ -110,10 +110,6 @@ export class Candidates {
     if (more <= 0) return;
     const reason = `${more} more members are refused; the first ${maxRefusals} are told one by one`;
     this.refused.splice(maxRefusals, more, { pool: pool.name, node: "", reason });
-  }
-
-  static of(pool: PoolConfig, roster: MemberIndex): Candidates {
-    return new Candidates(pool, roster);
   }
 
   /** Whether a member that is alive is at this address. */

@@ -91,7 +91,7 @@ export class Policy {
         guard: this.#config.guard,
         settleLimit,
         now,
-        candidates: Candidates.of(config, roster),
+        candidates: new Candidates(config, roster),
         probes,
         damping: this.#damping,
         overrides: this.#overrides,
