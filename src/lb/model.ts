@@ -148,6 +148,8 @@ export interface ProxyObservation {
   readonly process: string;
   /** True if the file surely got its present content after the process began, which has loaded another one. */
   readonly isOutdated?: boolean;
+  /** True if it cannot list its servers, as an HAProxy without a runtime socket. */
+  readonly isBlind?: boolean;
   /** Sorted by pool and name. */
   readonly servers: readonly ServedServer[];
   /** Processes of earlier configurations that still serve their last connections. */

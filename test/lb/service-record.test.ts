@@ -34,3 +34,24 @@ test("old workers count from the first look after a reload, not from the end of 
   expect(world.proxy.ready).toEqual(["web1"]);
   expect(world.balancer.drained("web2")).toMatchObject({ state: "draining", inUse: 1 });
 });
+
+test("of a proxy that lists no servers, the file that it has loaded tells", async () => {
+  const world = await servingBalancer(["web1"], {}, false);
+  const { host, proxy } = world;
+  const state = () => world.balancer.drained("web2").state;
+  proxy.observe = async () => ({ ...proxy.observeNow(), isBlind: true, servers: [] });
+  await host.advance(2_500);
+  expect(state()).toBe("unknown");
+  world.set("web2");
+  await host.advance(20_000);
+  proxy.taking.set("reload", 500);
+  world.set("web2", { tag: ["state", "draining"] });
+  await host.advance(400);
+  expect(state()).toBe("serving");
+  proxy.lingering = 1;
+  await host.advance(400);
+  expect([state(), proxy.ready]).toEqual(["draining", ["web1"]]);
+  proxy.lingering = 0;
+  await host.advance(2_500);
+  expect(state()).toBe("out");
+});

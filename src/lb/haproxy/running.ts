@@ -107,7 +107,7 @@ export class RunningHaproxy {
     if (stats !== undefined) return observeHaproxy(stats, this.#deps.now, places.map(runtimePool));
     const at = this.#deps.now();
     const process = await this.#processWithoutSocket(config);
-    return { at, trouble: undefined, process, servers: [], lingering: 0 };
+    return { at, trouble: undefined, process, isBlind: true, servers: [], lingering: 0 };
   }
 
   async #processWithoutSocket(config: ConfigText | undefined): Promise<string> {

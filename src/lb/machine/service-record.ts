@@ -1,5 +1,6 @@
 import type { DrainAnswer } from "../host.js";
 import type { Desired, ProxyObservation } from "../model.js";
+import { getsRequests } from "../model.js";
 import type { Work } from "./work.js";
 
 /**
@@ -16,9 +17,11 @@ export class ServiceRecord {
   #begun = 0;
   #newest = 0;
   /** Changes that only an observation with a number above `after` shows. */
-  #unseen: { readonly goal: Desired; after: number }[] = [];
+  #unseen: { readonly nodes: readonly string[]; after: number }[] = [];
   /** At most as many as the pools had servers since the last time without old workers. */
   readonly #oldOnes = new Set<string>();
+  /** For a proxy that lists no servers: the nodes of the file that it loaded, and of those it may have loaded since. */
+  #assumed: Set<string> | undefined;
 
   /** Whether the proxy was changed since its servers were observed. */
   get isBehind(): boolean {
@@ -27,7 +30,7 @@ export class ServiceRecord {
 
   /** Does `work`, which changes the proxy towards `goal`: wholly, or in part if it fails. */
   *change(goal: Desired, work: Work<unknown>): Work<void> {
-    const change = { goal, after: Number.POSITIVE_INFINITY };
+    const change = { nodes: admittedBy(goal), after: Number.POSITIVE_INFINITY };
     this.#unseen.push(change);
     try {
       yield* work;
@@ -45,6 +48,8 @@ export class ServiceRecord {
   note(number: number, observed: ProxyObservation): void {
     if (number < this.#newest) return;
     this.#newest = number;
+    const over = this.#unseen.filter(({ after }) => after < number);
+    for (const node of over.flatMap(({ nodes }) => nodes)) this.#assumed?.add(node);
     this.#unseen = this.#unseen.filter(({ after }) => after >= number);
     this.#isKnown = observed.trouble === undefined && observed.process !== "";
     if (!this.#isKnown) return;
@@ -58,10 +63,19 @@ export class ServiceRecord {
     this.#last = observed;
   }
 
+  /** The process that was observed has loaded the file that was written for `desired`. */
+  confirm(desired: Desired, { isBlind, lingering }: ProxyObservation): void {
+    if (lingering > 0) for (const node of this.#assumed ?? []) this.#oldOnes.add(node);
+    this.#assumed = isBlind ? new Set(admittedBy(desired)) : undefined;
+  }
+
   /** Whether `node` may stop. */
   drained(node: string): Pick<DrainAnswer, "state" | "inUse"> {
     const observed = this.#last;
     if (observed === undefined || !this.#isKnown) return { state: "unknown", inUse: 0 };
+    if (observed.isBlind && this.#assumed?.has(node) !== false) {
+      return { state: this.#assumed === undefined ? "unknown" : "serving", inUse: 0 };
+    }
     const own = observed.servers.filter((server) => server.node === node);
     const old = this.#oldOnes.has(node) ? observed.lingering : 0;
     // A proxy that knows which old workers use it has counted them already.
@@ -71,13 +85,12 @@ export class ServiceRecord {
     );
     if (own.some(({ state }) => state === "ready")) return { state: "serving", inUse };
     const isOut = inUse === 0 && own.every(({ state }) => state === "maint");
-    const mayGetMore = this.#oldOnes.has(node) || this.#isComingIn(node);
+    const mayGetMore =
+      this.#oldOnes.has(node) || this.#unseen.some(({ nodes }) => nodes.includes(node));
     return { state: isOut && !mayGetMore ? "out" : "draining", inUse };
   }
+}
 
-  #isComingIn(node: string): boolean {
-    return this.#unseen
-      .flatMap(({ goal }) => goal.pools)
-      .some(({ servers }) => servers.some((one) => one.node === node && one.admission === "ready"));
-  }
+function admittedBy({ pools }: Desired): readonly string[] {
+  return pools.flatMap(({ servers }) => servers.filter(getsRequests)).map(({ node }) => node);
 }

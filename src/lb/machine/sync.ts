@@ -144,6 +144,7 @@ export class Sync {
       const { goal, observed, plan } = seen;
       this.steering.process = observed.process;
       if (plan.steps.length === 0 && plan.reload === undefined) {
+        this.steering.record.confirm(desired, observed);
         return yield* this.#confirmed(round, seen, goal === desired);
       }
       const words = [...plan.steps.map((step) => step.words), plan.reload ?? []].flat().join("; ");
