@@ -40,14 +40,23 @@ END
 
 for release in "${releases[@]}"; do make_release "$release" & done
 wait
-status=0
 for release in "${releases[@]}"; do
   make_release "$release"
   make_path "$release"
+done
+
+# The mixed cluster waits for Serf nearly all the time, so it runs beside the proxies, on a loopback of its own.
+chroot "$root/$release" dpkg-query -W serf >"$root/serf.log"
+PATH="$root/$release.path:$PATH" unshare -n sh -c 'ip link set lo up && exec "$@"' - \
+  npx vitest run --project peers "${peers[@]/%/.test.ts}" "${@/%.json/-serf.json}" >>"$root/serf.log" 2>&1 &
+cluster=$!
+
+status=0
+for release in "${releases[@]}"; do
   export PATH="$root/$release.path:$PATH"
   echo "== $release: $(haproxy -v | head -1), $(nginx -v 2>&1), $(keepalived -v 2>&1 | head -1)"
   npx vitest run --project traffic "${traffic[@]/%/.test.ts}" "${@/%.json/-$release.json}" || status=1
 done
-chroot "$root/$release" dpkg-query -W serf
-npx vitest run --project peers "${peers[@]/%/.test.ts}" "${@/%.json/-serf.json}" || status=1
+wait "$cluster" || status=1
+cat "$root/serf.log"
 exit "$status"
