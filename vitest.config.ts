@@ -9,8 +9,12 @@ export default defineConfig({
           name: "fast",
           include: ["test/**/*.test.ts"],
           exclude: ["test/peers/**", "test/traffic/**", "test/docker/**"],
-          // Many start processes and wait for them, so there is one worker more than cores.
-          maxWorkers: availableParallelism() + 1,
+          // Many start processes and wait for them, so there are more workers than cores.
+          maxWorkers: availableParallelism() + 2,
+          // Node.js reads these at each start, which takes longer than the start itself; no test here needs them.
+          env: { NODE_EXTRA_CA_CERTS: "" },
+          // What is built already runs as it is.
+          server: { deps: { external: [/\/dist\/(base|wire|swim|serf|sim)\//] } },
           // A process and all modules anew for each file take as long as the tests. So a file leaves nothing
           // behind that another would notice.
           isolate: false,

@@ -1,18 +1,19 @@
-import { describe, expect, test } from "vitest";
+import { beforeAll, describe, expect, test } from "vitest";
 import { memberlistWays as byChance, runStorm } from "../../bench/storm/storm.js";
 import { memberlistThoroughness } from "../../src/swim/config.js";
 import { seeds } from "../support/seeds.js";
 
 const members = 50;
 
-/** The first seeds with which memberlist's ways miss a member; one in five does. */
-function unlucky(count: number): number[] {
-  const found: number[] = [];
-  for (let seed = 1; seed <= 60 && found.length < count; seed += 1) {
-    if (runStorm({ members, seed, config: byChance }).missed.length > 0) found.push(seed);
+/** The first two seeds with which memberlist's ways miss a member; one in five does. */
+const unlucky: number[] = [];
+
+beforeAll(() => {
+  for (let seed = 1; seed <= 60 && unlucky.length < 2; seed += 1) {
+    if (runStorm({ members, seed, config: byChance }).missed.length > 0) unlucky.push(seed);
   }
-  return found;
-}
+  expect(unlucky).toHaveLength(2);
+}, 240_000);
 
 describe("members that join one seed at once", () => {
   test.for(seeds(10))("see each other within two seconds (SEED=%i)", (seed) => {
@@ -23,9 +24,7 @@ describe("members that join one seed at once", () => {
   });
 
   test("by memberlist's ways miss a member for long in some runs, and not by ours", () => {
-    const found = unlucky(2);
-    expect(found).toHaveLength(2);
-    for (const seed of found) {
+    for (const seed of unlucky) {
       const thoroughness = { ...memberlistThoroughness, surge: true };
       const [theirs, surge, ours] = [byChance, { thoroughness }, {}].map(
         (config) => runStorm({ members, seed, config }).convergedAfter,
@@ -37,7 +36,7 @@ describe("members that join one seed at once", () => {
   });
 
   test("see each other sooner also if every other one goes memberlist's ways", () => {
-    for (const seed of unlucky(2)) {
+    for (const seed of unlucky) {
       const mixed = runStorm({ members, seed, others: byChance });
       expect(mixed.convergedAfter).toBeLessThan(10_000);
     }
