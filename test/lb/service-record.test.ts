@@ -55,3 +55,33 @@ test("of a proxy that lists no servers, the file that it has loaded tells", asyn
   await host.advance(2_500);
   expect(state()).toBe("out");
 });
+
+test("a node whose file such a proxy refused is not served, and out when it asks for that", async () => {
+  const world = await servingBalancer(["web1"], {}, false);
+  const { host, proxy } = world;
+  proxy.observe = async () => ({ ...proxy.observeNow(), isBlind: true, servers: [] });
+  world.set("web2", { tag: ["state", "draining"] });
+  world.set("web3");
+  await host.advance(20_000);
+  proxy.failing.set("reload", "no");
+  world.set("web2", { tag: ["state", "ready"] });
+  await host.advance(1_000);
+  expect(world.balancer.drained("web2").state).toBe("draining");
+  world.set("web2", { tag: ["state", "draining"] });
+  proxy.failing.clear();
+  await host.advance(20_000);
+  expect(world.balancer.drained("web2").state).toBe("out");
+});
+
+test("while a program loads a file slowly, its old and its new servers have to stay", async () => {
+  const world = await servingBalancer(["web1"], {}, false);
+  const { host, proxy } = world;
+  await host.advance(20_000);
+  proxy.taking.set("reload", 5_000);
+  world.set("web2");
+  await host.advance(100);
+  proxy.observe = async () => ({ ...proxy.observeNow(), process: "", servers: [] });
+  await host.advance(3_000);
+  const states = ["web1", "web2"].map((node) => world.balancer.drained(node).state);
+  expect(states).toEqual(["serving", "draining"]);
+});

@@ -20,8 +20,8 @@ export class ServiceRecord {
   #unseen: { readonly nodes: readonly string[]; after: number }[] = [];
   /** At most as many as the pools had servers since the last time without old workers. */
   readonly #oldOnes = new Set<string>();
-  /** For a proxy that lists no servers: the nodes of the file that it loaded, and of those it may have loaded since. */
-  #assumed: Set<string> | undefined;
+  /** For a proxy that lists no servers: the nodes of the file that it loaded, and of those it was told to load since. */
+  #assumed: { readonly loaded: readonly string[]; readonly tried: Set<string> } | undefined;
 
   /** Whether the proxy was changed since its servers were observed. */
   get isBehind(): boolean {
@@ -32,6 +32,7 @@ export class ServiceRecord {
   *change(goal: Desired, work: Work<unknown>): Work<void> {
     const change = { nodes: admittedBy(goal), after: Number.POSITIVE_INFINITY };
     this.#unseen.push(change);
+    for (const node of change.nodes) this.#assumed?.tried.add(node);
     try {
       yield* work;
     } finally {
@@ -48,9 +49,9 @@ export class ServiceRecord {
   note(number: number, observed: ProxyObservation): void {
     if (number < this.#newest) return;
     this.#newest = number;
-    const over = this.#unseen.filter(({ after }) => after < number);
-    for (const node of over.flatMap(({ nodes }) => nodes)) this.#assumed?.add(node);
     this.#unseen = this.#unseen.filter(({ after }) => after >= number);
+    // A program that is being reloaded says nothing: what it served before still counts.
+    if (this.isBehind && observed.trouble === undefined && observed.process === "") return;
     this.#isKnown = observed.trouble === undefined && observed.process !== "";
     if (!this.#isKnown) return;
     if (this.#last !== undefined && this.#last.process !== observed.process) {
@@ -65,16 +66,19 @@ export class ServiceRecord {
 
   /** The process that was observed has loaded the file that was written for `desired`. */
   confirm(desired: Desired, { isBlind, lingering }: ProxyObservation): void {
-    if (lingering > 0) for (const node of this.#assumed ?? []) this.#oldOnes.add(node);
-    this.#assumed = isBlind ? new Set(admittedBy(desired)) : undefined;
+    const { loaded = [], tried = [] } = this.#assumed ?? {};
+    if (lingering > 0) for (const node of [...loaded, ...tried]) this.#oldOnes.add(node);
+    this.#assumed = isBlind ? { loaded: admittedBy(desired), tried: new Set() } : undefined;
   }
 
   /** Whether `node` may stop. */
   drained(node: string): Pick<DrainAnswer, "state" | "inUse"> {
     const observed = this.#last;
     if (observed === undefined || !this.#isKnown) return { state: "unknown", inUse: 0 };
-    if (observed.isBlind && this.#assumed?.has(node) !== false) {
-      return { state: this.#assumed === undefined ? "unknown" : "serving", inUse: 0 };
+    if (observed.isBlind) {
+      if (this.#assumed === undefined) return { state: "unknown", inUse: 0 };
+      if (this.#assumed.loaded.includes(node)) return { state: "serving", inUse: 0 };
+      if (this.#assumed.tried.has(node)) return { state: "draining", inUse: 0 };
     }
     const own = observed.servers.filter((server) => server.node === node);
     const old = this.#oldOnes.has(node) ? observed.lingering : 0;

@@ -117,6 +117,7 @@ export class Sync {
     }
     if (this.#isQuiet(desired) && this.#parts.config.template === undefined) {
       this.#hasDrifted = false;
+      steering.record.confirm(desired, observed);
       return { kind: "confirmed", waits: [], lookAgain: undefined };
     }
     const isRescued = (): boolean =>
