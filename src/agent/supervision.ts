@@ -1,8 +1,7 @@
 import { type Millis, seconds } from "../base/units.js";
-import type { ApplicationCheck } from "../observe/setup.js";
 import { ProcessApplication } from "../supervise/application.js";
 import { askAll } from "../supervise/ask.js";
-import { parseChecks, type ReadyCheck } from "../supervise/checks.js";
+import { parseChecks } from "../supervise/checks.js";
 import { Guard } from "../supervise/guard.js";
 import { parseRestartPolicy, parseStopSignal } from "../supervise/restart-policy.js";
 import { notBegun, Supervisor } from "../supervise/supervisor.js";
@@ -48,7 +47,7 @@ function supervised(settings: Settings, program: string, args: readonly string[]
         command: [program, ...args],
         folder: process.cwd(),
         restart: restart.kind,
-        checks: checks.map(checkOf),
+        checks: checks.map(({ kind, target }) => ({ kind, target })),
         ...(supervisor?.condition ?? notBegun),
       };
     },
@@ -82,17 +81,6 @@ function supervised(settings: Settings, program: string, args: readonly string[]
       await over;
     },
   };
-}
-
-function checkOf(check: ReadyCheck): ApplicationCheck {
-  switch (check.kind) {
-    case "tcp":
-      return { kind: "tcp", target: `${check.host}:${check.port}` };
-    case "http":
-      return { kind: "http", target: check.url };
-    case "exec":
-      return { kind: "exec", target: check.command };
-  }
 }
 
 /** How long the application gets to end by itself, `spent` after the agent was told to end. */

@@ -1,22 +1,19 @@
 import { constants } from "node:os";
 import { reasonOf } from "../base/errors.js";
 import { OutputTail } from "../base/output-tail.js";
-import { type Bytes, type Millis, minutes, seconds } from "../base/units.js";
+import { type Bytes, type Millis, seconds } from "../base/units.js";
 import { Child } from "../system/child.js";
 import type { Environment } from "../system/process-group.js";
-import { schedule } from "../system/timers.js";
+import { type Schedule, schedule } from "../system/timers.js";
 
 /** How much of a script's output is kept, counted from its end. */
 const outputBytes = 8 * 1024;
 
-export const runLimits = {
-  /** When {@link RunOptions.onSlow} is called. */
-  slowAfter: seconds(1),
-  /** How long a script may run before it is told to end (SIGTERM); 0 means as long as it likes. */
-  timeout: minutes(1),
-  /** How long it then has to end by itself before it is ended (SIGKILL). */
-  killGrace: seconds(5),
-} as const;
+/** A script that takes longer counts as slow. */
+export const slowAfter: Millis = seconds(1);
+
+/** How long a script that was told to end has to do so, before it is killed. */
+const usualGrace: Millis = seconds(5);
 
 export interface RunOptions {
   /** A command line for /bin/sh. */
@@ -24,14 +21,12 @@ export interface RunOptions {
   /** What it reads, or the descriptor from which it does; that stays the caller's to close. */
   readonly stdin: Bytes | number;
   readonly environment: Environment;
-  readonly limits: typeof runLimits;
-  /** The clock of the limits, by default the real one; returns what cancels the call. */
-  readonly schedule?: (delay: Millis, run: () => void) => () => void;
-  readonly onSlow: () => void;
-  /** The time is over and the script was told to end. */
-  readonly onTimeout: () => void;
-  /** The script itself has exited; something that it started may hold its output open. */
-  readonly onExit?: (() => void) | undefined;
+  /** How long it may run before it is told to end (SIGTERM); 0 means as long as it likes. */
+  readonly timeout: Millis;
+  /** The clock of the limits, by default the real one. */
+  readonly schedule?: Schedule;
+  /** The time is over and the script is told to end. */
+  readonly onTimeout?: () => void;
 }
 
 export interface ScriptResult {
@@ -62,35 +57,31 @@ const joined = 'exec /bin/sh -c "$0" 2>&1';
 export class ScriptRun {
   /** Never rejects. */
   readonly result: Promise<ScriptResult>;
-  readonly #options: RunOptions;
+  /** The script's own process. What it started may hold the output open after it has exited. */
+  readonly child: Child;
+  isTimedOut = false;
+  readonly #schedule: Schedule;
   readonly #tail = new OutputTail(outputBytes);
-  readonly #child: Child;
   readonly #cancels: (() => void)[] = [];
   #isOver = false;
   /** Resolves at SIGKILL; undefined unless the run was told to end. */
   #killed: Promise<void> | undefined;
 
   constructor(options: RunOptions) {
-    const { environment, limits, onExit, onSlow, onTimeout, script, stdin } = options;
-    this.#options = options;
-    this.#child = new Child(["/bin/sh", "-c", joined, script], {
+    const { environment, onTimeout, script, stdin, timeout } = options;
+    this.#schedule = options.schedule ?? schedule;
+    this.child = new Child(["/bin/sh", "-c", joined, script], {
       env: environment,
       stdin,
       output: (chunk) => this.#tail.write(chunk),
     });
     this.result = this.#toTheEnd();
-    void this.#child.exited.then(onExit);
-    this.#after(limits.slowAfter, onSlow);
-    if (limits.timeout === 0) return;
-    this.#after(limits.timeout, () => {
-      onTimeout();
+    if (timeout === 0) return;
+    this.#after(timeout, () => {
+      this.isTimedOut = true;
+      onTimeout?.();
       this.stop();
     });
-  }
-
-  /** Of the process that leads the script's group and session; undefined if there never was one. */
-  get pid(): number | undefined {
-    return this.#child.pid;
   }
 
   /**
@@ -98,21 +89,21 @@ export class ScriptRun {
    * waits then. A process that left the group and holds the output open loses it. Calling it again
    * changes nothing.
    */
-  stop(killGrace = this.#options.limits.killGrace): void {
+  stop(killGrace = usualGrace): void {
     if (this.#isOver || this.#killed !== undefined) return;
-    this.#child.signal("SIGTERM");
+    this.child.signal("SIGTERM");
     this.#killed = new Promise((resolve) => {
       this.#after(killGrace, () => {
-        this.#child.signal("SIGKILL");
+        this.child.signal("SIGKILL");
         resolve();
-        this.#after(pipeGrace, () => this.#child.closeOutput());
+        this.#after(pipeGrace, () => this.child.closeOutput());
       });
     });
   }
 
   async #toTheEnd(): Promise<ScriptResult> {
-    const { fault, signal, status } = await this.#child.ended;
-    if (this.#killed !== undefined && this.#child.signal(0)) await this.#killed;
+    const { fault, signal, status } = await this.child.ended;
+    if (this.#killed !== undefined && this.child.signal(0)) await this.#killed;
     this.#isOver = true;
     for (const cancel of this.#cancels) cancel();
     const told = this.#killed !== undefined ? "told to end" : undefined;
@@ -125,7 +116,7 @@ export class ScriptRun {
   }
 
   #after(delay: Millis, run: () => void): void {
-    this.#cancels.push((this.#options.schedule ?? schedule)(delay, run));
+    this.#cancels.push(this.#schedule(delay, run));
   }
 }
 

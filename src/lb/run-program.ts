@@ -1,9 +1,10 @@
 import { basename } from "node:path";
 import { OutputTail } from "../base/output-tail.js";
 import { systemFault } from "../base/system-texts.js";
-import { type Bytes, longestTimer, type Millis } from "../base/units.js";
+import type { Bytes, Millis } from "../base/units.js";
 import { Child, type ChildEnd } from "../system/child.js";
 import { defaultPath } from "../system/paths.js";
+import { inTime } from "../system/timers.js";
 import { oneLine } from "./values.js";
 
 export interface ProgramLimits {
@@ -46,29 +47,23 @@ export async function runProgram(
     output: (chunk) => output.write(chunk),
   });
   void child.exited.then(() => setTimeout(() => child.closeOutput(), pipeGrace).unref());
-  let isTimedOut = false;
-  let timer: NodeJS.Timeout | undefined;
-  const late = new Promise<ChildEnd>((resolve) => {
-    const kill = (): void => {
-      isTimedOut = true;
-      child.signal("SIGKILL");
-      // A process that hangs in the kernel does not even end then: it is not waited for.
-      timer = setTimeout(() => {
-        child.closeOutput();
-        resolve({ status: null, signal: null });
-      }, pipeGrace);
-    };
-    timer = setTimeout(kill, Math.min(timeout, longestTimer));
-  });
-  const { fault, signal, status } = await Promise.race([child.ended, late]);
-  clearTimeout(timer);
+  const end = await inTime(timeout, child.ended);
+  const { fault, signal, status } = end ?? (await kill(child));
   return {
     code: status ?? undefined,
     signal: signal ?? undefined,
-    timedOut: isTimedOut,
+    timedOut: end === undefined,
     output: fault === undefined ? output.text() : systemFault(fault),
     missing: fault instanceof Error && (fault as NodeJS.ErrnoException).code === "ENOENT",
   };
+}
+
+/** A process that hangs in the kernel does not even end by SIGKILL: it is not waited for. */
+async function kill(child: Child): Promise<ChildEnd> {
+  child.signal("SIGKILL");
+  const end = await inTime(pipeGrace, child.ended);
+  child.closeOutput();
+  return end ?? { status: null, signal: null };
 }
 
 /** Proxies are where the PATH of an ordinary user does not lead. */

@@ -4,15 +4,16 @@ import { isatty } from "node:tty";
 import { systemFault } from "../base/system-texts.js";
 import { longestTimer, type Millis, seconds } from "../base/units.js";
 import { findInPath, kindOfPath, placesOf } from "../system/paths.js";
-import {
-  type Environment,
-  ignores,
-  type Launch,
-  signalGroup,
-  signalProcess,
-} from "../system/process-group.js";
+import { type Environment, ignores, signalGroup, signalProcess } from "../system/process-group.js";
 import { ownEntry } from "../system/processes.js";
 import type { Guard } from "./guard.js";
+
+/** What is run: the program and its arguments, no shell in between. */
+export interface Launch {
+  readonly program: string;
+  readonly args: readonly string[];
+  readonly environment: Environment;
+}
 
 /** How an application ended, or why it never began. */
 export type Ending =

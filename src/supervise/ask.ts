@@ -5,6 +5,7 @@ import { systemFault } from "../base/system-texts.js";
 import { longestTimer, type Millis } from "../base/units.js";
 import { Child, type ChildEnd } from "../system/child.js";
 import type { Environment } from "../system/process-group.js";
+import { inTime } from "../system/timers.js";
 import type { ReadyCheck } from "./checks.js";
 
 /** What a check found wrong; undefined: nothing. */
@@ -30,9 +31,9 @@ async function ask(check: ReadyCheck, limit: Millis, environment: Environment): 
       case "tcp":
         return await askTcp(check.host, check.port, limit);
       case "http":
-        return await askHttp(check.url, limit);
+        return await askHttp(check.target, limit);
       case "exec":
-        return await askCommand(check.command, limit, environment);
+        return await askCommand(check.target, limit, environment);
     }
   } catch (thrown) {
     return systemFault(thrown);
@@ -86,12 +87,7 @@ async function askCommand(
     output: (chunk) => tail.write(chunk),
     isBound: true,
   });
-  let timer: NodeJS.Timeout | undefined;
-  const late = new Promise<undefined>((resolve) => {
-    timer = setTimeout(() => resolve(undefined), limit);
-  });
-  const end = await Promise.race([child.exited, late]);
-  clearTimeout(timer);
+  const end = await inTime(limit, child.exited);
   // What each check leaves behind would grow without end.
   child.signal("SIGKILL");
   // What it said last may still be in the pipe.

@@ -2,9 +2,9 @@ import { OperatorError } from "../base/errors.js";
 
 /** One question whose answer tells whether the application can take requests. */
 export type ReadyCheck =
-  | { readonly kind: "tcp"; readonly host: string; readonly port: number }
-  | { readonly kind: "http"; readonly url: string }
-  | { readonly kind: "exec"; readonly command: string };
+  | { readonly kind: "tcp"; readonly target: string; readonly host: string; readonly port: number }
+  /** The target is a URL, or a command line for the shell. */
+  | { readonly kind: "http" | "exec"; readonly target: string };
 
 /** More would be asked at once. */
 const maxChecks = 32;
@@ -36,15 +36,15 @@ function parseTcpCheck(text: string): ReadyCheck {
       `-check-tcp (check_tcp): ${JSON.stringify(text)} is no port such as 8080 and no HOST:PORT`,
     );
   }
-  const bare = host.replace(/^\[|\]$/g, "");
-  return { kind: "tcp", host: bare === "" ? "127.0.0.1" : bare, port: Number(port) };
+  const address = { host: host.replace(/^\[|\]$/g, "") || "127.0.0.1", port: Number(port) };
+  return { kind: "tcp", target: `${address.host}:${address.port}`, ...address };
 }
 
 /** A URL, or the end of one that begins with `http://127.0.0.1`. */
 function parseHttpCheck(text: string): ReadyCheck {
   const whole = /^https?:\/\//i.test(text) ? text : `http://${withHost(text)}`;
   const url = URL.canParse(whole) ? new URL(whole) : undefined;
-  if (url !== undefined && isPort(Number(url.port || 80))) return { kind: "http", url: url.href };
+  if (url && isPort(Number(url.port || 80))) return { kind: "http", target: url.href };
   throw new OperatorError(
     `-check-http (check_http): ${JSON.stringify(text)} is no URL and nothing like 8080/health`,
   );
@@ -61,6 +61,6 @@ function isPort(port: number): boolean {
 }
 
 function parseExecCheck(command: string): ReadyCheck {
-  if (command.trim() !== "" && !command.includes("\0")) return { kind: "exec", command };
+  if (command.trim() !== "" && !command.includes("\0")) return { kind: "exec", target: command };
   throw new OperatorError("-check-exec (check_exec): the command is empty, or has a NUL in it");
 }

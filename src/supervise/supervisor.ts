@@ -31,24 +31,8 @@ export interface SupervisorRule {
   readonly fall: number;
 }
 
-/** How an application fares under its supervisor. */
-interface ApplicationCondition {
-  /** `waiting`: it has ended, and is started again. `ended`: it is not. */
-  readonly phase: "running" | "waiting" | "ended";
-  /** Of its process; null while there is none. */
-  readonly pid: number | null;
-  /** How often it was started again. */
-  readonly restarts: number;
-  /** How it ended last; null: it never did. */
-  readonly lastEnd: string | null;
-  /** Until it is started again; null unless it is waited for. */
-  readonly nextStart: Millis | null;
-  readonly isReady: boolean;
-  /** What the checks found last; null: nothing, or they were not tried yet. */
-  readonly complaint: string | null;
-}
-
-export const notBegun: ApplicationCondition = {
+/** How an application fares before its supervisor has begun. */
+export const notBegun: Supervisor["condition"] = {
   phase: "waiting",
   pid: null,
   restarts: 0,
@@ -80,9 +64,7 @@ export class Supervisor {
   #complaint: string | undefined;
   #lives = 0;
   #isStopping = false;
-  /** Of the last life. */
-  #lastStatus = 0;
-  #lastEnd: string | undefined;
+  #lastEnding: Ending | undefined;
   /** undefined unless it is waited for. */
   #nextStart: Instant | undefined;
   #status: number | undefined;
@@ -98,7 +80,8 @@ export class Supervisor {
     return this.#status;
   }
 
-  get condition(): ApplicationCondition {
+  /** How the application fares; `ApplicationState` says what the fields mean. */
+  get condition() {
     const isRunning = this.#application !== undefined;
     const next = this.#nextStart;
     const idle = next === undefined ? "ended" : "waiting";
@@ -106,11 +89,11 @@ export class Supervisor {
       phase: isRunning ? "running" : idle,
       pid: this.#application?.pid ?? null,
       restarts: Math.max(0, this.#lives - 1),
-      lastEnd: this.#lastEnd ?? null,
+      lastEnd: this.#lastEnding === undefined ? null : endingText(this.#lastEnding),
       nextStart: next === undefined ? null : Math.max(0, Math.round(next - this.#host.now())),
       isReady: isRunning && this.#isReady,
       complaint: this.#complaint ?? null,
-    };
+    } as const;
   }
 
   begin(): void {
@@ -137,7 +120,7 @@ export class Supervisor {
     this.#isStopping = true;
     this.#cancel();
     if (this.#application !== undefined) this.#application.stop(signal, grace);
-    else this.#conclude(this.#lastStatus);
+    else this.#conclude();
   }
 
   /** As {@link stop}, without grace. */
@@ -208,16 +191,15 @@ export class Supervisor {
     this.#cancel();
     this.#application = undefined;
     const status = statusOf(ending);
-    this.#lastStatus = status;
+    this.#lastEnding = ending;
     const { log } = this.#host;
     const life = Math.round(this.#host.now() - this.#startedAt);
     const end = endingText(ending);
-    this.#lastEnd = end;
     // What its checks found belongs to a life that is over.
     this.#complaint = undefined;
     if (this.#isStopping) {
       log.info({ end }, "application stopped");
-      this.#conclude(status);
+      this.#conclude();
       return;
     }
     // A person who interrupts it at the terminal wants it to end, whatever the policy.
@@ -225,7 +207,7 @@ export class Supervisor {
     if (rest === undefined) {
       if (ending.kind === "not started") log.error({ end }, "application could not be started");
       else log[status === 0 ? "info" : "warn"]({ end, life }, "application ended");
-      this.#conclude(status);
+      this.#conclude();
       return;
     }
     log.warn({ end, life, rest }, "application ended and is started again");
@@ -234,9 +216,9 @@ export class Supervisor {
     this.#cancel = this.#host.after(rest, () => this.begin());
   }
 
-  #conclude(status: number): void {
-    this.#status = status;
-    this.#host.over(status);
+  #conclude(): void {
+    this.#status = this.#lastEnding === undefined ? 0 : statusOf(this.#lastEnding);
+    this.#host.over(this.#status);
   }
 }
 

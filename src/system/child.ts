@@ -45,10 +45,10 @@ export class Child {
     const input = stdin === undefined ? "ignore" : typeof stdin === "number" ? stdin : "pipe";
     try {
       const child: ChildProcess = spawn(program, args, {
+        cwd,
         env,
         stdio: [input, "pipe", "pipe"],
         detached: true,
-        ...(cwd === undefined ? {} : { cwd }),
       });
       this.#process = child;
       this.exited = endOf(child, "exit");

@@ -9,11 +9,20 @@ export function schedule(delay: Millis, run: () => void): () => void {
 /** {@link schedule}, or a clock of a test. */
 export type Schedule = typeof schedule;
 
+/** What `work` comes to; undefined if that takes longer than `time`. */
+export function inTime<T>(
+  time: Millis,
+  work: Promise<T>,
+  clock = schedule,
+): Promise<T | undefined> {
+  return new Promise((resolve, reject) => {
+    const cancel = clock(time, () => resolve(undefined));
+    work.finally(cancel).then(resolve, reject);
+  });
+}
+
 /** True if `work` ended within the time. */
 export async function within(time: Millis, work: Promise<unknown>): Promise<boolean> {
-  let cancel = (): void => {};
-  const late = new Promise<boolean>((resolve) => {
-    cancel = schedule(time, () => resolve(false));
-  });
-  return await Promise.race([work.then(() => true), late]).finally(cancel);
+  const ended = work.then(() => true);
+  return (await inTime(time, ended)) ?? false;
 }

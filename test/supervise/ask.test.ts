@@ -11,12 +11,16 @@ import { runs } from "../agent/run-process.js";
 
 const patience = 5_000;
 
+function tcp(port: number): ReadyCheck {
+  return { kind: "tcp", target: `127.0.0.1:${port}`, host: "127.0.0.1", port };
+}
+
 function ask(check: ReadyCheck, limit = patience): Promise<string | undefined> {
   return askAll([check], limit, { ...process.env, GIVEN: "given" });
 }
 
 describe("a command", () => {
-  const exec = (command: string): ReadyCheck => ({ kind: "exec", command });
+  const exec = (command: string): ReadyCheck => ({ kind: "exec", target: command });
 
   test.for<{ command: string; fault: string | undefined }>([
     { command: 'test "$GIVEN" = given', fault: undefined },
@@ -63,7 +67,7 @@ describe("a port", () => {
   const url = (path = "/"): string => `http://127.0.0.1:${port}${path}`;
 
   test("is well when a process listens there", async () => {
-    expect(await ask({ kind: "tcp", host: "127.0.0.1", port })).toBeUndefined();
+    expect(await ask(tcp(port))).toBeUndefined();
   });
 
   test("is refused when nobody does", async () => {
@@ -71,10 +75,8 @@ describe("a port", () => {
     await new Promise<void>((resolve) => other.listen(0, "127.0.0.1", resolve));
     const { port: free } = other.address() as AddressInfo;
     await new Promise((resolve) => other.close(resolve));
-    expect(await ask({ kind: "tcp", host: "127.0.0.1", port: free })).toBe(
-      `TCP 127.0.0.1:${free}: connection refused`,
-    );
-    expect(await ask({ kind: "http", url: `http://127.0.0.1:${free}/` })).toBe(
+    expect(await ask(tcp(free))).toBe(`TCP 127.0.0.1:${free}: connection refused`);
+    expect(await ask({ kind: "http", target: `http://127.0.0.1:${free}/` })).toBe(
       `GET http://127.0.0.1:${free}/: connection refused`,
     );
   });
@@ -88,11 +90,11 @@ describe("a port", () => {
   ])("that answers with $given: $isWell", async ({ given, isWell }) => {
     status = given;
     const fault = isWell ? undefined : `GET ${url()}: status ${given}`;
-    expect(await ask({ kind: "http", url: url() })).toBe(fault);
+    expect(await ask({ kind: "http", target: url() })).toBe(fault);
   });
 
   test("that does not answer in time is not well", async () => {
-    expect(await ask({ kind: "http", url: url("/silent") }, 200)).toBe(
+    expect(await ask({ kind: "http", target: url("/silent") }, 200)).toBe(
       `GET ${url("/silent")}: no answer in 200 ms`,
     );
   });
@@ -100,9 +102,9 @@ describe("a port", () => {
   test("of several checks the first that fails is told", async () => {
     status = 200;
     const checks: ReadyCheck[] = [
-      { kind: "http", url: url() },
-      { kind: "exec", command: "exit 1" },
-      { kind: "exec", command: "exit 2" },
+      { kind: "http", target: url() },
+      { kind: "exec", target: "exit 1" },
+      { kind: "exec", target: "exit 2" },
     ];
     expect(await askAll(checks, patience, process.env)).toBe("exit 1: exit status 1");
   });

@@ -5,10 +5,16 @@ import { type CheckTexts, parseChecks, type ReadyCheck } from "../../src/supervi
 const none = { checkTcp: [], checkHttp: [], checkExec: [] };
 
 test.for<{ text: string; check: ReadyCheck }>([
-  { text: "8080", check: { kind: "tcp", host: "127.0.0.1", port: 8080 } },
-  { text: ":8080", check: { kind: "tcp", host: "127.0.0.1", port: 8080 } },
-  { text: "db.example:5432", check: { kind: "tcp", host: "db.example", port: 5432 } },
-  { text: "[::1]:80", check: { kind: "tcp", host: "::1", port: 80 } },
+  { text: "8080", check: { kind: "tcp", target: "127.0.0.1:8080", host: "127.0.0.1", port: 8080 } },
+  {
+    text: ":8080",
+    check: { kind: "tcp", target: "127.0.0.1:8080", host: "127.0.0.1", port: 8080 },
+  },
+  {
+    text: "db.example:5432",
+    check: { kind: "tcp", target: "db.example:5432", host: "db.example", port: 5432 },
+  },
+  { text: "[::1]:80", check: { kind: "tcp", target: "::1:80", host: "::1", port: 80 } },
 ])("-check-tcp $text", ({ text, check }) => {
   expect(parseChecks({ ...none, checkTcp: [text] })).toEqual([check]);
 });
@@ -22,7 +28,7 @@ test.for<{ text: string; url: string }>([
   { text: "http://[::1]:81/x", url: "http://[::1]:81/x" },
   { text: "https://localhost/x", url: "https://localhost/x" },
 ])("-check-http $text", ({ text, url }) => {
-  expect(parseChecks({ ...none, checkHttp: [text] })).toEqual([{ kind: "http", url }]);
+  expect(parseChecks({ ...none, checkHttp: [text] })).toEqual([{ kind: "http", target: url }]);
 });
 
 test.for<{ given: Partial<CheckTexts>; fault: RegExp }>([

@@ -42,7 +42,7 @@ vi.mock("node:os", async (original) => {
 });
 
 test("a check has failed then, and nothing else", async () => {
-  const fault = await askAll([{ kind: "exec", command: "true" }], 5_000, process.env);
+  const fault = await askAll([{ kind: "exec", target: "true" }], 5_000, process.env);
   expect(fault).toBe("true: too many open files");
 });
 

@@ -4,7 +4,7 @@ import type { Millis } from "../../base/units.js";
 import { maxNamed } from "../../observe/deed.js";
 import type { HandlerState, Rerun, RunResult } from "../../observe/handler-run.js";
 import type { Topics } from "../../observe/topics.js";
-import { within } from "../../system/timers.js";
+import { inTime } from "../../system/timers.js";
 import type { TopicAnswers } from "../answers/insight.js";
 import { isoTime } from "../answers/member-infos.js";
 import type { HandlerJournal } from "../journal/handler-journal.js";
@@ -95,7 +95,7 @@ async function rerun({ hub, members }: Subject, ask: RerunAsk): Promise<Rerun> {
       ? hub.stateHandlers.repeat(handler.script)
       : hub.repeat(handler.script, { event, cause: "rerun", of: record.id });
   // A run that could not be begun rejects at once; one that takes its time is not waited for.
-  const id = (await within(Math.min(wait, longestWait), run)) ? await run : undefined;
+  const id = await inTime(Math.min(wait, longestWait), run);
   const ended = id === undefined ? undefined : hub.journal.run(id);
   const told = new Set(event && "members" in event ? event.members.map(({ name }) => name) : []);
   return {

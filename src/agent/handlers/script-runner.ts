@@ -1,12 +1,12 @@
-import { asFault } from "../../base/errors.js";
+import { attempt } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 import type { Meter } from "../../base/meter.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
 import { type HandlerNews, handlerEnvironment, handlerInput } from "../../handler/handler-input.js";
-import { runLimits, type ScriptResult, ScriptRun } from "../../handler/handler-runner.js";
+import { type ScriptResult, ScriptRun, slowAfter } from "../../handler/handler-runner.js";
 import type { Member, QueryEvent, SerfEvent } from "../../serf/events.js";
 import type { Environment } from "../../system/process-group.js";
-import type { Schedule } from "../../system/timers.js";
+import { inTime, type Schedule } from "../../system/timers.js";
 import type { HandlerJournal } from "../journal/handler-journal.js";
 import type { RunOrigin } from "../journal/run-record.js";
 
@@ -59,34 +59,31 @@ export class ScriptRunner {
   /** Runs a script to its end; undefined if the agent stops. Never rejects. */
   async run(script: string, news: HandlerNews, origin: RunOrigin): Promise<EndedRun | undefined> {
     if (this.#isStopped) return undefined;
-    const { environment, handlerTimeout, journal, log, meter, now, schedule, self } = this.#host;
-    let isTimedOut = false;
+    const { environment, journal, log, meter, now, schedule, self } = this.#host;
+    const { handlerTimeout: timeout } = this.#host;
     const id = journal.begin(script, news, origin);
-    const limits = { ...runLimits, timeout: handlerTimeout };
+    const cancelWarning = schedule(slowAfter, () =>
+      log.warn({}, `Script '${script}' slow, execution exceeding ${slowAfter / 1_000}s`),
+    );
     const run = new ScriptRun({
       script,
       stdin: handlerInput(news),
       environment: handlerEnvironment(news, self(), environment()),
-      limits,
+      timeout,
       schedule,
-      onSlow: () => {
-        log.warn({}, `Script '${script}' slow, execution exceeding ${limits.slowAfter / 1_000}s`);
-      },
-      onTimeout: () => {
-        isTimedOut = true;
-        log.error({ script, timeout: limits.timeout }, "script exceeds its time limit, ending it");
-      },
+      onTimeout: () => log.error({ script, timeout }, "script exceeds its time limit, ending it"),
     });
     this.#running.add(run);
     const begun = now();
     const ended = await run.result;
     const took = now() - begun;
+    cancelWarning();
     meter?.sample(`agent.invoke.${script}`, took);
     this.#running.delete(run);
     this.#conclude(script, news, ended);
     const isOk = ended.failure === undefined;
     const otherwise = this.#isStopped ? "stopped" : "failed";
-    const fault = isTimedOut ? "timed out" : otherwise;
+    const fault = run.isTimedOut ? "timed out" : otherwise;
     journal.end(id, { ...ended, result: isOk ? "ok" : fault, took });
     return { id, isOk };
   }
@@ -113,12 +110,9 @@ export class ScriptRunner {
     this.#host.log.error({ scripts }, "scripts that cannot be ended are left behind");
   }
 
-  #allEndWithin(time: Millis): Promise<boolean> {
-    return new Promise((resolve) => {
-      const cancel = this.#host.schedule(time, () => resolve(false));
-      const ended = Promise.all([...this.#running].map((run) => run.result));
-      void ended.then(cancel).then(() => resolve(true));
-    });
+  async #allEndWithin(time: Millis): Promise<boolean> {
+    const results = Promise.all([...this.#running].map((run) => run.result));
+    return (await inTime(time, results, this.#host.schedule)) !== undefined;
   }
 
   #conclude(script: string, news: HandlerNews, ended: ScriptResult): void {
@@ -133,13 +127,9 @@ export class ScriptRunner {
   }
 
   #respond(query: QueryEvent, output: Bytes): void {
-    try {
-      this.#host.respond(query.id, output);
-    } catch (error) {
-      this.#host.log.warn(
-        {},
-        `Failed to respond to query '${query.name}': ${asFault(error).message}`,
-      );
-    }
+    const { log, respond } = this.#host;
+    const fault = attempt(() => respond(query.id, output));
+    if (!(fault instanceof Error)) return;
+    log.warn({}, `Failed to respond to query '${query.name}': ${fault.message}`);
   }
 }

@@ -1,7 +1,7 @@
 import { sortedByKey } from "../../base/compare-texts.js";
 import { formatDuration } from "../../base/duration.js";
 import type { Bytes, Millis } from "../../base/units.js";
-import { runLimits } from "../../handler/handler-runner.js";
+import { slowAfter } from "../../handler/handler-runner.js";
 import type { Environment } from "../../system/process-group.js";
 import { escapeControls } from "../output.js";
 import type { BenchReport } from "./bench.js";
@@ -39,7 +39,7 @@ export function warningsOf({ hostile, outside, trial }: BenchReport): readonly W
   const leftInput = succeeded && (trial.unreadBytes ?? 0) > 0;
   const failedHostile = succeeded && hostile !== undefined && hostile.trial.failure !== null;
   const took = trial.tookMillis - trial.heldMillis;
-  const isSlow = succeeded && took > runLimits.slowAfter;
+  const isSlow = succeeded && took > slowAfter;
   const warnings: (Warning | false)[] = [
     executed && {
       id: "value-executed",

@@ -3,7 +3,7 @@ import { closeSync, constants, mkdtempSync, openSync, readSync, rmSync, writeSyn
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Bytes, Millis } from "../../base/units.js";
-import { runLimits, ScriptRun } from "../../handler/handler-runner.js";
+import { ScriptRun } from "../../handler/handler-runner.js";
 import { type Environment, signalProcess } from "../../system/process-group.js";
 import { allProcesses } from "../../system/processes.js";
 
@@ -33,38 +33,20 @@ export interface ScriptTrial {
 }
 
 /** Runs a script as the agent would, from its start to its end. */
-export async function tryOut({
-  environment,
-  script,
-  stdin,
-  timeout,
-}: TrialInput): Promise<ScriptTrial> {
-  const pipe = stdin.length <= pipeBytes ? openPipe(stdin) : undefined;
+export async function tryOut(input: TrialInput): Promise<ScriptTrial> {
+  const pipe = input.stdin.length <= pipeBytes ? openPipe(input.stdin) : undefined;
   try {
-    let isTimedOut = false;
     const begun = performance.now();
-    let exited: number | undefined;
-    const run = new ScriptRun({
-      script,
-      stdin: pipe?.forScript ?? stdin,
-      environment,
-      limits: { ...runLimits, timeout },
-      onSlow: () => {},
-      onTimeout: () => {
-        isTimedOut = true;
-      },
-      onExit: () => {
-        exited = performance.now();
-      },
-    });
+    const run = new ScriptRun({ ...input, stdin: pipe?.forScript ?? input.stdin });
+    const exited = await run.child.exited.then(() => performance.now());
     const { exitStatus, failure = null, output } = await run.result;
     const ended = performance.now();
     const tookMillis = Math.round(ended - begun);
-    const heldMillis = Math.round(ended - (exited ?? ended));
+    const heldMillis = Math.round(ended - exited);
     const unreadBytes = pipe === undefined ? null : leftIn(pipe.forUs);
-    const leftBehind = await endSession(run.pid);
+    const leftBehind = await endSession(run.child.pid);
     const text = Buffer.from(output).toString("utf8");
-    const times = { tookMillis, isTimedOut, heldMillis };
+    const times = { tookMillis, isTimedOut: run.isTimedOut, heldMillis };
     return { output: text, exitStatus, failure, ...times, unreadBytes, leftBehind };
   } finally {
     if (pipe !== undefined) for (const file of Object.values(pipe)) closeSync(file);
