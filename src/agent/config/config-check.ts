@@ -1,4 +1,4 @@
-import { accessSync, constants, statSync } from "node:fs";
+import { accessSync, constants } from "node:fs";
 import { dirname } from "node:path";
 import { asFault, OperatorError, withPrefix } from "../../base/errors.js";
 import { encodeOwnTags } from "../../serf/tags.js";
@@ -8,6 +8,7 @@ import { parseRestartPolicy, parseStopSignal } from "../../supervise/restart-pol
 import { isRpcOpen } from "../answers/rpc-listener.js";
 import { readTagsFile, refuseTagsBesideFile } from "../disk/agent-files.js";
 import { loadKeyring } from "../disk/keyring-file.js";
+import { hasSnapshot, systemDisk } from "../disk/snapshot-disk.js";
 import { askingSystem } from "../disk/system-errors.js";
 import { facilityCode, parseLevel } from "../log/log-levels.js";
 import { metricServers } from "../metrics/metric-servers.js";
@@ -129,11 +130,9 @@ function checkFacility({ enableSyslog, syslogFacility }: Settings): void {
 function checkSnapshotPath(path: string): void {
   if (path === "") return;
   askingSystem(`failed to open snapshot: open ${path}`, () => {
-    const found = statSync(path, { throwIfNoEntry: false });
-    if (found?.isDirectory()) throw new OperatorError("is a directory");
-    if (found?.isFile() === false) throw new OperatorError("is not a regular file");
+    const isThere = hasSnapshot(systemDisk, path);
     accessSync(dirname(path), constants.W_OK | constants.X_OK);
-    if (found !== undefined) accessSync(path, constants.R_OK | constants.W_OK);
+    if (isThere) accessSync(path, constants.R_OK | constants.W_OK);
   });
 }
 

@@ -18,10 +18,9 @@ import {
 } from "node:fs";
 import { promisify } from "node:util";
 import { OperatorError } from "../../base/errors.js";
-import type { Log } from "../../base/log.js";
 import type { Bytes } from "../../base/units.js";
 import { rewriteFile } from "../../files/in-place.js";
-import { systemCode, systemReason } from "./system-errors.js";
+import { systemCode } from "./system-errors.js";
 
 /** An open file, as a system calls it. */
 export type Handle = number;
@@ -82,36 +81,17 @@ export const systemDisk = {
   remove: (path: string): void => rmSync(path, { force: true }),
 };
 
-/** Whether the disk takes what it is given; an operator reads of it when that changes, not at each try. */
-export class DiskTrouble {
-  readonly #log: Log;
-  readonly #path: string;
-  readonly #what: string;
-  /** True since an attempt failed, until one succeeds. */
-  isOn = false;
+/** Whether there is a snapshot at `path`. Throws {@link OperatorError} if something else is there. */
+export function hasSnapshot(disk: SnapshotDisk, path: string): boolean {
+  const kind = disk.kindOf(path);
+  if (kind === "directory") throw new OperatorError("is a directory");
+  if (kind === "other") throw new OperatorError("is not a regular file");
+  return kind === "file";
+}
 
-  /** `what` should have happened to the snapshot at `path`. */
-  constructor(log: Log, path: string, what: "written" | "compacted") {
-    this.#log = log;
-    this.#path = path;
-    this.#what = what;
-  }
-
-  /** False if the system refused; any other error is thrown on. */
-  attempt(step: () => void): boolean {
-    const path = this.#path;
-    try {
-      step();
-    } catch (error) {
-      if (systemCode(error) === undefined) throw error;
-      const reason = systemReason(error);
-      if (this.isOn) this.#log.debug({ path, reason }, `snapshot is still not ${this.#what}`);
-      else this.#log.error({ path, reason }, `snapshot could not be ${this.#what}`);
-      this.isOn = true;
-      return false;
-    }
-    if (this.isOn) this.#log.info({ path }, `snapshot is ${this.#what} again`);
-    this.isOn = false;
-    return true;
-  }
+/** Writes all of `bytes`, in as many steps as it takes; returns how many they are. */
+export function writeAll(disk: SnapshotDisk, file: Handle, bytes: Bytes): number {
+  let done = 0;
+  while (done < bytes.length) done += disk.write(file, bytes.subarray(done));
+  return bytes.length;
 }

@@ -11,8 +11,8 @@ import {
 } from "../../serf/snapshot.js";
 import type { Schedule } from "../../system/timers.js";
 import { encodeText } from "../../wire/text.js";
-import { DiskTrouble, type Handle, type SnapshotDisk } from "./snapshot-disk.js";
-import { systemCode } from "./system-errors.js";
+import { type Handle, type SnapshotDisk, writeAll } from "./snapshot-disk.js";
+import { DiskTrouble, systemCode } from "./system-errors.js";
 
 /** Lines wait so long at most, so that many are written at once. */
 const flushInterval: Millis = 500;
@@ -96,8 +96,14 @@ export class SnapshotFile {
   constructor(open: OpenSnapshot, surroundings: SnapshotSurroundings) {
     this.#surroundings = surroundings;
     this.#open = open;
-    this.#writing = new DiskTrouble(surroundings.log, open.path, "written");
-    this.#compacting = new DiskTrouble(surroundings.log, open.path, "compacted");
+    const troubleIfNot = (done: string): DiskTrouble =>
+      new DiskTrouble(surroundings.log, open.path, {
+        begins: `snapshot could not be ${done}`,
+        lasts: `snapshot is still not ${done}`,
+        ends: `snapshot is ${done} again`,
+      });
+    this.#writing = troubleIfNot("written");
+    this.#compacting = troubleIfNot("compacted");
   }
 
   /** Adds a record. A leave is safe on disk afterwards, the others are written within half a second. */
@@ -225,14 +231,14 @@ export class SnapshotFile {
   #conclude(compaction: Compaction, error: unknown): void {
     this.#compaction = undefined;
     const isDone = this.#tryCompaction(() => {
-      if (error !== undefined) this.#discard(compaction, error);
-      if (this.#isClosed || this.#hasLeft) this.#discard(compaction, undefined);
+      if (error !== undefined || this.#isClosed || this.#hasLeft) this.#discard(compaction);
       else this.#putInPlace(compaction);
+      if (error !== undefined) throw error;
     });
     if (!isDone) this.#postpone();
   }
 
-  /** Where no new file can take the place of the old one, as if that is mounted by itself, `step` cannot be done. */
+  /** If no new file can take the place of the old one, which may be mounted by itself, that one is rewritten. */
   #tryCompaction(step: () => void): boolean {
     return this.#compacting.attempt(() => {
       try {
@@ -259,14 +265,10 @@ export class SnapshotFile {
     if (this.#isBehind) this.#flushSoon();
   }
 
-  /** The same while everything waits. */
+  /** Compacts at once, while the whole agent waits for the disk. */
   #rewrite(): void {
     const compaction = this.#writeNew();
-    try {
-      this.#surroundings.disk.syncNow(compaction.file);
-    } catch (error) {
-      this.#discard(compaction, error);
-    }
+    this.#orDiscard(compaction, () => this.#surroundings.disk.syncNow(compaction.file));
     this.#putInPlace(compaction);
   }
 
@@ -275,23 +277,16 @@ export class SnapshotFile {
     const begunAt = now();
     const file = disk.create(compactPath(this.#open.path), this.#open.mode);
     const compaction = { file, begunAt, length: 0, later: [] };
-    try {
-      compaction.length = writeAll(disk, file, this.#shortest());
-    } catch (error) {
-      this.#discard(compaction, error);
-    }
+    compaction.length = this.#orDiscard(compaction, () => writeAll(disk, file, this.#shortest()));
     return compaction;
   }
 
   #putInPlace(compaction: Compaction): void {
     const { disk, meter, now } = this.#surroundings;
-    try {
-      const later = Buffer.concat(compaction.later);
-      compaction.length += writeAll(disk, compaction.file, later);
+    this.#orDiscard(compaction, () => {
+      compaction.length += writeAll(disk, compaction.file, Buffer.concat(compaction.later));
       disk.rename(compactPath(this.#open.path), this.#open.path);
-    } catch (error) {
-      this.#discard(compaction, error);
-    }
+    });
     const old = this.#open.file;
     this.#open.file = compaction.file;
     this.#beginAnew(compaction.length);
@@ -312,18 +307,19 @@ export class SnapshotFile {
     this.#dropWaiting();
   }
 
-  /** Throws `error` on, if there is one. */
-  #discard({ file }: Compaction, error: unknown): void {
+  /** Takes a step with the new file, and discards that if the step fails. */
+  #orDiscard<T>(compaction: Compaction, step: () => T): T {
+    try {
+      return step();
+    } catch (error) {
+      this.#discard(compaction);
+      throw error;
+    }
+  }
+
+  #discard({ file }: Compaction): void {
     const { disk } = this.#surroundings;
     disk.close(file);
     disk.remove(compactPath(this.#open.path));
-    if (error !== undefined) throw error;
   }
-}
-
-/** Writes all of `bytes`, in as many steps as it takes; returns how many they are. */
-export function writeAll(disk: SnapshotDisk, file: Handle, bytes: Bytes): number {
-  let done = 0;
-  while (done < bytes.length) done += disk.write(file, bytes.subarray(done));
-  return bytes.length;
 }

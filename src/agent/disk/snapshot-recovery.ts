@@ -16,8 +16,8 @@ import { schedule } from "../../system/timers.js";
 import { decodeText, encodeText } from "../../wire/text.js";
 import type { Settings } from "../config/settings.js";
 import { now } from "../net/driver.js";
-import { type SnapshotDisk, systemDisk } from "./snapshot-disk.js";
-import { compactPath, SnapshotFile, type SnapshotSurroundings, writeAll } from "./snapshot-file.js";
+import { hasSnapshot, type SnapshotDisk, systemDisk, writeAll } from "./snapshot-disk.js";
+import { compactPath, SnapshotFile, type SnapshotSurroundings } from "./snapshot-file.js";
 import { reasonOfRefusal, systemCode } from "./system-errors.js";
 
 /** Serf's: all users may read where members are. */
@@ -103,10 +103,7 @@ export function openSnapshot(
 /** True if there is no snapshot yet. */
 function prepare({ disk, log, path }: SnapshotSite): boolean {
   try {
-    const kind = disk.kindOf(path);
-    if (kind === "file") return false;
-    if (kind === "directory") throw new OperatorError("is a directory");
-    if (kind === "other") throw new OperatorError("is not a regular file");
+    if (hasSnapshot(disk, path)) return false;
     // Serf may have ended between removing the old file and renaming the new one.
     if (disk.kindOf(compactPath(path)) !== "file") return true;
     disk.rename(compactPath(path), path);

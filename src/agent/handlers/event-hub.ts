@@ -10,11 +10,11 @@ import {
   type AnyHandlerSpec,
   type ConfiguredScript,
   configuredScripts,
-  handlerKey,
   isEventSpec,
   isStateSpec,
   parseStreamFilters,
   passes,
+  scriptsByFilter,
 } from "./handler-spec.js";
 import { type LaneContext, type Resting, RunSlots } from "./lane-context.js";
 import { type HandlerHost, ScriptRunner } from "./script-runner.js";
@@ -117,16 +117,9 @@ export class EventHub {
     this.stateHandlers.replace(specs.filter(isStateSpec));
   }
 
-  /** Script by `FILTER:NAME`, for the statistics; scripts of one filter are joined by a comma. */
+  /** For the statistics; see {@link scriptsByFilter}. */
   handlers(): ReadonlyMap<string, string> {
-    const scripts = new Map<string, string>();
-    for (const spec of this.#specs) {
-      const { script } = spec;
-      const key = handlerKey(spec);
-      const before = scripts.get(key);
-      scripts.set(key, before === undefined ? script : `${before}, ${script}`);
-    }
-    return scripts;
+    return scriptsByFilter(this.#specs);
   }
 
   /** The scripts that are configured, each once, in their order. */

@@ -1,6 +1,7 @@
 import { formatDuration } from "../../base/duration.js";
 import { type Millis, seconds } from "../../base/units.js";
 import type { SerfEvent } from "../../serf/events.js";
+import { inTime } from "../../system/timers.js";
 import type { RunOrigin } from "../journal/run-record.js";
 import { HandlerQueue, type QueueCounts } from "./handler-queue.js";
 import { grouped, type HandlerSpec, hearsAll, passes } from "./handler-spec.js";
@@ -37,7 +38,7 @@ const lossPeriod: Millis = seconds(10);
  */
 export class HandlerLane {
   readonly #context: LaneContext;
-  readonly #queue: HandlerQueue;
+  readonly #queue = new HandlerQueue();
   /** Also those that {@link retire} took away, of which one may still run. */
   readonly #scripts: ReadonlySet<string>;
   #handlers: readonly HandlerSpec[];
@@ -45,7 +46,7 @@ export class HandlerLane {
   readonly #errands: Errand[] = [];
   /** Of a script that failed; `end` cuts it short. */
   #rest: (Resting & { readonly end: () => void }) | undefined;
-  /** Those that wait for the next run of a script that rests. */
+  /** Errands that ask for the very run that a resting script is about to repeat. */
   readonly #hurried: Errand[] = [];
   #stopped = false;
   #working: Promise<void> | undefined;
@@ -56,9 +57,6 @@ export class HandlerLane {
     this.#handlers = handlers;
     this.#scripts = new Set(handlers.map(({ script }) => script));
     this.#context = context;
-    this.#queue = new HandlerQueue((event) =>
-      this.#handlers.some(({ filter }) => passes(filter, event)),
-    );
     const sharing = earlier.filter((lane) => handlers.some((one) => lane.#scripts.has(one.script)));
     const busy = sharing.flatMap((lane) => lane.#working ?? []);
     if (busy.length > 0) this.#working = this.#work(Promise.all(busy));
@@ -86,12 +84,13 @@ export class HandlerLane {
   }
 
   offer(event: SerfEvent): void {
-    this.#queue.push(event);
+    const wanted = this.#handlers.some(({ filter }) => passes(filter, event));
+    this.#queue.push(event, wanted);
     this.#reportLoss(false);
     this.#begin();
   }
 
-  /** Before what waits, and without a rest. False if there is no room for it. */
+  /** Runs an errand before the events that wait, and ends a rest for it. False if there is no room for it. */
   send(errand: Errand): boolean {
     if (this.#errands.length >= maxErrands || this.#stopped) return false;
     const isTheNext = this.#rest?.run === errand.of;
@@ -179,12 +178,10 @@ export class HandlerLane {
     const until = now() + rest;
     if (event.kind === "query" && event.deadline <= until) return false;
     log.warn({ script, rest: formatDuration(rest) }, "handler failed, runs again");
-    let cancel = (): void => {};
-    await new Promise<void>((end) => {
-      cancel = schedule(rest, end);
+    const cutShort = new Promise<void>((end) => {
       this.#rest = { script, run, attempt: tries + 1, until, end };
     });
-    cancel();
+    await inTime(rest, cutShort, schedule);
     this.#rest = undefined;
     await this.#runErrands();
     return true;
@@ -195,7 +192,7 @@ export class HandlerLane {
     return !this.#stopped && this.#handlers.includes(handler);
   }
 
-  /** Undefined if it was too late for it. */
+  /** Undefined if the time for an answer to a query is over when a slot is free. */
   #run(script: string, event: SerfEvent, origin: RunOrigin): Promise<EndedRun | undefined> {
     const { now, runner, slots } = this.#context;
     return slots.hold(async () => {

@@ -1,6 +1,7 @@
 import { byName } from "../../base/compare-texts.js";
 import type { Instant } from "../../base/units.js";
 import type { Member, MemberEvent, QueryEvent, SerfEvent, UserEvent } from "../../serf/events.js";
+import { isLoss } from "../journal/run-record.js";
 
 export const queueLimits = {
   /** User events and queries that wait; Serf's own queues come to about 3,100. */
@@ -46,7 +47,6 @@ export class HandlerQueue {
   dropped = 0;
   /** Queries whose time was over before their turn came. */
   expired = 0;
-  readonly #wants: (event: SerfEvent) => boolean;
   readonly #limits: typeof queueLimits;
   /** By member name, in the order of their places. At most {@link queueLimits.members}. */
   readonly #changes = new Map<string, Waiting<readonly QueuedChange[]>>();
@@ -57,9 +57,7 @@ export class HandlerQueue {
   /** True if members have already waited for a message. */
   #yielded = false;
 
-  /** `wants`: whether any script behind this queue is to be run for such an event. */
-  constructor(wants: (event: SerfEvent) => boolean, limits = queueLimits) {
-    this.#wants = wants;
+  constructor(limits = queueLimits) {
     this.#limits = limits;
   }
 
@@ -68,9 +66,10 @@ export class HandlerQueue {
     return this.#changes.size + this.#messages.length;
   }
 
-  push(event: SerfEvent): void {
-    if (event.kind === "user" || event.kind === "query") this.#pushMessage(event);
-    else this.#pushChanges(event);
+  /** `wanted`: a script behind this queue is to be run for the event. */
+  push(event: SerfEvent, wanted: boolean): void {
+    if (event.kind !== "user" && event.kind !== "query") this.#pushChanges(event, wanted);
+    else if (wanted) this.#pushMessage(event);
   }
 
   /** Removes and returns what comes next; undefined if nothing waits. */
@@ -127,7 +126,6 @@ export class HandlerQueue {
   }
 
   #pushMessage(event: Message): void {
-    if (!this.#wants(event)) return;
     this.#messages.push({ place: this.#nextPlace++, item: event });
     this.#payloadBytes += event.payload.length;
     while (
@@ -143,13 +141,9 @@ export class HandlerQueue {
     this.#payloadBytes -= this.#messages.shift()?.item.payload.length ?? 0;
   }
 
-  #pushChanges(event: MemberEvent): void {
-    const wanted = this.#wants(event);
+  #pushChanges(event: MemberEvent, wanted: boolean): void {
     for (const member of event.members) {
-      const { place, item } = this.#changes.get(member.name) ?? {
-        place: this.#nextPlace++,
-        item: [],
-      };
+      const { place = this.#nextPlace++, item = [] } = this.#changes.get(member.name) ?? {};
       const next = mergeChange(item, changeOf(event, member), wanted);
       this.merged += item.length + (wanted ? 1 : 0) - next.length;
       if (next.length > 0) this.#changes.set(member.name, { place, item: next });
@@ -183,10 +177,6 @@ function changeOf({ before, kind }: MemberEvent, member: Member): QueuedChange {
   return { kind, member, before: before?.get(member.name) };
 }
 
-function isLoss({ kind }: QueuedChange): boolean {
-  return kind !== "member-join" && kind !== "member-update";
-}
-
 /** True if a handler that will be told `later` of a member need not be told `earlier`; see {@link mergeChange}. */
 function supersedes(later: QueuedChange, earlier: QueuedChange): boolean {
   if (earlier.kind === "member-update") return true;
@@ -196,9 +186,9 @@ function supersedes(later: QueuedChange, earlier: QueuedChange): boolean {
 
 /** `later` as it is told to a handler that was never told `earlier`. */
 function toldAfter(earlier: QueuedChange, later: QueuedChange): QueuedChange {
-  const known = isLoss(earlier) ? earlier.member : earlier.before;
+  const known = isLoss(earlier.kind) ? earlier.member : earlier.before;
   if (known === undefined || later.kind === "member-join") return later;
-  return isLoss(later) ? { ...later, member: known } : { ...later, before: known };
+  return isLoss(later.kind) ? { ...later, member: known } : { ...later, before: known };
 }
 
 /**
@@ -228,7 +218,7 @@ function mergeChange(
     return [...waiting.slice(0, -1), { kind: "member-join", member: next.member }];
   }
   if (!wanted) return waiting;
-  const losses = waiting.filter(isLoss);
+  const losses = waiting.filter(({ kind }) => isLoss(kind));
   const replaced = waiting.find(
     (earlier) => supersedes(next, earlier) && earlier.kind !== "member-join",
   );

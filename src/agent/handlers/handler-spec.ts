@@ -1,7 +1,7 @@
 import { OperatorError } from "../../base/errors.js";
 import { memberEvents } from "../../observe/deed.js";
+import type { HandlerState } from "../../observe/handler-run.js";
 import type { SerfEvent } from "../../serf/events.js";
-import type { JournalledHandler } from "../journal/run-record.js";
 
 /** Which events one filter lets pass. */
 export interface EventFilter {
@@ -129,15 +129,23 @@ export function isEventSpec(spec: AnyHandlerSpec): spec is HandlerSpec {
   return !isStateSpec(spec);
 }
 
-/** Under which `info` lists its script: `member-join:`, `user:deploy`, `state:role=web`, `retry:member-join:`. */
+/** The scripts by their filter, as `info` lists them; those of one filter are joined by a comma. */
+export function scriptsByFilter(specs: readonly AnyHandlerSpec[]): ReadonlyMap<string, string> {
+  const joined = (group: AnyHandlerSpec[]): string => group.map(({ script }) => script).join(", ");
+  return new Map(grouped(specs, handlerKey).map((group) => [handlerKey(group[0]), joined(group)]));
+}
+
+/** `member-join:`, `user:deploy`, `state:role=web`, `retry:member-join:`. */
 export function handlerKey(spec: AnyHandlerSpec): string {
   const isBare = isStateSpec(spec) ? spec.tags.size === 0 : spec.filter.name === "";
   return isBare ? `${filterText(spec)}:` : filterText(spec);
 }
 
 /** A script as it is configured, with all its filters. */
-export interface ConfiguredScript extends JournalledHandler {
-  readonly retries: boolean;
+export interface ConfiguredScript
+  extends Pick<HandlerState, "script" | "kind" | "filters" | "retries"> {
+  /** It hears of joins, leaves and failures. */
+  readonly hearsAll: boolean;
 }
 
 /** Each script once, in the order of the configuration; one that is told both events and lists is there twice. */

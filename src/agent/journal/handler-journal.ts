@@ -13,15 +13,15 @@ import {
   type SeenMembers,
 } from "../../observe/handler-run.js";
 import type { Member } from "../../serf/events.js";
+import type { ConfiguredScript } from "../handlers/handler-spec.js";
 import { JournalFile, readJournal } from "./journal-file.js";
-import type { JournalLine } from "./journal-lines.js";
+import { begunLine, endedLine, type JournalLine, journalText } from "./journal-lines.js";
 import {
   type HandlerName,
   handlerOf,
   interruptedEnd,
   isLoss,
   isPresence,
-  type JournalledHandler,
   maxListed,
   maxLost,
   maxNames,
@@ -106,7 +106,8 @@ export class HandlerJournal {
     const lines = readJournal(path, log);
     if (lines === undefined) return;
     this.#replay(lines);
-    this.#file = new JournalFile({ path, log, now, lines: () => this.#lines() });
+    const wholeText = (): string => journalText(this.#nextId, this.#present, this.runs());
+    this.#file = new JournalFile({ path, log, now, wholeText });
     this.path = path;
   }
 
@@ -144,7 +145,7 @@ export class HandlerJournal {
   }
 
   /** Numbers and members of other handlers are forgotten; their runs stay. */
-  setHandlers(handlers: readonly JournalledHandler[]): void {
+  setHandlers(handlers: readonly Omit<ConfiguredScript, "retries">[]): void {
     const named = handlers.map((one) => ({ ...one, script: this.nameOf(one.script) }));
     this.#filters = new Map(named.map((one) => [keyOf(one), one.filters]));
     const watched = new Set(named.filter((one) => one.hearsAll).map(({ script }) => script));
@@ -190,9 +191,9 @@ export class HandlerJournal {
     const { exitStatus, failure, result } = outcome;
     const took = Math.round(outcome.took);
     const output = keptEnd(this.textOf(outcome));
-    const end = { result, took, failure: failure ?? null, exitStatus, output };
+    const end = { tookMillis: took, result, failure: failure ?? null, exitStatus, output };
     this.#putEnd(record, end);
-    this.#file?.append({ kind: "ended", id, end });
+    this.#file?.append(endedLine(id, end));
     this.tallyOf(handlerOf(record)).add(record, outcome, this.#parts.wallClock());
     const told = { script: programOf(script), event, nodes: names.slice(0, maxNamed), count };
     this.#parts.note?.({ kind: "handler", run: id, ...told, took, failure });
@@ -294,17 +295,6 @@ export class HandlerJournal {
     if (end.result === "ok") this.#watch(record.script);
     this.#putEnd(record, end);
   }
-
-  *#lines(): Iterable<JournalLine> {
-    yield { kind: "head", nextId: this.#nextId };
-    for (const [script, present] of this.#present) {
-      yield { kind: "seen", script, present: [...present] };
-    }
-    for (const record of this.runs()) {
-      yield begunLine(record);
-      if (record.end !== undefined) yield { kind: "ended", id: record.id, end: record.end };
-    }
-  }
 }
 
 /** `script`: as {@link HandlerJournal.nameOf} has it. */
@@ -318,10 +308,6 @@ function keptEnd(output: string): string {
   let start = Math.max(0, text.length - keptOutputBytes);
   while (((text[start] ?? 0) & 0xc0) === 0x80) start += 1;
   return text.subarray(start).toString("utf8");
-}
-
-function begunLine({ end: _end, message: _message, ...run }: RunRecord): JournalLine {
-  return { kind: "begun", run };
 }
 
 function isUnfinished({ again, cause, end }: RunRecord): boolean {

@@ -6,6 +6,7 @@ import {
   existsSync,
   openSync,
   readFileSync,
+  statSync,
 } from "node:fs";
 import { OperatorError } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
@@ -13,13 +14,8 @@ import { type Instant, type Millis, seconds } from "../../base/units.js";
 import { asideName } from "../../files/aside.js";
 import { withoutMark } from "../../files/file-text.js";
 import { replaceFile } from "../disk/replace-file.js";
-import { reasonOfRefusal, systemCode, systemReason } from "../disk/system-errors.js";
-import {
-  isOfLaterRelease,
-  type JournalLine,
-  journalText,
-  parseJournalLine,
-} from "./journal-lines.js";
+import { askingSystem, DiskTrouble, reasonOfRefusal } from "../disk/system-errors.js";
+import { isOfLaterRelease, type JournalLine, parseJournalLine } from "./journal-lines.js";
 
 /** What is appended before the file is written anew and shorter; at most twice what it then had, if that is more. */
 const leastGrowth = 1_048_576;
@@ -32,7 +28,7 @@ export interface JournalFileParts {
   readonly log: Log;
   readonly now: () => Instant;
   /** All that the file should hold, when it is written anew. */
-  readonly lines: () => Iterable<JournalLine>;
+  readonly wholeText: () => string;
 }
 
 /**
@@ -42,45 +38,45 @@ export interface JournalFileParts {
  */
 export class JournalFile {
   readonly #parts: JournalFileParts;
+  /** While it is on, the file lacks lines. */
+  readonly #trouble: DiskTrouble;
   #file: number | undefined;
   /** Bytes since the file was written anew, and then. */
   #appended = 0;
   #base = 0;
-  /** When a write failed, after which the file lacks lines; undefined if it has all. */
-  #failedAt: Instant | undefined;
+  #retryAt: Instant = 0;
 
   /** Writes the file anew. Throws {@link OperatorError} if that cannot be done. */
   constructor(parts: JournalFileParts) {
     this.#parts = parts;
-    try {
-      this.#rewrite();
-    } catch (error) {
-      throw unusable(this.#parts.path, error);
-    }
+    this.#trouble = new DiskTrouble(parts.log, parts.path, {
+      begins: "handler journal is not written",
+      ends: "handler journal is written again",
+    });
+    askingSystem(`-handler-journal ${parts.path}`, () => this.#rewrite());
   }
 
   /** A disk that takes nothing does not disturb the agent: what it missed is written later. */
-  append(line: JournalLine): void {
-    if (this.#failedAt !== undefined) {
-      if (this.#parts.now() >= this.#failedAt + retryInterval) this.#attempt(() => this.#rewrite());
-      return;
-    }
-    this.#attempt(() => {
-      const text = journalText(line);
-      this.#appended += text.length;
-      if (this.#appended > Math.max(leastGrowth, this.#base)) this.#rewrite();
-      else if (this.#file !== undefined) appendFileSync(this.#file, text);
+  append(line: string): void {
+    const { now } = this.#parts;
+    const lacksLines = this.#trouble.isOn;
+    if (lacksLines && now() < this.#retryAt) return;
+    const isWritten = this.#trouble.attempt(() => {
+      this.#appended += line.length;
+      if (lacksLines || this.#appended > Math.max(leastGrowth, this.#base)) this.#rewrite();
+      else if (this.#file !== undefined) appendFileSync(this.#file, line);
     });
+    if (!isWritten) this.#retryAt = now() + retryInterval;
   }
 
   close(): void {
-    if (this.#failedAt !== undefined) this.#attempt(() => this.#rewrite());
+    if (this.#trouble.isOn) this.#trouble.attempt(() => this.#rewrite());
     this.#closeFile();
   }
 
   #rewrite(): void {
-    const { lines, path } = this.#parts;
-    const text = Array.from(lines(), journalText).join("");
+    const { path, wholeText } = this.#parts;
+    const text = wholeText();
     replaceFile(path, text, "owner");
     this.#closeFile();
     this.#file = openSync(path, "a", 0o600);
@@ -92,22 +88,6 @@ export class JournalFile {
     if (this.#file !== undefined) closeSync(this.#file);
     this.#file = undefined;
   }
-
-  #attempt(step: () => void): void {
-    const { log, now, path } = this.#parts;
-    try {
-      step();
-    } catch (error) {
-      if (systemCode(error) === undefined) throw error;
-      const reason = systemReason(error);
-      if (this.#failedAt === undefined)
-        log.error({ path, reason }, "handler journal is not written");
-      this.#failedAt = now();
-      return;
-    }
-    if (this.#failedAt !== undefined) log.info({ path }, "handler journal is written again");
-    this.#failedAt = undefined;
-  }
 }
 
 /**
@@ -116,22 +96,19 @@ export class JournalFile {
  * done, and the file is to be left alone. Throws {@link OperatorError} if it is no journal.
  */
 export function readJournal(path: string, log: Log): readonly JournalLine[] | undefined {
-  let text: string;
-  try {
-    text = withoutMark(readFileSync(path)).toString("utf8");
-  } catch (error) {
-    if (systemCode(error) === "ENOENT") return [];
-    throw unusable(path, error);
-  }
+  const text = askingSystem(`-handler-journal ${path}`, () => {
+    const isThere = statSync(path, { throwIfNoEntry: false }) !== undefined;
+    return isThere ? withoutMark(readFileSync(path)).toString("utf8") : "";
+  });
   const lines = text.split("\n").filter((line) => line !== "");
   if (isOfLaterRelease(lines[0] ?? "")) return keepAside(path, log) ? [] : undefined;
-  const read = lines.flatMap((line) => parseJournalLine(line) ?? []);
-  if (text !== "" && read[0]?.kind !== "head") {
+  const parsed = lines.flatMap((line) => parseJournalLine(line) ?? []);
+  if (text !== "" && parsed[0]?.kind !== "head") {
     throw new OperatorError(
       `-handler-journal ${path}: this file is no journal of ours, and it is left alone; name another one, or remove it`,
     );
   }
-  return read;
+  return parsed;
 }
 
 /** Copied, as the file may be mounted by itself, and another one cannot take its place then. */
@@ -146,9 +123,4 @@ function keepAside(path: string, log: Log): boolean {
     log.error({ path, reason }, "handler journal of a later release left alone, runs are not kept");
     return false;
   }
-}
-
-function unusable(path: string, error: unknown): unknown {
-  if (systemCode(error) === undefined) return error;
-  return new OperatorError(`-handler-journal ${path}: ${systemReason(error)}`, { cause: error });
 }

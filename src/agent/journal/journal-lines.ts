@@ -5,19 +5,48 @@ import type { RunCause } from "../../observe/handler-run.js";
 import type { Member } from "../../serf/events.js";
 import { maxLost, type RunEnd, type RunRecord } from "./run-record.js";
 
-/** One line of the journal's file. */
+/** One line of the journal's file, as it was read. */
 export type JournalLine =
   /** The first one. */
   | { readonly kind: "head"; readonly nextId: number }
   /** A run began; `names` are those of all members that it is told of. */
-  | { readonly kind: "begun"; readonly run: Omit<RunRecord, "message" | "end"> }
+  | { readonly kind: "begun"; readonly run: RunRecord }
   | { readonly kind: "ended"; readonly id: number; readonly end: RunEnd }
   /** The members that a script believes to be here, at the time when the file was written anew. */
   | { readonly kind: "seen"; readonly script: string; readonly present: readonly string[] };
 
-/** With its newline. */
-export function journalText(line: JournalLine): string {
-  return `${JSON.stringify(plain(line))}\n`;
+/** Lines and fields may be added; what an older agent would take for something else gets the next number. */
+const version = 1;
+
+const causes: readonly RunCause[] = ["event", "retry", "rerun", "recovery"];
+const ends: readonly RunEnd["result"][] = ["ok", "failed", "timed out", "stopped", "interrupted"];
+
+/** A whole file. `present`: by script, the members that it believes to be here. */
+export function journalText(
+  nextId: number,
+  present: ReadonlyMap<string, ReadonlySet<string>>,
+  runs: readonly RunRecord[],
+): string {
+  return [
+    lineOf({ gossipdHandlerJournal: version, nextId }),
+    ...Array.from(present, ([script, names]) => lineOf({ script, present: [...names] })),
+    ...runs.map((run) => begunLine(run) + (run.end ? endedLine(run.id, run.end) : "")),
+  ].join("");
+}
+
+export function begunLine(record: RunRecord): string {
+  const { end: _end, message: _message, id, lost, startedAt, ...rest } = record;
+  const start = { run: id, startedAt: new Date(startedAt).toISOString(), ...rest };
+  return lineOf(lost.length === 0 ? start : { ...start, lost: lost.map(plainMember) });
+}
+
+export function endedLine(id: number, end: RunEnd): string {
+  return lineOf({ ended: id, ...end });
+}
+
+/** JSON with camelCase keys and ISO 8601 times, for other programs that read the file. */
+function lineOf(fields: Fields): string {
+  return `${JSON.stringify(fields)}\n`;
 }
 
 /** Whether a file with this first line is a journal whose lines only a later release can read. */
@@ -34,31 +63,6 @@ export function parseJournalLine(text: string): JournalLine | undefined {
   if ("run" in fields) return readBegun(fields);
   if ("ended" in fields) return readEnded(fields);
   return "present" in fields ? readSeen(fields) : undefined;
-}
-
-/** Lines and fields may be added; what an older agent would take for something else gets the next number. */
-const version = 1;
-
-const causes: readonly RunCause[] = ["event", "retry", "rerun", "recovery"];
-const ends: readonly RunEnd["result"][] = ["ok", "failed", "timed out", "stopped", "interrupted"];
-
-/** JSON with camelCase keys and ISO 8601 times, for other programs that read the file. */
-function plain(line: JournalLine): object {
-  switch (line.kind) {
-    case "head":
-      return { gossipdHandlerJournal: version, nextId: line.nextId };
-    case "begun": {
-      const { id, lost, startedAt, ...rest } = line.run;
-      const start = { run: id, startedAt: new Date(startedAt).toISOString(), ...rest };
-      return lost.length === 0 ? start : { ...start, lost: lost.map(plainMember) };
-    }
-    case "ended": {
-      const { took, ...rest } = line.end;
-      return { ended: line.id, tookMillis: took, ...rest };
-    }
-    case "seen":
-      return { script: line.script, present: line.present };
-  }
 }
 
 function readHead({ gossipdHandlerJournal, nextId }: Fields): JournalLine | undefined {
@@ -83,8 +87,8 @@ function readEnded(fields: Fields): JournalLine | undefined {
   const result = ends.find((one) => one === fields.result);
   if (!isCount(ended) || result === undefined || typeof output !== "string") return;
   const end = {
+    tookMillis: typeof tookMillis === "number" ? tookMillis : null,
     result,
-    took: typeof tookMillis === "number" ? tookMillis : null,
     failure: typeof failure === "string" ? failure : null,
     exitStatus: typeof exitStatus === "number" ? exitStatus : null,
     output,
@@ -107,9 +111,8 @@ function readMember(value: unknown): Member | undefined {
   const { ip, name, port, status, tags } = value;
   if (typeof name !== "string" || typeof ip !== "string" || !isCount(port)) return undefined;
   if (status !== "left" && status !== "failed") return undefined;
-  if (typeof tags !== "object" || tags === null) return undefined;
   const bytes = parseIp(ip);
-  if (bytes === undefined) return undefined;
+  if (bytes === undefined || typeof tags !== "object" || tags === null) return undefined;
   const pairs = Object.entries(tags).filter(
     (pair): pair is [string, string] => typeof pair[1] === "string",
   );

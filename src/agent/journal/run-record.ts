@@ -1,7 +1,6 @@
-import type { Millis } from "../../base/units.js";
 import type { WallTime } from "../../observe/chronicle.js";
 import { maxNamed } from "../../observe/deed.js";
-import type { HandlerRun, RunCause, RunResult } from "../../observe/handler-run.js";
+import type { HandlerRun, HandlerState, RunResult } from "../../observe/handler-run.js";
 import type { Member, MemberEvent, UserEvent } from "../../serf/events.js";
 
 /** Names that are kept of one run; a run for more can be run again for the first ones only. */
@@ -17,36 +16,20 @@ export const maxLost = 64;
 export const maxPayloadBytes = 4_096;
 
 /** How a run came to be. */
-export interface RunOrigin {
-  readonly attempt: number;
-  readonly cause: RunCause;
+export interface RunOrigin extends Pick<HandlerRun, "attempt" | "cause"> {
   /** True if it is repeated when it fails. */
   readonly again: boolean;
 }
 
 /** A script that is told events and lists of members is two handlers, each with runs of its own. */
-export interface HandlerName {
-  readonly script: string;
-  readonly kind: "event" | "state";
-}
-
-/** One script as it is configured. */
-export interface JournalledHandler extends HandlerName {
-  readonly filters: readonly string[];
-  /** It hears of joins, leaves and failures. */
-  readonly hearsAll: boolean;
-}
+export type HandlerName = Pick<HandlerState, "script" | "kind">;
 
 /** What the journal knows of one run. */
-export interface RunRecord extends RunOrigin {
-  readonly id: number;
-  readonly script: string;
-  readonly filters: readonly string[];
-  /** `member-join`, `user:deploy`, `query:load`, `state`. */
-  readonly event: string;
+export interface RunRecord
+  extends RunOrigin,
+    Pick<HandlerRun, "id" | "script" | "filters" | "event" | "count"> {
   /** At most {@link maxNames}. */
   readonly names: readonly string[];
-  readonly count: number;
   readonly startedAt: WallTime;
   /** For `member-leave`, `member-failed` and `member-reap`: members that are gone may be forgotten. At most {@link maxLost}. */
   readonly lost: readonly Member[];
@@ -57,18 +40,15 @@ export interface RunRecord extends RunOrigin {
 }
 
 /** How a run ended. */
-export interface RunEnd {
+export interface RunEnd
+  extends Pick<HandlerRun, "tookMillis" | "failure" | "exitStatus" | "output"> {
   readonly result: Exclude<RunResult, "running">;
-  readonly took: Millis | null;
-  readonly failure: string | null;
-  readonly exitStatus: number | null;
-  readonly output: string;
 }
 
 /** The end of a run whose agent ended without a word. */
 export const interruptedEnd: RunEnd = {
+  tookMillis: null,
   result: "interrupted",
-  took: null,
   failure: "the agent ended while it ran",
   exitStatus: null,
   output: "",
@@ -85,7 +65,7 @@ export function handlerRun(record: RunRecord): HandlerRun {
     nodes: record.names.slice(0, maxNamed),
     count,
     startedAt: new Date(record.startedAt).toISOString(),
-    tookMillis: end?.took ?? null,
+    tookMillis: end?.tookMillis ?? null,
     attempt,
     cause,
     result: end?.result ?? "running",

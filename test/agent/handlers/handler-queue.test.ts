@@ -5,9 +5,15 @@ import { parseStreamFilters, passes } from "../../../src/agent/handlers/handler-
 import type { Member, MemberEvent, MemberEventKind, SerfEvent } from "../../../src/serf/events.js";
 import { member, memberEvent, query, userEvent } from "../handler-events.js";
 
-function queueFor(filterText: string, limits = queueLimits): HandlerQueue {
+/** A queue that is given events as a lane with these filters gives them. */
+function queueFor(filterText: string, limits = queueLimits) {
   const filters = parseStreamFilters(filterText);
-  return new HandlerQueue((event) => filters.some((filter) => passes(filter, event)), limits);
+  const isWanted = (event: SerfEvent) => filters.some((filter) => passes(filter, event));
+  return new (class extends HandlerQueue {
+    override push(event: SerfEvent): void {
+      super.push(event, isWanted(event));
+    }
+  })(limits);
 }
 
 function drain(queue: HandlerQueue, now = 0): SerfEvent[] {
