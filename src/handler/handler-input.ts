@@ -13,7 +13,7 @@ export const secretVariables: ReadonlySet<string> = new Set([
 ]);
 
 /** What a state handler is run for: no event, but all members that match. */
-export interface StateNews {
+interface StateNews {
   readonly kind: "state";
   /** Sorted by name. */
   readonly members: readonly Member[];
@@ -66,8 +66,8 @@ export function handlerEnvironment(
 
 /**
  * What the agent hands down to scripts: its own environment without the secrets that it was configured
- * with, and with `SERF_RPC_ADDR` naming its own RPC listener unless it was given one. `gossipd members` in a script asks this agent then, not another
- * on this machine that has the default address.
+ * with, and with `SERF_RPC_ADDR` naming its own RPC listener unless it was given one. `gossipd members` in a
+ * script asks this agent then, not another on this machine that has the default address.
  */
 export function inheritedEnvironment(own: Environment, rpcAddress: string): Environment {
   // The client commands take an empty variable as none, too.
@@ -110,10 +110,7 @@ function cleaned(text: string): string {
 
 function endedLine(payload: Bytes): Bytes {
   if (payload.length === 0 || payload[payload.length - 1] === 0x0a) return payload;
-  const line = new Uint8Array(payload.length + 1);
-  line.set(payload);
-  line[payload.length] = 0x0a;
-  return line;
+  return Buffer.concat([payload, Buffer.from("\n")]);
 }
 
 function messageVariables({ kind, ltime, name }: UserEvent | QueryEvent): Record<string, string> {
@@ -137,9 +134,8 @@ function memberPorts(members: readonly Member[]): Record<string, string> {
 }
 
 function tagVariable(tag: string): string {
-  return `SERF_TAG_${Array.from(tag, upperCase)
-    .join("")
-    .replace(/[^A-Z0-9_]/gu, "_")}`;
+  const upper = Array.from(tag, upperCase).join("");
+  return `SERF_TAG_${upper.replace(/[^A-Z0-9_]/gu, "_")}`;
 }
 
 /** One character for one, as in Go: what has a longer upper-case form stays as it is. */

@@ -1,3 +1,5 @@
+import { formatDuration } from "../../src/base/duration.js";
+import { isObject } from "../../src/base/json-object.js";
 import {
   balancerKeys,
   dampingKeys,
@@ -66,10 +68,13 @@ function note(expects: string): string {
   return text === "" ? "" : ` (${text})`;
 }
 
-function shownDefault({ fallback, shownDefault }: ConfigKey<unknown>): string {
+/** As an operator would write it. */
+function shownDefault({ fallback, kind, otherwise }: ConfigKey<unknown>): string {
   if (fallback === undefined) return "required";
-  if (shownDefault === "{}") return "see below";
-  return fallback() === undefined && shownDefault !== "false"
-    ? shownDefault
-    : `\`${shownDefault}\``;
+  if (otherwise !== undefined) return otherwise;
+  const value = fallback() ?? false;
+  if (isObject(value)) return "see below";
+  const written = (_key: string, one: unknown): unknown =>
+    typeof one === "number" && kind.expects.includes("duration") ? formatDuration(one) : one;
+  return `\`${JSON.stringify(value, written)}\``;
 }

@@ -10,6 +10,11 @@ import { orRefuse, type Refuse } from "./faults.js";
 import type { Layer } from "./merge.js";
 import { type Option, options, type Settings, takesCommands, type Values } from "./settings.js";
 
+const prefix = "GOSSIPD_";
+
+/** Every variable that the agent reads. */
+const knownVariables = options.map(({ variable }) => variable);
+
 /**
  * What the environment says, for images, where a variable is easier to give than a flag. An empty
  * variable counts as none. What cannot be read is refused.
@@ -21,23 +26,22 @@ import { type Option, options, type Settings, takesCommands, type Values } from 
 export function environmentLayer(environment: Environment, refuse: Refuse): Layer {
   const values: Partial<Record<keyof Settings, unknown>> = {};
   for (const option of options) {
-    const name = variableOf(option);
-    const given = (name === undefined ? undefined : environment[name]) ?? "";
+    const given = environment[option.variable] ?? "";
     const text = isLiteral(option, given) ? given : unquoted(given);
-    if (name === undefined || text === "") continue;
-    const value = orRefuse(refuse, () => readVariable(option, name, text));
+    if (text === "") continue;
+    const value = orRefuse(refuse, () => readVariable(option, text));
     if (value !== undefined) values[option.field] = value;
   }
   return {
     values: values as Values,
-    sourceOf: (option) => ({ kind: "environment", name: variableOf(option) ?? "" }),
+    sourceOf: ({ variable }) => ({ kind: "environment", name: variable }),
   };
 }
 
 /** A warning for every variable that looks like one of the agent's and is none. */
 export function unknownVariableWarnings(environment: Environment): string[] {
   // The prefix, which all have, says nothing of what was meant.
-  const known = [...knownVariables].map((name) => name.slice(prefix.length));
+  const known = knownVariables.map((name) => name.slice(prefix.length));
   const unknown = Object.entries(environment).flatMap(([name, value = ""]) =>
     value !== "" && isUnknownVariable(name, value) ? name : [],
   );
@@ -57,9 +61,11 @@ function isLiteral(option: Option, text: string): boolean {
 /** Refuses a variable; `found` is the part at fault, by default all of it. */
 type Fail = (what: string, found?: string) => never;
 
-function readVariable(option: Option, name: string, text: string): unknown {
+function readVariable(option: Option, text: string): unknown {
   const fail: Fail = (what, found = text) => {
-    throw new OperatorError(`Invalid value ${JSON.stringify(found)} of ${name}: ${what}`);
+    throw new OperatorError(
+      `Invalid value ${JSON.stringify(found)} of ${option.variable}: ${what}`,
+    );
   };
   switch (option.kind) {
     case "text":
@@ -123,25 +129,12 @@ function trimmed(items: readonly string[]): string[] {
   return items.map((item) => item.trim()).filter(Boolean);
 }
 
-const prefix = "GOSSIPD_";
-
-/** The environment variable of an option: `GOSSIPD_` and its key in upper case, `_` for each dot. */
-export function variableOf({ key, variable }: Option): string | undefined {
-  if (variable !== undefined) return variable;
-  return key === undefined ? undefined : `${prefix}${key.toUpperCase().replaceAll(".", "_")}`;
-}
-
-/** Every variable that the agent reads. */
-const knownVariables: ReadonlySet<string> = new Set(
-  options.flatMap((one) => variableOf(one) ?? []),
-);
-
 /**
  * True if a variable looks like one of the agent's and is not. Left out are what handlers/log.sh reads, what the image
  * sets, and what Kubernetes sets for services that are called gossipd or gossipd-something.
  */
 export function isUnknownVariable(name: string, value: string): boolean {
-  if (!name.startsWith(prefix) || knownVariables.has(name)) return false;
+  if (!name.startsWith(prefix) || knownVariables.includes(name)) return false;
   if (name === "GOSSIPD_EVENT_LOG" || name === healthFileVariable) return false;
   if (/^GOSSIPD_(\w+_)?(SERVICE_(HOST|PORT)|PORT_\d)/.test(name)) return false;
   return !(/^GOSSIPD_(\w+_)?PORT$/.test(name) && /^(tcp|udp|sctp):\/\//.test(value));

@@ -1,4 +1,4 @@
-import { OperatorError } from "../../base/errors.js";
+import { asFault, type OperatorError } from "../../base/errors.js";
 import type { Source } from "./merge.js";
 
 /**
@@ -20,8 +20,7 @@ export function orRefuse<T>(
   try {
     return step();
   } catch (error) {
-    if (!(error instanceof OperatorError)) throw error;
-    refuse(error, from);
+    refuse(asFault(error), from);
     return undefined;
   }
 }

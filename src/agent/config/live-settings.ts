@@ -8,7 +8,7 @@ import { moreVerbose, parseLevel } from "../log/log-levels.js";
 import type { Logs } from "../log/logs.js";
 import type { TagKeeper } from "../tag-keeper.js";
 import type { Config } from "./config.js";
-import { nameOf, type Option, options, type Settings } from "./settings.js";
+import { type Option, options, type Settings } from "./settings.js";
 
 /** What a reload reaches. */
 export interface ReloadedParts {
@@ -86,7 +86,7 @@ export function logReload(log: Log, before: Settings, after: Settings): void {
     const { field, reloadable } = option;
     if (reloadable !== true || field === "eventHandlers" || field === "tags") continue;
     const [from, to] = [shown(option, before[field]), shown(option, after[field])];
-    log.info({ setting: nameOf(option), from, to }, "setting changed");
+    log.info({ setting: option.name, from, to }, "setting changed");
   }
   if (differs("eventHandlers", before, after)) {
     const removed = without(before.eventHandlers, after.eventHandlers);
@@ -96,7 +96,7 @@ export function logReload(log: Log, before: Settings, after: Settings): void {
     if (removed.length + added.length === 0) log.info({}, "event handlers reordered");
   }
   // Only their names: the values may be secrets.
-  const needRestart = changed.filter(({ reloadable }) => reloadable !== true).map(nameOf);
+  const needRestart = changed.filter((one) => one.reloadable !== true).map((one) => one.name);
   if (needRestart.length > 0) {
     log.warn({ settings: needRestart.join(" ") }, "settings changed that need a restart");
   }

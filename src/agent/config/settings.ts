@@ -295,6 +295,10 @@ const help: Readonly<Record<keyof Settings, string>> = {
 export type Option = {
   [Field in keyof Settings]: Omit<SettingRow<(typeof rows)[Field]["kind"]>, "flag"> & {
     readonly field: Field;
+    /** Its key, or its flag if it has none. */
+    readonly name: string;
+    /** By default `GOSSIPD_` and the key in upper case, with `_` for each dot. */
+    readonly variable: string;
     /** Without dashes. */
     readonly flag: string | undefined;
     /** What stands for the value in the help; a switch has none. */
@@ -312,18 +316,14 @@ const configDir = {
 
 /** In the order in which the help has them. */
 export const options = Object.entries(rows).map(([field, row]) => {
-  const { flag: usage, key, variable }: AnyRow = row;
+  const { flag: usage, key: givenKey, variable: givenVariable }: AnyRow = row;
   const [flag, placeholder] = usage?.split(/ (.*)/, 2) ?? [];
-  const named = variable === undefined ? { key: key ?? snakeCase(field) } : {};
-  const more = field === "configPaths" ? { alias: configDir } : {};
-  const words = { flag, placeholder, help: help[field as keyof Settings] };
-  return { default: empty[row.kind], ...row, ...named, ...more, ...words, field };
+  const key = givenVariable === undefined ? (givenKey ?? snakeCase(field)) : undefined;
+  const variable = givenVariable ?? `GOSSIPD_${key?.toUpperCase().replaceAll(".", "_")}`;
+  const alias = field === "configPaths" ? configDir : undefined;
+  const names = { field, name: key ?? flag, key, variable, flag, placeholder, alias };
+  return { default: empty[row.kind], ...row, ...names, help: help[field as keyof Settings] };
 }) as unknown as readonly Option[];
-
-/** An option's key, or its flag if it has none. */
-export function nameOf({ key, flag, field }: Option): string {
-  return key ?? flag ?? field;
-}
 
 /** True of command lines, in which quotes mean something. */
 export function takesCommands({ field }: Option): boolean {

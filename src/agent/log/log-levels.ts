@@ -3,16 +3,13 @@ import type { Log } from "../../base/log.js";
 
 export type Level = keyof Log;
 
-/** How a level is written in log lines, least important first. */
-export const levelNames: Readonly<Record<Level, string>> = {
-  trace: "TRACE",
-  debug: "DEBUG",
-  info: "INFO",
-  warn: "WARN",
-  error: "ERR",
-};
+/** The least important first. */
+export const levels: readonly Level[] = ["trace", "debug", "info", "warn", "error"];
 
-const levels: readonly Level[] = ["trace", "debug", "info", "warn", "error"];
+/** How a level is written in log lines. */
+export function levelName(level: Level): string {
+  return level === "error" ? "ERR" : level.toUpperCase();
+}
 
 /** The higher, the more important. */
 export function severityOf(level: Level): number {
@@ -21,14 +18,14 @@ export function severityOf(level: Level): number {
 
 /** The level that `text` names in any case, as users write it; undefined if there is none. */
 export function findLevel(text: string): Level | undefined {
-  return levels.find((level) => levelNames[level] === text.toUpperCase());
+  return levels.find((level) => levelName(level) === text.toUpperCase());
 }
 
 /** The level of `-log-level`. Throws {@link OperatorError}. */
 export function parseLevel(text: string): Level {
   const level = findLevel(text);
   if (level !== undefined) return level;
-  const valid = Object.values(levelNames).join(" ");
+  const valid = levels.map(levelName).join(" ");
   throw new OperatorError(
     `Invalid log level: ${text.toUpperCase()}. Valid log levels are: [${valid}]`,
   );
@@ -49,15 +46,6 @@ const facilityNames: readonly (string | undefined)[] = [
 /** The severities of RFC 3164; their places are their codes. */
 const severityNames = ["emerg", "alert", "crit", "err", "warning", "notice", "info", "debug"];
 
-/** Serf's levels come as one below what they say. */
-const severities: Readonly<Record<Level, number>> = {
-  trace: 7,
-  debug: 6,
-  info: 5,
-  warn: 4,
-  error: 3,
-};
-
 /** The number of a facility that an operator wrote, in any case. Throws {@link OperatorError}. */
 export function facilityCode(name: string): number {
   const code = facilityNames.indexOf(name.toLowerCase());
@@ -65,9 +53,9 @@ export function facilityCode(name: string): number {
   return code;
 }
 
-/** Facility and severity in one number, as syslog writes them. */
+/** Facility and severity in one number, as syslog writes them. As in Serf, trace is debug there, debug info, info notice. */
 export function priorityOf(facility: number, level: Level): number {
-  return 8 * facility + severities[level];
+  return 8 * facility + severityNames.indexOf("debug") - severityOf(level);
 }
 
 /** A priority as command lines name it: `local0.notice`. */

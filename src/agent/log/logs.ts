@@ -4,7 +4,7 @@
 import { pino } from "pino/browser.js";
 import { OperatorError } from "../../base/errors.js";
 import type { Fields, Log } from "../../base/log.js";
-import { findLevel, type Level, levelNames, parseLevel, severityOf } from "./log-levels.js";
+import { findLevel, type Level, levelName, levels, parseLevel, severityOf } from "./log-levels.js";
 
 /** How many records of any level are kept for `monitor`. */
 const keptRecords = 512;
@@ -62,13 +62,7 @@ export class Logs {
       const { msg: message = "", ...fields } = given as { msg?: string };
       this.#take({ time: Date.now(), level, component, fields, message });
     };
-    const write = {
-      trace: at("trace"),
-      debug: at("debug"),
-      info: at("info"),
-      warn: at("warn"),
-      error: at("error"),
-    };
+    const write = Object.fromEntries(levels.map((level) => [level, at(level)]));
     // All levels pass: which of them are shown is decided here, and can differ for each monitor.
     const formatters = { level: () => ({}) };
     return pino({ level: "trace", timestamp: false, browser: { write, formatters } });
@@ -134,7 +128,7 @@ export class Logs {
  * A record is one line whatever a peer put into a name: control characters are escaped.
  */
 export function formatLine(record: LogRecord): string {
-  return `${formatTime(record.time)} [${levelNames[record.level]}] ${formatText(record)}`;
+  return `${formatTime(record.time)} [${levelName(record.level)}] ${formatText(record)}`;
 }
 
 /** The line without time and level, for syslog, which has its own. */

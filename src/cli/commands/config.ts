@@ -1,8 +1,9 @@
 import type { Config } from "../../agent/config/config.js";
 import { checkConfig } from "../../agent/config/config-check.js";
-import { type ListedOption, listSettings } from "../../agent/config/config-listing.js";
 import { describeSource, type Source } from "../../agent/config/merge.js";
+import { type Option, options } from "../../agent/config/settings.js";
 import { configuredScripts } from "../../agent/handlers/handler-spec.js";
+import { formatDuration } from "../../base/duration.js";
 import { defaultPath } from "../../system/paths.js";
 import { UsageError, unknownSubcommand } from "../argv.js";
 import type { Command, OptionSpec, Subcommand, Terminal } from "../command.js";
@@ -55,9 +56,9 @@ const showCommand: Command = {
     const format = outputFormat(args);
     const { config, faults } = await checkConfig(givenToAgent(args, terminal));
     for (const line of [...config.warnings, ...faults]) terminal.err(`${escapeControls(line)}\n`);
-    const listed = listSettings(config);
-    if (format === "json") terminal.out(`${toJson(Object.fromEntries(listed.map(asJson)))}\n`);
-    else terminal.out(`${layOut(listed.flatMap(rowsOf))}\n`);
+    const all = options.map((option) => listed(option, config));
+    if (format === "json") terminal.out(`${toJson(Object.fromEntries(all.map(asJson)))}\n`);
+    else terminal.out(`${layOut(all.flatMap(rowsOf))}\n`);
     return faults.length === 0 ? 0 : 1;
   },
 };
@@ -78,6 +79,20 @@ export const configCommand: Command = {
     throw await unknownSubcommand(configCommand, given);
   },
 };
+
+type ListedOption = ReturnType<typeof listed>;
+
+function listed(option: Option, { origins, settings }: Config) {
+  const { field, name } = option;
+  return { name, value: shown(option, settings[field]), origin: origins[field] };
+}
+
+/** A value as it could stand in a configuration file, unless it is a secret. */
+function shown({ kind, secret }: Option, value: unknown): unknown {
+  if (secret === true && value !== "") return "(hidden)";
+  if (kind === "duration" || kind === "limit") return formatDuration(value as number);
+  return value instanceof Map ? Object.fromEntries(value) : (value ?? null);
+}
 
 /** One line; of a list one for each item, of tags one for each key. */
 function rowsOf({ name, origin, value }: ListedOption): string[][] {

@@ -13,12 +13,12 @@ import { delimiter, isAbsolute, join, relative, resolve } from "node:path";
 import { shellQuoted } from "../../base/shell-words.js";
 import type { Millis } from "../../base/units.js";
 import {
+  type HandlerNews,
   handlerEnvironment,
   handlerInput,
   inheritedEnvironment,
-  type StateNews,
 } from "../../handler/handler-input.js";
-import type { Member, SerfEvent } from "../../serf/events.js";
+import type { Member } from "../../serf/events.js";
 import { isExecutable, kindOfPath, placesOf } from "../../system/paths.js";
 import type { Environment } from "../../system/process-group.js";
 import { type ChangedFile, changesBetween, folderState } from "./folder-state.js";
@@ -29,7 +29,7 @@ import { type ScriptTrial, type TrialInput, tryOut } from "./trial.js";
 /** What a script is tried out with. */
 export interface BenchTask {
   readonly script: string;
-  readonly told: SerfEvent | StateNews;
+  readonly told: HandlerNews;
   readonly self: Member;
   /** What it inherits. */
   readonly environment: Environment;

@@ -1,5 +1,5 @@
 import { parseIp } from "../../base/address.js";
-import { OperatorError, reasonOf } from "../../base/errors.js";
+import { OperatorError, withPrefix } from "../../base/errors.js";
 import { isObject } from "../../base/json-object.js";
 import { parseFirstJson } from "../../base/json-value.js";
 import { readTextFile } from "../../files/read-text.js";
@@ -28,7 +28,7 @@ export const sampleMembers: readonly Member[] = [
  * `port`; tags and status may be left out. Throws {@link OperatorError}.
  */
 export function readMembers(path: string): readonly Member[] {
-  const value = parsed(path);
+  const value = withPrefix(path, () => parseFirstJson(readTextFile(path, maxBytes)));
   const list = isObject(value) ? value.members : value;
   if (!Array.isArray(list)) throw new OperatorError(`${path}: expected a list of members`);
   return list.map((one, index) => readMember(one, `${path}: member ${index + 1}`));
@@ -37,14 +37,6 @@ export function readMembers(path: string): readonly Member[] {
 export function sampleMember(name: string, ip: number[], tags: Record<string, string>): Member {
   const address = { ip: Uint8Array.from(ip), port: defaultPort };
   return { name, address, tags: new Map(Object.entries(tags)), status: "alive", ...versions };
-}
-
-function parsed(path: string): unknown {
-  try {
-    return parseFirstJson(readTextFile(path, maxBytes));
-  } catch (error) {
-    throw new OperatorError(`${path}: ${reasonOf(error)}`, { cause: error });
-  }
 }
 
 function readMember(value: unknown, where: string): Member {

@@ -3,8 +3,9 @@ import { resolve } from "node:path";
 import { byName } from "../../base/compare-texts.js";
 import { OperatorError } from "../../base/errors.js";
 import { type Millis, seconds } from "../../base/units.js";
-import type { StateNews } from "../../handler/handler-input.js";
-import type { Member, MemberEventKind, SerfEvent } from "../../serf/events.js";
+import type { HandlerNews } from "../../handler/handler-input.js";
+import { memberEvents } from "../../observe/deed.js";
+import type { Member } from "../../serf/events.js";
 import { parseTagPairs, UsageError } from "../argv.js";
 import { type Arguments, type Command, flags, type Terminal } from "../command.js";
 import { formatOption, outputFormat, toJson } from "../output.js";
@@ -12,14 +13,6 @@ import type { BenchTask } from "./bench.js";
 import { readMembers, sampleMembers } from "./members-file.js";
 
 const defaultTimeout: Millis = seconds(60);
-
-const memberKinds: readonly MemberEventKind[] = [
-  "member-join",
-  "member-leave",
-  "member-failed",
-  "member-update",
-  "member-reap",
-];
 
 export const handlerTestCommand: Command = {
   name: "handlers test",
@@ -31,7 +24,7 @@ export const handlerTestCommand: Command = {
       "-members FILE":
         "JSON file with the members that it is told of, as members -format json prints them. By default two web servers.",
       "-event KIND": {
-        value: [...memberKinds, "state", "state+json", "user:NAME", "query:NAME"],
+        value: [...memberEvents, "state", "state+json", "user:NAME", "query:NAME"],
         help: "What it is run for: member-join (the default), member-leave, member-failed, member-update, member-reap, state, state+json, user:NAME or query:NAME.",
       },
       "-payload TEXT": "Payload of the user event or query.",
@@ -88,7 +81,7 @@ function taskOf(args: Arguments, { env }: Terminal): BenchTask {
   };
 }
 
-function toldOf(event: string, payload: string, members: readonly Member[]): SerfEvent | StateNews {
+function toldOf(event: string, payload: string, members: readonly Member[]): HandlerNews {
   const sorted = members.toSorted(byName);
   if (event === "state" || event === "state+json") {
     const alive = sorted.filter(({ status }) => status === "alive");
@@ -100,10 +93,10 @@ function toldOf(event: string, payload: string, members: readonly Member[]): Ser
   if (kind === "query") {
     return { kind, id: 1, deadline: Number.POSITIVE_INFINITY, from: "", ...message };
   }
-  const member = memberKinds.find((one) => one === event);
+  const member = memberEvents.find((one) => one === event);
   if (member === undefined) {
     throw new OperatorError(
-      `-event: there is no ${event}; it is one of ${memberKinds.join(", ")}, state, state+json, user:NAME and query:NAME`,
+      `-event: there is no ${event}; it is one of ${memberEvents.join(", ")}, state, state+json, user:NAME and query:NAME`,
     );
   }
   if (sorted.length === 0)

@@ -1,6 +1,6 @@
 import { readFileSync, statSync } from "node:fs";
 import { basename, dirname, resolve } from "node:path";
-import { attempt, OperatorError } from "../../base/errors.js";
+import { OperatorError, withPrefix } from "../../base/errors.js";
 import { isObject, present } from "../../base/json-object.js";
 import { parseFirstJson } from "../../base/json-value.js";
 import { decodeAnyText } from "../../files/file-text.js";
@@ -39,23 +39,14 @@ const section = "load_balancer";
  * Throws {@link OperatorError}, a line for each fault.
  */
 export function readLbConfig(path: string): LbConfig {
-  const value = parse(path);
+  const unread = `The load balancer's configuration ${path} cannot be read`;
+  const text = withPrefix(unread, () => readTextFile(path));
+  const value = withPrefix(path, () => parseFirstJson(text));
   const folder = dirname(resolve(path));
   const isOfAgent = isObject(value) && present(value, "balancers") === undefined;
   const inside = isOfAgent ? present(value, section) : undefined;
   if (inside !== undefined) return decodeLbConfig(inside, `${path}: ${section}`, folder);
   return decodeLbConfig(value, path, folder);
-}
-
-function parse(path: string): unknown {
-  const text = attempt(() => readTextFile(path));
-  if (text instanceof Error) {
-    const fault = `The load balancer's configuration ${path} cannot be read: ${text.message}`;
-    throw new OperatorError(fault, { cause: text });
-  }
-  const value = attempt(() => parseFirstJson(text));
-  if (!(value instanceof Error)) return value;
-  throw new OperatorError(`${path}: ${value.message}`, { cause: value });
 }
 
 /**
@@ -138,7 +129,7 @@ function kindOf(value: JsonObject, place: ConfigPlace): Decoded<ProxyKind> {
   return guessKind(resolve(place.folder, file)) ?? place.key("kind").refuse(fault);
 }
 
-/** Keys that are none, or none of this kind. */
+/** Refuses the keys that no balancer has, and those of other kinds. */
 function refuseForeign(value: JsonObject, kind: ProxyKind, place: ConfigPlace): void {
   const own = ["kind", ...keyNames(balancerKeys), ...keyNames<unknown>(proxyKeys[kind])];
   const rest: Record<string, unknown> = {};
@@ -211,7 +202,7 @@ export function kindOfText(text: string): ProxyKind | undefined {
   return header[1] === undefined ? "nginx" : "haproxy";
 }
 
-/** Nothing if it cannot be read, which is told where it matters. */
+/** Empty if the file cannot be read: the balancer reports that when it opens the file. */
 function textOf(path: string): string {
   try {
     const stats = statSync(path);

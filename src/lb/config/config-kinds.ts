@@ -4,22 +4,19 @@ import { attempt, unlessFault } from "../../base/errors.js";
 import { longestTimer, type Millis } from "../../base/units.js";
 import { parseSelector } from "../selector.js";
 import { parseNetwork } from "../vip/ipv4-network.js";
-import { type Decoded, list, refined, shown, type ValueKind, written, wrong } from "./decode.js";
+import { list, refined, shown, type ValueKind, wrong } from "./decode.js";
 
 /** What `false` turns off. */
 export function orOff<T>(kind: ValueKind<T>): ValueKind<T | undefined> {
   return {
     expects: `${kind.expects}, or false`,
-    read: (value, place): Decoded<T | undefined> =>
-      value === false ? undefined : kind.read(value, place),
-    write: (value) => (value === undefined ? false : written(kind, value)),
+    read: (value, place) => (value === false ? undefined : kind.read(value, place)),
   };
 }
 
 /** What `true` turns on with all its defaults, and `false` off. */
 export function orOn<T>(kind: ValueKind<T>): ValueKind<T | undefined> {
   return orOff({
-    ...kind,
     expects: `true, ${kind.expects}`,
     read: (value, place) => kind.read(value === true ? {} : value, place),
   });
@@ -91,7 +88,6 @@ export function duration(min: Millis, max: Millis = longestTimer): ValueKind<Mil
         ? millis
         : place.refuse(`${shown(value)} is out of range, ${range}`);
     },
-    write: formatDuration,
   };
 }
 
@@ -163,11 +159,10 @@ export const argv: ValueKind<readonly string[]> = {
 
 /** Two durations, of which the second is the upper one. */
 export function bounds(kind: ValueKind<Millis>): ValueKind<readonly [Millis, Millis]> {
-  const pair = list(kind, 2, 2);
-  const { read } = refined(pair, ([low = 0, high = 0], place) =>
+  const { read } = refined(list(kind, 2, 2), ([low = 0, high = 0], place) =>
     low <= high ? ([low, high] as const) : place.refuse("the first is longer than the second"),
   );
-  return { ...pair, expects: 'two durations: ["1s", "30s"]', read };
+  return { expects: 'two durations: ["1s", "30s"]', read };
 }
 
 export const selector = refined(text('a selector such as "role=web"'), (value, place) => {

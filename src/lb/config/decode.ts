@@ -55,19 +55,17 @@ export interface ValueKind<T> {
   /** What is right, for people: `a port, 1 to 65535`. */
   readonly expects: string;
   read(value: unknown, place: ConfigPlace): Decoded<T>;
-  /** How a value is written in JSON, for the reference of the keys; undefined: as it is. */
-  write?(value: T): unknown;
 }
 
 /** One key of an object: what may stand there, what counts if nothing does, and what it is for. */
 export interface ConfigKey<T> {
   /** In JSON, if it is not the field's name in snake case. */
   readonly name: string | undefined;
-  readonly kind: Pick<ValueKind<T>, "expects" | "read">;
+  readonly kind: ValueKind<T>;
   /** What counts if the key is absent or null; undefined if it has to be there. */
   readonly fallback: (() => T) | undefined;
-  /** The default as the reference shows it. */
-  readonly shownDefault: string;
+  /** For the reference: what happens without a key that has no default. */
+  readonly otherwise?: string;
   /** For the reference: what it is, in a sentence or two. */
   readonly meaning: string;
 }
@@ -88,21 +86,16 @@ function newKey<T>(rest: Omit<ConfigKey<T>, "meaning" | "name">): NewKey<T> {
 }
 
 export function required<T>(kind: ValueKind<T>): NewKey<T> {
-  return newKey({ kind, fallback: undefined, shownDefault: "" });
+  return newKey({ kind, fallback: undefined });
 }
 
 export function standard<T>(kind: ValueKind<T>, value: T): NewKey<T> {
-  const shownDefault = JSON.stringify(written(kind, value));
-  return newKey({ kind, fallback: () => value, shownDefault });
+  return newKey({ kind, fallback: () => value });
 }
 
 /** A key without a default of its own; `otherwise` says what happens without it. */
 export function optional<T>(kind: ValueKind<T>, otherwise: string): NewKey<T | undefined> {
-  return newKey({ kind, fallback: () => undefined, shownDefault: otherwise });
-}
-
-export function written<T>(kind: ValueKind<T>, value: T): unknown {
-  return kind.write === undefined ? value : kind.write(value);
+  return newKey({ kind, fallback: () => undefined, otherwise });
 }
 
 /** The name in JSON of `field` with this key. */
@@ -154,15 +147,13 @@ export function object<T>(shape: Shape<T>): ValueKind<T> {
       const fields = readShape(shape, value, place);
       return refuseUnknown(value, keyNames(shape), place) === wrong ? wrong : fields;
     },
-    write: () => ({}),
   };
 }
 
 /** A list of at least `min` and at most `max` items. */
 export function list<T>(kind: ValueKind<T>, min: number, max: number): ValueKind<readonly T[]> {
-  const expects = `a list of ${min} to ${max}: ${kind.expects}`;
   return {
-    expects,
+    expects: `a list of ${min} to ${max}: ${kind.expects}`,
     read: (value, place) => {
       if (!Array.isArray(value)) return place.refuse(`${shown(value)} is no list`);
       if (value.length < min || value.length > max) {
@@ -171,7 +162,6 @@ export function list<T>(kind: ValueKind<T>, min: number, max: number): ValueKind
       const items = value.map((item, index) => kind.read(item, place.item(index)));
       return items.every((item) => item !== wrong) ? (items as T[]) : wrong;
     },
-    write: (items) => items.map((item) => written(kind, item)),
   };
 }
 

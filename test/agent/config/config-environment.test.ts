@@ -1,7 +1,7 @@
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { type Config, loadConfig } from "../../../src/agent/config/config.js";
-import { environmentLayer, variableOf } from "../../../src/agent/config/environment-layer.js";
+import { environmentLayer } from "../../../src/agent/config/environment-layer.js";
 import { refuseAtOnce } from "../../../src/agent/config/faults.js";
 import { options, type Values } from "../../../src/agent/config/settings.js";
 import { secretVariables } from "../../../src/handler/handler-input.js";
@@ -19,7 +19,7 @@ function configOf(environment: Variables, ...given: [string, string][]): Config 
 
 describe("every option", () => {
   test("with a key has a variable, each another", () => {
-    const variables = options.flatMap((option) => variableOf(option) ?? []);
+    const variables = options.map((option) => option.variable);
     expect(new Set(variables).size).toBe(options.length);
     expect(variables).toEqual(
       expect.arrayContaining([
@@ -35,9 +35,7 @@ describe("every option", () => {
   });
 
   test("that is secret has a variable that no handler inherits", () => {
-    const secret = options
-      .filter((option) => option.secret === true)
-      .flatMap((o) => variableOf(o) ?? []);
+    const secret = options.filter((option) => option.secret === true).map((o) => o.variable);
     expect([...secretVariables].sort()).toEqual(secret.sort());
   });
 
@@ -53,7 +51,7 @@ describe("every option", () => {
       tags: "k=v",
       object: '{"a":{}}',
     };
-    const all = options.map((option) => [variableOf(option) ?? "", samples[option.kind]]);
+    const all = options.map((option) => [option.variable, samples[option.kind]]);
     const values = valuesOf(Object.fromEntries(all) as Variables);
     expect(Object.keys(values).sort()).toEqual(options.map(({ field }) => field).sort());
   });
