@@ -3,9 +3,13 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { runProgram } from "../../src/cli/main.js";
-import { noCounts } from "../../src/lb/machine/round.js";
 import { staleness } from "../../src/lb/report/read-status.js";
-import type { BalancerStatus, LbStatus, ServerStatus } from "../../src/lb/report/status.js";
+import {
+  type BalancerStatus,
+  type LbStatus,
+  noCounts,
+  type ServerStatus,
+} from "../../src/lb/report/status.js";
 import { Bench } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
 import { balancerStatus } from "../support/balancer-status.js";

@@ -80,7 +80,7 @@ describe("rounds", () => {
 
 describe("reloads", () => {
   test("the first may begin at once", () => {
-    expect(governor().reloadDelay(0, 0, 0)).toBeUndefined();
+    expect(governor().reloadDelay(0, 0)).toBeUndefined();
   });
 
   test("the next waits for the gap, stretched by up to a fifth that the name gives", () => {
@@ -88,7 +88,7 @@ describe("reloads", () => {
       const one = governor(name);
       one.reloading(0);
       one.reloaded(true);
-      const delay = one.reloadDelay(10, 0, 0);
+      const delay = one.reloadDelay(10, 0);
       return delay === undefined ? 0 : delay.at;
     });
     expect(Math.min(...gaps)).toBeGreaterThanOrEqual(2_000);
@@ -101,7 +101,7 @@ describe("reloads", () => {
     const gaps = Array.from({ length: 6 }, () => {
       one.reloading(0);
       one.reloaded(false);
-      const delay = one.reloadDelay(10, 0, 0);
+      const delay = one.reloadDelay(10, 0);
       return delay === undefined ? 0 : Math.floor(delay.at / 2_000);
     });
     expect(gaps).toEqual([2, 4, 8, 15, 15, 15]);
@@ -109,26 +109,28 @@ describe("reloads", () => {
 
   test("old workers that pile up put it off, but not for ever", () => {
     const one = governor();
-    expect(one.reloadDelay(0, 2, 0)).toBeUndefined();
-    const delay = one.reloadDelay(100, 3, 0);
+    expect(one.reloadDelay(0, 2)).toBeUndefined();
+    const delay = one.reloadDelay(100, 3);
     expect(delay).toEqual({ at: 600, because: "3 old workers still serve" });
-    expect(one.reloadDelay(30_000, 3, 0)).toBeUndefined();
+    expect(one.reloadDelay(30_000, 3)).toBeUndefined();
   });
 
   test("a dead server that gets requests waits for the gap alone, not for old workers nor for others", () => {
     const one = governor();
-    expect(one.reloadDelay(100, 99, 500, true)).toBeUndefined();
+    one.stagger = 500;
+    expect(one.reloadDelay(100, 99, true)).toBeUndefined();
     one.reloading(100);
     one.reloaded(true);
-    expect(one.reloadDelay(200, 99, 500, true)).toMatchObject({
+    expect(one.reloadDelay(200, 99, true)).toMatchObject({
       because: "gap between reloads",
     });
   });
 
   test("balancers whose turn is later let the others go before", () => {
     const one = governor();
-    expect(one.reloadDelay(100, 0, 500)).toMatchObject({ at: 600 });
-    expect(one.reloadDelay(600, 0, 500)).toBeUndefined();
+    one.stagger = 500;
+    expect(one.reloadDelay(100, 0)).toMatchObject({ at: 600 });
+    expect(one.reloadDelay(600, 0)).toBeUndefined();
   });
 });
 
@@ -147,7 +149,7 @@ function reloadsOf(one: Governor, changes: readonly Instant[], took: number): In
     const isDue = (one.next(now) ?? Number.POSITIVE_INFINITY) <= now;
     if (!isDue && !pending) continue;
     if (isDue) one.begin();
-    pending = isDirty && one.reloadDelay(now, 0, 0) !== undefined;
+    pending = isDirty && one.reloadDelay(now, 0) !== undefined;
     if (isDirty && !pending) {
       one.reloading(now);
       one.reloaded(true);

@@ -2,10 +2,11 @@ import { describe, expect, test } from "vitest";
 import type { BalancerConfig } from "../../src/lb/config/config.js";
 import { handsOf, ReloadTurns } from "../../src/lb/hands.js";
 import { Governor } from "../../src/lb/machine/governor.js";
-import { noCounts, Round, type RoundResult } from "../../src/lb/machine/round.js";
+import { Round, type RoundResult, type SyncParts } from "../../src/lb/machine/round.js";
 import { Sync } from "../../src/lb/machine/sync.js";
 import { begin, type Work } from "../../src/lb/machine/work.js";
 import type { Desired } from "../../src/lb/model.js";
+import { noCounts } from "../../src/lb/report/status.js";
 import { FakeProxy } from "./support/fake-proxy.js";
 import { MemoryFile } from "./support/memory-file.js";
 import { desired, sampleBalancer } from "./support/samples.js";
@@ -22,23 +23,23 @@ class Bench {
   readonly copies: string[] = [];
   readonly #sync: Sync;
   readonly #run: <T>(work: Work<T>) => Promise<T>;
-  wanted: Desired = desired({ web1: "ready" });
+  readonly #parts: SyncParts;
 
   constructor(changes: Partial<BalancerConfig> = {}, runtime = true) {
     const config = sampleBalancer(changes);
     this.proxy = new FakeProxy(this.host, before, runtime);
     this.file = new MemoryFile(before);
     const notes = new Map<string, unknown>();
-    this.#sync = new Sync({
+    this.#parts = {
       config,
       proxy: this.proxy,
       governor: new Governor(config.governor, config.name),
       counters: this.counters,
       host: this.host,
       notes: { read: (key) => notes.get(key), write: (key, value) => notes.set(key, value) },
-      desired: () => this.wanted,
-      stagger: () => 0,
-    });
+      desired: desired({ web1: "ready" }),
+    };
+    this.#sync = new Sync(this.#parts);
     const host = {
       log: this.host.log,
       now: () => this.host.now(),
@@ -59,6 +60,14 @@ class Bench {
           resolve,
         );
       });
+  }
+
+  get wanted(): Desired {
+    return this.#parts.desired;
+  }
+
+  set wanted(wanted: Desired) {
+    this.#parts.desired = wanted;
   }
 
   get sync() {

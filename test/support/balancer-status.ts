@@ -1,5 +1,4 @@
-import { noCounts } from "../../src/lb/machine/round.js";
-import type { BalancerStatus, ServerStatus } from "../../src/lb/report/status.js";
+import { type BalancerStatus, noCounts, type ServerStatus } from "../../src/lb/report/status.js";
 
 /** A server that is wanted and served, with `parts` of it replaced. */
 export function serverStatus(node: string, parts: Partial<ServerStatus> = {}): ServerStatus {

@@ -1,5 +1,9 @@
-import { noCounts } from "../../src/lb/machine/round.js";
-import type { BalancerStatus, LbStatus, ServerStatus } from "../../src/lb/report/status.js";
+import {
+  type BalancerStatus,
+  type LbStatus,
+  noCounts,
+  type ServerStatus,
+} from "../../src/lb/report/status.js";
 import type { Deed } from "../../src/observe/deed.js";
 import type { MemberInfo } from "../../src/observe/member-info.js";
 import { balancerStatus } from "./balancer-status.js";

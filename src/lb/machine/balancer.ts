@@ -69,7 +69,7 @@ export class Balancer {
   /** `stagger`: how long other balancers go before with reloads. */
   update(view: View, stagger: Millis): void {
     this.#view = view;
-    this.#rounds.stagger = stagger;
+    this.#rounds.parts.governor.stagger = stagger;
     this.#decideSoon("members changed");
   }
 
@@ -108,10 +108,10 @@ export class Balancer {
     this.#takeAtOnce(view);
     this.#rounds.pass();
     await this.#agenda.until(until, () => {
-      const { desired, result, running, sync } = this.#rounds;
+      const { parts, result, running, sync } = this.#rounds;
       if (result === undefined || result === before || running.has("round")) return false;
       if (result.kind !== "confirmed") return result.kind === "failed" || result.kind === "dry run";
-      return result.waits.length === 0 && this.#isDecided && sync.applied === desired.version;
+      return result.waits.length === 0 && this.#isDecided && sync.applied === parts.desired.version;
     });
   }
 
@@ -160,7 +160,7 @@ export class Balancer {
   }
 
   #decideByTime(): void {
-    const { frozen } = this.#rounds.desired;
+    const { frozen } = this.#rounds.parts.desired;
     this.#decide(this.#putOff ?? (frozen ? "the warm-up ended" : "time passed"));
   }
 

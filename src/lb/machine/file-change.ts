@@ -3,6 +3,7 @@ import { type Instant, type Millis, seconds } from "../../base/units.js";
 import type { Desired, Hold, ProxyObservation } from "../model.js";
 import type { Notes, Proxy } from "../proxy.js";
 import { textHash } from "../text-hash.js";
+import { retryPause } from "./governor.js";
 import type { Round, SyncParts } from "./round.js";
 import { ask, type Work } from "./work.js";
 
@@ -25,9 +26,7 @@ export class FileChange {
   #own: string | undefined;
   /** A hash of what the proxy was seen to serve. */
   #confirmed: string | undefined;
-  #rejected:
-    | { readonly hash: string; readonly until: Instant; readonly reason: string }
-    | undefined;
+  #rejected: Readonly<{ hash: string; until: Instant; reason: string }> | undefined;
   #refusals = 0;
 
   constructor(parts: SyncParts) {
@@ -42,7 +41,7 @@ export class FileChange {
   }
 
   /** A desired state, by default the newest, as far as the file lets us. */
-  allowed(desired = this.#parts.desired()): Desired {
+  allowed(desired = this.#parts.desired): Desired {
     return takingOver(desired, this.text, this.#parts.proxy, this.#parts.notes);
   }
 
@@ -55,7 +54,7 @@ export class FileChange {
     this.text = yield* ask("read");
   }
 
-  /** Has `text` on the disk, checked; nothing to do if it is there. Throws, and then it is not. */
+  /** Has `text` checked and writes it, unless the file has it already. Throws if it is not written. */
   *put(round: Round, desired: Desired, text: string): Work<void> {
     if (text !== this.text) {
       yield* this.#prepare(text);
@@ -77,6 +76,7 @@ export class FileChange {
   }
 
   *#prepare(text: string): Work<void> {
+    const { config, counters } = this.#parts;
     this.#refuseAgain(text);
     const staged = yield* ask("stage", text);
     const shape = this.#shapeOf(text);
@@ -85,10 +85,9 @@ export class FileChange {
     try {
       yield* ask("check", staged, text, this.text);
     } catch (error) {
-      this.#parts.counters.refusals += 1;
-      const [first, longest] = this.#parts.config.governor.retry;
-      this.#reject(text, reasonOf(error), Math.min(longest, first * 2 ** this.#refusals));
-      this.#refusals = Math.min(this.#refusals + 1, 30);
+      counters.refusals += 1;
+      this.#reject(text, reasonOf(error), retryPause(config.governor.retry, this.#refusals));
+      this.#refusals += 1;
       yield* ask("discard");
       throw error;
     } finally {

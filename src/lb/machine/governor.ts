@@ -29,6 +29,8 @@ export interface Delay {
  * they fail, few of them in a storm, and none while old workers pile up.
  */
 export class Governor {
+  /** How long other balancers go before with their reloads, so that not all reload at the same time. */
+  stagger: Millis = 0;
   readonly #config: GovernorConfig;
   /** 0 to 0.2: stretches the gap, so that two balancers drift apart. */
   readonly #jitter: number;
@@ -75,30 +77,19 @@ export class Governor {
   end(now: Instant, succeeded: boolean): void {
     this.#isRunning = false;
     this.#ended = now;
-    if (succeeded) {
-      this.#failures = 0;
-      return;
-    }
-    const [first, longest] = this.#config.retry;
-    this.#retryAt = now + Math.min(longest, first * 2 ** this.#failures);
-    this.#failures = Math.min(this.#failures + 1, 30);
+    if (!succeeded) this.#retryAt = now + retryPause(this.#config.retry, this.#failures);
+    this.#failures = succeeded ? 0 : this.#failures + 1;
   }
 
   /**
    * What a reload has to wait for; undefined: it may begin now.
    *
-   * `stagger`: how long others go before, so that balancers do not reload at the same time. `isUrgent`: a
-   * server that is dead gets requests until then, so neither others nor old workers are waited for.
+   * `isUrgent`: a server that is dead gets requests until then, so neither others nor old workers are waited for.
    */
-  reloadDelay(
-    now: Instant,
-    lingering: number,
-    stagger: Millis,
-    isUrgent = false,
-  ): Delay | undefined {
+  reloadDelay(now: Instant, lingering: number, isUrgent = false): Delay | undefined {
     this.#wantedSince ??= now;
     const { maxLingering, reloadPatience } = this.#config;
-    const turn = this.#wantedSince + stagger;
+    const turn = this.#wantedSince + this.stagger;
     if (turn > now && !isUrgent) return { at: turn, because: "other balancers go before" };
     const spaced = this.#spacedAt(now);
     if (spaced.at > now) return spaced;
@@ -164,6 +155,11 @@ export class Governor {
   #changesSince(start: Instant): number {
     return this.#storm.reduce((sum, { at, count }) => (at >= start ? sum + count : sum), 0);
   }
+}
+
+/** The pause before the next try: `first`, doubled for each of the `earlier` failures in a row, up to `longest`. */
+export function retryPause([first, longest]: readonly [Millis, Millis], earlier: number): Millis {
+  return Math.min(longest, first * 2 ** Math.min(earlier, 30));
 }
 
 /** 0 to 0.2, always the same for a name (FNV-1a). */

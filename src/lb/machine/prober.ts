@@ -6,12 +6,13 @@ import {
   type ProbeAnswers,
   type ProbeQuestion,
 } from "../policy/decision.js";
+import { retryPause } from "./governor.js";
 import type { CarryOut } from "./work.js";
 
 /** A service that answered is asked again after so long, while the question stands. */
 const refresh: Millis = seconds(2);
 
-/** One that did not: after the first, doubled up to the second. */
+/** A service that did not is asked again sooner, see {@link retryPause}. */
 const retry: readonly [Millis, Millis] = [250, seconds(1)];
 
 /** An answer from before the question came up counts if it is not older. */
@@ -33,13 +34,12 @@ interface ProbedService {
   mark: string;
   at: Instant;
   isAsked: boolean;
-  isRunning: boolean;
   failures: number;
   /** When it is to be asked again. */
   next: Instant;
 }
 
-const unasked = { mark: "", isAsked: false, isRunning: false, failures: 0 };
+const unasked = { answer: "unknown", mark: "", isAsked: false, failures: 0 } as const;
 
 export interface ProberParts {
   now(): Instant;
@@ -54,8 +54,8 @@ export class ServiceProber implements ProbeAnswers {
   readonly #parts: ProberParts;
   /** At most {@link maxServices}. */
   readonly #services = new Map<string, ProbedService>();
-  readonly #waiting: ProbedService[] = [];
-  #running = 0;
+  readonly #waiting = new Set<ProbedService>();
+  readonly #running = new Set<ProbedService>();
 
   constructor(parts: ProberParts) {
     this.#parts = parts;
@@ -82,7 +82,7 @@ export class ServiceProber implements ProbeAnswers {
     for (const [key, service] of this.#services) {
       if (asked.has(key)) continue;
       service.isAsked = false;
-      if (!service.isRunning && now - service.at > keptFor) this.#services.delete(key);
+      if (!this.#running.has(service) && now - service.at > keptFor) this.#services.delete(key);
     }
     for (const question of questions) this.#want(now, question);
   }
@@ -92,7 +92,7 @@ export class ServiceProber implements ProbeAnswers {
     let service = this.#services.get(key);
     if (service === undefined) {
       if (this.#services.size >= maxServices) return;
-      service = { ...unasked, question, answer: "unknown", at: now, next: now };
+      service = { ...unasked, question, at: now, next: now };
       this.#services.set(key, service);
     }
     if (service.isAsked) return;
@@ -108,13 +108,12 @@ export class ServiceProber implements ProbeAnswers {
   }
 
   #begin(service: ProbedService): void {
-    if (service.isRunning || !service.isAsked) return;
-    if (this.#running >= maxRunning) {
-      if (!this.#waiting.includes(service)) this.#waiting.push(service);
+    if (this.#running.has(service) || !service.isAsked) return;
+    if (this.#running.size >= maxRunning) {
+      this.#waiting.add(service);
       return;
     }
-    this.#running += 1;
-    service.isRunning = true;
+    this.#running.add(service);
     this.#parts.carryOut({ do: "probe", given: [service.question] }, (outcome) =>
       this.#end(service, "value" in outcome ? outcome.value : undefined),
     );
@@ -124,21 +123,19 @@ export class ServiceProber implements ProbeAnswers {
     const answers = typeof mark === "string";
     if (answers) service.mark = mark;
     const { now, onChange, timers } = this.#parts;
-    this.#running -= 1;
-    service.isRunning = false;
+    this.#running.delete(service);
     service.at = now();
     // Those that the policy no longer asks for take no turn.
-    while (this.#running < maxRunning && this.#waiting.length > 0) {
-      const next = this.#waiting.shift();
-      if (next !== undefined) this.#begin(next);
+    for (const next of this.#waiting) {
+      if (this.#running.size >= maxRunning) break;
+      this.#waiting.delete(next);
+      this.#begin(next);
     }
     const before = service.answer;
     service.answer = answers ? "yes" : "no";
     if (!service.isAsked) return;
-    const [first, longest] = retry;
-    const pause = answers ? refresh : Math.min(longest, first * 2 ** service.failures);
-    service.failures = answers ? 0 : Math.min(service.failures + 1, 20);
-    service.next = service.at + pause;
+    service.next = service.at + (answers ? refresh : retryPause(retry, service.failures));
+    service.failures = answers ? 0 : service.failures + 1;
     // First, since a new timer ends the input.
     if (service.answer !== before) onChange();
     timers.at(service.next, (then) => {

@@ -30,9 +30,9 @@ export class Reloader {
   /** Has the file loaded, if that may be now; otherwise says when, and what is waited for. */
   *reload(round: Round, seen: Steered, reason: string, text: string): Work<Delay | undefined> {
     const { goal, observed, plan } = seen;
-    const { config, counters, governor, host, stagger } = this.#parts;
+    const { config, counters, governor, host } = this.#parts;
     const isUrgent = servesDead(goal, observed);
-    const delay = governor.reloadDelay(host.now(), observed.lingering, stagger(), isUrgent);
+    const delay = governor.reloadDelay(host.now(), observed.lingering, isUrgent);
     if (delay !== undefined) {
       this.#steering.lookAfter(plan);
       return delay;

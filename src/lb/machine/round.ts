@@ -13,13 +13,11 @@ export interface SyncParts {
   /** The driver's methods that do no I/O. */
   readonly proxy: Pick<Proxy, "plan" | "populated" | "shape">;
   readonly governor: Governor;
-  readonly counters: Counters;
-  readonly host: Pick<LbHost, "log" | "now">;
+  readonly counters: BalancerCounters;
+  readonly host: Pick<LbHost, "log" | "noteRound" | "now" | "wallClock">;
   readonly notes: Notes;
-  /** The newest desired state. */
-  readonly desired: () => Desired;
-  /** How long other balancers go before with their reloads. */
-  readonly stagger: () => Millis;
+  /** The newest desired state: each decision replaces it, also in the middle of a round. */
+  desired: Desired;
 }
 
 /** What a round came to. */
@@ -33,9 +31,6 @@ export type RoundResult =
   /** Nothing may be done: what would be. */
   | { readonly kind: "dry run"; readonly what: readonly string[] }
   | { readonly kind: "failed"; readonly reason: string };
-
-/** Plain counters, read on demand. */
-type Counters = { -readonly [Name in keyof BalancerCounters]: number };
 
 const maxSummary = 20;
 
@@ -89,19 +84,4 @@ export class Round {
 /** To a tenth of a millisecond. */
 export function rounded(span: Millis): Millis {
   return Math.round(span * 10) / 10;
-}
-
-export function noCounts(): Counters {
-  return {
-    passes: 0,
-    changes: 0,
-    runtimeSteps: 0,
-    urgentSteps: 0,
-    reloads: 0,
-    failures: 0,
-    refusals: 0,
-    reloadFailures: 0,
-    rollbacks: 0,
-    drift: 0,
-  };
 }

@@ -5,10 +5,10 @@ import { type Desired, getsLess, serverKey, serversIn } from "../model.js";
 import type { Decision } from "../policy/decision.js";
 import type { Audit } from "../report/audit.js";
 import { BalancerReport } from "../report/balancer-report.js";
-import type { BalancerStatus } from "../report/status.js";
+import { type BalancerStatus, noCounts } from "../report/status.js";
 import { type Agenda, never } from "./agenda.js";
 import { Governor } from "./governor.js";
-import { noCounts, Round, type RoundResult, rounded, type SyncParts } from "./round.js";
+import { Round, type RoundResult, rounded, type SyncParts } from "./round.js";
 import { Sync } from "./sync.js";
 import { begin, type CarryOut, type Work } from "./work.js";
 
@@ -17,6 +17,9 @@ const shortestLook: Millis = 20;
 
 /** ... and this is how often what is under way is looked at if the proxy has no wish. */
 const usualLook: Millis = 500;
+
+/** What is wanted before the first decision. */
+const undecided: Desired = { pools: [], version: "", refused: [], holds: [], frozen: true };
 
 /** What a balancer shares with the others of its process. */
 export interface Shared {
@@ -39,17 +42,13 @@ type ProxyVisit = "round" | "rescue" | "watch";
 
 /** When a balancer goes to its proxy: for a round, for a rescue beside it, and for a look between two rounds. */
 export class Rounds {
+  readonly parts: SyncParts;
   readonly sync: Sync;
   readonly running = new Set<ProxyVisit>();
-  /** Without a version before the first decision. */
-  desired: Desired = { pools: [], version: "", refused: [], holds: [], frozen: true };
-  /** How long other balancers go before with reloads. */
-  stagger: Millis = 0;
   isPaused: boolean;
   readonly #shared: Shared;
   readonly #carryOut: CarryOut;
   readonly #agenda: Agenda;
-  readonly #governor: Governor;
   readonly #report: BalancerReport;
   readonly #ended: () => void;
   /** Of the round that the governor has next. */
@@ -69,10 +68,10 @@ export class Rounds {
     this.#carryOut = own.carryOut;
     this.#agenda = agenda;
     this.#ended = ended;
-    this.#governor = new Governor(config.governor, config.name);
-    const parts = { ...own, config, host, governor: this.#governor, counters: noCounts() };
-    this.sync = new Sync({ ...parts, desired: () => this.desired, stagger: () => this.stagger });
-    this.#report = new BalancerReport({ ...parts, audit, sync: this.sync });
+    const governor = new Governor(config.governor, config.name);
+    this.parts = { ...own, config, host, governor, counters: noCounts(), desired: undecided };
+    this.sync = new Sync(this.parts);
+    this.#report = new BalancerReport(this.parts, this.sync, audit);
     this.isPaused = purpose === "look";
     this.#watchAt = this.isPaused ? never : host.now();
     this.#reconcileAt = this.#watchAt;
@@ -86,20 +85,21 @@ export class Rounds {
 
   /** Takes a decision. A server that is to get less does not wait for the round. */
   want(now: Instant, decision: Decision, cause: string): void {
-    const before = this.desired;
-    this.desired = decision.desired;
+    const before = this.parts.desired;
+    const { desired } = decision;
+    this.parts.desired = desired;
     this.#report.decided(decision);
-    if (workOf(before) === workOf(this.desired)) return;
-    const { servers, lessens } = difference(before, this.desired);
-    this.#governor.changed(now, servers);
+    if (workOf(before) === workOf(desired)) return;
+    const { servers, lessens } = difference(before, desired);
+    this.parts.governor.changed(now, servers);
     this.#cause = cause;
-    if (lessens && !this.desired.frozen) this.#rescue();
+    if (lessens && !desired.frozen) this.#rescue();
   }
 
   /** Asks the governor for a round. */
   hasten(cause: string): void {
     this.#cause = cause;
-    this.#governor.changed(this.#shared.host.now(), 0);
+    this.parts.governor.changed(this.#shared.host.now(), 0);
     this.#agenda.arm();
   }
 
@@ -109,7 +109,7 @@ export class Rounds {
     const { config, host } = this.#shared;
     const round = new Round(cause);
     const began = host.now();
-    this.#governor.begin();
+    this.parts.governor.begin();
     // If the checker takes long, drains go on beside it.
     this.#lookAt = began + usualLook;
     const carryOut: CarryOut = (task, done) => {
@@ -122,7 +122,7 @@ export class Rounds {
     const end = (result: RoundResult): void => {
       const now = host.now();
       round.took = rounded(now - began);
-      this.#governor.end(now, result.kind !== "failed");
+      this.parts.governor.end(now, result.kind !== "failed");
       this.#reconcileAt = now + config.interval;
       this.#watchAt = now + config.watchInterval;
       this.#lookAt = this.#nextLook(now, result);
@@ -137,7 +137,7 @@ export class Rounds {
     return this.#report.status({
       isPaused: this.isPaused,
       isRunning: this.running.has("round"),
-      nextRound: this.#governor.next(this.#shared.host.now()),
+      nextRound: this.parts.governor.next(this.#shared.host.now()),
       lookAt: this.#lookAt,
       reconcileAt: this.#reconcileAt,
     });
@@ -146,7 +146,7 @@ export class Rounds {
   #due(now: Instant): Instant {
     if (this.running.has("round")) return this.#lookAt;
     if (this.isPaused) return this.#watchAt;
-    const round = this.#governor.next(now) ?? never;
+    const round = this.parts.governor.next(now) ?? never;
     return Math.min(round, this.#lookAt, this.#reconcileAt, this.#watchAt);
   }
 
@@ -157,7 +157,7 @@ export class Rounds {
     if (this.running.has("round")) {
       this.#lookAt = now + usualLook;
       if (this.sync.isBusy) this.#rescue();
-    } else if (isDue(this.#governor.next(now))) this.pass();
+    } else if (isDue(this.parts.governor.next(now))) this.pass();
     else if (isDue(this.#lookAt) && last === "failed") {
       // The next try comes later and later; what is under way does not wait for it.
       this.#lookAt = never;
@@ -165,7 +165,7 @@ export class Rounds {
     } else if (isDue(this.#lookAt)) {
       this.pass(last === "waiting" ? this.#cause : "something was under way");
     } else if (isDue(this.#reconcileAt)) {
-      this.pass(this.desired.version === "" ? "start" : "steady look");
+      this.pass(this.parts.desired === undecided ? "start" : "steady look");
     } else this.#watch(now);
   }
 

@@ -1,6 +1,5 @@
 import type { DrainAnswer } from "../host.js";
-import type { Desired, ProxyObservation } from "../model.js";
-import { getsRequests } from "../model.js";
+import { type Desired, getsRequests, type ProxyObservation } from "../model.js";
 import type { Work } from "./work.js";
 
 /**

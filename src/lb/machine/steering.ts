@@ -5,7 +5,6 @@ import {
   getsLess,
   type ProxyObservation,
   type ProxyPlan,
-  type ServedServer,
   type Step,
   serverKey,
   serversIn,
@@ -172,6 +171,9 @@ function tempered(planned: Desired, newest: Desired): Desired {
   return { ...planned, pools };
 }
 
+/** What the status tells of a server. */
+const told = ["name", "pool", "node", "ip", "port", "weight", "state", "up", "inUse"] as const;
+
 /** Whether the proxy serves the same as before, as far as the status tells of it. */
 function servesSame(one: ProxyObservation, other: ProxyObservation): boolean {
   return (
@@ -179,21 +181,6 @@ function servesSame(one: ProxyObservation, other: ProxyObservation): boolean {
     one.process === other.process &&
     one.lingering === other.lingering &&
     one.servers.length === other.servers.length &&
-    one.servers.every((server, index) => isSame(server, other.servers[index]))
-  );
-}
-
-function isSame(one: ServedServer, other: ServedServer | undefined): boolean {
-  return (
-    other !== undefined &&
-    one.name === other.name &&
-    one.pool === other.pool &&
-    one.node === other.node &&
-    one.ip === other.ip &&
-    one.port === other.port &&
-    one.weight === other.weight &&
-    one.state === other.state &&
-    one.up === other.up &&
-    one.inUse === other.inUse
+    one.servers.every((server, at) => told.every((key) => server[key] === other.servers[at]?.[key]))
   );
 }

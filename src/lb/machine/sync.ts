@@ -51,9 +51,8 @@ export class Sync {
 
   /** One round. Never throws. */
   *pass(round: Round): Work<RoundResult> {
-    const { config, counters, desired: newest, host } = this.#parts;
+    const { config, counters, desired, host } = this.#parts;
     counters.passes += 1;
-    const desired = newest();
     round.version = desired.version;
     this.#isPassing = true;
     this.steering.hasFailed = false;

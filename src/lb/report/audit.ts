@@ -12,9 +12,9 @@ export interface AuditEntry
   readonly time: string;
   readonly balancer: string;
   readonly result: "confirmed" | "waiting" | "failed";
-  readonly error?: string;
+  readonly error: string | undefined;
   /** What became of the roll-back, if there was one. */
-  readonly rollback?: string;
+  readonly rollback: string | undefined;
 }
 
 /** While the disk hangs; more are lost. */

@@ -1,7 +1,6 @@
 import { compareTexts } from "../../base/compare-texts.js";
 import { type Instant, type Millis, minutes } from "../../base/units.js";
 import { type Applied, maxNamed } from "../../observe/deed.js";
-import type { LbHost } from "../host.js";
 import type { Round, RoundResult, SyncParts } from "../machine/round.js";
 import type { Sync } from "../machine/sync.js";
 import type { MemberRefusal, ProxyObservation } from "../model.js";
@@ -28,21 +27,17 @@ export interface Situation {
   readonly reconcileAt: Instant;
 }
 
-interface ReportParts extends Pick<SyncParts, "config" | "counters"> {
-  readonly host: LbHost;
-  readonly audit: Pick<Audit, "add">;
-  readonly sync: Sync;
-}
-
 /** Remembers how rounds ended and tells it: in the log, in the audit, and as the status. */
 export class BalancerReport {
   /** What the last round came to. */
   result: RoundResult | undefined;
-  readonly #parts: ReportParts;
+  readonly #parts: SyncParts;
+  readonly #sync: Sync;
+  readonly #audit: Pick<Audit, "add">;
   readonly #table = new PoolTable();
   readonly #refusals = new RefusalLog();
   readonly #waits = new RefusalLog();
-  #decision: Decision | undefined;
+  #damped: Decision["damped"] = [];
   /** What each node got when the chronicle was told last; as many as the proxy has servers. */
   #shares: ReadonlyMap<string, string> = new Map();
   /** When a round last ended in another condition than the one before it. */
@@ -52,13 +47,15 @@ export class BalancerReport {
   /** The holds that the log was told of, by pool and kind. */
   #held: ReadonlySet<string> = new Set();
 
-  constructor(parts: ReportParts) {
+  constructor(parts: SyncParts, sync: Sync, audit: Pick<Audit, "add">) {
     this.#parts = parts;
+    this.#sync = sync;
+    this.#audit = audit;
     this.#since = parts.host.wallClock();
   }
 
   end(round: Round, result: RoundResult): void {
-    const { audit, config, host } = this.#parts;
+    const { config, host } = this.#parts;
     const { cause, didSomething, durations, rollback, summary, version, way, wrote } = round;
     const at = host.wallClock();
     if (conditionOf(result) !== conditionOf(this.result)) this.#since = at;
@@ -81,31 +78,28 @@ export class BalancerReport {
     if (result.kind === "frozen" || result.kind === "dry run") return;
     if (!didSomething && !isNew) return;
     const deeds = { cause, version, summary, way, wrote, durations, result: result.kind };
-    const faults = {
-      ...(error !== null && { error }),
-      ...(rollback !== undefined && { rollback }),
-    };
-    audit.add({ time: at, balancer: config.name, ...deeds, ...faults });
+    const faults = { error: error ?? undefined, rollback };
+    this.#audit.add({ time: at, balancer: config.name, ...deeds, ...faults });
     host.noteRound?.(this.#applied(round, error));
   }
 
   /** Tells what keeps the pools from being what the members say, when it begins. */
-  decided(decision: Decision): void {
+  decided({ damped, desired }: Decision): void {
     const { log } = this.#parts.host;
     const balancer = this.#parts.config.name;
-    this.#decision = decision;
+    this.#damped = damped;
     this.#tellHolds();
     const now = this.#parts.host.now();
-    for (const { pool, node, reason } of this.#refusals.take(now, decision.desired.refused)) {
+    for (const { pool, node, reason } of this.#refusals.take(now, desired.refused)) {
       log.warn({ balancer, pool, member: node, reason }, "member is refused");
     }
-    for (const { pool, node, reason } of this.#waits.take(now, waitingIn(decision.desired))) {
+    for (const { pool, node, reason } of this.#waits.take(now, waitingIn(desired))) {
       log.info({ balancer, pool, member: node, reason }, "member waits to be served");
     }
   }
 
   #tellHolds(): void {
-    const { holds } = this.#parts.sync.file.allowed();
+    const { holds } = this.#sync.file.allowed();
     for (const { pool, kind, nodes, reason } of holds) {
       if (this.#held.has(`${pool} ${kind}`)) continue;
       const fields = { balancer: this.#parts.config.name, pool, kind, nodes, reason };
@@ -115,18 +109,16 @@ export class BalancerReport {
   }
 
   status(situation: Situation): BalancerStatus {
-    const { config, counters, host, sync } = this.#parts;
-    const decision = this.#decision;
-    const { observed } = sync.steering;
-    const desired = decision?.desired;
+    const { config, counters, desired, host } = this.#parts;
+    const { applied, file, steering } = this.#sync;
+    const { observed } = steering;
     const result = this.result;
     const trouble = observed?.trouble;
     const reason = result?.kind === "failed" ? result.reason : (trouble ?? null);
-    const pools = this.#table.pools(host.wallClock(), desired, sync.file.text, observed);
+    const pools = this.#table.pools(host.wallClock(), desired, file.text, observed);
     const unserved = unservedIn(pools);
-    const { holds } = sync.file.allowed();
-    const refused = desired?.refused ?? [];
-    const isWhole = unserved.length + holds.length + refused.length === 0;
+    const { holds } = file.allowed();
+    const isWhole = unserved.length + holds.length + desired.refused.length === 0;
     let condition = conditionOf(result);
     if (situation.isRunning && condition !== "warming up") condition = "working";
     if (condition === "in step" && !isWhole) condition = "waiting";
@@ -139,10 +131,10 @@ export class BalancerReport {
       since: this.#since,
       ok: reason === null,
       reason,
-      version: desired === undefined || desired.frozen ? null : desired.version,
-      applied: sync.applied ?? null,
+      version: desired.frozen ? null : desired.version,
+      applied: applied ?? null,
       appliedAt: this.#appliedAt ?? null,
-      written: sync.file.version ?? null,
+      written: file.version ?? null,
       last: this.#last ?? null,
       next: this.#next(situation),
       waits: [
@@ -151,8 +143,8 @@ export class BalancerReport {
       ],
       pools,
       holds: holds.map((hold) => ({ ...hold, until: this.#clock(hold.until) })),
-      refused,
-      damped: (decision?.damped ?? []).map((one) => ({ ...one, until: this.#clock(one.until) })),
+      refused: desired.refused,
+      damped: this.#damped.map((one) => ({ ...one, until: this.#clock(one.until) })),
       process: observed === undefined || trouble !== undefined ? null : observed.process,
       lingering: observed?.lingering ?? 0,
       counters: { ...counters },
@@ -170,7 +162,7 @@ export class BalancerReport {
   }
 
   #applied(round: Round, error: string | null): Applied {
-    const { applied, steering } = this.#parts.sync;
+    const { applied, steering } = this.#sync;
     const nodes = this.#takeChanged(steering.observed);
     // A server that failed was taken out before the round.
     const way = round.way === "none" && nodes.length > 0 ? "runtime" : round.way;

@@ -16,7 +16,7 @@ export class PoolTable {
   #addresses: ReadonlySet<string> = new Set();
 
   /** `at`: the wall clock now. */
-  pools(at: string, desired?: Desired, text?: string, observed?: ProxyObservation) {
+  pools(at: string, desired: Desired, text?: string, observed?: ProxyObservation) {
     if (text !== this.#text) this.#addresses = addressesIn(text ?? "");
     else if (desired === this.#desired && observed === this.#observed) return this.#table;
     this.#desired = desired;
@@ -24,14 +24,11 @@ export class PoolTable {
     this.#observed = observed;
     const before = this.#ages;
     this.#ages = new Map();
-    const pools = new Map<string, { wanted: readonly Server[]; served: ServedServer[] }>();
-    for (const { name, servers } of desired?.pools ?? [])
-      pools.set(name, { wanted: servers, served: [] });
-    for (const server of observed?.servers ?? []) {
-      if (!pools.has(server.pool)) pools.set(server.pool, { wanted: [], served: [] });
-      pools.get(server.pool)?.served.push(server);
-    }
-    this.#table = Array.from(pools, ([name, { wanted, served }]) => {
+    const all = observed?.servers ?? [];
+    const names = [...desired.pools.map(({ name }) => name), ...all.map(({ pool }) => pool)];
+    this.#table = Array.from(new Set(names), (name) => {
+      const wanted = desired.pools.find((pool) => pool.name === name)?.servers ?? [];
+      const served = all.filter(({ pool }) => pool === name);
       const servers = Array.from(paired(wanted, served), ([key, { server, want, has }]) => {
         const signature = `${want?.admission} ${want?.cause} ${want?.weight} ${has?.name} ${has?.state} ${has?.weight}`;
         const age = before.get(`${name} ${key}`);

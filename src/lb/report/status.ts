@@ -1,4 +1,5 @@
 import type { Admission, Cause, Hold, MemberRefusal, ServedServer } from "../model.js";
+import type { DampedMember } from "../policy/decision.js";
 import type { Stand } from "../vip/claim.js";
 
 /**
@@ -93,14 +94,14 @@ export interface BalancerStatus {
    */
   readonly waits: readonly string[];
   readonly pools: readonly PoolStatus[];
-  readonly holds: readonly HoldStatus[];
+  readonly holds: readonly WithClock<Hold>[];
   readonly refused: readonly MemberRefusal[];
-  readonly damped: readonly DampedStatus[];
+  readonly damped: readonly WithClock<DampedMember>[];
   /** The process that serves now; null if the proxy cannot be asked. */
   readonly process: string | null;
   /** Old workers that still serve their last connections. */
   readonly lingering: number;
-  readonly counters: BalancerCounters;
+  readonly counters: Readonly<BalancerCounters>;
 }
 
 /** The round that ended last. */
@@ -149,30 +150,26 @@ export interface ServerStatus {
   readonly since: string;
 }
 
-interface HoldStatus extends Omit<Hold, "until"> {
-  readonly until: string | null;
-}
-
-interface DampedStatus {
-  readonly node: string;
-  readonly penalty: number;
-  /** Held out until then; null: not held out. */
-  readonly until: string | null;
-}
+/** With its end as a time of the wall clock; null if it has none. */
+type WithClock<Timed> = Omit<Timed, "until"> & { readonly until: string | null };
 
 /** Since the start; for metrics. */
-export interface BalancerCounters {
-  readonly passes: number;
-  /** Rounds that changed the file or the proxy. */
-  readonly changes: number;
-  readonly runtimeSteps: number;
-  readonly urgentSteps: number;
-  readonly reloads: number;
-  readonly failures: number;
-  /** Files that the proxy's checker refused. */
-  readonly refusals: number;
-  readonly reloadFailures: number;
-  readonly rollbacks: number;
-  /** How often the proxy or the file was not as it was left. */
-  readonly drift: number;
+export type BalancerCounters = ReturnType<typeof noCounts>;
+
+export function noCounts() {
+  return {
+    passes: 0,
+    /** Rounds that changed the file or the proxy. */
+    changes: 0,
+    runtimeSteps: 0,
+    urgentSteps: 0,
+    reloads: 0,
+    failures: 0,
+    /** Files that the proxy's checker refused. */
+    refusals: 0,
+    reloadFailures: 0,
+    rollbacks: 0,
+    /** How often the proxy or the file was not as it was left. */
+    drift: 0,
+  };
 }

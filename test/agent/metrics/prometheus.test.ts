@@ -1,8 +1,7 @@
 import { expect, test } from "vitest";
 import type { QueueCounts } from "../../../src/agent/handlers/handler-queue.js";
 import { seconds } from "../../../src/base/units.js";
-import { noCounts } from "../../../src/lb/machine/round.js";
-import type { BalancerStatus, LbStatus } from "../../../src/lb/report/status.js";
+import { type BalancerStatus, type LbStatus, noCounts } from "../../../src/lb/report/status.js";
 import { Chronicle } from "../../../src/observe/chronicle.js";
 import type { Deed } from "../../../src/observe/deed.js";
 import type { HandlerRun, HandlerState } from "../../../src/observe/handler-run.js";
