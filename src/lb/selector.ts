@@ -38,6 +38,7 @@ const tagPattern = /[A-Za-z0-9_.:/-]+/y;
 const bareValuePattern = /[^\s,|()"=!]+/y;
 const quotedValuePattern = /"((?:[^"\\]|\\["\\])*)"/y;
 
+/** It always stands before a token or at the end: blanks are passed with what precedes them. */
 class SelectorReader {
   readonly #text: string;
   #at = 0;
@@ -47,9 +48,8 @@ class SelectorReader {
   }
 
   read(): Selector {
-    this.#blanks();
+    this.#pass(0);
     if (this.#take("*")) {
-      this.#blanks();
       if (this.#at < this.#text.length) this.#fail('"*" means every member and stands alone');
       return { terms: [], text: this.#text };
     }
@@ -62,11 +62,8 @@ class SelectorReader {
   }
 
   #term(): SelectorTerm {
-    this.#blanks();
     const negated = this.#take("!");
-    this.#blanks();
     const tag = this.#match(tagPattern)?.[0] ?? this.#fail("expected the name of a tag");
-    this.#blanks();
     if (this.#take("!=")) return { tag, values: this.#single(), negated: !negated };
     if (this.#take("=")) return { tag, values: this.#single(), negated };
     if (this.#match(/in(?=[\s(]|$)/y) !== undefined) return { tag, values: this.#list(), negated };
@@ -81,35 +78,27 @@ class SelectorReader {
   }
 
   #list(): ReadonlySet<string> {
-    this.#blanks();
     if (!this.#take("(")) this.#fail('expected "(" after "in"');
     const values = new Set([this.#value()]);
     while (!this.#take(")")) {
       if (!this.#take("|") && !this.#take(",")) this.#fail('expected "|" or ")" after a value');
       values.add(this.#value());
     }
-    this.#blanks();
     return values;
   }
 
   #value(): string {
-    this.#blanks();
     const quoted = this.#match(quotedValuePattern)?.[1]?.replaceAll(/\\(.)/g, "$1");
-    const value =
+    return (
       quoted ??
       this.#match(bareValuePattern)?.[0] ??
-      this.#fail('expected a value; one that is empty or holds blanks or ,|()"=! stands in quotes');
-    this.#blanks();
-    return value;
-  }
-
-  #blanks(): void {
-    this.#match(/\s+/y);
+      this.#fail('expected a value; one that is empty or holds blanks or ,|()"=! stands in quotes')
+    );
   }
 
   #take(token: string): boolean {
     if (!this.#text.startsWith(token, this.#at)) return false;
-    this.#at += token.length;
+    this.#pass(token.length);
     return true;
   }
 
@@ -117,8 +106,13 @@ class SelectorReader {
     pattern.lastIndex = this.#at;
     const found = pattern.exec(this.#text);
     if (found === null) return undefined;
-    this.#at = pattern.lastIndex;
+    this.#pass(found[0].length);
     return found;
+  }
+
+  #pass(length: number): void {
+    this.#at += length;
+    while (/\s/.test(this.#text.charAt(this.#at))) this.#at += 1;
   }
 
   #fail(problem: string): never {
