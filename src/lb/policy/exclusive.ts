@@ -133,10 +133,8 @@ export class ExclusivePool implements PoolPolicy {
     const until = now + lingerFor(this.#pool);
     this.#retired.delete(endpoint.key);
     this.#retired.set(endpoint.key, { endpoint, until });
-    for (const oldest of this.#retired.keys()) {
-      if (this.#retired.size <= maxRetired) break;
-      this.#retired.delete(oldest);
-    }
+    const [oldest = endpoint.key] = this.#retired.keys();
+    if (this.#retired.size > maxRetired) this.#retired.delete(oldest);
   }
 
   /** Why the last primary stays listed while no member takes its place; undefined: it goes as in a drain. */

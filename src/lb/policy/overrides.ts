@@ -1,7 +1,6 @@
 import { OperatorError } from "../../base/errors.js";
 import type { Instant, Millis } from "../../base/units.js";
-import type { Admission } from "../model.js";
-import { admissions } from "../model.js";
+import { type Admission, admissions } from "../model.js";
 import { oneLine, readNodeName } from "../values.js";
 import type { PolicyOrder } from "./decision.js";
 import { objectsIn, readSpan } from "./memory.js";

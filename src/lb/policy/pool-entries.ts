@@ -30,27 +30,32 @@ interface ServerLoss {
 }
 
 /** A server that the pool has, or had a moment ago. */
-export interface PoolEntry {
+export class PoolEntry {
   endpoint: Endpoint;
   /** It was ever in the pool; false if its member was failed already when we first heard of it. */
-  served: boolean;
+  served = true;
   /** The group has told of its member since we started. */
-  heard: boolean;
+  heard = true;
   /** It need not prove any more that its service answers. */
   admitted: boolean;
   /** What told its service from others when it was admitted; undefined: nothing. */
   mark: string | undefined;
   /** The proxy knows it, or may. */
-  listed: boolean;
+  listed = false;
   /** Since when its first answer is waited for. */
   askedSince: Instant | undefined;
   /** It is out for a suspicion. */
-  suspended: boolean;
+  suspended = false;
   /** Its service was silent since its member is suspected. */
-  silent: boolean;
+  silent = false;
   /** The operator wants it ready. */
-  forced: boolean;
+  forced = false;
   loss: ServerLoss | undefined;
+
+  constructor({ probe }: PoolConfig, endpoint: Endpoint) {
+    this.endpoint = endpoint;
+    this.admitted = probe === undefined;
+  }
 }
 
 export type Lost = PoolEntry & { readonly loss: ServerLoss };
@@ -75,7 +80,9 @@ export class PoolEntries {
     for (const item of objectsIn(remembered, 2 * pool.maxServers)) {
       const endpoint = readEndpoint(item);
       if (endpoint === undefined) continue;
-      const entry = this.#add(pool, endpoint, readLoss(item.loss, then));
+      const entry = new PoolEntry(pool, endpoint);
+      this.#byKey.set(endpoint.key, entry);
+      entry.loss = readLoss(item.loss, then);
       entry.heard = false;
       entry.listed = true;
       if (item.admitted === true) entry.admitted = true;
@@ -209,29 +216,13 @@ export class PoolEntries {
   #welcome(candidate: Candidate, look: Look): void {
     const wish = wishUnder(look, candidate);
     if (wish !== "ready" && wish !== "failed") return;
-    const entry = this.#add(look.pool, candidate, undefined);
+    const entry = new PoolEntry(look.pool, candidate);
+    this.#byKey.set(candidate.key, entry);
+    entry.listed = this.listed.has(candidate.key);
     entry.forced = look.overrides.of(candidate.node) === "ready";
     if (wish === "ready") return;
     entry.served = false;
     entry.loss = { ...newLoss("failed", look.now), phase: "released", final: true, counted: true };
-  }
-
-  #add({ probe }: PoolConfig, endpoint: Endpoint, loss: ServerLoss | undefined): PoolEntry {
-    const entry = {
-      endpoint,
-      served: true,
-      heard: true,
-      admitted: probe === undefined,
-      mark: undefined,
-      listed: this.listed.has(endpoint.key),
-      askedSince: undefined,
-      suspended: false,
-      silent: false,
-      forced: false,
-      loss,
-    };
-    this.#byKey.set(endpoint.key, entry);
-    return entry;
   }
 
   #forget(look: Look): void {
