@@ -76,7 +76,7 @@ export class Drain {
   }
 
   async #askBalancers(limit: Millis): Promise<readonly Acknowledgement[]> {
-    const { untilAcknowledged, drainQuestion } = await this.#acknowledgement;
+    const { untilAcknowledged } = await this.#acknowledgement;
     const query: RpcClient["query"] = async (question, sink) => {
       const running = queryWithin(this.#api, question, sink);
       this.#cancelWait = running.stop;
@@ -89,10 +89,7 @@ export class Drain {
           this.#cancelWait = schedule(delay, resolve);
         }),
       balancers: () => this.#balancers(),
-      ask: (node, awaited, time, take) =>
-        askMembers({ query }, drainQuestion(node, awaited, time), (answer) => {
-          if (answer.kind === "response") take(answer.from, answer.payload);
-        }),
+      ask: (question, take) => askMembers({ query }, question, take),
     });
   }
 }

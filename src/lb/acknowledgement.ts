@@ -29,20 +29,17 @@ export interface BalancerGroup {
   pause(delay: Millis): Promise<void>;
   /** Members that are alive and have the tag {@link balancerTag}, now. */
   balancers(): readonly BalancerMember[] | Promise<readonly BalancerMember[]>;
-  /**
-   * Sends the query `lb-drained` about `node` to all of them. Resolves when all of `awaited` have
-   * answered, or after `time`.
-   */
-  ask(
-    node: string,
-    awaited: readonly string[],
-    time: Millis,
-    take: (from: string, payload: Uint8Array) => void,
-  ): Promise<void>;
+  /** Sends the query. Resolves when all that it awaits have answered, or after its time. */
+  ask(question: DrainQuestion, take: (answer: Answer) => void): Promise<void>;
 }
 
-/** The query `lb-drained` of {@link BalancerGroup.ask}. It names no balancer: that could be too long. */
-export function drainQuestion(node: string, awaited: readonly string[], timeout: Millis) {
+type DrainQuestion = ReturnType<typeof drainQuestion>;
+
+/** A member that only confirms the query sends no payload. */
+type Answer = { readonly from: string; readonly payload?: Uint8Array };
+
+/** Asks all balancers about `node`. The query names none of them: that could be too long. */
+function drainQuestion(node: string, awaited: readonly string[], timeout: Millis) {
   const filterTags = new Map([[balancerTag, "."]]);
   return { name: "lb-drained", payload: node, filterTags, timeout, awaited };
 }
@@ -94,7 +91,9 @@ export async function untilAcknowledged(
     const pending = pendingAt(asked);
     const left = begun + limit - asked;
     if (pending.length === 0 || left <= 0) return tell();
-    await group.ask(node, pending, Math.min(answerTime, left), (from, payload) => {
+    const question = drainQuestion(node, pending, Math.min(answerTime, left));
+    await group.ask(question, ({ from, payload }) => {
+      if (payload === undefined) return;
       const member = members.get(from);
       const answers = parseDrainAnswers(payload).filter((answer) => answer.node === node);
       if (member && answers.length > 0) member.said = dated(answers, member.said, group.now());

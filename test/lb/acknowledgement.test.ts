@@ -33,15 +33,15 @@ async function ask({ members, says, wanted = "out" }: Script) {
       now += delay;
     },
     balancers: () => present().map(([name, tag]) => ({ name, tags: new Map([["balancer", tag]]) })),
-    ask: async (_node, awaited, time, take) => {
+    ask: async ({ awaited, timeout }, take) => {
       asked.push(now - 1_000);
       const answers = present().map(([name]) => ({ name, text: says(name, now - 1_000) }));
       const missing = answers.filter(
         ({ name, text }) => text === undefined && awaited.includes(name),
       );
-      now += missing.length === 0 ? 50 : time;
+      now += missing.length === 0 ? 50 : timeout;
       for (const { name, text } of answers) {
-        if (text !== undefined) take(name, Buffer.from(`${text}\n`));
+        if (text !== undefined) take({ from: name, payload: Buffer.from(`${text}\n`) });
       }
     },
   };

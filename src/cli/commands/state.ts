@@ -1,13 +1,13 @@
+import { setTimeout as sleep } from "node:timers/promises";
 import { compareTexts } from "../../base/compare-texts.js";
 import { formatDuration } from "../../base/duration.js";
 import { introduce, OperatorError } from "../../base/errors.js";
-import { balancerTag } from "../../base/member-state.js";
+import { balancerTag, stateTag } from "../../base/member-state.js";
 import { counted } from "../../base/phrases.js";
 import { type Millis, seconds } from "../../base/units.js";
 import {
   type Acknowledgement,
   type BalancerGroup,
-  drainQuestion,
   untilAcknowledged,
   type Wanted,
 } from "../../lb/acknowledgement.js";
@@ -84,7 +84,7 @@ async function carryOut(
 ): Promise<number> {
   const self = await ownName(agent, "Error");
   const node = args.positionals[0] ?? self;
-  if (node === self) await setOwnState(agent, state);
+  if (node === self) await introduce("Error setting tags", () => setOwnState(agent, state));
   else await setStateOf(agent, node, state);
   terminal.out(`${escapeControls(node)} is ${state}\n`);
   if (args.isOn("no-wait")) return 0;
@@ -108,9 +108,8 @@ async function carryOut(
     terminal.out(`${nameOf(answer)}: ${describeAcknowledgement(answer, wanted)}\n`);
   const missing = sorted.filter(({ done }) => !done);
   if (missing.length === 0) {
-    terminal.out(
-      `${escapeControls(node)} gets ${wanted === "out" ? "no requests any more" : "requests"}\n`,
-    );
+    const gets = wanted === "out" ? "no requests any more" : "requests";
+    terminal.out(`${escapeControls(node)} gets ${gets}\n`);
     return 0;
   }
   const names = missing.map(nameOf).join(", ");
@@ -119,9 +118,8 @@ async function carryOut(
 }
 
 async function setOwnState(agent: RpcClient, state: StateChange["state"]): Promise<void> {
-  const [set, remove] =
-    state === "ready" ? [new Map<string, string>(), ["state"]] : [new Map([["state", state]]), []];
-  await introduce("Error setting tags", () => agent.setTags(set, remove));
+  if (state === "ready") await agent.setTags(new Map(), [stateTag]);
+  else await agent.setTags(new Map([[stateTag, state]]), []);
 }
 
 /** Only a member itself can change its tags, so it is asked to. */
@@ -160,12 +158,9 @@ function groupOf(agent: RpcClient): BalancerGroup {
   const isBalancer = { name: "", status: "alive", tags: new Map([[balancerTag, "[\\s\\S]+"]]) };
   return {
     now: () => performance.now(),
-    pause: (delay) => new Promise((resolve) => setTimeout(resolve, delay)),
+    pause: sleep,
     balancers: () => agent.membersFiltered(isBalancer),
-    ask: (node, awaited, timeout, take) =>
-      askMembers(agent, drainQuestion(node, awaited, timeout), (answer) => {
-        if (answer.kind === "response") take(answer.from, answer.payload);
-      }),
+    ask: (question, take) => askMembers(agent, question, take),
   };
 }
 
