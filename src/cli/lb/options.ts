@@ -1,23 +1,15 @@
 import { asFault, OperatorError } from "../../base/errors.js";
 import type { LbConfig } from "../../lb/config/config.js";
 import { UsageError } from "../argv.js";
-import type { Arguments, Command, OptionSpec, Terminal } from "../command.js";
+import { type Arguments, type Command, flags, type Terminal } from "../command.js";
 import { adviceFor } from "../rpc-options.js";
 
-export const lbOption: OptionSpec = {
-  flag: "lb",
-  kind: "text",
-  placeholder: "FILE",
-  value: "path",
-  help: "The configuration of the load balancer, or an agent's file with the section load_balancer. Otherwise GOSSIPD_LB counts; status, diff and render then ask the agent for its own.",
-};
+export const lbOptions = flags({
+  "-lb FILE":
+    "The configuration of the load balancer, or an agent's file with the section load_balancer. Otherwise GOSSIPD_LB counts; status, diff and render then ask the agent for its own.",
+});
 
-export const balancerOption: OptionSpec = {
-  flag: "balancer",
-  kind: "text",
-  placeholder: "NAME",
-  help: "Only the balancer of this name.",
-};
+export const balancerOptions = flags({ "-balancer NAME": "Only the balancer of this name." });
 
 export const noBalancer = new OperatorError(
   "The agent has no load balancer. Give -lb FILE for one that it does not run.",

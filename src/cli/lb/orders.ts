@@ -5,12 +5,15 @@ import { isOverride, orderFailure, type SentOrder } from "../../lb/questions.js"
 import { UsageError } from "../argv.js";
 import { type Arguments, type Command, flags, type Subcommand, type Terminal } from "../command.js";
 import { rpcOptions, withAgent } from "../rpc-options.js";
-import { balancerOption, orTrouble } from "./options.js";
+import { balancerOptions, orTrouble } from "./options.js";
 import { askBalancers, askOptions, nobodyAnswers } from "./questioning.js";
 
 /** One thing that balancers can be told to do. */
-interface OrderSpec extends Omit<Command, "run"> {
+interface OrderSpec extends Pick<Command, "name" | "about"> {
   readonly summary: string;
+  /** What follows the options in the usage line; it begins with a member. */
+  readonly operands?: string;
+  readonly options?: Command["options"];
   /** Throws UsageError or OperatorError. */
   readonly read: (args: Arguments) => SentOrder;
 }
@@ -19,7 +22,6 @@ const orders: readonly OrderSpec[] = [
   {
     name: "accept",
     summary: "Have balancers take out what they hold",
-    usage: "[options]",
     about:
       "Tells balancers that a mass loss is real: the servers that are held after many failures at once are taken out.",
     options: flags({ "-pool NAME": "Only in this pool." }),
@@ -28,20 +30,17 @@ const orders: readonly OrderSpec[] = [
   {
     name: "forgive",
     summary: "Have balancers forget that a member flapped",
-    usage: "[options] MEMBER",
+    operands: "MEMBER",
     about: "Takes the penalty off a member that is held out because it came and went too often.",
-    options: [],
-    positionals: "member",
     read: (args) => ({ kind: "forgive", node: onlyMember(args) }),
   },
   {
     name: "override",
     summary: "Decide by hand whether a member is served",
-    usage: "[options] MEMBER ready|drain|out|none",
+    operands: "MEMBER ready|drain|out|none",
     about:
       "Puts a member's servers into a state whatever the cluster says of it: ready, drain (no new requests) or out; none takes that back. For the member itself to be drained everywhere, use drain or maint instead.",
     options: flags({ "-for DURATION": "How long it holds; until it is taken back by default." }),
-    positionals: "member",
     read: (args) => {
       const [node, admission] = args.positionals;
       const length = args.duration("for");
@@ -59,11 +58,9 @@ const orders: readonly OrderSpec[] = [
   {
     name: "prefer",
     summary: "Have a balancer take the shared address over",
-    usage: "[options] MEMBER|none",
+    operands: "MEMBER|none",
     about:
       "Names the member that should hold the address which balancers share by virtual_ip or by keepalived (track_file): it takes the address at once, with virtual_ip before the other lets it go. none prefers nobody any more, and the address stays where it is.",
-    options: [],
-    positionals: "member",
     read: (args) => {
       const node = onlyMember(args);
       return { kind: "prefer", node: node === "none" ? undefined : node };
@@ -72,29 +69,26 @@ const orders: readonly OrderSpec[] = [
   {
     name: "pause",
     summary: "Have balancers leave files and proxies alone",
-    usage: "[options]",
     about: "Has balancers write and apply nothing until they are resumed.",
-    options: [],
     read: () => ({ kind: "pause" }),
   },
   {
     name: "resume",
     summary: "Have paused balancers go on",
-    usage: "[options]",
     about: "Ends a pause; what is not in step is brought there at once.",
-    options: [],
     read: () => ({ kind: "resume" }),
   },
 ];
 
 /** Each asks the cluster, so that no balancer needs a port of its own for orders. */
 export const orderSubcommands: readonly Subcommand[] = orders.map((order) => {
-  const { name, summary, about, options, read, ...rest } = order;
+  const { name, summary, about, operands, options = [], read } = order;
   const command: Command = {
-    ...rest,
     name: `lb ${name}`,
+    usage: operands === undefined ? "[options]" : `[options] ${operands}`,
+    ...(operands !== undefined && { positionals: "member" }),
     about: `${about} All balancers of the cluster are told unless -node or -balancer says which. The exit code is 1 if none answers or one refuses.`,
-    options: [...options, balancerOption, ...askOptions, ...rpcOptions],
+    options: [...options, ...balancerOptions, ...askOptions, ...rpcOptions],
     run: async (args, terminal) => {
       const sent = { ...read(args), balancer: args.text("balancer") };
       return await orTrouble(1, () => send(args, terminal, sent))(args, terminal);

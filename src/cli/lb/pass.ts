@@ -11,7 +11,7 @@ import { UsageError } from "../argv.js";
 import { type Arguments, type Command, flags, type Terminal } from "../command.js";
 import { rpcOptions, withAgent } from "../rpc-options.js";
 import { lineLog, openBalancer, readView } from "./host.js";
-import { balancerOption, lbConfig, lbFile, lbOption, noBalancer, orTrouble } from "./options.js";
+import { balancerOptions, lbConfig, lbFile, lbOptions, noBalancer, orTrouble } from "./options.js";
 
 // The commands that make one pass over the proxies, or show what it would do.
 
@@ -23,7 +23,7 @@ export const applyCommand: Command = {
   about:
     "Brings the proxies in step with the members that the agent knows, once, and says what was done. It is meant for event handlers: it gives heed to no event but reads all members, so that an event that was lost or came twice does no harm, and passes at the same time follow each other. The exit code is 0 if the proxies confirmed that they serve what they should.",
   options: [
-    lbOption,
+    ...lbOptions,
     ...flags({
       "-timeout DURATION": `How long it may take, with the waiting for other passes; ${formatDuration(defaultLimit)} by default.`,
       "-q": "Say nothing unless something is wrong.",
@@ -60,7 +60,7 @@ export const renderCommand: Command = {
   usage: "[options]",
   about:
     "Prints what the proxy's configuration file should hold for the members that the agent knows. Nothing is written. With several balancers say which.",
-  options: [lbOption, balancerOption, ...rpcOptions],
+  options: [...lbOptions, ...balancerOptions, ...rpcOptions],
   run: orTrouble(1, async (args, terminal) => {
     const [preview, ...others] = await previews(args, terminal);
     if (others.length > 0) throw new UsageError("Which balancer? Give -balancer NAME.");
@@ -74,7 +74,7 @@ export const diffCommand: Command = {
   usage: "[options]",
   about:
     "Shows what a pass would change, and changes nothing: the configuration file as a unified diff, then what the proxy would be told, which members are refused and which are held. The exit code is 0 if there is nothing to do, 1 if there is, and 2 if that cannot be told.",
-  options: [lbOption, balancerOption, ...rpcOptions],
+  options: [...lbOptions, ...balancerOptions, ...rpcOptions],
   run: orTrouble(2, async (args, terminal) => {
     const all = await previews(args, terminal);
     for (const preview of all) terminal.out(await previewText(preview));

@@ -14,7 +14,7 @@ import type { LbStatus } from "../../lb/report/status.js";
 import { type Arguments, type Command, flags, type Terminal } from "../command.js";
 import { formatOption, layOut, occurrences, outputFormat, toJson } from "../output.js";
 import { askAgent, rpcOptions, withAgent } from "../rpc-options.js";
-import { lbConfig, lbFile, lbOption, noBalancer, orTrouble } from "./options.js";
+import { lbConfig, lbFile, lbOptions, noBalancer, orTrouble } from "./options.js";
 import { type Answers, askBalancers, askOptions, nobodyAnswers } from "./questioning.js";
 import { statusText } from "./status-text.js";
 
@@ -24,7 +24,7 @@ export const statusCommand: Command = {
   about:
     "Shows for each balancer what it should serve, what its file says and what it serves, since when, what was done last and what is next. The exit code is 0 if all is in step or on its way, 1 if something failed, is held or paused, and 2 if the state is unknown, or told by a process that is gone.",
   options: [
-    lbOption,
+    ...lbOptions,
     ...flags({
       "-all": "Ask all balancers of the cluster, in short, and tell whether they agree.",
     }),
