@@ -88,6 +88,7 @@ function lookingHands(
   host: LbHost,
 ): Pick<Hands, "observe" | "read" | "render" | "probe"> {
   const known = new KnownText(file);
+  const { probe = askService } = host;
   return {
     observe: async (only) => {
       try {
@@ -98,10 +99,7 @@ function lookingHands(
     },
     read: async () => (await known.read())?.text,
     render: async (...given) => await proxy.render(...given),
-    probe: async (question) => {
-      if (host.probe !== undefined) return (await host.probe(question)) ? "" : undefined;
-      return await askService(question, proxy.mannerOf?.(question.pool ?? ""));
-    },
+    probe: async (question) => await probe(question, proxy.mannerOf?.(question.pool ?? "")),
   };
 }
 

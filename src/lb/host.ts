@@ -3,7 +3,8 @@ import type { Instant, Millis } from "../base/units.js";
 import type { Applied } from "../observe/deed.js";
 import type { BalancerConfig } from "./config/config.js";
 import type { Desired, ProxyObservation, ProxyPlan } from "./model.js";
-import type { PolicyOrder, ProbeQuestion } from "./policy/decision.js";
+import type { PolicyOrder } from "./policy/decision.js";
+import type { askService } from "./probe.js";
 import type { Proxy, ProxyDeps } from "./proxy.js";
 
 /** All that the load balancer's part needs of the process around it. */
@@ -23,8 +24,8 @@ export interface LbHost {
   readonly claim?: (text: string) => void;
   /** Instead of {@link openProxy}, for tests. */
   readonly proxies?: (config: BalancerConfig, deps: ProxyDeps) => Proxy;
-  /** Instead of real probes, for tests: whether the service answers. */
-  readonly probe?: (question: ProbeQuestion) => Promise<boolean>;
+  /** Instead of {@link askService}, for tests. */
+  readonly probe?: typeof askService;
   /** Called at each boundary between two steps, for tests that end the process there. */
   readonly checkpoint?: (name: string) => void;
 }

@@ -280,20 +280,15 @@ function namesOf(member: LbMember): readonly string[] {
   return (member.tags.get(balancerTag) ?? "").split(",").slice(0, maxTurns);
 }
 
-/** The proxy behind a balancer. Each kind is loaded when it is asked for. */
+/** Each kind of proxy is loaded when it is asked for. */
+const drivers = {
+  haproxy: async () => (await import("./haproxy/haproxy.js")).openHaproxy,
+  nginx: async () => (await import("./nginx/nginx.js")).openNginx,
+  command: async () => (await import("./command.js")).openCommand,
+};
+
+/** The proxy behind a balancer. */
 export async function openProxy(config: BalancerConfig, deps: ProxyDeps): Promise<Proxy> {
-  switch (config.proxy.kind) {
-    case "haproxy": {
-      const { openHaproxy } = await lateModule(() => import("./haproxy/haproxy.js"));
-      return openHaproxy(config, deps);
-    }
-    case "nginx": {
-      const { openNginx } = await lateModule(() => import("./nginx/nginx.js"));
-      return openNginx(config, deps);
-    }
-    case "command": {
-      const { openCommand } = await lateModule(() => import("./command.js"));
-      return openCommand(config, deps);
-    }
-  }
+  const open = await lateModule(drivers[config.proxy.kind]);
+  return open(config, deps);
 }

@@ -31,14 +31,11 @@ const localHeaders = {
 } as const;
 
 /**
- * Whether a service answers: a TCP connection, or a status below 500 for a path. One that knows no such
- * path, or wants to know who asks, is well, and so is one that answers by another protocol.
+ * What tells a service from others: its status and headers; empty if nothing does, undefined if it does not answer.
+ *
+ * An answer is a TCP connection, or a status below 500 for a path. A service that knows no such path, or wants to
+ * know who asks, is well, and so is one that answers by another protocol.
  */
-export async function probeService(question: ProbeQuestion, manner?: Manner): Promise<boolean> {
-  return (await askService(question, manner)) !== undefined;
-}
-
-/** The same, with what tells the service from others: its status and headers; empty if nothing does. */
 export async function askService(
   question: ProbeQuestion,
   manner: Manner = plainly,

@@ -6,6 +6,7 @@ import type { DrainAnswer, LbOrder } from "./host.js";
 import type { LoadBalancer } from "./load-balancer.js";
 import { type Admission, admissions } from "./model.js";
 import type { LbStatus, VirtualIpStatus } from "./report/status.js";
+import { isHolding } from "./vip/claim.js";
 
 /**
  * The queries that a member with balancers answers: in lines of JSON, so that a script of plain Serf can
@@ -91,8 +92,7 @@ function statusLines({ balancers, virtualIp }: LbStatus): string | undefined {
 }
 
 function addressLine({ address, holder, state }: VirtualIpStatus): AddressAnswer {
-  const holds = state === "holds" || state === "yields";
-  return { address, holds, state, holder: cut(holder ?? "", 130) };
+  return { address, holds: isHolding(state), state, holder: cut(holder ?? "", 130) };
 }
 
 function cut(text: string, length: number): string {

@@ -3,7 +3,7 @@ import { createServer as createTcp } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { mannerWith } from "../../src/lb/haproxy/config-servers.js";
 import { mannerIn } from "../../src/lb/nginx/lines.js";
-import { type Manner, plainly, probeService } from "../../src/lb/probe.js";
+import { askService, type Manner, plainly } from "../../src/lb/probe.js";
 
 const tls = (name?: string): Manner => ({ ...plainly, tls: { name } });
 
@@ -53,7 +53,7 @@ describe("a probe", () => {
     onTestFinished(() => void behind.close());
     const { port } = behind.address() as { port: number };
     const question = { ip: "127.0.0.1", port, probe: { path: "/", timeout: 2_000, tries: 1 } };
-    expect(await probeService(question, { ...plainly, proxyHeader: one.proxyHeader })).toBe(true);
-    expect(await probeService(question)).toBe(false);
+    expect(await askService(question, { ...plainly, proxyHeader: one.proxyHeader })).toBeDefined();
+    expect(await askService(question)).toBeUndefined();
   });
 });

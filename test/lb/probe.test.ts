@@ -4,7 +4,7 @@ import { type AddressInfo, createServer as createTcpServer } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { ServiceProber } from "../../src/lb/machine/prober.js";
 import type { ProbeQuestion } from "../../src/lb/policy/decision.js";
-import { askService, probeService } from "../../src/lb/probe.js";
+import { askService } from "../../src/lb/probe.js";
 import { VirtualHost } from "./support/virtual-host.js";
 
 const probe = { path: undefined, timeout: 200, tries: 3 };
@@ -173,7 +173,7 @@ describe("a service", () => {
     { path: "/", status: 404, answers: true },
     { path: "/health", status: 503, answers: false },
   ])("that answers $path with $status: $answers", async ({ path, status, answers }) => {
-    expect(await probeService(question(await service(status), path))).toBe(answers);
+    expect((await askService(question(await service(status), path))) !== undefined).toBe(answers);
   });
 
   test("is told from others by its status and headers", async () => {
@@ -189,11 +189,11 @@ describe("a service", () => {
       server.close();
     });
     const { port } = server.address() as AddressInfo;
-    expect(await probeService(question(port, "/"))).toBe(true);
+    expect(await askService(question(port, "/"))).toBeDefined();
   });
 
   test("that nobody offers does not answer", async () => {
-    expect(await probeService(question(1))).toBe(false);
-    expect(await probeService(question(1, "/"))).toBe(false);
+    expect(await askService(question(1))).toBeUndefined();
+    expect(await askService(question(1, "/"))).toBeUndefined();
   });
 });

@@ -1,6 +1,6 @@
 import type { Admission, Cause, Hold, MemberRefusal, ServedServer } from "../model.js";
 import type { DampedMember } from "../policy/decision.js";
-import type { Stand } from "../vip/claim.js";
+import type { AddressState } from "../vip/claim.js";
 
 /**
  * All that a load balancer's part knows of itself: for `lb status`, and as JSON in `status.json`.
@@ -35,7 +35,7 @@ export interface VirtualIpStatus {
    * `holds`: it is here. `yields`: it is here, and another is to take it. `ready`, `held` (lost lately,
    * comes last), `unfit`: it is not here. `waiting`: the members are not known yet.
    */
-  readonly state: Stand | "taking" | "dropping" | "waiting";
+  readonly state: AddressState;
   /** The member that has it; null: no member says so. */
   readonly holder: string | null;
   /** Others that say that they have it as well. */

@@ -11,6 +11,9 @@ const stands = ["holds", "yields", "ready", "held", "unfit"] as const;
 
 export type Stand = (typeof stands)[number];
 
+/** A stand, or what a balancer does between two: it tells the others nothing of that. */
+export type AddressState = Stand | "taking" | "dropping" | "waiting";
+
 /** What a balancer says of itself. */
 export interface AddressClaim {
   /** Without its prefix; several pairs of balancers may have one each. */
@@ -41,8 +44,8 @@ export function termAfter(terms: readonly number[]): number {
   return Math.min(highestTerm, Math.max(0, ...terms) + 1);
 }
 
-export function isHolding(stand: Stand): boolean {
-  return stand === "holds" || stand === "yields";
+export function isHolding(state: AddressState): boolean {
+  return state === "holds" || state === "yields";
 }
 
 /** Of several that have the address the first keeps it: the newest term, then the first name. */

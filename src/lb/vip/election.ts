@@ -1,5 +1,6 @@
 import { stateOf, stateTag } from "../../base/member-state.js";
 import { type Instant, type Millis, minutes, seconds } from "../../base/units.js";
+import { ipOf, type LbConfig, type VirtualIpConfig } from "../config/config.js";
 import type { LbMember, View } from "../model.js";
 import type { VirtualIpStatus } from "../report/status.js";
 import {
@@ -10,6 +11,7 @@ import {
   parseClaim,
   termAfter,
 } from "./claim.js";
+import { Electorate, isDoubted } from "./electorate.js";
 
 /** So many checks in a row have to fail: one may be lost with a packet. */
 const fall = 2;
@@ -55,14 +57,7 @@ export interface ElectionVerdict extends Pick<VirtualIpStatus, "state" | "reason
   readonly term: number;
 }
 
-export interface ElectionConfig {
-  /** Without its prefix. */
-  readonly address: string;
-  /** For how long the members have to be known before the first decision. */
-  readonly settleTime: Millis;
-  /** After a first loss; doubled by each further one. */
-  readonly holdDown: Millis;
-}
+export type ElectionConfig = VirtualIpConfig & Pick<LbConfig, "settleTime">;
 
 /** A member and what it claims. */
 type Claimant = LbMember & AddressClaim;
@@ -123,7 +118,7 @@ export class Election {
     const { view } = situation;
     this.electorate.look(now, view);
     this.#losses = this.#losses.filter((at) => now - at < lossMemory);
-    const others = otherClaimants(view, this.#config.address);
+    const others = otherClaimants(view, ipOf(this.#config));
     this.holder = others.filter(isPresentHolder).sort(compareClaims)[0];
     if (view.joined) this.#joinedAt ??= now;
     // What is known of others is old until they have been heard again.
@@ -158,7 +153,7 @@ export class Election {
   #adopt({ self, members, joined }: View, others: readonly Claimant[]): void {
     if (this.#term > 0 || !joined) return;
     const own = parseClaim(members.find(({ name }) => name === self)?.tags.get(claimTag));
-    const isOwn = own?.address === this.#config.address && own.term > 0;
+    const isOwn = own?.address === ipOf(this.#config) && own.term > 0;
     // Not a newer claim than that of another: that one has it by right.
     const isFree = this.holder === undefined;
     if (isOwn) this.#term = own.term;
@@ -287,49 +282,4 @@ function reasonToYield({ isFit, view }: ElectionInput): string | undefined {
   const own = view.members.find(({ name }) => name === view.self);
   if (own === undefined || stateOf(own.tags) === "ready") return undefined;
   return `is ${own.tags.get(stateTag)}`;
-}
-
-/** Members that are gone for so long are no loss any more: the group does well without them. */
-const missedFor: Millis = seconds(60);
-
-/**
- * Whether this node is cut off, and should rather not have the address: of those members that it has seen
- * lately, it sees fewer than half. All members count, so that web servers are witnesses for balancers.
- *
- * Gossip gives no lease: the other side may be the smaller one and keep the address as well until it
- * notices. In a group of two no member is cut off, since neither could ever take over from the other.
- */
-class Electorate {
-  /** When each was last seen well; at most as many as there are members. */
-  readonly #seen = new Map<string, Instant>();
-  isCutOff = false;
-
-  look(now: Instant, { self, members, health }: View): void {
-    const known = new Set(members.map(({ name }) => name));
-    for (const name of this.#seen.keys()) if (!known.has(name)) this.#seen.delete(name);
-    let well = 0;
-    for (const member of members) {
-      if (isGone(member)) this.#seen.delete(member.name);
-      else if (member.name === self || !isDoubted(member)) {
-        this.#seen.set(member.name, now);
-        well += 1;
-      } else this.#forget(now, member.name);
-    }
-    const { size } = this.#seen;
-    this.isCutOff = size > 2 && (health.isolated || well * 2 < size);
-  }
-
-  /** While we are cut off those who are missed stay missed, however long it takes. */
-  #forget(now: Instant, name: string): void {
-    const at = this.#seen.get(name);
-    if (at !== undefined && !this.isCutOff && now - at > missedFor) this.#seen.delete(name);
-  }
-}
-
-function isGone({ status }: LbMember): boolean {
-  return status === "left" || status === "leaving" || status === "none";
-}
-
-function isDoubted({ status, suspected }: LbMember): boolean {
-  return suspected || status !== "alive";
 }

@@ -3,22 +3,12 @@ import { networkInterfaces } from "node:os";
 import { OperatorError } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 import { type Millis, seconds } from "../../base/units.js";
-import type { VirtualIpConfig } from "../config/config.js";
+import { ipOf, type VirtualIpConfig } from "../config/config.js";
 import { programFailure, runProgram } from "../run-program.js";
 import { hostIn, type Ipv4Network, isInNetwork, parseNetwork } from "./ipv4-network.js";
 
 /** An address that can be put on this machine and taken off. */
-export interface MovingAddress {
-  /** Where it is put; undefined: no interface has a network that it fits into. */
-  readonly interface: string | undefined;
-  isHere(): boolean;
-  /** Rejects with OperatorError. */
-  add(): Promise<void>;
-  /** Rejects with OperatorError. */
-  remove(): Promise<void>;
-  /** Tells all neighbours that it is here. Never rejects. */
-  announce(): Promise<void>;
-}
+export type MovingAddress = Pick<InterfaceAddress, keyof InterfaceAddress>;
 
 /** How long `ip` and `arping` may take. */
 const limit: Millis = seconds(3);
@@ -42,23 +32,21 @@ function readInterfaces(): typeof lastRead {
 }
 
 /** An address on an interface of this machine, put there by `ip`; needs the capability NET_ADMIN. */
-export class InterfaceAddress implements MovingAddress {
+export class InterfaceAddress {
   readonly #ip: string;
   readonly #network: Ipv4Network;
-  readonly #prefix: number;
   readonly #given: string | undefined;
   readonly #log: Log;
   #hasArping = true;
 
   constructor({ address, interface: given }: VirtualIpConfig, log: Log) {
-    const [ip = "", prefix = "32"] = address.split("/");
-    this.#ip = ip;
-    this.#prefix = Number(prefix);
+    this.#ip = ipOf({ address });
     this.#network = parseNetwork(address) ?? { base: 0, prefix: 32 };
     this.#given = given;
     this.#log = log;
   }
 
+  /** Where it is put; undefined: no interface has a network that it fits into. */
   get interface(): string | undefined {
     return this.#given ?? this.#present()?.name ?? this.#fitting();
   }
@@ -67,6 +55,7 @@ export class InterfaceAddress implements MovingAddress {
     return this.#present() !== undefined;
   }
 
+  /** Rejects with OperatorError. */
   async add(): Promise<void> {
     const { interface: name } = this;
     if (name === undefined) {
@@ -74,9 +63,13 @@ export class InterfaceAddress implements MovingAddress {
         `no interface has a network with ${this.#ip} in it; name one as "interface"`,
       );
     }
-    await this.#run(["ip", "addr", "add", `${this.#ip}/${this.#prefix}`, "dev", name], "add");
+    await this.#run(
+      ["ip", "addr", "add", `${this.#ip}/${this.#network.prefix}`, "dev", name],
+      "add",
+    );
   }
 
+  /** Rejects with OperatorError. */
   async remove(): Promise<void> {
     const present = this.#present();
     if (present === undefined) return;
@@ -84,6 +77,7 @@ export class InterfaceAddress implements MovingAddress {
     await this.#run(["ip", "addr", "del", cidr, "dev", name], "remove");
   }
 
+  /** Tells all neighbours that it is here. Never rejects. */
   async announce(): Promise<void> {
     const { interface: name } = this;
     if (name === undefined) return;
@@ -140,7 +134,7 @@ export class InterfaceAddress implements MovingAddress {
 
   /** The network around the address, from the interface if its own prefix says nothing. */
   #neighbours(): Ipv4Network {
-    if (this.#prefix < 31) return this.#network;
+    if (this.#network.prefix < 31) return this.#network;
     const { interface: name = "" } = this;
     const all = readInterfaces()[name] ?? [];
     const networks = all.flatMap(({ cidr }) => parseNetwork(cidr ?? "") ?? []);
@@ -150,7 +144,8 @@ export class InterfaceAddress implements MovingAddress {
   #present(): { readonly name: string; readonly cidr: string } | undefined {
     for (const [name, addresses = []] of Object.entries(readInterfaces())) {
       const found = addresses.find(({ address }) => address === this.#ip);
-      if (found !== undefined) return { name, cidr: found.cidr ?? `${this.#ip}/${this.#prefix}` };
+      if (found !== undefined)
+        return { name, cidr: found.cidr ?? `${this.#ip}/${this.#network.prefix}` };
     }
     return undefined;
   }

@@ -1,19 +1,19 @@
 import { OperatorError, reasonOf } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
-import { ipOf, type LbConfig, type VirtualIpConfig } from "../config/config.js";
+import { ipOf } from "../config/config.js";
 import type { LbHost } from "../host.js";
 import type { View } from "../model.js";
-import { probeService } from "../probe.js";
+import { askService } from "../probe.js";
 import type { VirtualIpStatus } from "../report/status.js";
 import { formatClaim, isHolding, type Stand } from "./claim.js";
-import { Election, type ElectionVerdict, otherClaimants } from "./election.js";
+import { Election, type ElectionConfig, type ElectionVerdict, otherClaimants } from "./election.js";
 import type { MovingAddress } from "./interface-address.js";
 
 /** After it was taken the address is announced again: a packet may be lost, a neighbour may be deaf for 1 s. */
 const repeats: readonly Millis[] = [250, 500, 750, 1_050, 1_300, 2_500, 5_000];
 
 export interface VirtualIpParts {
-  readonly config: VirtualIpConfig & Pick<LbConfig, "settleTime">;
+  readonly config: ElectionConfig;
   readonly address: MovingAddress;
   readonly host: LbHost;
   /** Whether the proxies of this node can be asked. */
@@ -46,7 +46,7 @@ export class VirtualIp {
   constructor(parts: VirtualIpParts) {
     this.#parts = parts;
     this.#ip = ipOf(parts.config);
-    this.#election = new Election({ ...parts.config, address: this.#ip });
+    this.#election = new Election(parts.config);
     this.#since = parts.host.wallClock();
     this.#tick();
   }
@@ -104,7 +104,7 @@ export class VirtualIp {
 
   status(): VirtualIpStatus {
     const { state = "waiting", reason = "no view of the cluster yet", term } = this.#verdict ?? {};
-    const holds = state === "holds" || state === "yields";
+    const holds = isHolding(state);
     const other = this.#election.holder;
     const own = { name: this.#view?.self, term: holds ? term : undefined };
     const holder = holds || state === "dropping" ? own : other;
@@ -149,20 +149,20 @@ export class VirtualIp {
 
   async #ask(): Promise<void> {
     const { checkPath: path, checkTimeout: timeout, port } = this.#parts.config;
-    const { probe = probeService } = this.#parts.host;
+    const { probe = askService } = this.#parts.host;
     const ask = (ip: string) =>
-      probe({ ip, port, probe: { path, timeout, tries: 1 } }).catch(() => false);
+      probe({ ip, port, probe: { path, timeout, tries: 1 } }).catch(() => undefined);
     const holder = this.#election.holder?.ip;
     if (holder !== this.#asked) this.#holderSilence = 0;
     this.#asked = holder;
     this.#isAsking = true;
-    const [answers, holderAnswers] = await Promise.all([
+    const [mark, holderMark] = await Promise.all([
       ask(this.#ip),
-      holder === undefined ? true : ask(holder),
+      holder === undefined ? "" : ask(holder),
     ]);
     this.#isAsking = false;
-    this.#silence = answers ? 0 : (this.#silence ?? 0) + 1;
-    this.#holderSilence = holderAnswers ? 0 : this.#holderSilence + 1;
+    this.#silence = mark === undefined ? (this.#silence ?? 0) + 1 : 0;
+    this.#holderSilence = holderMark === undefined ? this.#holderSilence + 1 : 0;
   }
 
   async #take({ term, reason }: ElectionVerdict): Promise<void> {

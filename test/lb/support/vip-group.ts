@@ -110,7 +110,7 @@ export class VipGroup {
         probe: async ({ ip }) => {
           const answers = this.#reaches(machine.island, ip, machine);
           await host.sleep(answers ? 2 : config.checkTimeout);
-          return answers;
+          return answers ? "" : undefined;
         },
         noteRound: (move) => machine.moves.push(move),
       },

@@ -62,7 +62,7 @@ export class VirtualBalancer {
       noteRound: (round: Applied) => this.rounds.push(round),
       probe: async ({ ip }: ProbeQuestion) => {
         this.probed.push(ip);
-        return !this.silent.has(ip);
+        return this.silent.has(ip) ? undefined : "";
       },
     };
     const shared = {
