@@ -8,8 +8,7 @@ import { ConfigStore } from "./file/config-store.js";
 import { StateDir, StateInUseError } from "./file/state-dir.js";
 import { handsOf, ReloadTurns } from "./hands.js";
 import type { DrainAnswer, LbHost, LbOrder, Preview } from "./host.js";
-import { Balancer } from "./machine/balancer.js";
-import type { Own } from "./machine/rounds.js";
+import { Balancer, type Own } from "./machine/balancer.js";
 import type { LbMember, View } from "./model.js";
 import type { Proxy, ProxyDeps } from "./proxy.js";
 import { Audit } from "./report/audit.js";
@@ -26,7 +25,7 @@ const staggerStep: Millis = 500;
 /** How often a start looks whether the state folder is free. */
 const folderLook: Millis = 50;
 
-/** Further ones share the turns, so that none waits too long. */
+/** If there are more balancers they share these turns, so that none waits too long. */
 const maxTurns = 4;
 
 /** Keeps the proxies of one configuration in step with the cluster. */
@@ -74,7 +73,7 @@ export class LoadBalancer {
    * Takes the state folder, repairs what a crash left and watches from then on. Another process that has the folder
    * is waited for until `patience` is over. Throws OperatorError if it has it still, or a file has no markers.
    *
-   * Only to `look` it takes and writes nothing, so that it can {@link preview} beside the process that keeps it.
+   * One that is opened to `look` takes and writes nothing, so that it can {@link preview} beside the keeper.
    */
   static async open(
     config: LbConfig,

@@ -2,28 +2,35 @@ import { isObject } from "../../base/json-object.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { BalancerConfig } from "../config/config.js";
 import type { BalancerOrder, DrainAnswer, Preview } from "../host.js";
-import type { View } from "../model.js";
+import type { Desired, View } from "../model.js";
 import { Policy } from "../policy/policy.js";
 import type { SettleConfig } from "../policy/warm-up.js";
-import type { BalancerStatus } from "../report/status.js";
+import { type BalancerStatus, noCounts } from "../report/status.js";
 import { Agenda, never } from "./agenda.js";
+import { Governor } from "./governor.js";
 import { ServiceProber } from "./prober.js";
-import { type Own, Rounds, type Shared } from "./rounds.js";
+import { type BalancerParts, Rounds, type Shared } from "./rounds.js";
 import { begin } from "./work.js";
 
 /** Views that come closer together are decided upon together; below what a person or a budget notices. */
 const decisionGap: Millis = 5;
 
-/** ... and so many times as long as the last decision took: a pool of thousands leaves time for all else. */
+/** A balancer rests so many times as long as its last decision took: a pool of thousands leaves time for all else. */
 const decisionRest = 4;
 
-/** What the policy remembers is kept at most so often, and never later. */
+/** The balancer saves what the policy remembers at most so often, and at most so late. */
 const saveGap: Millis = 250;
 
 /** Services that a preview asks are waited for at most so long. */
 const previewPatience: Millis = 2_000;
 
 const ordered = "an operator's order";
+
+/** What is wanted before the first decision. */
+const undecided: Desired = { pools: [], version: "", refused: [], holds: [], frozen: true };
+
+/** What one balancer has for itself alone. */
+export type Own = Pick<BalancerParts, "proxy" | "notes" | "carryOut">;
 
 /**
  * The machine around one proxy. It decides what is to be served, and hands each decision to its {@link Rounds}.
@@ -34,7 +41,7 @@ const ordered = "an operator's order";
 export class Balancer {
   readonly config: BalancerConfig;
   readonly #shared: Shared;
-  readonly #own: Own;
+  readonly #parts: BalancerParts;
   readonly #agenda: Agenda;
   readonly #prober: ServiceProber;
   readonly #rounds: Rounds;
@@ -51,14 +58,16 @@ export class Balancer {
   constructor(config: BalancerConfig, shared: Shared, own: Own) {
     this.config = config;
     this.#shared = shared;
-    this.#own = own;
+    const { host } = shared;
+    const governor = new Governor(config.governor, config.name);
+    this.#parts = { ...own, config, host, governor, counters: noCounts(), desired: undecided };
     this.#policy = this.#recall(shared.config);
-    this.#agenda = new Agenda(shared.host);
+    this.#agenda = new Agenda(host);
     this.#agenda.add({ due: () => this.#decideAt, run: () => this.#decideByTime() });
     this.#agenda.add({ due: () => this.#saveAt, run: () => this.#saveMemory() });
-    this.#rounds = new Rounds(config, shared, own, this.#agenda, () => this.#saveMemory());
+    this.#rounds = new Rounds(this.#parts, shared, this.#agenda, () => this.#saveMemory());
     this.#prober = new ServiceProber({
-      now: () => shared.host.now(),
+      now: () => host.now(),
       timers: this.#agenda,
       carryOut: own.carryOut,
       onChange: () => this.#decideSoon("a service answered or ceased to"),
@@ -69,7 +78,7 @@ export class Balancer {
   /** `stagger`: how long other balancers go before with reloads. */
   update(view: View, stagger: Millis): void {
     this.#view = view;
-    this.#rounds.parts.governor.stagger = stagger;
+    this.#parts.governor.stagger = stagger;
     this.#decideSoon("members changed");
   }
 
@@ -108,10 +117,11 @@ export class Balancer {
     this.#takeAtOnce(view);
     this.#rounds.pass();
     await this.#agenda.until(until, () => {
-      const { parts, result, running, sync } = this.#rounds;
+      const { result, running, sync } = this.#rounds;
+      const { desired } = this.#parts;
       if (result === undefined || result === before || running.has("round")) return false;
       if (result.kind !== "confirmed") return result.kind === "failed" || result.kind === "dry run";
-      return result.waits.length === 0 && this.#isDecided && sync.applied === parts.desired.version;
+      return result.waits.length === 0 && this.#isDecided && sync.applied === desired.version;
     });
   }
 
@@ -120,7 +130,7 @@ export class Balancer {
     this.#takeAtOnce(view);
     await this.#agenda.until(this.#shared.host.now() + previewPatience, () => this.#isDecided);
     return await new Promise((resolve, reject) => {
-      begin(this.#rounds.sync.preview(), this.#own.carryOut, resolve, reject);
+      begin(this.#rounds.sync.preview(), this.#parts.carryOut, resolve, reject);
     });
   }
 
@@ -160,7 +170,7 @@ export class Balancer {
   }
 
   #decideByTime(): void {
-    const { frozen } = this.#rounds.parts.desired;
+    const { frozen } = this.#parts.desired;
     this.#decide(this.#putOff ?? (frozen ? "the warm-up ended" : "time passed"));
   }
 
@@ -181,7 +191,7 @@ export class Balancer {
 
   /** With what an earlier process remembered. */
   #recall(settle: SettleConfig): Policy {
-    const kept = this.#own.notes.read("policy");
+    const kept = this.#parts.notes.read("policy");
     if (!isObject(kept) || typeof kept.at !== "string") return new Policy(this.config, settle);
     const age = Date.parse(this.#shared.host.wallClock()) - Date.parse(kept.at);
     return new Policy(this.config, settle, kept.memory ?? undefined, age > 0 ? age : 0);
@@ -198,6 +208,6 @@ export class Balancer {
     this.#saveAt = never;
     this.#savedAt = host.now();
     const memory = this.#policy.memory() ?? null;
-    this.#own.notes.write("policy", { at: host.wallClock(), memory });
+    this.#parts.notes.write("policy", { at: host.wallClock(), memory });
   }
 }

@@ -148,7 +148,7 @@ export class FileChange {
     yield* this.#keepGood(hash);
   }
 
-  /** That no copy can be kept is no reason to fail. */
+  /** The round does not fail if the disk takes no copy. */
   *#keepGood(hash: string | undefined): Work<void> {
     try {
       yield* ask("confirm");

@@ -47,7 +47,7 @@ export class Reloader {
     } catch (error) {
       if (error instanceof ProxyBusy) return { at: host.now() + busyPause, because: error.message };
       counters.reloadFailures += 1;
-      // That it was not reached, or not seen to load it, says nothing of the file.
+      // If the proxy was not reached, or not seen to load the file, the file may still be right.
       if (error instanceof FileRefused) yield* this.#rollBack(round, goal, text, reasonOf(error));
       throw error;
     }

@@ -1,13 +1,12 @@
 import type { Instant, Millis } from "../../base/units.js";
-import type { BalancerConfig, LbConfig } from "../config/config.js";
+import type { LbConfig } from "../config/config.js";
 import type { LbHost } from "../host.js";
 import { type Desired, getsLess, serverKey, serversIn } from "../model.js";
 import type { Decision } from "../policy/decision.js";
 import type { Audit } from "../report/audit.js";
 import { BalancerReport } from "../report/balancer-report.js";
-import { type BalancerStatus, noCounts } from "../report/status.js";
+import type { BalancerStatus } from "../report/status.js";
 import { type Agenda, never } from "./agenda.js";
-import { Governor } from "./governor.js";
 import { Round, type RoundResult, rounded, type SyncParts } from "./round.js";
 import { Sync } from "./sync.js";
 import { begin, type CarryOut, type Work } from "./work.js";
@@ -15,11 +14,8 @@ import { begin, type CarryOut, type Work } from "./work.js";
 /** A proxy's own wish to be looked at again is not followed faster. */
 const shortestLook: Millis = 20;
 
-/** ... and this is how often what is under way is looked at if the proxy has no wish. */
+/** How often a balancer looks at what is under way if the proxy has no such wish. */
 const usualLook: Millis = 500;
-
-/** What is wanted before the first decision. */
-const undecided: Desired = { pools: [], version: "", refused: [], holds: [], frozen: true };
 
 /** What a balancer shares with the others of its process. */
 export interface Shared {
@@ -32,22 +28,21 @@ export interface Shared {
   readonly changed: () => void;
 }
 
-/** What a balancer alone has. */
-export interface Own extends Pick<SyncParts, "proxy" | "notes"> {
+/** What the parts of one balancer share. */
+export interface BalancerParts extends SyncParts {
   readonly carryOut: CarryOut;
 }
 
-/** What goes on beside each other, each at most once. */
+/** Visits of different kinds may overlap, two of one kind never. */
 type ProxyVisit = "round" | "rescue" | "watch";
 
 /** When a balancer goes to its proxy: for a round, for a rescue beside it, and for a look between two rounds. */
 export class Rounds {
-  readonly parts: SyncParts;
   readonly sync: Sync;
   readonly running = new Set<ProxyVisit>();
   isPaused: boolean;
+  readonly #parts: BalancerParts;
   readonly #shared: Shared;
-  readonly #carryOut: CarryOut;
   readonly #agenda: Agenda;
   readonly #report: BalancerReport;
   readonly #ended: () => void;
@@ -62,16 +57,14 @@ export class Rounds {
   #reconcileAt: Instant;
 
   /** `ended` is called after each round. */
-  constructor(config: BalancerConfig, shared: Shared, own: Own, agenda: Agenda, ended: () => void) {
+  constructor(parts: BalancerParts, shared: Shared, agenda: Agenda, ended: () => void) {
     const { audit, host, purpose } = shared;
+    this.#parts = parts;
     this.#shared = shared;
-    this.#carryOut = own.carryOut;
     this.#agenda = agenda;
     this.#ended = ended;
-    const governor = new Governor(config.governor, config.name);
-    this.parts = { ...own, config, host, governor, counters: noCounts(), desired: undecided };
-    this.sync = new Sync(this.parts);
-    this.#report = new BalancerReport(this.parts, this.sync, audit);
+    this.sync = new Sync(parts);
+    this.#report = new BalancerReport(parts, this.sync, audit);
     this.isPaused = purpose === "look";
     this.#watchAt = this.isPaused ? never : host.now();
     this.#reconcileAt = this.#watchAt;
@@ -85,13 +78,13 @@ export class Rounds {
 
   /** Takes a decision. A server that is to get less does not wait for the round. */
   want(now: Instant, decision: Decision, cause: string): void {
-    const before = this.parts.desired;
+    const before = this.#parts.desired;
     const { desired } = decision;
-    this.parts.desired = desired;
+    this.#parts.desired = desired;
     this.#report.decided(decision);
     if (workOf(before) === workOf(desired)) return;
     const { servers, lessens } = difference(before, desired);
-    this.parts.governor.changed(now, servers);
+    this.#parts.governor.changed(now, servers);
     this.#cause = cause;
     if (lessens && !desired.frozen) this.#rescue();
   }
@@ -99,7 +92,7 @@ export class Rounds {
   /** Asks the governor for a round. */
   hasten(cause: string): void {
     this.#cause = cause;
-    this.parts.governor.changed(this.#shared.host.now(), 0);
+    this.#parts.governor.changed(this.#shared.host.now(), 0);
     this.#agenda.arm();
   }
 
@@ -109,12 +102,12 @@ export class Rounds {
     const { config, host } = this.#shared;
     const round = new Round(cause);
     const began = host.now();
-    this.parts.governor.begin();
+    this.#parts.governor.begin();
     // If the checker takes long, drains go on beside it.
     this.#lookAt = began + usualLook;
     const carryOut: CarryOut = (task, done) => {
       const start = host.now();
-      this.#carryOut(task, (outcome) => {
+      this.#parts.carryOut(task, (outcome) => {
         round.noteSpent(task.do, host.now() - start);
         done(outcome);
       });
@@ -122,7 +115,7 @@ export class Rounds {
     const end = (result: RoundResult): void => {
       const now = host.now();
       round.took = rounded(now - began);
-      this.parts.governor.end(now, result.kind !== "failed");
+      this.#parts.governor.end(now, result.kind !== "failed");
       this.#reconcileAt = now + config.interval;
       this.#watchAt = now + config.watchInterval;
       this.#lookAt = this.#nextLook(now, result);
@@ -137,7 +130,6 @@ export class Rounds {
     return this.#report.status({
       isPaused: this.isPaused,
       isRunning: this.running.has("round"),
-      nextRound: this.parts.governor.next(this.#shared.host.now()),
       lookAt: this.#lookAt,
       reconcileAt: this.#reconcileAt,
     });
@@ -146,7 +138,7 @@ export class Rounds {
   #due(now: Instant): Instant {
     if (this.running.has("round")) return this.#lookAt;
     if (this.isPaused) return this.#watchAt;
-    const round = this.parts.governor.next(now) ?? never;
+    const round = this.#parts.governor.next(now) ?? never;
     return Math.min(round, this.#lookAt, this.#reconcileAt, this.#watchAt);
   }
 
@@ -157,7 +149,7 @@ export class Rounds {
     if (this.running.has("round")) {
       this.#lookAt = now + usualLook;
       if (this.sync.isBusy) this.#rescue();
-    } else if (isDue(this.parts.governor.next(now))) this.pass();
+    } else if (isDue(this.#parts.governor.next(now))) this.pass();
     else if (isDue(this.#lookAt) && last === "failed") {
       // The next try comes later and later; what is under way does not wait for it.
       this.#lookAt = never;
@@ -165,7 +157,7 @@ export class Rounds {
     } else if (isDue(this.#lookAt)) {
       this.pass(last === "waiting" ? this.#cause : "something was under way");
     } else if (isDue(this.#reconcileAt)) {
-      this.pass(this.parts.desired === undecided ? "start" : "steady look");
+      this.pass(this.#parts.desired.version === "" ? "start" : "steady look");
     } else this.#watch(now);
   }
 
@@ -200,7 +192,7 @@ export class Rounds {
     job: ProxyVisit,
     work: Work<T>,
     end: (result: T) => void,
-    carryOut = this.#carryOut,
+    carryOut = this.#parts.carryOut,
   ): void {
     this.running.add(job);
     begin(work, carryOut, (result) => {

@@ -8,10 +8,10 @@ import type { Round, RoundResult, SyncParts } from "./round.js";
 import { type Steered, Steering } from "./steering.js";
 import { ask, type Work } from "./work.js";
 
-/** So often a round looks whether what it did has come true: servers by the thousand come in several steps. */
+/** A round looks at most so often whether the proxy has taken its steps: servers by the thousand come in several steps. */
 const maxLooks = 40;
 
-/** So often the same steps may be planned in one round, before the proxy counts as one that refuses. */
+/** A round plans the same steps at most so often; then the proxy counts as one that refuses them. */
 const maxSame = 2;
 
 /**

@@ -16,7 +16,7 @@ interface Penalty {
 /** More members with a penalty are not remembered: the longest unchanged is forgiven first. */
 const maxMembers = 4_096;
 
-/** A penalty below this is no more. */
+/** A penalty below this is forgotten. */
 const negligible = 0.05;
 
 /** Members that come and go are held out, the longer the more often they do (as BGP damps its routes). */

@@ -60,7 +60,7 @@ export class PoolEntry {
 
 export type Lost = PoolEntry & { readonly loss: ServerLoss };
 
-/** Losses so close together are one incident: what is held, is held as it was before the first. */
+/** Losses so close together are one incident: a pool that holds servers holds those that it had before the first. */
 export const incidentTime: Millis = 60_000;
 
 /**

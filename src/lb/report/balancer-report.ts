@@ -13,15 +13,13 @@ import { unservedIn, unservedText, waitingIn } from "./unserved.js";
 /** Characters of a cause or a failure in the chronicle; the log and the status have all of it. */
 const maxWords = 250;
 
-/** So many waiting members are told of one by one. */
+/** The status names so many waiting members. */
 const mostWaits = 100;
 
 /** What the balancer knows besides, for its status. */
 export interface Situation {
   readonly isPaused: boolean;
   readonly isRunning: boolean;
-  /** When the governor wants the next round. */
-  readonly nextRound: Instant | undefined;
   /** When what is under way is looked at again. */
   readonly lookAt: Instant;
   readonly reconcileAt: Instant;
@@ -195,7 +193,8 @@ export class BalancerReport {
 
   #next(situation: Situation): NextAction | null {
     const result = this.result;
-    const { isPaused, isRunning, nextRound, lookAt, reconcileAt } = situation;
+    const { isPaused, isRunning, lookAt, reconcileAt } = situation;
+    const nextRound = this.#parts.governor.next(this.#parts.host.now());
     if (isPaused) return { what: "nothing", waitsFor: "gossipd lb resume", at: null };
     if (isRunning) return { what: "the end of the round", waitsFor: "the proxy", at: null };
     if (result?.kind === "waiting") {
@@ -238,10 +237,10 @@ function resultWord({ didSomething }: Round, { kind }: RoundResult): LastRound["
   return kind === "confirmed" && didSomething ? kind : "nothing to do";
 }
 
-/** A member that was told of is not told of again for so long, whatever it says meanwhile. */
+/** The log does not name a member again for so long, whatever it says meanwhile. */
 const repeatPause: Millis = minutes(1);
 
-/** At most so many are told of in one {@link repeatPause}: a member can make up any number of names. */
+/** The log names at most so many in one {@link repeatPause}: a member can make up any number of names. */
 const mostTold = 100;
 
 /**
@@ -252,7 +251,7 @@ export class RefusalLog {
   /** By pool and name; those that are refused, and those told of within the last {@link repeatPause}. */
   readonly #told = new Map<string, { readonly at: Instant; readonly reason: string }>();
 
-  /** Those of `refused` that are to be told of now. */
+  /** Those of `refused` that the log has to name now. */
   take(now: Instant, refused: readonly MemberRefusal[]): readonly MemberRefusal[] {
     const present = new Set(refused.map(keyOf));
     let recent = 0;

@@ -8,7 +8,7 @@ export interface Unserved extends MemberRefusal {
   readonly remedy: string;
 }
 
-/** Why such a server waits; undefined if it does not: it serves, was taken out on purpose, is gone, or the status tells of it as damped. */
+/** Why a server waits. undefined: it serves, was taken out on purpose, is gone, or is listed as damped. */
 function waitOf(server: Omit<Server, "tags" | "weight">) {
   const { admission, cause, ip, node, port } = server;
   if (admission === "ready") return undefined;
