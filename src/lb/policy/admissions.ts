@@ -1,7 +1,7 @@
 import type { Admission, Cause } from "../model.js";
 import type { Endpoint } from "./backends.js";
 import { sparedUntil } from "./death.js";
-import type { Floor } from "./guard.js";
+import type { Floor } from "./floor.js";
 import {
   enlist,
   hold,

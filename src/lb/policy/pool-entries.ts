@@ -3,7 +3,7 @@ import { isObject } from "../../base/json-object.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { GuardConfig, PoolConfig } from "../config/config.js";
 import type { Candidate, Endpoint } from "./backends.js";
-import { Floor } from "./guard.js";
+import { Floor } from "./floor.js";
 import { type Look, lingerFor, wishUnder } from "./look.js";
 import { endpointMemory, objectsIn, readEndpoint, readSpan } from "./memory.js";
 
