@@ -63,10 +63,8 @@ export class InterfaceAddress {
         `no interface has a network with ${this.#ip} in it; name one as "interface"`,
       );
     }
-    await this.#run(
-      ["ip", "addr", "add", `${this.#ip}/${this.#network.prefix}`, "dev", name],
-      "add",
-    );
+    const cidr = `${this.#ip}/${this.#network.prefix}`;
+    await this.#run(["ip", "addr", "add", cidr, "dev", name], "added");
   }
 
   /** Rejects with OperatorError. */
@@ -74,7 +72,7 @@ export class InterfaceAddress {
     const present = this.#present();
     if (present === undefined) return;
     const { cidr, name } = present;
-    await this.#run(["ip", "addr", "del", cidr, "dev", name], "remove");
+    await this.#run(["ip", "addr", "del", cidr, "dev", name], "removed");
   }
 
   /** Tells all neighbours that it is here. Never rejects. */
@@ -84,14 +82,14 @@ export class InterfaceAddress {
     await Promise.all([this.#ask(), this.#hasArping ? this.#arping(name) : undefined]);
   }
 
-  async #run(argv: readonly string[], what: "add" | "remove"): Promise<void> {
+  async #run(argv: readonly string[], what: "added" | "removed"): Promise<void> {
     const result = await runProgram(argv, { timeout: limit });
-    if (this.isHere() === (what === "add")) return;
+    if (this.isHere() === (what === "added")) return;
     const failure = programFailure(argv, { timeout: limit }, result) ?? "it had no effect";
     let remedy = "";
     if (/not permitted/i.test(result.output)) remedy = "; the agent needs the capability NET_ADMIN";
     if (result.missing) remedy = "; install iproute2";
-    throw new OperatorError(`${this.#ip} could not be ${what}ed: ${failure}${remedy}`);
+    throw new OperatorError(`${this.#ip} could not be ${what}: ${failure}${remedy}`);
   }
 
   /** Two kinds of program are called so; one that does not take these flags is done without. */

@@ -1,0 +1,30 @@
+import { afterAll, expect, test, vi } from "vitest";
+import type { VirtualIpConfig } from "../../src/lb/config/config.js";
+import { InterfaceAddress } from "../../src/lb/vip/interface-address.js";
+import { RecordedLog } from "../support/recorded-log.js";
+
+// Files of tests share their modules. So these are loaded anew, before and after.
+vi.hoisted(() => vi.resetModules());
+afterAll(() => {
+  vi.doUnmock("../../src/lb/run-program.js");
+  vi.doUnmock("node:os");
+  vi.resetModules();
+});
+
+/** An `ip` that says nothing and does nothing. */
+vi.mock("../../src/lb/run-program.js", () => ({
+  runProgram: async () => ({ code: 0, output: "" }),
+  programFailure: () => undefined,
+}));
+
+vi.mock("node:os", () => ({
+  networkInterfaces: () => ({ nowhere0: [{ address: "192.0.2.1", cidr: "192.0.2.1/24" }] }),
+}));
+
+test.for([
+  { address: "192.0.2.2/24", step: "add", says: "192.0.2.2 could not be added" },
+  { address: "192.0.2.1/24", step: "remove", says: "192.0.2.1 could not be removed" },
+] as const)("$says if ip has no effect", async ({ address, step, says }) => {
+  const moving = new InterfaceAddress({ address } as VirtualIpConfig, new RecordedLog());
+  await expect(moving[step]()).rejects.toThrow(`${says}: it had no effect`);
+});
