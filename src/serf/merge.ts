@@ -25,7 +25,7 @@ export function encodeState(parts: SerfParts): Bytes {
 
 function statusLtimes({ membership }: SerfParts): SentSerfPushPull["statusLtimes"] {
   const { ltimes } = membership;
-  if (ltimes !== undefined) return { members: membership.size, pieces: ltimes.encoded() };
+  if (ltimes !== undefined) return { length: membership.size, pieces: ltimes.encoded() };
   const times = new Map<string, LamportTime>();
   for (const { member, statusLtime } of membership.records()) times.set(member.name, statusLtime);
   return times;

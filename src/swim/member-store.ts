@@ -1,6 +1,6 @@
 import { Overlay } from "../base/overlay.js";
 import type { Bytes } from "../base/units.js";
-import type { KnownValues } from "../wire/encoded-list.js";
+import type { ListFinder } from "../wire/encoded-list.js";
 import type { MemberRecord } from "./member.js";
 
 /**
@@ -20,7 +20,7 @@ export interface PreparedEntries {
   /** In pieces, each of any length. */
   encoded(): Bytes[];
   /** Finds what need not be read, since it is what we hold. */
-  known(): KnownValues;
+  known(): ListFinder;
 }
 
 /** Members at places from 0 on, which can be changed in pairs. */

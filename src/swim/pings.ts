@@ -1,6 +1,6 @@
 import { type Address, formatAddress, sameAddress } from "../base/address.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../base/units.js";
-import type { IndirectPing, Ping, PingSource } from "../wire/swim-messages.js";
+import type { IndirectPing, Ping } from "../wire/swim-messages.js";
 import { deadClaim } from "./accusations.js";
 import { Conflicts } from "./inquiries.js";
 import { isGone } from "./member.js";
@@ -125,7 +125,7 @@ export class Pings {
 }
 
 /** Where an answer goes: to the address that the ping gives, else to where it came from. */
-function answerTo({ sourceIp, sourcePort }: PingSource, from: Address): Address {
+function answerTo({ sourceIp, sourcePort }: Ping | IndirectPing, from: Address): Address {
   return isAddress(sourceIp) && sourcePort > 0 ? { ip: sourceIp, port: sourcePort } : from;
 }
 

@@ -161,10 +161,10 @@ function mergeMember(parts: Parts, now: Instant, pushed: PushedMember, source: C
 function localState(parts: Parts, now: Instant, join: boolean): SentStreamMessage {
   const { delegate, local, members, self } = parts;
   const isHidden = now < self.hiddenUntil;
-  const states = isHidden ? undefined : members.states?.encoded();
+  const pieces = isHidden ? undefined : members.states?.encoded();
   const userState = delegate.localState();
-  if (states !== undefined) {
-    return { kind: "encoded-push-pull", join, members: members.known, states, userState };
+  if (pieces !== undefined) {
+    return { kind: "push-pull", join, members: { length: members.known, pieces }, userState };
   }
   const shown = [...members.all()].filter((member) => !isHidden || member !== local);
   return { kind: "push-pull", join, members: shown.map(asPushed), userState };

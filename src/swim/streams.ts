@@ -230,10 +230,9 @@ export class Streams {
     const nonce = (): Bytes => host.nonce();
     const bytes = sealStream(message, { compression, keyring, label, dialled, nonce });
     counters.streamBytesSent += bytes.length;
-    const kind = message.kind === "encoded-push-pull" ? "push-pull" : message.kind;
-    add(counters.traffic.streamed.sent[kind], bytes.length);
+    add(counters.traffic.streamed.sent[message.kind], bytes.length);
     meter.count("memberlist.tcp.sent", bytes.length);
-    if (kind === "push-pull") meter.gauge("memberlist.size.local", bytes.length);
+    if (message.kind === "push-pull") meter.gauge("memberlist.size.local", bytes.length);
     host.emit({ kind: "write", stream: exchange.stream, bytes });
   }
 

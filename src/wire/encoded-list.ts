@@ -50,21 +50,19 @@ export interface ListChange {
   readonly bytes: Bytes;
 }
 
-/** Values of members that need not be read, for they say what is known already. */
-export interface KnownValues {
-  /** How many were found by the last call of {@link find}. */
-  readonly found: number;
-  /** How many bytes from `position` on are values that are known, whole, before `end` and at most `most`. */
-  find(bytes: Bytes, position: number, end: number, most: number): number;
-  /** What is said of `name` had to be read. */
-  noteRead(name: string): void;
+/** Values of members that are sent as they were encoded earlier. */
+export interface EncodedValues {
+  /** How many values there are; a piece may hold any number of them. */
+  readonly length: number;
+  readonly pieces: readonly Bytes[];
 }
 
 /**
- * Finds the values of a list in what a member sends: in the same order, but others may stand between
- * them or in place of them.
+ * Finds the values of a list in what a member sends, so that they need not be read. They come in the same
+ * order, but others may stand between them or in place of them.
  */
-export class ListFinder implements KnownValues {
+export class ListFinder {
+  /** How many values the last call of {@link find} found. */
   found = 0;
   readonly #list: EncodedList;
   readonly #placeOf: (name: string) => number | undefined;
@@ -84,10 +82,11 @@ export class ListFinder implements KnownValues {
     this.#changed = changed;
   }
 
-  find(bytes: Bytes, position: number, end: number, most: number): number {
+  /** How many bytes from `position` on are whole values of the list, at most `most` of them. */
+  find(bytes: Bytes, position: number, most: number): number {
     const list = this.#list;
     const first = this.#place;
-    let beyond = Math.min(this.#reach(end - position), first + most);
+    let beyond = Math.min(this.#reach(bytes.length - position), first + most);
     // Mostly all are the same; if not, those before the first that is not are found by halving.
     while (beyond > first && !list.isAt(bytes, position, first, beyond)) {
       beyond = first + ((beyond - first) >> 1);
@@ -97,6 +96,7 @@ export class ListFinder implements KnownValues {
     return list.startOf(beyond) - list.startOf(first);
   }
 
+  /** The value of `name` had to be read. */
   noteRead(name: string): void {
     const place = this.#placeOf(name);
     if (place === undefined) return;

@@ -2,9 +2,8 @@ import { assert } from "../base/errors.js";
 import type { Bytes } from "../base/units.js";
 import { DecodeError } from "./errors.js";
 import { Reader } from "./msgpack-reader.js";
-import { Writer } from "./msgpack-writer.js";
 import { noBytes } from "./plain-bytes.js";
-import { Struct } from "./struct.js";
+import { encode, Struct } from "./struct.js";
 import { messageTypes } from "./swim-messages.js";
 import { payload, u8 } from "./values.js";
 
@@ -34,14 +33,11 @@ const starts = new Uint32Array(lastCode + 1);
 const sizes = new Uint16Array(lastCode + 1);
 
 const compressed = new Struct({ algorithm: ["Algo", u8], lzw: ["Buf", payload] });
-const writer = new Writer();
 
 /** `frame` (not empty: memberlist 0.2.2 dies of that) in a compressed frame, even if that is longer. */
 export function deflateFrame(frame: Bytes): Bytes {
   assert(frame.length > 0, "a compressed frame holds something");
-  writer.begin(messageTypes.compressed);
-  compressed.write(writer, { algorithm: 0, lzw: compress(frame) });
-  return writer.take();
+  return encode(compressed, { algorithm: 0, lzw: compress(frame) }, messageTypes.compressed);
 }
 
 /** What a compressed frame (type byte included) holds: 1 to `limit` bytes. */

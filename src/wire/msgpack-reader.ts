@@ -1,6 +1,6 @@
 import { byName } from "../base/compare-texts.js";
 import type { Bytes } from "../base/units.js";
-import type { KnownValues } from "./encoded-list.js";
+import type { ListFinder } from "./encoded-list.js";
 import { DecodeError } from "./errors.js";
 import { Scanner } from "./msgpack-scanner.js";
 import { recentBytes, recentText } from "./recent-values.js";
@@ -81,12 +81,12 @@ export class Reader {
   /** Where the next value begins. */
   position: number;
   /** Values that need not be read. */
-  readonly known: KnownValues | undefined;
+  readonly known: ListFinder | undefined;
   readonly #bytes: Bytes;
   /** Of the bytes; made with the first float. */
   #view: DataView | undefined;
 
-  constructor(bytes: Bytes, position = 0, known?: KnownValues) {
+  constructor(bytes: Bytes, position = 0, known?: ListFinder) {
     this.#bytes = bytes;
     this.position = position;
     this.known = known;
@@ -214,14 +214,14 @@ export class Reader {
   passKnown(most: number): number {
     const { known } = this;
     if (known === undefined) return 0;
-    this.position += known.find(this.#bytes, this.position, this.#bytes.length, most);
+    this.position += known.find(this.#bytes, this.position, most);
     return known.found;
   }
 
   /** Passes over one value, whatever it is. */
   skip(): void {
     const scanner = new Scanner(this.position);
-    if (!scanner.scan(this.#bytes, this.#bytes.length)) throw truncated();
+    if (!scanner.scan(this.#bytes)) throw truncated();
     this.position = scanner.position;
   }
 

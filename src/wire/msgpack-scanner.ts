@@ -16,8 +16,9 @@ export class Scanner {
     this.position = position;
   }
 
-  /** True when the value ends within the first `end` of `bytes`; else to be called again with more. */
-  scan(bytes: Bytes, end: number): boolean {
+  /** True when the value ends within `bytes`; if not, call it again when there are more. */
+  scan(bytes: Bytes): boolean {
+    const end = bytes.length;
     while (this.pending > 0) {
       if (this.position >= end) return false;
       const tag = bytes[this.position] as number;

@@ -12,7 +12,7 @@ const two32 = 2 ** 32;
 
 /**
  * Writes MessagePack as go-msgpack 0.5.5 does in gossip: raw for texts and bytes, smallest headers, positive integers unsigned, floats
- * always eight bytes. One writer is made for many messages.
+ * always eight bytes.
  */
 export class Writer {
   #slab = new Uint8Array(slabBytes);
@@ -22,15 +22,11 @@ export class Writer {
   #start = 0;
   #end = 0;
 
-  /** Starts a message with its type byte; what an earlier one left behind is forgotten. */
-  begin(type: number): void {
+  /** Starts a message, with its type byte if it has one; what an earlier one left behind is forgotten. */
+  begin(type?: number): this {
     this.#end = this.#start;
-    this.byte(type);
-  }
-
-  /** Starts what has no type byte. */
-  start(): void {
-    this.#end = this.#start;
+    if (type !== undefined) this.byte(type);
+    return this;
   }
 
   /** What was written since {@link begin}; the caller owns it. */
@@ -198,3 +194,6 @@ export class Writer {
     this.#view = new DataView(this.#slab.buffer);
   }
 }
+
+/** Writes all messages, one after the other: each is taken before the next begins. */
+export const writer = new Writer();

@@ -9,12 +9,9 @@ import {
 } from "./limits.js";
 import { inflateFrame } from "./lzw.js";
 import { Reader } from "./msgpack-reader.js";
-import { Writer } from "./msgpack-writer.js";
+import { writer } from "./msgpack-writer.js";
 import { hashBytes, matchesAt } from "./recent-values.js";
-import { packetMessages } from "./swim-layouts.js";
-import { type Alive, messageTypes, type PacketMessage } from "./swim-messages.js";
-
-const writer = new Writer();
+import { type Alive, messageTypes, type PacketMessage, packetMessages } from "./swim-messages.js";
 
 /** Neither is ever written to. */
 interface RecentClaim {
@@ -38,10 +35,10 @@ const maxFrameBytes = 1_500;
 /** The frame of one message, type byte included. It must not be written to: others may have it. */
 export function encodePacketMessage(message: PacketMessage): Bytes {
   if (message.kind === "user") {
-    writer.begin(messageTypes.user);
-    writer.raw(message.payload);
-  } else packetMessages.write(writer, message);
-  const frame = writer.take();
+    writer.begin(messageTypes.user).raw(message.payload);
+    return writer.take();
+  }
+  const frame = packetMessages.encode(message);
   // Kept once: every member that passes a claim on has the same bytes.
   return findClaim(frame, 0, frame.length)?.frame ?? frame;
 }

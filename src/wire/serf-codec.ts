@@ -1,8 +1,8 @@
 import type { Bytes } from "../base/units.js";
-import type { KnownValues } from "./encoded-list.js";
+import type { ListFinder } from "./encoded-list.js";
 import { DecodeError, tryDecode } from "./errors.js";
 import { fieldCount, fieldsOf, Reader } from "./msgpack-reader.js";
-import { Writer } from "./msgpack-writer.js";
+import { writer } from "./msgpack-writer.js";
 import {
   type LamportTime,
   type QueryFilter,
@@ -11,37 +11,32 @@ import {
   type SerfMessage,
   serfMessages,
 } from "./serf-messages.js";
-import type { Layout, MessageTable } from "./struct.js";
+import { encode, type Layout, type MessageTable } from "./struct.js";
 import { decodeText, encodeText } from "./text.js";
 import { tagMap } from "./values.js";
 
-const writer = new Writer();
-
 /** An entry of {@link SerfPushPull.statusLtimes}. */
 export function encodeStatusLtime(name: string, ltime: LamportTime): Bytes {
-  writer.start();
-  writer.key(name).int(ltime);
+  writer.begin().key(name).int(ltime);
   return writer.take();
 }
 
 /** The bytes of one message, type byte included; the caller owns them. */
 export function encodeSerfMessage(message: SentSerfMessage): Bytes {
-  serfMessages.write(writer, message);
-  return writer.take();
+  return serfMessages.encode(message);
 }
 
 /**
  * The message in a user message or user state; throws {@link DecodeError}. In a push/pull, Lamport times
  * that are `known` are passed over.
  */
-export function decodeSerfMessage(payload: Bytes, known?: KnownValues): SerfMessage {
+export function decodeSerfMessage(payload: Bytes, known?: ListFinder): SerfMessage {
   return decodeFrom(serfMessages, payload, "Serf message", known) as SerfMessage;
 }
 
 /** One entry of a query's filters; never empty. */
 export function encodeFilter(filter: QueryFilter): Bytes {
-  queryFilters.write(writer, filter);
-  return writer.take();
+  return queryFilters.encode(filter);
 }
 
 /** Throws {@link DecodeError}, also for kinds that no version of Serf knows. */
@@ -53,7 +48,7 @@ function decodeFrom<One extends { readonly kind: string }>(
   table: MessageTable<One>,
   bytes: Bytes,
   what: string,
-  known?: KnownValues,
+  known?: ListFinder,
 ): One {
   const type = bytes[0];
   if (type === undefined) throw new DecodeError("truncated", `${what} is empty`);
@@ -70,9 +65,7 @@ const firstDelegateVersionWithTags = 3;
 /** The meta of a member; before protocol 3 that is its role alone. */
 export function encodeTags(tags: ReadonlyMap<string, string>, delegateVersion: number): Bytes {
   if (delegateVersion < firstDelegateVersionWithTags) return encodeText(tags.get("role") ?? "");
-  writer.begin(tagsMarker);
-  tagMap.write(writer, tags);
-  return writer.take();
+  return encode(tagMap, tags, tagsMarker);
 }
 
 /**
@@ -133,9 +126,7 @@ const pingVersion = 1;
 
 /** The payload of an ack to a ping over UDP. */
 export function encodeAckPayload(coordinate: CoordinateMessage): Bytes {
-  writer.begin(pingVersion);
-  coordinateLayout.write(writer, coordinate);
-  return writer.take();
+  return encode(coordinateLayout, coordinate, pingVersion);
 }
 
 /** Undefined for no payload and for versions that we do not know; throws {@link DecodeError}. */

@@ -1,5 +1,6 @@
 import { assert } from "../base/errors.js";
 import type { Bytes } from "../base/units.js";
+import type { EncodedValues } from "./encoded-list.js";
 import { DecodeError } from "./errors.js";
 import { maxBufferedEvents, maxEventSlots, maxPushPullMembers } from "./limits.js";
 import { maxLtime } from "./msgpack-reader.js";
@@ -190,19 +191,12 @@ const relay: Layout<RelayMessage> = {
   },
 };
 
-/** Names and their Lamport times that are encoded already. */
-interface EncodedLtimes {
-  readonly members: number;
-  /** Each of any length. */
-  readonly pieces: readonly Bytes[];
-}
-
-/** Those that the reader knows are left out. */
-const statusLtimes: FieldLayout<ReadonlyMap<string, LamportTime> | EncodedLtimes> = {
+/** Names and their Lamport times; reading leaves out those that the reader knows. */
+const statusLtimes: FieldLayout<ReadonlyMap<string, LamportTime> | EncodedValues> = {
   absent: new Map(),
   write(writer, times) {
     if ("pieces" in times) {
-      writer.map(times.members);
+      writer.map(times.length);
       for (const piece of times.pieces) writer.raw(piece);
       return;
     }

@@ -1,130 +1,136 @@
 import type { Bytes } from "../base/units.js";
-import type { KnownValues } from "./encoded-list.js";
+import type { ListFinder } from "./encoded-list.js";
 import { DecodeError } from "./errors.js";
+import { maxPushPullMembers, maxUserMessageBytes, maxUserStateBytes } from "./limits.js";
+import { writer } from "./msgpack-writer.js";
+import { concat } from "./plain-bytes.js";
+import { type Reading, type StreamInput, tooMany } from "./stream-input.js";
+import { encode, type FieldLayout, Struct } from "./struct.js";
 import {
-  maxPushPullMembers,
-  maxStreamValueBytes,
-  maxUserMessageBytes,
-  maxUserStateBytes,
-} from "./limits.js";
-import { Reader } from "./msgpack-reader.js";
-import { Scanner } from "./msgpack-scanner.js";
-import type { ValueOf } from "./struct.js";
-import { pushPullHeader, readMemberState, streamMessages, userHeader } from "./swim-layouts.js";
-import { messageTypes, type PushedMember, type StreamMessage } from "./swim-messages.js";
+  ack,
+  messageTypes,
+  type PushedMember,
+  ping,
+  type RemoteState,
+  type SentStreamMessage,
+  type StreamMessage,
+} from "./swim-messages.js";
+import { bool, ip, keptBytes, text, u16, u32, versions } from "./values.js";
 
-/** Undefined if there is nothing to find. */
-export type FindKnown = () => KnownValues | undefined;
-
-/**
- * Reads one message from the plaintext of a stream, of which there may be more each time. Work is in
- * proportion to the bytes, however small the pieces are.
+/*
+ * How a message lies in the plaintext of a stream.
  */
-export class StreamBody {
-  /** Where the value begins that is read next. */
-  #position: number;
-  /** Finds the end of the value at {@link #position}. */
-  #scanner: Scanner;
-  readonly #type: number;
-  #header: ValueOf<typeof pushPullHeader> | undefined;
-  #userBytes: number | undefined;
-  /** What was listed and how much of it was kept: a state that is none of the four is passed over. */
-  readonly #members: PushedMember[] = [];
-  #listed = 0;
-  readonly #findKnown: FindKnown | undefined;
-  #known: KnownValues | undefined;
 
-  /** The type byte stands at `start`. */
-  constructor(type: number, start: number, findKnown?: FindKnown) {
-    this.#type = type;
-    this.#findKnown = findKnown;
-    this.#position = start + 1;
-    this.#scanner = new Scanner(this.#position);
-  }
+/** Gives what a push/pull need not be read for; undefined if there is nothing to find. */
+export type FindKnown = () => ListFinder | undefined;
 
-  /** The message, once the first `end` of `bytes` hold it; it has views into `bytes`. */
-  read(bytes: Bytes, end: number): StreamMessage | undefined {
-    switch (this.#type) {
-      case messageTypes.ping:
-      case messageTypes.ack:
-      case messageTypes.error:
-        if (!this.#complete(bytes, end)) return undefined;
-        return streamMessages.read(this.#type, this.#take(bytes));
-      case messageTypes.user:
-        return this.#readUser(bytes, end);
-      case messageTypes.pushPull:
-        return this.#readPushPull(bytes, end);
-      default:
-        throw new DecodeError("type", `received invalid msgType (${this.#type})`);
+const error = new Struct({ kind: "error", error: ["Error", text] });
+
+/** What stands before the members in a push/pull. The reader checks the counts against its limits. */
+export const pushPullHeader = new Struct({
+  members: ["Nodes", u32],
+  userStateBytes: ["UserStateLen", u32],
+  join: ["Join", bool],
+});
+
+/** What stands before a message of the layer above on a stream. */
+const userHeader = new Struct({ payloadBytes: ["UserMsgLen", u32] });
+
+const states: readonly RemoteState[] = ["alive", "suspect", "dead", "left"];
+
+/** Any other number is read as undefined: memberlist passes over a member in such a state. */
+const state: FieldLayout<RemoteState | undefined> = {
+  absent: "alive",
+  write: (writer, value) => writer.int(states.indexOf(value as RemoteState)),
+  read: (reader) => states[reader.int()],
+};
+
+export const memberState = new Struct({
+  node: ["Name", text],
+  ip: ["Addr", ip],
+  port: ["Port", u16],
+  meta: ["Meta", keptBytes],
+  incarnation: ["Incarnation", u32],
+  state: ["State", state],
+  versions: ["Vsn", versions],
+});
+
+/** The frame of one message, type byte included. */
+export function encodeBody(message: SentStreamMessage): Bytes {
+  switch (message.kind) {
+    case "push-pull": {
+      const { join, members, userState } = message;
+      const header = { join, members: members.length, userStateBytes: userState.length };
+      pushPullHeader.write(writer.begin(messageTypes.pushPull), header);
+      // The long pieces are copied once, into their place.
+      if ("pieces" in members) return concat([writer.take(), ...members.pieces, userState]);
+      for (const member of members) memberState.write(writer, member);
+      writer.raw(userState);
+      return writer.take();
     }
-  }
-
-  #readUser(bytes: Bytes, end: number): StreamMessage | undefined {
-    if (this.#userBytes === undefined) {
-      if (!this.#complete(bytes, end)) return undefined;
-      this.#userBytes = userHeader.read(this.#take(bytes)).payloadBytes;
-      if (this.#userBytes > maxUserMessageBytes) throw tooMany("bytes in a user message");
-    }
-    const payload = this.#tail(bytes, end, this.#userBytes);
-    return payload && { kind: "user", payload };
-  }
-
-  #readPushPull(bytes: Bytes, end: number): StreamMessage | undefined {
-    if (this.#header === undefined) {
-      if (!this.#complete(bytes, end)) return undefined;
-      this.#header = pushPullHeader.read(this.#take(bytes));
-      if (this.#header.members > maxPushPullMembers) throw tooMany("members in a push/pull");
-      if (this.#header.userStateBytes > maxUserStateBytes) throw tooMany("bytes of user state");
-      this.#known = this.#findKnown?.();
-    }
-    const { members } = this.#header;
-    this.#passKnown(bytes, end, members);
-    while (this.#listed < members) {
-      if (!this.#complete(bytes, end)) return undefined;
-      const member = readMemberState(this.#take(bytes));
-      if (member !== undefined) this.#members.push(member);
-      this.#listed += 1;
-      if (member === undefined || this.#known === undefined) continue;
-      this.#known.noteRead(member.node);
-      this.#passKnown(bytes, end, members);
-    }
-    const userState = this.#tail(bytes, end, this.#header.userStateBytes);
-    if (userState === undefined) return undefined;
-    return { kind: "push-pull", join: this.#header.join, members: this.#members, userState };
-  }
-
-  #passKnown(bytes: Bytes, end: number, members: number): void {
-    const known = this.#known;
-    if (known === undefined || this.#listed >= members) return;
-    const passed = known.find(bytes, this.#position, end, members - this.#listed);
-    if (known.found === 0) return;
-    this.#listed += known.found;
-    this.#position += passed;
-    this.#scanner = new Scanner(this.#position);
-  }
-
-  /** True if the value at {@link #position} is there whole. */
-  #complete(bytes: Bytes, end: number): boolean {
-    const complete = this.#scanner.scan(bytes, end);
-    const least = this.#scanner.position + this.#scanner.pending - this.#position;
-    if (least > maxStreamValueBytes) throw tooMany("bytes in a value");
-    return complete;
-  }
-
-  /** A reader of the value that is complete; the next one begins after it. */
-  #take(bytes: Bytes): Reader {
-    const reader = new Reader(bytes.subarray(0, this.#scanner.position), this.#position);
-    this.#position = this.#scanner.position;
-    this.#scanner = new Scanner(this.#position);
-    return reader;
-  }
-
-  #tail(bytes: Bytes, end: number, size: number): Bytes | undefined {
-    const tailEnd = this.#position + size;
-    return tailEnd > end ? undefined : bytes.subarray(this.#position, tailEnd);
+    case "user":
+      userHeader.write(writer.begin(messageTypes.user), { payloadBytes: message.payload.length });
+      writer.raw(message.payload);
+      return writer.take();
+    case "ping":
+      return encode(ping, message, messageTypes.ping);
+    case "ack":
+      return encode(ack, message, messageTypes.ack);
+    case "error":
+      return encode(error, message, messageTypes.error);
   }
 }
 
-function tooMany(what: string): DecodeError {
-  return new DecodeError("limit", `too many ${what}`);
+/** The message that follows its `type` byte; it has views into the input. */
+export function* readBody(
+  input: StreamInput,
+  type: number,
+  findKnown?: FindKnown,
+): Reading<StreamMessage> {
+  switch (type) {
+    case messageTypes.pushPull: {
+      const header = pushPullHeader.read(yield* input.value());
+      if (header.members > maxPushPullMembers) throw tooMany("members in a push/pull");
+      if (header.userStateBytes > maxUserStateBytes) throw tooMany("bytes of user state");
+      const members = yield* readMembers(input, header.members, findKnown?.());
+      const userState = yield* input.take(header.userStateBytes);
+      return { kind: "push-pull", join: header.join, members, userState };
+    }
+    case messageTypes.user: {
+      const { payloadBytes } = userHeader.read(yield* input.value());
+      if (payloadBytes > maxUserMessageBytes) throw tooMany("bytes in a user message");
+      return { kind: "user", payload: yield* input.take(payloadBytes) };
+    }
+    case messageTypes.ping:
+      return ping.read(yield* input.value());
+    case messageTypes.ack:
+      return ack.read(yield* input.value());
+    case messageTypes.error:
+      return error.read(yield* input.value());
+    default:
+      throw new DecodeError("type", `received invalid msgType (${type})`);
+  }
+}
+
+/** Of `count` members those that are not `known`. */
+function* readMembers(
+  input: StreamInput,
+  count: number,
+  known?: ListFinder,
+): Reading<PushedMember[]> {
+  const members: PushedMember[] = [];
+  let left = count;
+  for (;;) {
+    left -= input.passKnown(known, left);
+    if (left === 0) return members;
+    if (!input.hasValue()) {
+      yield* input.more();
+      continue;
+    }
+    const member = memberState.read(input.takeValue());
+    left -= 1;
+    if (member.state === undefined) continue;
+    members.push(member as PushedMember);
+    known?.noteRead(member.node);
+  }
 }

@@ -6,15 +6,13 @@ import type { Keyring } from "./keyring.js";
 import { maxStreamBoxBytes, maxStreamBytes } from "./limits.js";
 import { deflateFrame, inflateFrame } from "./lzw.js";
 import { Scanner } from "./msgpack-scanner.js";
-import { Writer } from "./msgpack-writer.js";
-import { concat, noBytes, plainBytes, readUnsigned, writeU32 } from "./plain-bytes.js";
-import { type FindKnown, StreamBody } from "./stream-body.js";
-import { memberState, pushPullHeader, streamMessages, userHeader } from "./swim-layouts.js";
+import { concat, noBytes, readUnsigned, writeU32 } from "./plain-bytes.js";
+import { encodeBody, type FindKnown, memberState, readBody } from "./stream-body.js";
+import { type Reading, StreamInput } from "./stream-input.js";
+import { encode } from "./struct.js";
 import {
-  type EncodedPushPull,
   messageTypes,
   type PushedMember,
-  type PushPullMessage,
   type SentStreamMessage,
   type StreamMessage,
 } from "./swim-messages.js";
@@ -29,26 +27,15 @@ export interface StreamSecrets extends PacketSecrets {
 /** A stream is compressed even if the message gets longer by it. */
 export type StreamSealing = StreamSecrets & Omit<PacketSealing, "checksum">;
 
-/** Type byte and length before a sealed box. */
-const boxHeaderBytes = 5;
-
 /** Reads the one message that a peer sends over a stream, in whatever pieces it comes. */
 export class StreamReader {
-  readonly #secrets: StreamSecrets;
-  readonly #findKnown: FindKnown | undefined;
-  /** What came so far: at most `maxStreamBytes`, and at most twice that much room. */
-  #bytes: Bytes = noBytes;
-  #length = 0;
-  /** Where the frame behind the label begins, once that is known. */
-  #start: number | undefined;
-  #scanner: Scanner | undefined;
-  #body: StreamBody | undefined;
-  #done = false;
+  readonly #reading: Reading<StreamMessage>;
 
   /** `findKnown` passes over members that are known, if the stream is neither compressed nor encrypted. */
   constructor(secrets: StreamSecrets, findKnown?: FindKnown) {
-    this.#secrets = secrets;
-    this.#findKnown = findKnown;
+    this.#reading = readStream(secrets, findKnown);
+    // Runs until it waits for the first bytes.
+    this.#reading.next();
   }
 
   /**
@@ -59,83 +46,51 @@ export class StreamReader {
    * reader is finished then. If `answered` is true, the error's message goes back in an err frame.
    */
   feed(chunk: Bytes): StreamMessage | undefined {
-    if (this.#done) return undefined;
-    try {
-      this.#append(chunk);
-      const message = this.#read();
-      if (message !== undefined) this.#finish();
-      return message;
-    } catch (error) {
-      this.#finish();
-      throw error;
-    }
+    return this.#reading.next(chunk).value;
   }
+}
 
-  #append(chunk: Bytes): void {
-    const needed = this.#length + chunk.length;
-    if (needed > maxStreamBytes) throw new DecodeError("limit", "too many bytes on a stream");
-    if (this.#length === 0) this.#bytes = plainBytes(chunk);
-    else {
-      if (needed > this.#bytes.length) {
-        const grown = new Uint8Array(Math.max(needed, 2 * this.#bytes.length));
-        grown.set(this.#bytes.subarray(0, this.#length));
-        this.#bytes = grown;
-      }
-      this.#bytes.set(chunk, this.#length);
-    }
-    this.#length = needed;
+/** Takes label, encryption and compression off, as {@link openPacket} does for a datagram. */
+function* readStream(secrets: StreamSecrets, findKnown?: FindKnown): Reading<StreamMessage> {
+  const { dialled, keyring, label } = secrets;
+  const input = new StreamInput(noBytes);
+  let start: number | undefined;
+  while (start === undefined) {
+    yield* input.more();
+    start = labelHeaderBytes(input.bytes, dialled ? "" : label);
   }
-
-  #read(): StreamMessage | undefined {
-    this.#start ??= this.#skipLabel();
-    if (this.#start === undefined || this.#start >= this.#length) return undefined;
-    const type = this.#bytes[this.#start] as number;
-    const { keyring } = this.#secrets;
-    if (type === messageTypes.encrypted) {
-      if (keyring !== undefined) return this.#readBox(this.#start, keyring);
-      throw new AuthenticationError("Remote state is encrypted and encryption is not configured");
-    }
-    if (keyring !== undefined) {
-      throw new AuthenticationError("Encryption is configured but remote state is not encrypted");
-    }
-    if (type === messageTypes.compressed) return this.#readCompressed(this.#start);
-    this.#body ??= new StreamBody(type, this.#start, this.#findKnown);
-    return this.#body.read(this.#bytes, this.#length);
+  input.skip(start);
+  const type = (yield* input.take(1))[0] as number;
+  if (type === messageTypes.encrypted) {
+    if (keyring !== undefined) return yield* readBox(input, keyring, label);
+    throw new AuthenticationError("Remote state is encrypted and encryption is not configured");
   }
-
-  #skipLabel(): number | undefined {
-    const { dialled, label } = this.#secrets;
-    return labelHeaderBytes(this.#bytes.subarray(0, this.#length), dialled ? "" : label);
+  if (keyring !== undefined) {
+    throw new AuthenticationError("Encryption is configured but remote state is not encrypted");
   }
+  if (type === messageTypes.compressed) return yield* readCompressed(input, start);
+  return yield* readBody(input, type, findKnown);
+}
 
-  #readBox(start: number, keyring: Keyring): StreamMessage | undefined {
-    const boxStart = start + boxHeaderBytes;
-    if (this.#length < boxStart) return undefined;
-    const size = readUnsigned(this.#bytes, start + 1, 4);
-    if (size > maxStreamBoxBytes) {
-      throw new DecodeError("limit", `Remote node state is larger than limit (${size})`, true);
-    }
-    if (this.#length < boxStart + size) return undefined;
-    const header = this.#bytes.subarray(start, boxStart);
-    const box = this.#bytes.subarray(boxStart, boxStart + size);
-    const plain = open(keyring, box, boxData(header, this.#secrets.label));
-    return readWhole(plain[0] === messageTypes.compressed ? inflate(plain) : plain);
+function* readBox(input: StreamInput, keyring: Keyring, label: string): Reading<StreamMessage> {
+  const size = readUnsigned(yield* input.take(4), 0, 4);
+  if (size > maxStreamBoxBytes) {
+    throw new DecodeError("limit", `Remote node state is larger than limit (${size})`, true);
   }
+  const plain = open(keyring, yield* input.take(size), boxData(boxHeader(size), label));
+  return readWhole(plain[0] === messageTypes.compressed ? inflate(plain) : plain);
+}
 
-  #readCompressed(start: number): StreamMessage | undefined {
-    this.#scanner ??= new Scanner(start + 1);
-    const complete = this.#scanner.scan(this.#bytes, this.#length);
-    if (this.#scanner.position + this.#scanner.pending > maxStreamBytes) {
+/** The type byte of the frame stands at `start`. */
+function* readCompressed(input: StreamInput, start: number): Reading<StreamMessage> {
+  const scanner = new Scanner(start + 1);
+  for (;;) {
+    const complete = scanner.scan(input.bytes);
+    if (scanner.position + scanner.pending > maxStreamBytes) {
       throw new DecodeError("limit", "too many bytes on a stream", true);
     }
-    if (!complete) return undefined;
-    return readWhole(inflate(this.#bytes.subarray(start, this.#scanner.position)));
-  }
-
-  #finish(): void {
-    this.#done = true;
-    this.#bytes = noBytes;
-    this.#body = undefined;
+    if (complete) return readWhole(inflate(input.bytes.subarray(start, scanner.position)));
+    yield* input.more();
   }
 }
 
@@ -153,9 +108,16 @@ function inflate(frame: Bytes): Bytes {
 function readWhole(frame: Bytes): StreamMessage {
   const type = frame[0];
   if (type === undefined) throw new DecodeError("truncated", "frame is empty");
-  const message = new StreamBody(type, 0).read(frame, frame.length);
+  const message = readBody(new StreamInput(frame.subarray(1)), type).next().value;
   if (message === undefined) throw new DecodeError("truncated", "frame ends within its message");
   return message;
+}
+
+/** Type byte and length before a sealed box. */
+function boxHeader(size: number): Bytes {
+  const header = Uint8Array.of(messageTypes.encrypted, 0, 0, 0, 0);
+  writeU32(header, 1, size);
+  return header;
 }
 
 /** What is authenticated with a box on a stream, in both directions. */
@@ -163,55 +125,21 @@ function boxData(header: Bytes, label: string): Bytes {
   return label === "" ? header : concat([header, encodeText(label)]);
 }
 
-const writer = new Writer();
-
 /** All bytes that carry one message over a stream; the caller owns them. */
 export function sealStream(message: SentStreamMessage, sealing: StreamSealing): Bytes {
   const { compression, keyring, label, dialled, nonce } = sealing;
-  let frame = encodeStreamMessage(message);
+  let frame = encodeBody(message);
   if (compression) frame = deflateFrame(frame);
   if (keyring !== undefined) frame = sealBox(frame, keyring, label, nonce());
   return addLabel(dialled ? label : "", frame);
 }
 
 function sealBox(frame: Bytes, keyring: Keyring, label: string, nonce: Bytes): Bytes {
-  const header = new Uint8Array(boxHeaderBytes);
-  header[0] = messageTypes.encrypted;
-  writeU32(header, 1, boxOverheadBytes + frame.length);
+  const header = boxHeader(boxOverheadBytes + frame.length);
   return concat([header, seal(keyring, nonce, frame, boxData(header, label))]);
 }
 
 /** As a push/pull carries it. */
 export function encodeMemberState(member: PushedMember): Bytes {
-  writer.start();
-  memberState.write(writer, member);
-  return writer.take();
-}
-
-function encodeStreamMessage(message: SentStreamMessage): Bytes {
-  switch (message.kind) {
-    case "push-pull":
-      beginPushPull(message, message.members.length);
-      for (const member of message.members) memberState.write(writer, member);
-      writer.raw(message.userState);
-      break;
-    case "encoded-push-pull":
-      beginPushPull(message, message.members);
-      // The long pieces are copied once, into their place.
-      return concat([writer.take(), ...message.states, message.userState]);
-    case "user":
-      writer.begin(messageTypes.user);
-      userHeader.write(writer, { payloadBytes: message.payload.length });
-      writer.raw(message.payload);
-      break;
-    default:
-      streamMessages.write(writer, message);
-  }
-  return writer.take();
-}
-
-function beginPushPull(message: PushPullMessage | EncodedPushPull, members: number): void {
-  const { join, userState } = message;
-  writer.begin(messageTypes.pushPull);
-  pushPullHeader.write(writer, { join, members, userStateBytes: userState.length });
+  return encode(memberState, member);
 }

@@ -1,5 +1,6 @@
+import type { Bytes } from "../base/units.js";
 import { fieldCount, type Reader, StructFields } from "./msgpack-reader.js";
-import type { Writer } from "./msgpack-writer.js";
+import { type Writer, writer } from "./msgpack-writer.js";
 
 /** How a value lies in MessagePack. */
 export interface Layout<Value> {
@@ -14,6 +15,12 @@ export interface FieldLayout<Value> extends Layout<Value> {
   readonly absent: Value;
   /** True for a value that is left out when it is sent; without it, none is. */
   omits?(value: Value): boolean;
+}
+
+/** The bytes of `value`, behind a type byte if one is given; the caller owns them. */
+export function encode<Value>(layout: Layout<Value>, value: Value, type?: number): Bytes {
+  layout.write(writer.begin(type), value);
+  return writer.take();
 }
 
 export type ValueOf<Given> = Given extends { read(reader: Reader): infer Value } ? Value : never;
@@ -96,11 +103,10 @@ export class MessageTable<Any extends { readonly kind: string }> {
     for (const [type, layout] of this.#byKind.values()) this.#byType[type] = layout;
   }
 
-  /** Begins the message with its type byte. */
-  write(writer: Writer, message: Any): void {
+  /** The bytes of `message`, type byte included; the caller owns them. */
+  encode(message: Any): Bytes {
     const [type, layout] = this.#byKind.get(message.kind) as MessageRow<Any>;
-    writer.begin(type);
-    layout.write(writer, message);
+    return encode(layout, message, type);
   }
 
   /** What follows the type byte; undefined for a type that is not in the table. */

@@ -1,4 +1,16 @@
 import type { Bytes } from "../base/units.js";
+import type { EncodedValues } from "./encoded-list.js";
+import { fieldCount, fieldsOf, maxU16, maxU32 } from "./msgpack-reader.js";
+import { noBytes } from "./plain-bytes.js";
+import { type Layout, MessageTable, Struct, type ValueOf } from "./struct.js";
+import { bool, ip, text, u16, u32, unlessEmpty, versions } from "./values.js";
+
+/*
+ * memberlist's messages and how they lie in MessagePack: the rows are the Go structs of its net.go.
+ *
+ * The messages that a group sends all day are written and read by hand: a {@link Struct} does the same, and
+ * costs a simulation a twentieth more. Keys are written in byte order and listed as in the Go structs.
+ */
 
 /** The first byte of each memberlist frame. */
 export const messageTypes = {
@@ -19,34 +31,66 @@ export const messageTypes = {
   label: 0xf4,
 } as const;
 
-/** The member that asks, so that the answer finds its way; all three are empty in a ping without source fields. */
-export interface PingSource {
-  /** Empty if absent. */
-  readonly sourceIp: Bytes;
-  /** 0 if absent. */
-  readonly sourcePort: number;
-  /** Empty if absent. */
-  readonly sourceNode: string;
-}
-
-export interface Ping extends PingSource {
+export interface Ping {
   readonly kind: "ping";
   /** u32. */
   readonly seq: number;
   /** The member that is meant; empty means any that listens. */
   readonly node: string;
+  /** The member that asks, so that the answer finds its way; all three are empty or 0 if it is not named. */
+  readonly sourceIp: Bytes;
+  readonly sourcePort: number;
+  readonly sourceNode: string;
 }
 
-export interface IndirectPing extends PingSource {
-  readonly kind: "indirect-ping";
-  readonly seq: number;
-  readonly node: string;
-  readonly targetIp: Bytes;
+const pingFields = fieldsOf("SeqNo", "Node", "SourceAddr", "SourcePort", "SourceNode");
+
+export const ping: Layout<Ping> = {
+  /** The source is left out where it is empty. */
+  write(writer, { node, seq, sourceIp, sourceNode, sourcePort }) {
+    const sources =
+      Number(sourceIp.length > 0) + Number(sourceNode !== "") + Number(sourcePort > 0);
+    writer.map(2 + sources);
+    writer.key("Node").text(node);
+    writer.key("SeqNo").int(seq);
+    if (sourceIp.length > 0) writer.key("SourceAddr").bytes(sourceIp);
+    if (sourceNode !== "") writer.key("SourceNode").text(sourceNode);
+    if (sourcePort > 0) writer.key("SourcePort").int(sourcePort);
+  },
+  read(reader) {
+    let seq = 0;
+    let node = "";
+    let sourceIp = noBytes;
+    let sourcePort = 0;
+    let sourceNode = "";
+    const struct = reader.struct();
+    for (let index = 0; index < fieldCount(struct); index += 1) {
+      const name = reader.field(pingFields, struct, index)?.name;
+      if (name === "SeqNo") seq = reader.uint(maxU32);
+      else if (name === "Node") node = reader.text();
+      else if (name === "SourceAddr") sourceIp = reader.ownBytes() ?? noBytes;
+      else if (name === "SourcePort") sourcePort = reader.uint(maxU16);
+      else if (name === "SourceNode") sourceNode = reader.text();
+      else reader.skip();
+    }
+    return { kind: "ping", seq, node, sourceIp, sourcePort, sourceNode };
+  },
+};
+
+export type IndirectPing = ValueOf<typeof indirectPing>;
+const indirectPing = new Struct({
+  kind: "indirect-ping",
+  seq: ["SeqNo", u32],
+  targetIp: ["Target", ip],
   /** 0 means the helper's own bind port. */
-  readonly targetPort: number;
+  targetPort: ["Port", u16],
+  node: ["Node", text],
   /** True if the asker understands nacks. */
-  readonly nack: boolean;
-}
+  nack: ["Nack", bool],
+  sourceIp: ["SourceAddr", unlessEmpty(ip)],
+  sourcePort: ["SourcePort", unlessEmpty(u16)],
+  sourceNode: ["SourceNode", unlessEmpty(text)],
+});
 
 export interface Ack {
   readonly kind: "ack";
@@ -55,10 +99,30 @@ export interface Ack {
   readonly payload: Bytes | undefined;
 }
 
-export interface Nack {
-  readonly kind: "nack";
-  readonly seq: number;
-}
+const ackFields = fieldsOf("SeqNo", "Payload");
+
+export const ack: Layout<Ack> = {
+  write(writer, { payload, seq }) {
+    writer.map(2);
+    writer.key("Payload").bytes(payload);
+    writer.key("SeqNo").int(seq);
+  },
+  read(reader) {
+    let seq = 0;
+    let payload: Bytes | undefined;
+    const struct = reader.struct();
+    for (let index = 0; index < fieldCount(struct); index += 1) {
+      const name = reader.field(ackFields, struct, index)?.name;
+      if (name === "SeqNo") seq = reader.uint(maxU32);
+      else if (name === "Payload") payload = reader.bytes();
+      else reader.skip();
+    }
+    return { kind: "ack", seq, payload };
+  },
+};
+
+export type Nack = ValueOf<typeof nack>;
+const nack = new Struct({ kind: "nack", seq: ["SeqNo", u32] });
 
 /** A claim that `node` is there, made by itself; the only one that carries its data. */
 export interface Alive {
@@ -73,15 +137,79 @@ export interface Alive {
   readonly versions: Bytes;
 }
 
-export interface Suspect {
-  readonly kind: "suspect";
+const aliveFields = fieldsOf("Incarnation", "Node", "Addr", "Port", "Meta", "Vsn");
+
+const alive: Layout<Alive> = {
+  write(writer, claim) {
+    writer.map(6);
+    writer.key("Addr").bytes(claim.ip);
+    writer.key("Incarnation").int(claim.incarnation);
+    writer.key("Meta").bytes(claim.meta);
+    writer.key("Node").text(claim.node);
+    writer.key("Port").int(claim.port);
+    writer.text("Vsn");
+    versions.write(writer, claim.versions);
+  },
+  read(reader) {
+    let node = "";
+    let incarnation = 0;
+    let ip = noBytes;
+    let port = 0;
+    let meta: Bytes | undefined;
+    let vsn = noBytes;
+    const struct = reader.struct();
+    for (let index = 0; index < fieldCount(struct); index += 1) {
+      const name = reader.field(aliveFields, struct, index)?.name;
+      if (name === "Incarnation") incarnation = reader.uint(maxU32);
+      else if (name === "Node") node = reader.text();
+      else if (name === "Addr") ip = reader.ownBytes() ?? noBytes;
+      else if (name === "Port") port = reader.uint(maxU16);
+      else if (name === "Meta") meta = reader.ownBytes();
+      else if (name === "Vsn") vsn = versions.read(reader);
+      else reader.skip();
+    }
+    return { kind: "alive", node, incarnation, ip, port, meta, versions: vsn };
+  },
+};
+
+interface Accusation<Kind> {
+  readonly kind: Kind;
   readonly node: string;
   readonly incarnation: number;
   readonly from: string;
 }
 
+export type Suspect = Accusation<"suspect">;
+
 /** `from` equal to `node` means that it left on purpose. */
-export type Dead = Omit<Suspect, "kind"> & { readonly kind: "dead" };
+export type Dead = Accusation<"dead">;
+
+const accusationFields = fieldsOf("Incarnation", "Node", "From");
+
+function accusation<const Kind>(kind: Kind): Layout<Accusation<Kind>> {
+  return {
+    write(writer, { from, incarnation, node }) {
+      writer.map(3);
+      writer.key("From").text(from);
+      writer.key("Incarnation").int(incarnation);
+      writer.key("Node").text(node);
+    },
+    read(reader) {
+      let node = "";
+      let incarnation = 0;
+      let from = "";
+      const struct = reader.struct();
+      for (let index = 0; index < fieldCount(struct); index += 1) {
+        const name = reader.field(accusationFields, struct, index)?.name;
+        if (name === "Incarnation") incarnation = reader.uint(maxU32);
+        else if (name === "Node") node = reader.text();
+        else if (name === "From") from = reader.text();
+        else reader.skip();
+      }
+      return { kind, node, incarnation, from };
+    },
+  };
+}
 
 export type Claim = Alive | Suspect | Dead;
 
@@ -91,6 +219,20 @@ interface UserMessage {
   /** A view into what was received: copy it to keep it. */
   readonly payload: Bytes;
 }
+
+/** What a packet may carry. */
+export type PacketMessage = Ping | IndirectPing | Ack | Nack | Claim | UserMessage;
+
+/** What a packet carries, the messages of the layer above aside: those have no layout. */
+export const packetMessages = new MessageTable<Exclude<PacketMessage, { kind: "user" }>>({
+  ping: [messageTypes.ping, ping],
+  "indirect-ping": [messageTypes.indirectPing, indirectPing],
+  ack: [messageTypes.ack, ack],
+  nack: [messageTypes.nack, nack],
+  alive: [messageTypes.alive, alive],
+  suspect: [messageTypes.suspect, accusation("suspect")],
+  dead: [messageTypes.dead, accusation("dead")],
+});
 
 export interface ErrorMessage {
   readonly kind: "error";
@@ -111,22 +253,10 @@ export interface PushPullMessage {
   readonly userState: Bytes;
 }
 
-/** A {@link PushPullMessage} whose members are encoded already; as it is sent, never as it is read. */
-export interface EncodedPushPull {
-  readonly kind: "encoded-push-pull";
-  readonly join: boolean;
-  /** How many {@link states} has. */
-  readonly members: number;
-  /** In pieces, each of any length. */
-  readonly states: readonly Bytes[];
-  readonly userState: Bytes;
-}
-
-/** What a packet may carry. */
-export type PacketMessage = Ping | IndirectPing | Ack | Nack | Claim | UserMessage;
-
 /** What a stream may carry. */
 export type StreamMessage = PushPullMessage | Ping | Ack | UserMessage | ErrorMessage;
 
-/** What can be sent over a stream. */
-export type SentStreamMessage = StreamMessage | EncodedPushPull;
+/** What can be sent over a stream: the members of a push/pull may be encoded already. */
+export type SentStreamMessage =
+  | StreamMessage
+  | (Omit<PushPullMessage, "members"> & { readonly members: EncodedValues });

@@ -124,10 +124,9 @@ test("what a table says of a roster in one piece is what it says of each member"
         const secrets = { keyring: undefined, label: "", dialled: true };
         const bytes = sealStream(
           {
-            kind: "encoded-push-pull",
+            kind: "push-pull",
             join: false,
-            members: said.length,
-            states,
+            members: { length: said.length, pieces: states },
             userState: noBytes,
           },
           { ...secrets, compression: false, nonce: () => noBytes },

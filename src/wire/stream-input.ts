@@ -1,0 +1,89 @@
+import type { Bytes } from "../base/units.js";
+import type { ListFinder } from "./encoded-list.js";
+import { DecodeError } from "./errors.js";
+import { maxStreamBytes, maxStreamValueBytes } from "./limits.js";
+import { Reader } from "./msgpack-reader.js";
+import { Scanner } from "./msgpack-scanner.js";
+import { plainBytes } from "./plain-bytes.js";
+
+/** Reads a value from a stream: it yields when it needs more bytes, and is resumed with the next chunk. */
+export type Reading<Value> = Generator<undefined, Value, Bytes>;
+
+/** What came over a stream so far. Work is in proportion to the bytes, however small the chunks are. */
+export class StreamInput {
+  /** At most `maxStreamBytes`, at the beginning of at most twice as much {@link #room}. */
+  bytes: Bytes;
+  /** Where the value begins that is read next. */
+  position = 0;
+  #room: Bytes;
+  /** Finds the end of that value. */
+  #scanner = new Scanner(0);
+
+  constructor(bytes: Bytes) {
+    this.bytes = bytes;
+    this.#room = bytes;
+  }
+
+  /** Waits for the next chunk. */
+  *more(): Reading<void> {
+    const chunk = yield;
+    const { length } = this.bytes;
+    const needed = length + chunk.length;
+    if (needed > maxStreamBytes) throw tooMany("bytes on a stream");
+    if (length === 0) this.#room = plainBytes(chunk);
+    else {
+      if (needed > this.#room.length) {
+        this.#room = new Uint8Array(Math.max(needed, 2 * this.#room.length));
+        this.#room.set(this.bytes);
+      }
+      this.#room.set(chunk, length);
+    }
+    this.bytes = this.#room.subarray(0, needed);
+  }
+
+  /** The next `size` bytes, as a view. */
+  *take(size: number): Reading<Bytes> {
+    const start = this.position;
+    while (this.bytes.length < start + size) yield* this.more();
+    this.skip(size);
+    return this.bytes.subarray(start, start + size);
+  }
+
+  /** A reader of the next MessagePack value. */
+  *value(): Reading<Reader> {
+    while (!this.hasValue()) yield* this.more();
+    return this.takeValue();
+  }
+
+  /** True if the next value is there whole. */
+  hasValue(): boolean {
+    const complete = this.#scanner.scan(this.bytes);
+    const least = this.#scanner.position + this.#scanner.pending - this.position;
+    if (least > maxStreamValueBytes) throw tooMany("bytes in a value");
+    return complete;
+  }
+
+  /** As {@link value}, once {@link hasValue} is true. */
+  takeValue(): Reader {
+    const reader = new Reader(this.bytes, this.position);
+    this.skip(this.#scanner.position - this.position);
+    return reader;
+  }
+
+  /** Passes over the next values as far as they are `known`; how many that were, at most `most`. */
+  passKnown(known: ListFinder | undefined, most: number): number {
+    if (known === undefined || most === 0) return 0;
+    const size = known.find(this.bytes, this.position, most);
+    if (known.found > 0) this.skip(size);
+    return known.found;
+  }
+
+  skip(size: number): void {
+    this.position += size;
+    this.#scanner = new Scanner(this.position);
+  }
+}
+
+export function tooMany(what: string): DecodeError {
+  return new DecodeError("limit", `too many ${what}`);
+}
