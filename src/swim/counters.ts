@@ -1,4 +1,4 @@
-import type { DecodeReason } from "../wire/errors.js";
+import { noFaults } from "../wire/errors.js";
 import type { PacketMessage, StreamMessage } from "../wire/swim-messages.js";
 
 /** What happened since the start; plain numbers that only grow. */
@@ -46,16 +46,7 @@ export class SwimCounters {
   pushPullsFailed = 0;
 
   /** Bytes that were no message, by what was wrong with them. */
-  readonly faults: Record<DecodeReason, number> = {
-    truncated: 0,
-    malformed: 0,
-    type: 0,
-    limit: 0,
-    label: 0,
-    checksum: 0,
-    compression: 0,
-    encryption: 0,
-  };
+  readonly faults = { ...noFaults };
 }
 
 /** So many, and how many bytes they had. */

@@ -1,15 +1,18 @@
 import type { Bytes } from "../base/units.js";
 
-/** Why bytes were refused; a fixed list, so that failures can be counted by reason. */
-export type DecodeReason =
-  | "truncated"
-  | "malformed"
-  | "type"
-  | "limit"
-  | "label"
-  | "checksum"
-  | "compression"
-  | "encryption";
+/** Why bytes are refused: a fixed list, so that faults can be counted by reason. */
+export const noFaults = {
+  truncated: 0,
+  malformed: 0,
+  type: 0,
+  limit: 0,
+  label: 0,
+  checksum: 0,
+  compression: 0,
+  encryption: 0,
+};
+
+type DecodeReason = keyof typeof noFaults;
 
 /**
  * A peer's fault: bytes that are no message. Caught once, where the packet or stream enters; counted

@@ -18,7 +18,6 @@ const clearCode = 256;
 const endCode = 257;
 const firstWidth = 9;
 const lastWidth = 12;
-const firstLimit = 1 << firstWidth;
 const lastCode = 4_095;
 
 /** Four slots for each code that can be in use, so that a search is short. */
@@ -53,16 +52,8 @@ export function inflateFrame(frame: Bytes, limit: number): Bytes {
 
 /** The bytes Go would write for `plain`; no bytes become `00 03 02`. */
 export function compress(plain: Bytes): Bytes {
-  const output = new BitWriter(plain.length);
-  let width = firstWidth;
-  let high = endCode;
-  let limit = firstLimit;
-  dictionary.fill(0);
-  output.write(clearCode, width);
-  if (plain.length === 0) {
-    output.write(endCode, width);
-    return output.finish();
-  }
+  const output = new CodeWriter(plain.length);
+  if (plain.length === 0) return output.finish();
   let code = plain[0] as number;
   for (let index = 1; index < plain.length; index += 1) {
     const byte = plain[index] as number;
@@ -77,62 +68,65 @@ export function compress(plain: Bytes): Bytes {
       code = entry & 0xfff;
       continue;
     }
-    output.write(code, width);
+    const made = output.write(code);
+    if (made !== endCode) dictionary[slot] = ((key << 12) | made) >>> 0;
     code = byte;
-    high += 1;
-    if (high === limit) {
-      width += 1;
-      limit *= 2;
-    }
-    if (high === lastCode) {
-      output.write(clearCode, lastWidth);
-      width = firstWidth;
-      high = endCode;
-      limit = firstLimit;
-      dictionary.fill(0);
-    } else dictionary[slot] = ((key << 12) | high) >>> 0;
   }
-  output.write(code, width);
   // The last code makes the table grow too, and the end code is written at the width after it.
-  high += 1;
-  if (high === limit) width += 1;
-  if (high === lastCode) {
-    output.write(clearCode, lastWidth);
-    width = firstWidth;
-  }
-  output.write(endCode, width);
+  output.write(code);
   return output.finish();
 }
 
-/** Packs codes, lowest bit first. */
-class BitWriter {
+/** Packs codes, lowest bit first, each as wide as the table is large by then. */
+class CodeWriter {
   readonly #bytes: Bytes;
   #length = 0;
   #held = 0;
   #heldBits = 0;
+  #width = firstWidth;
+  /** The code that was made last. */
+  #high = endCode;
 
   /** At worst every byte of the input becomes a code of 12 bits. */
   constructor(inputBytes: number) {
     this.#bytes = new Uint8Array(Math.ceil(inputBytes * 1.5) + 16);
+    this.#clear();
   }
 
-  write(code: number, width: number): void {
+  /** Each code makes a new one, which is returned; the end code if the table was full and begins anew. */
+  write(code: number): number {
+    this.#pack(code);
+    this.#high += 1;
+    if (this.#high === 1 << this.#width) this.#width += 1;
+    if (this.#high === lastCode) this.#clear();
+    return this.#high;
+  }
+
+  finish(): Bytes {
+    this.#pack(endCode);
+    if (this.#heldBits > 0) {
+      this.#bytes[this.#length] = this.#held;
+      this.#length += 1;
+    }
+    return this.#bytes.slice(0, this.#length);
+  }
+
+  #clear(): void {
+    this.#pack(clearCode);
+    this.#width = firstWidth;
+    this.#high = endCode;
+    dictionary.fill(0);
+  }
+
+  #pack(code: number): void {
     this.#held |= code << this.#heldBits;
-    this.#heldBits += width;
+    this.#heldBits += this.#width;
     while (this.#heldBits >= 8) {
       this.#bytes[this.#length] = this.#held;
       this.#length += 1;
       this.#held >>>= 8;
       this.#heldBits -= 8;
     }
-  }
-
-  finish(): Bytes {
-    if (this.#heldBits > 0) {
-      this.#bytes[this.#length] = this.#held;
-      this.#length += 1;
-    }
-    return this.#bytes.slice(0, this.#length);
   }
 }
 
@@ -149,7 +143,6 @@ export function decompress(lzw: Bytes, limit: number): Bytes {
   let length = 0;
   let width = firstWidth;
   let high = endCode;
-  let growAt = firstLimit;
   let lastStart = -1;
   let held = 0;
   let heldBits = 0;
@@ -168,7 +161,6 @@ export function decompress(lzw: Bytes, limit: number): Bytes {
     if (code === clearCode) {
       width = firstWidth;
       high = endCode;
-      growAt = firstLimit;
       lastStart = -1;
       continue;
     }
@@ -184,11 +176,9 @@ export function decompress(lzw: Bytes, limit: number): Bytes {
     lastStart = length;
     length += size;
     high += 1;
-    if (high < growAt) continue;
-    if (width < lastWidth) {
-      width += 1;
-      growAt *= 2;
-    } else {
+    if (high < 1 << width) continue;
+    if (width < lastWidth) width += 1;
+    else {
       high -= 1;
       lastStart = -1;
     }

@@ -3,6 +3,7 @@ import type { Bytes } from "../base/units.js";
 import type { ListFinder } from "./encoded-list.js";
 import { DecodeError } from "./errors.js";
 import { Scanner } from "./msgpack-scanner.js";
+import { readUnsigned } from "./plain-bytes.js";
 import { recentBytes, recentText } from "./recent-values.js";
 import { decodeText } from "./text.js";
 
@@ -183,9 +184,10 @@ export class Reader {
   text(): string {
     const length = this.#textLength(this.#byte());
     const start = this.#advance(length);
-    return length <= longestQuickText
-      ? this.#quickText(start, length)
-      : decodeText(this.#bytes.subarray(start, start + length));
+    const end = start + length;
+    const bytes = this.#bytes;
+    const isQuick = length <= longestQuickText && isAscii(bytes, start, end);
+    return isQuick ? recentText(bytes, start, end) : decodeText(bytes.subarray(start, end));
   }
 
   /** A view of a byte string; undefined for nil. */
@@ -223,16 +225,6 @@ export class Reader {
     const scanner = new Scanner(this.position);
     if (!scanner.scan(this.#bytes)) throw truncated();
     this.position = scanner.position;
-  }
-
-  /** Text that is probably short and ASCII, without a call into the runtime. */
-  #quickText(start: number, length: number): string {
-    const bytes = this.#bytes;
-    const end = start + length;
-    let seen = 0;
-    for (let index = start; index < end; index += 1) seen |= bytes[index] as number;
-    if (seen > 0x7f) return decodeText(bytes.subarray(start, end));
-    return recentText(bytes, start, end);
   }
 
   /** Go takes an array of small numbers for bytes. */
@@ -311,11 +303,7 @@ export class Reader {
   }
 
   #unsigned(size: 2 | 4): number {
-    const start = this.#advance(size);
-    const bytes = this.#bytes;
-    const high = ((bytes[start] as number) << 8) | (bytes[start + 1] as number);
-    if (size === 2) return high;
-    return high * 0x1_0000 + (((bytes[start + 2] as number) << 8) | (bytes[start + 3] as number));
+    return readUnsigned(this.#bytes, this.#advance(size), size);
   }
 
   #byte(): number {
@@ -332,6 +320,13 @@ export class Reader {
     this.position = start + size;
     return start;
   }
+}
+
+/** Without a call into the runtime. */
+function isAscii(bytes: Bytes, start: number, end: number): boolean {
+  let seen = 0;
+  for (let index = start; index < end; index += 1) seen |= bytes[index] as number;
+  return seen <= 0x7f;
 }
 
 function truncated(): DecodeError {

@@ -1,4 +1,4 @@
-import { assert, InvariantError } from "../base/errors.js";
+import { assert } from "../base/errors.js";
 import type { Bytes } from "../base/units.js";
 import { writeU32 } from "./plain-bytes.js";
 import { encodeText } from "./text.js";
@@ -34,12 +34,8 @@ export class Writer {
     const { buffer } = this.#slab;
     const written = new Uint8Array(buffer, this.#start, this.#end - this.#start);
     this.#start = this.#end;
-    if (this.#slab.length > slabBytes) {
-      // A big message does not share its memory with those after it.
-      this.#replaceSlab(slabBytes);
-      this.#start = 0;
-      this.#end = 0;
-    }
+    // A big message does not share its memory with those after it.
+    if (this.#slab.length > slabBytes) this.#changeSlab(0);
     return written;
   }
 
@@ -53,9 +49,9 @@ export class Writer {
 
   /** Any whole number from -2^63 up to 2^64; what a number cannot hold exactly is rounded. */
   int(value: number): void {
-    if (value >= 0 && value <= 0x7f) this.byte(Number.isInteger(value) ? value : this.#refuse());
-    else if (value < 0) this.#negative(value);
-    else if (!Number.isInteger(value)) this.#refuse();
+    assert(Number.isInteger(value), "an integer field takes whole numbers");
+    if (value < 0) this.#negative(value);
+    else if (value <= 0x7f) this.byte(value);
     else if (value <= 0xff) this.#sized(0xcc, value, 1);
     else if (value <= 0xffff) this.#sized(0xcd, value, 2);
     else if (value < two32) this.#sized(0xce, value, 4);
@@ -142,7 +138,6 @@ export class Writer {
   }
 
   #negative(value: number): void {
-    if (!Number.isInteger(value)) this.#refuse();
     if (value >= -0x20) this.byte(value & 0xff);
     else if (value >= -0x80) this.#sized(0xd0, value, 1);
     else if (value >= -0x8000) this.#sized(0xd1, value, 2);
@@ -168,10 +163,6 @@ export class Writer {
     writeU32(this.#slab, at, value - high * two32);
   }
 
-  #refuse(): never {
-    throw new InvariantError("an integer field takes whole numbers");
-  }
-
   /** Makes room and returns where it begins. */
   #reserve(size: number): number {
     if (this.#end + size > this.#slab.length) this.#changeSlab(size);
@@ -180,18 +171,15 @@ export class Writer {
     return at;
   }
 
+  /** Moves the current message to a new slab, which has room for `size` more bytes. */
   #changeSlab(size: number): void {
     const message = this.#slab.subarray(this.#start, this.#end);
     const needed = message.length + size;
-    this.#replaceSlab(needed <= slabBytes / 2 ? slabBytes : 2 * needed);
+    this.#slab = new Uint8Array(needed <= slabBytes / 2 ? slabBytes : 2 * needed);
+    this.#view = new DataView(this.#slab.buffer);
     this.#slab.set(message);
     this.#start = 0;
     this.#end = message.length;
-  }
-
-  #replaceSlab(length: number): void {
-    this.#slab = new Uint8Array(length);
-    this.#view = new DataView(this.#slab.buffer);
   }
 }
 

@@ -13,6 +13,15 @@ import { writer } from "./msgpack-writer.js";
 import { hashBytes, matchesAt } from "./recent-values.js";
 import { type Alive, messageTypes, type PacketMessage, packetMessages } from "./swim-messages.js";
 
+/** One way through all frames of a packet, nested as they may be, on one budget. */
+interface PacketWalk {
+  /** At most `maxPacketMessages`. */
+  readonly messages: PacketMessage[];
+  /** At most `maxPacketFaults`: then the rest is left alone. */
+  readonly faults: DecodeError[];
+  inflatableBytes: number;
+}
+
 /** Neither is ever written to. */
 interface RecentClaim {
   readonly frame: Bytes;
@@ -50,64 +59,48 @@ export function encodePacketMessage(message: PacketMessage): Bytes {
  * count. What limits.ts says of packets holds for all nested frames together.
  */
 export function decodePacket(frame: Bytes): { messages: PacketMessage[]; faults: DecodeError[] } {
-  const { messages, faults } = new PacketWalk(frame);
-  return { messages, faults };
+  const walk: PacketWalk = { messages: [], faults: [], inflatableBytes: maxPacketInflatedBytes };
+  enter(walk, frame, 0);
+  return { messages: walk.messages, faults: walk.faults };
 }
 
-/** One way through all frames of a packet, nested as they may be, on one budget. */
-class PacketWalk {
-  /** At most `maxPacketMessages`. */
-  readonly messages: PacketMessage[] = [];
-  /** At most `maxPacketFaults`: then the rest is left alone. */
-  readonly faults: DecodeError[] = [];
-  #inflatableBytes = maxPacketInflatedBytes;
-
-  constructor(frame: Bytes) {
-    this.#enter(frame, 0);
-  }
-
-  #enter(frame: Bytes, depth: number): void {
-    try {
-      this.#read(frame, depth);
-    } catch (error) {
-      if (!(error instanceof DecodeError)) throw error;
-      this.faults.push(error);
-    }
-  }
-
-  #read(frame: Bytes, depth: number): void {
-    const type = frame[0];
+function enter(walk: PacketWalk, frame: Bytes, depth: number): void {
+  const type = frame[0];
+  try {
     if (type !== messageTypes.compound && type !== messageTypes.compressed) {
-      this.messages.push(readPacketMessage(frame));
+      walk.messages.push(readPacketMessage(frame));
       return;
     }
     if (depth === maxPacketDepth) throw new DecodeError("limit", "frames are nested too deeply");
-    if (type === messageTypes.compound) this.#readParts(frame, depth);
-    else this.#readCompressed(frame, depth);
+    if (type === messageTypes.compound) readParts(walk, frame, depth);
+    else readCompressed(walk, frame, depth);
+  } catch (error) {
+    if (!(error instanceof DecodeError)) throw error;
+    walk.faults.push(error);
   }
+}
 
-  #readParts(frame: Bytes, depth: number): void {
-    const { parts, cut } = unpackCompound(frame);
-    for (const { end, start } of parts) {
-      if (this.faults.length >= maxPacketFaults) return;
-      if (this.messages.length >= maxPacketMessages) {
-        throw new DecodeError("limit", "packet has too many messages");
-      }
-      const known = findClaim(frame, start, end);
-      if (known === undefined) this.#enter(frame.subarray(start, end), depth + 1);
-      else this.messages.push(known.claim);
+function readParts(walk: PacketWalk, frame: Bytes, depth: number): void {
+  const { parts, cut } = unpackCompound(frame);
+  for (const { end, start } of parts) {
+    if (walk.faults.length >= maxPacketFaults) return;
+    if (walk.messages.length >= maxPacketMessages) {
+      throw new DecodeError("limit", "packet has too many messages");
     }
-    if (cut) throw new DecodeError("truncated", "compound ends within a part");
+    const known = findClaim(frame, start, end);
+    if (known === undefined) enter(walk, frame.subarray(start, end), depth + 1);
+    else walk.messages.push(known.claim);
   }
+  if (cut) throw new DecodeError("truncated", "compound ends within a part");
+}
 
-  #readCompressed(frame: Bytes, depth: number): void {
-    const limit = this.#inflatableBytes;
-    // One that fails uses up the budget: what it has cost by then cannot be told.
-    this.#inflatableBytes = 0;
-    const inflated = inflateFrame(frame, limit);
-    this.#inflatableBytes = limit - inflated.length;
-    this.#enter(inflated, depth + 1);
-  }
+function readCompressed(walk: PacketWalk, frame: Bytes, depth: number): void {
+  const limit = walk.inflatableBytes;
+  // One that fails uses up the budget: what it has cost by then cannot be told.
+  walk.inflatableBytes = 0;
+  const inflated = inflateFrame(frame, limit);
+  walk.inflatableBytes = limit - inflated.length;
+  enter(walk, inflated, depth + 1);
 }
 
 function readPacketMessage(frame: Bytes): PacketMessage {
