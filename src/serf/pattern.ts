@@ -1,4 +1,5 @@
 import { RE2JS } from "re2js";
+import { setNewest } from "../base/set-newest.js";
 
 /** A longer expression is refused: a stock query, expressions included, has at most 1024 bytes. */
 const maxExpressionLength = 1_024;
@@ -33,12 +34,7 @@ export class PatternCache {
     if (cost > maxKeptCost) return compile(expression);
     const known = this.#compiled.has(expression);
     const pattern = known ? this.#compiled.get(expression) : compile(expression);
-    this.#compiled.delete(expression);
-    this.#compiled.set(expression, pattern);
-    if (this.#compiled.size > maxCompiled) {
-      const [oldest] = this.#compiled.keys();
-      if (oldest !== undefined) this.#compiled.delete(oldest);
-    }
+    setNewest(this.#compiled, expression, pattern, maxCompiled);
     return pattern;
   }
 }

@@ -1,4 +1,5 @@
 import { type Address, formatAddress } from "../base/address.js";
+import { setNewest } from "../base/set-newest.js";
 import { type Instant, minutes, seconds } from "../base/units.js";
 import type { Rival } from "../swim/host.js";
 
@@ -47,12 +48,8 @@ export class Rivals {
       known.younger ||= younger;
       return known;
     }
-    for (const oldest of this.#known.keys()) {
-      if (this.#known.size < maxRivals) break;
-      this.#known.delete(oldest);
-    }
     const added = { latest: rival, younger, quietUntil: now, silentAt: undefined };
-    this.#known.set(place, added);
+    setNewest(this.#known, place, added, maxRivals);
     return added;
   }
 

@@ -49,9 +49,7 @@ export class Asking {
     // Alone: the process there may belong to another group, which is not to hear of this one.
     sender.sendAlone(address, ping);
     streams.dial(address, ping, now + time, (then, outcome) => {
-      if (outcome.kind !== "answer") return;
-      const { message } = outcome;
-      if (message.kind === "ack" && message.seq === seq) end(then, true);
+      if (outcome.kind === "ack" && outcome.seq === seq) end(then, true);
     });
     host.timers.at(now + time / 2, () => {
       if (!this.#open.has(seq)) return;

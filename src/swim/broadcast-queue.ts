@@ -2,9 +2,9 @@ import type { Bytes } from "../base/units.js";
 import { retransmitLimit } from "./scaling.js";
 
 /** What {@link BroadcastQueue.add} takes besides the message. */
-export interface BroadcastOptions {
+interface BroadcastOptions {
   /** A broadcast replaces the waiting one of the same name; without a name it replaces none. */
-  readonly name?: string;
+  readonly name?: string | undefined;
   /** Called once: when the last copy was taken, or when it was replaced or dropped. */
   readonly finished?: (() => void) | undefined;
 }
@@ -17,12 +17,10 @@ export interface BroadcastQueueConfig {
   readonly capacity: number;
 }
 
-interface Broadcast {
+interface Broadcast extends BroadcastOptions {
   readonly message: Bytes;
   /** Of the message: to choose, it need not be looked at. */
   readonly length: number;
-  readonly name: string | undefined;
-  readonly finished: (() => void) | undefined;
   readonly id: number;
   /** Copies taken so far; the index of the tier it waits in. */
   transmits: number;
@@ -58,8 +56,7 @@ export class BroadcastQueue {
   }
 
   /** `message` is kept as it is: it must not be written to any more, nor be empty. */
-  add(message: Bytes, options: BroadcastOptions = {}): void {
-    const { finished, name } = options;
+  add(message: Bytes, { finished, name }: BroadcastOptions = {}): void {
     const { length } = message;
     const broadcast = { message, length, name, finished, id: ++this.#lastId, transmits: 0 };
     let replaced: Broadcast | undefined;
@@ -95,14 +92,11 @@ export class BroadcastQueue {
   /** Drops the most sent, of these the shortest, of these the oldest, until at most `keep` wait. */
   prune(keep: number): number {
     const dropped: Broadcast[] = [];
-    for (let tier = this.#tiers.length - 1; this.#length > keep; tier -= 1) {
-      const surplus = (this.#tiers[tier] as Tier).takeFirst(this.#length - keep);
-      this.#length -= surplus.length;
-      for (const broadcast of surplus) {
-        this.#bytes -= broadcast.length;
-        this.#forget(broadcast);
-      }
-      dropped.push(...surplus);
+    while (this.#length > keep) {
+      const broadcast = this.#tiers.findLast((tier) => tier.first)?.first as Broadcast;
+      this.#remove(broadcast);
+      this.#forget(broadcast);
+      dropped.push(broadcast);
     }
     for (const broadcast of dropped) broadcast.finished?.();
     return dropped.length;
@@ -148,6 +142,11 @@ class Tier {
   /** One for each length that there is, the shortest first: members' claims have few lengths. */
   readonly #shelves: Shelf[] = [];
 
+  /** The shortest, of equal ones the oldest; undefined if there is none. */
+  get first(): Broadcast | undefined {
+    return this.#shelves[0]?.oldest;
+  }
+
   add(broadcast: Broadcast): void {
     const { length } = broadcast;
     const position = this.#position(length);
@@ -176,16 +175,6 @@ class Tier {
     const newest = shelf.takeNewest();
     this.#dropIfEmpty(position, shelf);
     return newest;
-  }
-
-  /** The first `count`, or all if they are fewer: the shortest, of equal ones the oldest. */
-  takeFirst(count: number): Broadcast[] {
-    const taken: Broadcast[] = [];
-    for (let shelf = this.#shelves[0]; shelf && taken.length < count; shelf = this.#shelves[0]) {
-      taken.push(...shelf.takeOldest(count - taken.length));
-      this.#dropIfEmpty(0, shelf);
-    }
-    return taken;
   }
 
   #dropIfEmpty(position: number, shelf: Shelf): void {
@@ -228,6 +217,10 @@ class Shelf {
     return this.#broadcasts.length - this.#first;
   }
 
+  get oldest(): Broadcast | undefined {
+    return this.#broadcasts[this.#first];
+  }
+
   /** To one that is not empty. */
   add(broadcast: Broadcast): void {
     const { id } = broadcast;
@@ -242,12 +235,6 @@ class Shelf {
 
   takeNewest(): Broadcast | undefined {
     return this.#broadcasts.pop();
-  }
-
-  /** At most `count`. */
-  takeOldest(count: number): Broadcast[] {
-    const oldest = this.#broadcasts.splice(this.#first, count);
-    return oldest.filter((broadcast) => broadcast !== undefined);
   }
 
   #addFirst(broadcast: Broadcast): void {

@@ -4,7 +4,6 @@ import type { Meter } from "../base/meter.js";
 import type { Random } from "../base/random.js";
 import type { Timers } from "../base/timers.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
-import type { RemoteState } from "../wire/swim-messages.js";
 import type { SwimMember } from "./member.js";
 import type { Observation } from "./observation.js";
 
@@ -47,12 +46,7 @@ export interface Host {
 export type ClaimSource = "gossip" | "exchange" | "join";
 
 /** A member says, or holds from before, that our name belongs to another address. */
-export interface Rival {
-  readonly address: Address;
-  readonly incarnation: number;
-  readonly meta: Bytes;
-  readonly versions: Bytes;
-  readonly state: RemoteState;
+export interface Rival extends Omit<SwimMember, "changedAt" | "name"> {
   /** How we heard of it: in gossip, in a push/pull, or in one that we joined a group with. */
   readonly source: ClaimSource;
 }

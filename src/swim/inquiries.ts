@@ -1,4 +1,5 @@
 import { type Address, formatAddress, sameAddress } from "../base/address.js";
+import { setNewest } from "../base/set-newest.js";
 import { type Instant, minutes } from "../base/units.js";
 import type { Alive } from "../wire/swim-messages.js";
 import { type Asking, askAtEach } from "./asking.js";
@@ -49,7 +50,7 @@ export class Inquiries {
   readonly #asking: Asking;
   readonly #conflicts = new Conflicts();
   /** By name, the claim with the highest incarnation so far; at most {@link maxInquiries}. */
-  readonly #open = new Map<string, { claim: Alive }>();
+  readonly #open = new Map<string, Alive>();
   /** By name, oldest first; at most {@link maxFindings}. */
   readonly #findings = new Map<string, InquiryResult>();
 
@@ -74,7 +75,7 @@ export class Inquiries {
     }
     const open = this.#open.get(known.name);
     if (open !== undefined) {
-      if (claim.incarnation > open.claim.incarnation) open.claim = claim;
+      if (claim.incarnation > open.incarnation) this.#open.set(known.name, claim);
       return;
     }
     if (this.#open.size >= maxInquiries) {
@@ -90,13 +91,12 @@ export class Inquiries {
     const { host, members } = this.#parts;
     const { address: heldAt, name } = known;
     const claimedAt = { ip: first.ip, port: first.port };
-    const inquiry = { claim: first };
-    this.#open.set(name, inquiry);
+    this.#open.set(name, first);
     const addresses = { held: formatAddress(heldAt), claimed: formatAddress(claimedAt) };
     host.log.debug({ member: name, ...addresses }, "member is claimed to be elsewhere");
     askAtEach(this.#asking, now, name, [heldAt, claimedAt], (then, answers) => {
       const [heldAnswers = false, claimedAnswers] = answers;
-      const { claim } = inquiry;
+      const claim = this.#open.get(name) ?? first;
       this.#open.delete(name);
       this.#remember(then, known, heldAt, heldAnswers);
       const isHeldThere = members.get(name) === known && sameAddress(known.address, heldAt);
@@ -132,12 +132,7 @@ export class Inquiries {
     const { gossipInterval, probeInterval } = this.#parts.config.timing;
     // Each claim could be a forgery that makes us ask: once in a while must do.
     const until = now + (answered ? probeInterval : silentRounds * gossipInterval);
-    this.#findings.delete(name);
-    for (const oldest of this.#findings.keys()) {
-      if (this.#findings.size < maxFindings) break;
-      this.#findings.delete(oldest);
-    }
-    this.#findings.set(name, { address, answered, until });
+    setNewest(this.#findings, name, { address, answered, until }, maxFindings);
   }
 
   #findingAbout(now: Instant, { address, name }: KnownMember): InquiryResult | undefined {

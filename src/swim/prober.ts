@@ -172,9 +172,8 @@ export class Prober {
     probe.dialFailed = false;
     const deadline = Math.max(now, probe.deadline);
     probe.dialled = streams.dial(address, ping, deadline, (then, outcome) => {
-      if (outcome.kind === "answer") {
-        const { message } = outcome;
-        probe.contacted = message.kind === "ack" && message.seq === probe.seq;
+      if (outcome.kind !== "failure") {
+        probe.contacted = outcome.kind === "ack" && outcome.seq === probe.seq;
         if (probe.contacted) this.#refusals.handleContact(probe.target);
       } else {
         probe.dialFailed = true;

@@ -1,11 +1,6 @@
 import { type Address, formatAddress, sameAddress, sameBytes } from "../base/address.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
-import type {
-  PushedMember,
-  PushPullMessage,
-  SentStreamMessage,
-  StreamMessage,
-} from "../wire/swim-messages.js";
+import type { PushedMember, PushPullMessage, SentStreamMessage } from "../wire/swim-messages.js";
 import { handleDead, handleSuspect, suspectClaim } from "./accusations.js";
 import { handleAlive, isSound } from "./alive-claims.js";
 import { noteFault, pickOthers } from "./ground.js";
@@ -13,7 +8,7 @@ import type { ClaimSource } from "./host.js";
 import { asPushed, isGone, type SwimMember } from "./member.js";
 import type { Parts } from "./parts.js";
 import { pushPullInterval } from "./scaling.js";
-import type { SendReply } from "./streams.js";
+import type { SendReply, StreamOutcome } from "./streams.js";
 
 /*
  * Two members tell each other all they know, over a stream: a newcomer and one it joins, and now and
@@ -64,13 +59,14 @@ export function exchange(
   const { config, counters, host, meter, streams } = parts;
   host.log.debug({ join }, `Initiating push/pull sync with: ${formatAddress(to)}`);
   counters.pushPulls += 1;
-  const conclude = (then: Instant, answer: StreamMessage): string | undefined =>
-    answer.kind === "push-pull"
-      ? merge(parts, then, to, { ...answer, join }, join)
-      : `received a message of kind ${answer.kind}, expected push-pull`;
+  const conclude = (then: Instant, outcome: StreamOutcome): string | undefined => {
+    if (outcome.kind === "failure") return outcome.reason;
+    if (outcome.kind === "push-pull") return merge(parts, then, to, { ...outcome, join }, join);
+    return `received a message of kind ${outcome.kind}, expected push-pull`;
+  };
   const deadline = now + config.timing.streamTimeout;
   streams.dial(to, localState(parts, now, join), deadline, (then, outcome) => {
-    const failure = outcome.kind === "failure" ? outcome.reason : conclude(then, outcome.message);
+    const failure = conclude(then, outcome);
     if (failure !== undefined) counters.pushPullsFailed += 1;
     if (!join) meter.sample("memberlist.pushPullNode", then - now);
     done(then, failure);

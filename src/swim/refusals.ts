@@ -231,12 +231,10 @@ export class Refusals {
   ): void {
     const ping = this.#parts.sender.ping(0, name);
     this.#parts.streams.dial(address, ping, now + this.#roundTime / 2, (then, outcome) => {
-      if (outcome.kind === "answer") {
-        done(then, outcome.message.kind === "ack" ? "ack" : "none");
-        return;
-      }
-      if (outcome.refused === true) this.#parts.counters.refusalsSeen += 1;
-      done(then, outcome.refused === true ? "refusal" : "none");
+      if (outcome.kind === "failure" && outcome.refused === true) {
+        this.#parts.counters.refusalsSeen += 1;
+        done(then, "refusal");
+      } else done(then, outcome.kind === "ack" ? "ack" : "none");
     });
   }
 

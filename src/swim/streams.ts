@@ -2,7 +2,7 @@ import { type Address, formatAddress } from "../base/address.js";
 import type { Bytes, Instant } from "../base/units.js";
 import type { DecodeError } from "../wire/errors.js";
 import { StreamReader, sealStream } from "../wire/stream.js";
-import type { SentStreamMessage, StreamMessage } from "../wire/swim-messages.js";
+import type { ErrorMessage, SentStreamMessage, StreamMessage } from "../wire/swim-messages.js";
 import { add } from "./counters.js";
 import { type Ground, noteFault } from "./ground.js";
 import type { StreamId } from "./host.js";
@@ -18,7 +18,7 @@ const maxInboundBytes = 64 * 1_048_576;
 
 /** How an exchange that we began ended: with what the other side sent, or with why it did not. */
 export type StreamOutcome =
-  | { readonly kind: "answer"; readonly message: StreamMessage }
+  | Exclude<StreamMessage, ErrorMessage>
   /** `refused` as in {@link Streams.closed}. */
   | { readonly kind: "failure"; readonly reason: string; readonly refused?: boolean };
 
@@ -44,8 +44,6 @@ interface OpenStream {
   stood: boolean;
   ended: boolean;
   receivedBytes: number;
-  /** What came so far of a message of a peer that dialled us. */
-  heldBytes: number;
 }
 
 /** The TCP connections: each carries one message, usually one in return, and has a deadline. */
@@ -57,7 +55,6 @@ export class Streams {
   #inbound = 0;
   /** Those of others that have sent a part of their message; the one that was heard last stands last. */
   readonly #halfRead = new Set<OpenStream>();
-  #inboundBytes = 0;
 
   constructor(parts: Ground) {
     this.#parts = parts;
@@ -75,17 +72,17 @@ export class Streams {
     deadline: Instant,
     done: (now: Instant, outcome: StreamOutcome) => void,
   ): Dialled {
-    const exchange = this.#begin(to, deadline, done);
+    const open = this.#begin(to, deadline, done);
     this.#parts.counters.streamsDialled += 1;
-    this.#parts.host.emit({ kind: "dial", stream: exchange.stream, to });
-    this.#write(exchange, message);
-    return exchange;
+    this.#parts.host.emit({ kind: "dial", stream: open.stream, to });
+    this.#write(open, message);
+    return open;
   }
 
   /** One of ours stands; the core needs that only to tell how it failed. */
   stands(stream: StreamId): void {
-    const exchange = this.#open.get(stream);
-    if (exchange !== undefined) exchange.stood = true;
+    const open = this.#open.get(stream);
+    if (open !== undefined) open.stood = true;
   }
 
   /** Undefined if there are too many already. */
@@ -104,21 +101,21 @@ export class Streams {
 
   /** `chunk` is ours from now on. */
   receive(now: Instant, stream: StreamId, chunk: Bytes, serve: Serve): void {
-    const exchange = this.#open.get(stream);
-    if (exchange === undefined) return;
+    const open = this.#open.get(stream);
+    if (open === undefined) return;
     const { counters } = this.#parts;
     counters.streamBytesReceived += chunk.length;
-    exchange.stood = true;
-    exchange.receivedBytes += chunk.length;
+    open.stood = true;
+    open.receivedBytes += chunk.length;
     let message: StreamMessage | undefined;
     try {
-      message = exchange.reader.feed(chunk);
+      message = open.reader.feed(chunk);
     } catch (thrown) {
-      this.#refuse(now, exchange, noteFault(this.#parts, exchange.peer, thrown));
+      this.#refuse(now, open, noteFault(this.#parts, open.peer, thrown));
       return;
     }
-    if (message === undefined) this.#hold(exchange, chunk.length);
-    else this.#finish(now, exchange, message, serve);
+    if (message === undefined) this.#hold(open, chunk.length);
+    else this.#finish(now, open, message, serve);
   }
 
   /**
@@ -127,12 +124,12 @@ export class Streams {
    * and what routers say (unreachable, prohibited) are no such answer.
    */
   closed(now: Instant, stream: StreamId, reason: string | undefined, refused = false): void {
-    const exchange = this.#open.get(stream);
-    if (exchange === undefined) return;
-    exchange.ended = true;
-    this.#forget(exchange);
-    if (reason === undefined) this.#close(exchange);
-    exchange.done?.(now, { kind: "failure", reason: reason ?? "EOF", refused });
+    const open = this.#open.get(stream);
+    if (open === undefined) return;
+    open.ended = true;
+    if (reason === undefined) this.#close(open);
+    else this.#forget(open);
+    open.done?.(now, { kind: "failure", reason: reason ?? "EOF", refused });
   }
 
   #begin(peer: Address, deadline: Instant, done: OpenStream["done"]): OpenStream {
@@ -141,107 +138,94 @@ export class Streams {
     const stream = ++this.#lastStream;
     const secrets = { keyring, label, dialled: done !== undefined };
     const reader = new StreamReader(secrets, () => members.states?.known());
-    const exchange: OpenStream = {
-      stream,
-      peer,
-      reader,
-      done,
-      stood: false,
-      ended: false,
-      receivedBytes: 0,
-      heldBytes: 0,
-    };
-    this.#open.set(stream, exchange);
+    const open = { stream, peer, reader, done, stood: false, ended: false, receivedBytes: 0 };
+    this.#open.set(stream, open);
     // By number: what a stream held is let go when it closes, not when its time is over.
     host.timers.at(deadline, (now) => this.#expire(now, stream));
-    return exchange;
+    return open;
   }
 
   #expire(now: Instant, stream: StreamId): void {
-    const exchange = this.#open.get(stream);
-    if (exchange === undefined) return;
-    this.#forget(exchange);
-    this.#close(exchange);
-    exchange.done?.(now, { kind: "failure", reason: "i/o timeout" });
+    const open = this.#open.get(stream);
+    if (open === undefined) return;
+    this.#close(open);
+    open.done?.(now, { kind: "failure", reason: "i/o timeout" });
   }
 
-  #refuse(now: Instant, exchange: OpenStream, fault: DecodeError): void {
-    this.#forget(exchange);
-    if (exchange.done === undefined && fault.answered) {
-      this.#write(exchange, { kind: "error", error: fault.message });
+  #refuse(now: Instant, open: OpenStream, fault: DecodeError): void {
+    if (open.done === undefined && fault.answered) {
+      this.#write(open, { kind: "error", error: fault.message });
     }
-    this.#close(exchange);
-    exchange.done?.(now, { kind: "failure", reason: fault.message });
+    this.#close(open);
+    open.done?.(now, { kind: "failure", reason: fault.message });
   }
 
-  #finish(now: Instant, exchange: OpenStream, message: StreamMessage, serve: Serve): void {
+  #finish(now: Instant, open: OpenStream, message: StreamMessage, serve: Serve): void {
     const { received } = this.#parts.counters.traffic.streamed;
-    add(received[message.kind], exchange.receivedBytes);
+    add(received[message.kind], open.receivedBytes);
     if (message.kind === "push-pull") {
-      this.#parts.meter.sample("memberlist.size.remote", exchange.receivedBytes);
+      this.#parts.meter.sample("memberlist.size.remote", open.receivedBytes);
     }
-    this.#forget(exchange);
-    if (exchange.done !== undefined) {
-      this.#close(exchange);
-      exchange.done(now, outcomeOf(message));
+    if (open.done !== undefined) {
+      this.#close(open);
+      open.done(now, outcomeOf(message));
       return;
     }
     try {
-      serve(exchange.peer, message, (reply) => this.#write(exchange, reply));
+      serve(open.peer, message, (reply) => this.#write(open, reply));
     } catch (thrown) {
-      noteFault(this.#parts, exchange.peer, thrown);
+      noteFault(this.#parts, open.peer, thrown);
     }
-    this.#close(exchange);
+    this.#close(open);
   }
 
   /**
    * If those of others that are half read hold too much with it, the one that was silent longest is cut.
    * memberlist cuts the newest: strangers who send one byte and wait would keep all others out.
    */
-  #hold(exchange: OpenStream, chunkBytes: number): void {
-    if (exchange.done !== undefined || chunkBytes === 0) return;
-    this.#halfRead.delete(exchange);
-    this.#halfRead.add(exchange);
-    exchange.heldBytes += chunkBytes;
-    this.#inboundBytes += chunkBytes;
+  #hold(open: OpenStream, chunkBytes: number): void {
+    if (open.done !== undefined || chunkBytes === 0) return;
+    this.#halfRead.delete(open);
+    this.#halfRead.add(open);
+    let heldBytes = 0;
+    for (const { receivedBytes } of this.#halfRead) heldBytes += receivedBytes;
     const { counters, host } = this.#parts;
     for (const silent of this.#halfRead) {
-      const isTooMuch = this.#inboundBytes > maxInboundBytes;
-      if (this.#halfRead.size <= maxInboundReading && !isTooMuch) return;
+      if (this.#halfRead.size <= maxInboundReading && heldBytes <= maxInboundBytes) return;
+      heldBytes -= silent.receivedBytes;
       counters.streamsRefused += 1;
       host.log.debug({ from: formatAddress(silent.peer) }, "Too many pending push/pull requests");
-      this.#forget(silent);
       this.#close(silent);
     }
   }
 
-  #forget(exchange: OpenStream): void {
-    this.#open.delete(exchange.stream);
-    if (exchange.done !== undefined) return;
+  #forget(open: OpenStream): void {
+    this.#open.delete(open.stream);
+    if (open.done !== undefined) return;
     this.#inbound -= 1;
-    this.#halfRead.delete(exchange);
-    this.#inboundBytes -= exchange.heldBytes;
+    this.#halfRead.delete(open);
   }
 
-  #write(exchange: OpenStream, message: SentStreamMessage): void {
+  #write(open: OpenStream, message: SentStreamMessage): void {
     const { config, counters, host, meter } = this.#parts;
     const { compression, keyring, label } = config;
-    const dialled = exchange.done !== undefined;
+    const dialled = open.done !== undefined;
     const nonce = (): Bytes => host.nonce();
     const bytes = sealStream(message, { compression, keyring, label, dialled, nonce });
     counters.streamBytesSent += bytes.length;
     add(counters.traffic.streamed.sent[message.kind], bytes.length);
     meter.count("memberlist.tcp.sent", bytes.length);
     if (message.kind === "push-pull") meter.gauge("memberlist.size.local", bytes.length);
-    host.emit({ kind: "write", stream: exchange.stream, bytes });
+    host.emit({ kind: "write", stream: open.stream, bytes });
   }
 
-  #close(exchange: OpenStream): void {
-    this.#parts.host.emit({ kind: "close", stream: exchange.stream });
+  #close(open: OpenStream): void {
+    this.#forget(open);
+    this.#parts.host.emit({ kind: "close", stream: open.stream });
   }
 }
 
 function outcomeOf(message: StreamMessage): StreamOutcome {
-  if (message.kind !== "error") return { kind: "answer", message };
+  if (message.kind !== "error") return message;
   return { kind: "failure", reason: `remote error: ${message.error}` };
 }
