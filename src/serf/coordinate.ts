@@ -32,7 +32,12 @@ const farthest = 10;
 const maxRtt: Millis = 10_000;
 
 /** Where every member starts; it is never written to. */
-const origin: Coordinate = freshCoordinate();
+export const origin: Coordinate = {
+  vec: new Array<number>(vivaldi.dimensions).fill(0),
+  error: vivaldi.errorMax,
+  adjustment: 0,
+  height: vivaldi.heightMin,
+};
 
 export interface CoordinateCounters {
   /** Observations that changed nothing: implausible coordinate or round-trip time. */
@@ -57,7 +62,7 @@ export class CoordinateClient {
 
   readonly counters: CoordinateCounters = { rejected: 0, zeroRtt: 0, resets: 0 };
 
-  constructor(self: string, random: Random, start: Coordinate = freshCoordinate()) {
+  constructor(self: string, random: Random, start = origin) {
     this.#self = self;
     this.#random = random;
     this.#coordinate = start;
@@ -86,10 +91,7 @@ export class CoordinateClient {
     this.#updateVivaldi(other, seconds);
     this.#updateAdjustment(other, seconds);
     this.#updateGravity();
-    if (!isPlausible(this.#coordinate)) {
-      this.counters.resets += 1;
-      this.#reset();
-    }
+    if (!isPlausible(this.#coordinate)) this.#reset();
     this.#known.set(node, other);
     this.#known.set(this.#self, this.#coordinate);
   }
@@ -114,11 +116,8 @@ export class CoordinateClient {
 
   /** The upper median of the last few round-trip times, against single outliers. */
   #filterLatency(node: string, seconds: number): number {
-    let samples = this.#latencies.get(node);
-    if (samples === undefined) {
-      samples = [];
-      this.#latencies.set(node, samples);
-    }
+    const samples = this.#latencies.get(node) ?? [];
+    this.#latencies.set(node, samples);
     samples.push(seconds);
     if (samples.length > vivaldi.latencyFilter) samples.shift();
     const [first, second = first, third] = samples as [number, number?, number?];
@@ -160,20 +159,11 @@ export class CoordinateClient {
   }
 
   #reset(): void {
-    this.#coordinate = freshCoordinate();
+    this.counters.resets += 1;
+    this.#coordinate = origin;
     this.#adjustments.fill(0);
     this.#adjustmentIndex = 0;
   }
-}
-
-/** Where every member starts. */
-export function freshCoordinate(): Coordinate {
-  return {
-    vec: new Array<number>(vivaldi.dimensions).fill(0),
-    error: vivaldi.errorMax,
-    adjustment: 0,
-    height: vivaldi.heightMin,
-  };
 }
 
 /** False for a coordinate of another dimension, or with a part that is no number or absurd. */

@@ -1,7 +1,7 @@
 import type { Log } from "../base/log.js";
 import { type Meter, noMeter } from "../base/meter.js";
 import { TimerQueue, type Timers } from "../base/timers.js";
-import type { Bytes, Instant } from "../base/units.js";
+import type { Bytes, Instant, Millis } from "../base/units.js";
 import type { Host } from "../swim/host.js";
 import type { Swim } from "../swim/swim.js";
 import type { SerfConfig } from "./config.js";
@@ -81,6 +81,8 @@ export function createSerfGround(config: SerfConfig, host: SerfHost) {
     coordinates: new CoordinateClient(name, random),
     recorder: snapshot && new SnapshotRecorder(snapshot, clocks.member, record),
     saveKeyring: (keys: readonly Bytes[]): void => host.saveKeyring?.(keys),
+    /** The time of `count` gossip intervals. */
+    rounds: (count: number): Millis => count * config.timing.gossipInterval,
     /** False as soon as we begin to leave, or give up our name. */
     staying: () => own.state === "alive" && !own.stopped,
     /** Tells users: handlers, streams and programs. */

@@ -1,13 +1,8 @@
 import type { Instant, Millis } from "../base/units.js";
-import type { LamportTime } from "../wire/serf-messages.js";
-
-type IntentKind = "join" | "leave";
+import type { JoinIntent, LeaveIntent } from "../wire/serf-messages.js";
 
 /** What a member said it is about to do. */
-export interface Intent {
-  readonly kind: IntentKind;
-  readonly ltime: LamportTime;
-}
+export type Intent = Pick<JoinIntent | LeaveIntent, "kind" | "ltime">;
 
 interface BufferedIntent extends Intent {
   readonly heardAt: Instant;

@@ -7,7 +7,7 @@ import { encodeSerfMessage } from "../wire/serf-codec.js";
 import type { ConflictMember, QueryMessage } from "../wire/serf-messages.js";
 import { decodeText } from "../wire/text.js";
 import type { Member, MemberStatus } from "./events.js";
-import { changeKeys, listKeys } from "./key-answers.js";
+import { changeKeys, keyChanges, listKeys } from "./key-answers.js";
 import { encodeReply, type ReplyParts, sendResponse } from "./query-replies.js";
 
 /** Names that begin so belong to Serf itself; such queries are never delivered. */
@@ -54,27 +54,12 @@ export class InternalQueries {
     };
     const fits = (answer: Bytes): boolean =>
       encodeReply(parts, query, answer).length <= config.queryResponseSizeLimit;
-    switch (query.name.slice(internalPrefix.length)) {
-      case "ping":
-        return;
-      case "conflict":
-        this.look(now, query, (at) => respond(this.#placeOf(query, at)));
-        return;
-      case "install-key":
-        respond(changeKeys(parts, "install", query.payload));
-        return;
-      case "use-key":
-        respond(changeKeys(parts, "use", query.payload));
-        return;
-      case "remove-key":
-        respond(changeKeys(parts, "remove", query.payload));
-        return;
-      case "list-keys":
-        respond(listKeys(parts, fits));
-        return;
-      default:
-        log.debug({ query: query.name }, "internal query left to others");
-    }
+    const name = query.name.slice(internalPrefix.length);
+    const change = keyChanges.find((one) => name === `${one}-key`);
+    if (change !== undefined) respond(changeKeys(parts, change, query.payload));
+    else if (name === "list-keys") respond(listKeys(parts, fits));
+    else if (name === "conflict") this.look(now, query, (at) => respond(this.#placeOf(query, at)));
+    else if (name !== "ping") log.debug({ query: query.name }, "internal query left to others");
   }
 
   /**

@@ -1,5 +1,5 @@
 import { encodeBase64 } from "../base/base64.js";
-import { OperatorError } from "../base/errors.js";
+import { asFault } from "../base/errors.js";
 import type { Log } from "../base/log.js";
 import type { Bytes } from "../base/units.js";
 import { DecodeError, tryDecode } from "../wire/errors.js";
@@ -9,7 +9,9 @@ import type { KeyResponse } from "../wire/serf-messages.js";
 import type { SerfGround } from "./ground.js";
 
 /** What changes a keyring. */
-export type KeyChange = "install" | "use" | "remove";
+export const keyChanges = ["install", "use", "remove"] as const;
+
+export type KeyChange = (typeof keyChanges)[number];
 
 /** Serf's shortest base64 key: as many as fit by that are tried when a list is too long. */
 const shortestKeyBytes = 25;
@@ -50,9 +52,9 @@ export function changeKeys(
     keyring[change](asked.key ?? noBytes);
     parts.saveKeyring(keyring.keys());
   } catch (thrown) {
-    if (!(thrown instanceof OperatorError)) throw thrown;
+    const { message } = asFault(thrown);
     keyring.restore(before);
-    return refuse(log, thrown.message, `${failures[change]}: ${thrown.message}`);
+    return refuse(log, message, `${failures[change]}: ${message}`);
   }
   return encodeSerfMessage({ ...refusal, result: true });
 }

@@ -1,4 +1,4 @@
-import { OperatorError } from "../base/errors.js";
+import { asFault, OperatorError } from "../base/errors.js";
 import type { Bytes, Instant } from "../base/units.js";
 import { DecodeError, tryDecode } from "../wire/errors.js";
 import { noBytes } from "../wire/plain-bytes.js";
@@ -96,7 +96,6 @@ function askGroup(
   const question = plainQuestion(name, encodeSerfMessage({ kind: "key-request", key }));
   try {
     const query = queries.start(now, question, {
-      handleAck: () => {},
       handleResponse: (then, from, payload) => {
         count(from, answerIn(payload));
         if (tally.numResponses === tally.numNodes) query.end(then);
@@ -104,8 +103,7 @@ function askGroup(
       handleDone: (then) => done(then, { ...tally, error: errorOf(tally) }),
     });
   } catch (thrown) {
-    if (!(thrown instanceof OperatorError)) throw thrown;
-    done(now, { ...tally, numNodes: 0, error: thrown.message });
+    done(now, { ...tally, numNodes: 0, error: asFault(thrown).message });
   }
 }
 

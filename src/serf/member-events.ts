@@ -36,14 +36,19 @@ interface Collected {
   readonly went: Exclude<Presence, "here"> | undefined;
 }
 
-/** How each kind of change is counted, and what Serf calls it in the log. */
+/**
+ * The kinds of change in the order in which they are told: where each leaves the member, how it is counted, and
+ * what Serf calls it in the log.
+ */
 const kinds = {
-  "member-join": { counter: "joins", logged: "EventMemberJoin" },
-  "member-update": { counter: "updates", logged: "EventMemberUpdate" },
-  "member-leave": { counter: "leaves", logged: "EventMemberLeave" },
-  "member-failed": { counter: "failures", logged: "EventMemberFailed" },
-  "member-reap": { counter: "reaps", logged: "EventMemberReap" },
+  "member-join": { presence: "here", counter: "joins", logged: "EventMemberJoin" },
+  "member-update": { presence: "here", counter: "updates", logged: "EventMemberUpdate" },
+  "member-leave": { presence: "left", counter: "leaves", logged: "EventMemberLeave" },
+  "member-failed": { presence: "failed", counter: "failures", logged: "EventMemberFailed" },
+  "member-reap": { presence: "reaped", counter: "reaps", logged: "EventMemberReap" },
 } as const;
+
+const order = Object.keys(kinds) as readonly MemberEventKind[];
 
 /**
  * Decides what is told of members: whether a change is a join or an update, who hears of it, and in which
@@ -116,9 +121,11 @@ export class MemberEvents {
     const others: MemberChange[] = [];
     for (const [name, seen] of this.#seen) {
       const news = newsOf(this.#told.get(name), seen);
-      const last = news.at(-1);
-      if (last?.kind === "member-reap") this.#told.delete(name);
-      else if (last !== undefined) this.#told.set(name, told(last));
+      for (const { kind, member } of news) {
+        const { presence } = kinds[kind];
+        if (presence === "reaped") this.#told.delete(name);
+        else this.#told.set(name, { presence, member });
+      }
       if (news[1]?.kind === "member-join") moving.push(...news.splice(0, 1));
       others.push(...news);
     }
@@ -186,14 +193,6 @@ function formerOf(updates: readonly MemberChange[]): ReadonlyMap<string, Member>
   return new Map(updates.flatMap(({ before }) => (before ? [[before.name, before]] : [])));
 }
 
-const order = [
-  "member-join",
-  "member-update",
-  "member-leave",
-  "member-failed",
-  "member-reap",
-] as const satisfies readonly MemberEventKind[];
-
 /** The steps in which a change is told: a member is gone before it joins elsewhere, and before it is forgotten. */
 function stepsOf(change: MemberChange): readonly MemberChange[] {
   const { before, kind, member } = change;
@@ -214,19 +213,10 @@ function departure(how: "left" | "failed", member: Member): MemberChange {
 }
 
 function follow(before: Collected | undefined, { kind, member }: MemberChange): Collected {
-  const { came = false, went } = before ?? {};
-  switch (kind) {
-    case "member-join":
-      return { presence: "here", member, came: true, went };
-    case "member-update":
-      return { presence: "here", member, came, went };
-    case "member-leave":
-      return { presence: "left", member, came, went: came ? went : "left" };
-    case "member-failed":
-      return { presence: "failed", member, came, went: came ? went : "failed" };
-    case "member-reap":
-      return { presence: "reaped", member, came, went };
-  }
+  const { presence } = kinds[kind];
+  const came = kind === "member-join" || before?.came === true;
+  const isGone = presence === "left" || presence === "failed";
+  return { presence, member, came, went: isGone && !came ? presence : before?.went };
 }
 
 /** What to tell users, in order, so that they know what was seen. `known`: the last that they were told. */
@@ -253,11 +243,6 @@ function newsOf(known: LastTold | undefined, seen: Collected): MemberChange[] {
   if (known.presence === presence) return [];
   // An operator may say of a failed member that it left; the other way round it was here again.
   return presence === "left" ? [departure("left", known.member)] : cameAndWent;
-}
-
-function told({ kind, member }: MemberChange): LastTold {
-  if (kind === "member-leave") return { presence: "left", member };
-  return { presence: kind === "member-failed" ? "failed" : "here", member };
 }
 
 /** A member that joined and went within one window is told to join as if it were still here. */

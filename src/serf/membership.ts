@@ -28,14 +28,16 @@ export class Membership {
   /** What a push/pull says of Lamport times, at hand as bytes; undefined if it is made member by member. */
   readonly ltimes: PreparedEntries | undefined;
   readonly intents: IntentBuffer;
+  readonly failed: ReadonlyMap<string, MembershipRecord>;
+  readonly left: ReadonlyMap<string, MembershipRecord>;
+  /** Members that are said to leave, by themselves or by others, and are still here for SWIM. */
+  readonly leaving: ReadonlyMap<string, MembershipRecord>;
   readonly #parts: MembershipNeeds;
   readonly #capacity: number;
   /** At most {@link #capacity}. Only {@link #own} ones are written to. */
   readonly #records: Overlay<MembershipRecord>;
-  /** Those of {@link #records} with this status. */
-  readonly #failed = new Map<string, MembershipRecord>();
-  readonly #left = new Map<string, MembershipRecord>();
-  readonly #leaving = new Map<string, MembershipRecord>();
+  /** Those of {@link #records} that are not alive, by status, in the order in which they got it. */
+  readonly #byStatus: Partial<Record<MemberStatus, Map<string, MembershipRecord>>>;
 
   constructor(parts: MembershipNeeds, capacity = defaultCapacity) {
     const { recentIntentTimeout, stores } = parts.config;
@@ -44,6 +46,12 @@ export class Membership {
     this.#records = stores?.membership ?? new Overlay();
     this.ltimes = stores?.ltimes;
     this.intents = new IntentBuffer(recentIntentTimeout);
+    const none = (): Map<string, MembershipRecord> => new Map();
+    const byStatus = { failed: none(), left: none(), leaving: none() };
+    this.#byStatus = byStatus;
+    this.failed = byStatus.failed;
+    this.left = byStatus.left;
+    this.leaving = byStatus.leaving;
   }
 
   get size(): number {
@@ -52,20 +60,7 @@ export class Membership {
 
   /** Members that have neither failed nor left, ourselves included. */
   get here(): number {
-    return this.#records.size - this.#failed.size - this.#left.size;
-  }
-
-  get failed(): ReadonlyMap<string, MembershipRecord> {
-    return this.#failed;
-  }
-
-  get left(): ReadonlyMap<string, MembershipRecord> {
-    return this.#left;
-  }
-
-  /** Members that are said to leave, by themselves or by others, and are still here for SWIM. */
-  get leaving(): ReadonlyMap<string, MembershipRecord> {
-    return this.#leaving;
+    return this.#records.size - this.failed.size - this.left.size;
   }
 
   get(name: string): Member | undefined {
@@ -184,10 +179,10 @@ export class Membership {
   /** Forgets those that have been gone for too long, and intents whose members never came. */
   reap(now: Instant): void {
     const { reconnectTimeout, tombstoneTimeout } = this.#parts.config;
-    for (const record of this.#failed.values()) {
+    for (const record of this.failed.values()) {
       if (now - (record.goneAt ?? now) > reconnectTimeout) this.#forget(now, record);
     }
-    for (const record of this.#left.values()) {
+    for (const record of this.left.values()) {
       if (now - (record.goneAt ?? now) > tombstoneTimeout) this.#forget(now, record);
     }
     this.intents.expire(now);
@@ -209,7 +204,7 @@ export class Membership {
       pruning: false,
     };
     this.#records.set(peer.name, record);
-    if (status === "leaving") this.#leaving.set(peer.name, record);
+    this.#byStatus[status]?.set(peer.name, record);
     return record;
   }
 
@@ -227,7 +222,7 @@ export class Membership {
 
   /** Forgets the member that left longest ago, or else failed longest ago; false if all are here. */
   #makeRoom(now: Instant): boolean {
-    const [oldest] = this.#left.size > 0 ? this.#left.values() : this.#failed.values();
+    const [oldest] = this.left.size > 0 ? this.left.values() : this.failed.values();
     if (oldest === undefined) return false;
     this.#forget(now, oldest);
     return true;
@@ -261,23 +256,17 @@ export class Membership {
   }
 
   #forget(now: Instant, { member }: MembershipRecord, forced = false): void {
-    const { name } = member;
+    const { name, status } = member;
     this.#records.delete(name);
-    this.#failed.delete(name);
-    this.#left.delete(name);
-    this.#leaving.delete(name);
+    this.#byStatus[status]?.delete(name);
     this.#parts.memberEvents.handle(now, { kind: "member-reap", member, forced });
   }
 
   #setStatus(record: MembershipRecord, status: MemberStatus): void {
-    const { name } = record.member;
-    record.member = { ...record.member, status };
-    if (status === "failed") this.#failed.set(name, record);
-    else this.#failed.delete(name);
-    if (status === "left") this.#left.set(name, record);
-    else this.#left.delete(name);
-    if (status === "leaving") this.#leaving.set(name, record);
-    else this.#leaving.delete(name);
+    const { member } = record;
+    this.#byStatus[member.status]?.delete(member.name);
+    this.#byStatus[status]?.set(member.name, record);
+    record.member = { ...member, status };
   }
 
   /** The record of a known member to write to. */

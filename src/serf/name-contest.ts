@@ -1,5 +1,5 @@
 import { type Address, formatAddress, sameAddress } from "../base/address.js";
-import { OperatorError } from "../base/errors.js";
+import { asFault } from "../base/errors.js";
 import type { Log } from "../base/log.js";
 import { type Bytes, type Instant, type Millis, minutes, seconds } from "../base/units.js";
 import { DecodeError, tryDecode } from "../wire/errors.js";
@@ -176,7 +176,6 @@ export function pollMembers(
   const question = plainQuestion("_serf_conflict", encodeText(config.name));
   try {
     const running = queries.start(now, question, {
-      handleAck: () => {},
       handleResponse: (then, from, payload) => {
         const opinion = opinionIn(log, from, payload);
         if (opinion === undefined) return;
@@ -186,8 +185,7 @@ export function pollMembers(
       handleDone: (then) => done(then, opinions),
     });
   } catch (thrown) {
-    if (!(thrown instanceof OperatorError)) throw thrown;
-    log.error({ reason: thrown.message }, "members cannot be asked where they hold us");
+    log.error({ reason: asFault(thrown).message }, "members cannot be asked where they hold us");
     done(now, []);
   }
 }

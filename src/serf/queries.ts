@@ -47,7 +47,7 @@ export function plainQuestion(name: string, payload: Bytes): QueryQuestion {
 /** Hears the answers; called while a packet or a timer is handled. */
 export interface QueryListener {
   /** At most once for each `from`. */
-  handleAck(now: Instant, from: string): void;
+  handleAck?(now: Instant, from: string): void;
   /** At most once for each `from`; `payload` is the listener's. */
   handleResponse(now: Instant, from: string, payload: Bytes): void;
   /** Once, at the deadline, or when {@link RunningQuery.end} is called. Nothing comes after it. */
@@ -173,7 +173,7 @@ export class Queries {
     } else {
       senders.add(from);
       counters[isAck ? "queryAcks" : "queryResponses"] += 1;
-      if (isAck) collector.listener.handleAck(now, from);
+      if (isAck) collector.listener.handleAck?.(now, from);
       else collector.listener.handleResponse(now, from, Uint8Array.from(reply.payload ?? []));
     }
   }

@@ -86,21 +86,21 @@ export class Reclaim {
 
   /** Once a round: one push/pull may say it as often as it names members, and each costs a packet to all. */
   #announceSoon(now: Instant): void {
-    const { swim, timers } = this.#parts;
+    const { rounds, swim, timers } = this.#parts;
     if (now < this.#announcedAt) return;
-    const soon = Math.max(now, this.#announcedAt + this.#rounds(1));
+    const soon = Math.max(now, this.#announcedAt + rounds(1));
     this.#announcedAt = soon;
     timers.at(soon, () => swim.self.announce());
   }
 
   /** Members that run gossipd begin to ask when they hear of us first: the sooner all do, the better. */
   #ask(now: Instant, attempt: Attempt): void {
-    const { log, swim, timers } = this.#parts;
+    const { log, rounds, swim, timers } = this.#parts;
     const { address, source } = attempt.rival.latest;
     log.info({}, `We are held at ${formatAddress(address)}, which is asked for us`);
     if (source !== "gossip") {
       swim.self.announce();
-      timers.at(now + this.#rounds(0.5), () => swim.self.announce());
+      timers.at(now + rounds(0.5), () => swim.self.announce());
     }
     swim.asking.ask(now, swim.local.name, address, (then, answered) => {
       if (answered) this.#contest(then, attempt.rival);
@@ -133,22 +133,22 @@ export class Reclaim {
   }
 
   #pollLater(now: Instant, attempt: Attempt): void {
-    const { log, staying, timers } = this.#parts;
-    const rounds = pollRounds[attempt.polls];
-    if (rounds === undefined) {
+    const { log, rounds, staying, timers } = this.#parts;
+    const wait = pollRounds[attempt.polls];
+    if (wait === undefined) {
       log.warn({}, "some members still hold us at another address or do not answer");
       this.#end(now, attempt);
       return;
     }
     attempt.polls += 1;
-    timers.at(now + this.#rounds(rounds), (then) => {
+    timers.at(now + rounds(wait), (then) => {
       if (staying()) this.#poll(then, attempt);
       else this.#end(then, attempt);
     });
   }
 
   #poll(now: Instant, attempt: Attempt): void {
-    const { swim, timers } = this.#parts;
+    const { rounds, swim, timers } = this.#parts;
     let found = false;
     pollMembers(
       this.#parts,
@@ -159,8 +159,8 @@ export class Reclaim {
         if (found || opinion.address === undefined) return;
         if (sameAddress(opinion.address, swim.local.address)) return;
         found = true;
-        const rounds = holdoutRounds * Math.ceil(Math.log10(swim.members.here + 1));
-        timers.at(then + this.#rounds(rounds), (later) => running.end(later));
+        const wait = holdoutRounds * Math.ceil(Math.log10(swim.members.here + 1));
+        timers.at(then + rounds(wait), (later) => running.end(later));
       },
     );
   }
@@ -237,9 +237,5 @@ export class Reclaim {
   #end(now: Instant, attempt: Attempt): void {
     attempt.rival.quietUntil = now + pause;
     if (this.#attempt === attempt) this.#attempt = undefined;
-  }
-
-  #rounds(count: number): Millis {
-    return count * this.#parts.config.timing.gossipInterval;
   }
 }

@@ -1,4 +1,4 @@
-import { type Address, formatAddress, sameAddress } from "../base/address.js";
+import { formatAddress, sameAddress } from "../base/address.js";
 import { intBelow, shuffle } from "../base/random.js";
 import type { Instant } from "../base/units.js";
 import type { JoinTarget } from "../swim/join.js";
@@ -12,87 +12,62 @@ import type { SerfParts } from "./parts.js";
  * interval; and those that never came are tried for as long as failed members are, as rarely, for
  * they may be the other half of a group that was cut while we were down.
  */
-export class Rejoin {
-  readonly #parts: SerfParts;
-  readonly #targets: readonly JoinTarget[];
-  #startedAt: Instant = 0;
-  #isFirst = true;
+export function startRejoin(parts: SerfParts, startedAt: Instant): void {
+  const { config, log, membership, own, random, staying, swim, timers } = parts;
+  const known = Array.from(config.snapshot?.alive ?? [], ([name, address]) => ({ name, address }));
+  // Under another name we may have been here as well: reaching ourselves is no success.
+  const targets = known.filter(
+    ({ name, address }) => name !== config.name && !sameAddress(address, config.advertise),
+  );
+  let isFirst = true;
+  if (targets.length > 0) tryAll(startedAt);
 
-  constructor(parts: SerfParts) {
-    this.#parts = parts;
-    const { advertise, name: self, snapshot } = parts.config;
-    const known = snapshot?.alive ?? new Map<string, Address>();
-    // Under another name we may have been here as well: reaching ourselves is no success.
-    this.#targets = Array.from(known, ([name, address]) => ({ name, address })).filter(
-      ({ name, address }) => name !== self && !sameAddress(address, advertise),
-    );
-  }
-
-  start(now: Instant): void {
-    if (this.#targets.length === 0) return;
-    this.#startedAt = now;
-    this.#tryAll(now);
-  }
-
-  #tryAll(now: Instant): void {
-    const order = [...this.#targets];
-    shuffle(this.#parts.random, order);
-    this.#tryNext(now, order);
+  function tryAll(now: Instant): void {
+    const order = [...targets];
+    shuffle(random, order);
+    tryNext(now, order);
   }
 
   /** One after the other, until one answers or we are not alone any more. */
-  #tryNext(now: Instant, order: JoinTarget[]): void {
-    const { log, membership } = this.#parts;
-    const target = membership.hasOthersAlive() ? undefined : order.pop();
-    if (target === undefined) {
-      if (this.#isFirst && !membership.hasOthersAlive()) {
-        log.warn({}, "Failed to re-join any previously known node");
-      }
-      this.#lookAgain(now);
+  function tryNext(now: Instant, order: JoinTarget[]): void {
+    const isAlone = !membership.hasOthersAlive();
+    const target = isAlone ? order.pop() : undefined;
+    if (target !== undefined) {
+      contact(now, target, (then) => tryNext(then, order));
       return;
     }
-    this.#contact(now, target, (then, answered) => {
-      if (answered) this.#lookAgain(then);
-      else this.#tryNext(then, order);
-    });
+    if (isFirst && isAlone) log.warn({}, "Failed to re-join any previously known node");
+    lookAgain(now);
   }
 
-  #lookAgain(now: Instant): void {
-    const { config, membership, staying, timers } = this.#parts;
-    this.#isFirst = false;
+  function lookAgain(now: Instant): void {
+    isFirst = false;
     timers.at(now + config.reconnectInterval, (then) => {
       if (!staying()) return;
-      if (!membership.hasOthersAlive()) this.#tryAll(then);
-      else this.#tryMissing(then);
+      if (membership.hasOthersAlive()) tryMissing(then);
+      else tryAll(then);
     });
   }
 
   /** So often that all members together try each missing one about once an interval. */
-  #tryMissing(now: Instant): void {
-    const { config, membership, random } = this.#parts;
-    const late = now - this.#startedAt > config.reconnectTimeout;
-    const missing = late ? [] : this.#targets.filter(({ name }) => !membership.get(name));
+  function tryMissing(now: Instant): void {
+    const late = now - startedAt > config.reconnectTimeout;
+    const missing = late ? [] : targets.filter(({ name }) => !membership.get(name));
     const target = missing[intBelow(random, Math.max(1, missing.length))];
-    if (target === undefined || random.next() > missing.length / Math.max(1, membership.here)) {
-      this.#lookAgain(now);
-      return;
-    }
-    this.#contact(now, target, (then) => this.#lookAgain(then));
+    const share = missing.length / Math.max(1, membership.here);
+    if (target === undefined || random.next() > share) lookAgain(now);
+    else contact(now, target, lookAgain);
   }
 
-  #contact(
-    now: Instant,
-    target: JoinTarget,
-    done: (now: Instant, answered: boolean) => void,
-  ): void {
-    const { log, own, staying, swim } = this.#parts;
+  function contact(now: Instant, target: JoinTarget, unanswered: (now: Instant) => void): void {
     if (!staying()) return;
     const where = `${target.name}: ${formatAddress(target.address)}`;
-    const level = this.#isFirst ? "info" : "debug";
-    log[level]({}, `Attempting re-join to previously known node: ${where}`);
+    log[isFirst ? "info" : "debug"]({}, `Attempting re-join to previously known node: ${where}`);
     swim.join(now, [target], ({ contacted }) => {
-      if (contacted > 0) log.info({}, `Re-joined to previously known node: ${where}`);
-      done(own.now, contacted > 0);
+      if (contacted > 0) {
+        log.info({}, `Re-joined to previously known node: ${where}`);
+        lookAgain(own.now);
+      } else unanswered(own.now);
     });
   }
 }

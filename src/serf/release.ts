@@ -51,12 +51,12 @@ export class Release {
     held: number,
     done: (now: Instant) => void,
   ): void {
-    const { log, swim, timers } = this.#parts;
+    const { log, rounds, swim, timers } = this.#parts;
     const { local, self } = swim;
     if (local.incarnation < held + 2) self.reassert(held);
     // A claim that still is on its way would come right after the leave.
-    const releaseAt = Math.max(now, this.#claimedAt + this.#rounds(fadeRounds));
-    const claimAt = releaseAt + this.#rounds(arrivalRounds) + serfCoalescence;
+    const releaseAt = Math.max(now, this.#claimedAt + rounds(fadeRounds));
+    const claimAt = releaseAt + rounds(arrivalRounds) + serfCoalescence;
     // Nor may one come in between.
     self.hiddenUntil = claimAt;
     const release = (): void => {
@@ -67,18 +67,14 @@ export class Release {
       this.incarnation = local.incarnation - 1;
       release();
       // Either copy may get lost; a second one changes nothing.
-      timers.at(then + this.#rounds(1), release);
+      timers.at(then + rounds(1), release);
     });
     timers.at(claimAt, (then) => {
       self.reassert(local.incarnation - 1);
       self.announceTo(former.keys());
       this.handleClaim(then);
-      timers.at(then + this.#rounds(1), () => self.announceTo(former.keys()));
+      timers.at(then + rounds(1), () => self.announceTo(former.keys()));
       done(then);
     });
-  }
-
-  #rounds(count: number): Millis {
-    return count * this.#parts.config.timing.gossipInterval;
   }
 }

@@ -20,7 +20,7 @@ import { type KeyOperation, type KeyReport, Keys } from "./keys.js";
 import { assemble, type SerfParts } from "./parts.js";
 import type { QueryListener, QueryQuestion, RunningQuery } from "./queries.js";
 import { startReaper } from "./reaper.js";
-import { Rejoin } from "./rejoin.js";
+import { startRejoin } from "./rejoin.js";
 import { type SeedPlan, Seeds } from "./seeds.js";
 import { type Holdings, holdingsOf, type SerfStats, statsOf } from "./stats.js";
 import { SwimDelegate } from "./swim-delegate.js";
@@ -73,7 +73,7 @@ export class Serf {
     swim.start(now);
     startReaper(this.#parts, now);
     recorder?.start(timers, now);
-    new Rejoin(this.#parts).start(now);
+    startRejoin(this.#parts, now);
     repeat(timers, now, config.queueCheckInterval, () => {
       broadcasts.checkDepth();
       meter.sample("memberlist.queue.broadcasts", swim.queuedClaims);

@@ -8,7 +8,16 @@ export type SnapshotRecord =
   | { readonly kind: ClockKind; readonly ltime: LamportTime }
   | { readonly kind: "leave" };
 
-export type ClockKind = "clock" | "event-clock" | "query-clock";
+/** The clocks as the file calls them, in its order, and as {@link SnapshotState} does. */
+const clocks = {
+  clock: "clock",
+  "event-clock": "eventClock",
+  "query-clock": "queryClock",
+} as const;
+
+export type ClockKind = keyof typeof clocks;
+
+const clockKinds = Object.keys(clocks) as readonly ClockKind[];
 
 /** What a snapshot file adds up to. The clocks are the last times that were seen. */
 export interface SnapshotState {
@@ -88,16 +97,9 @@ export function replaySnapshot(text: string, rejoinAfterLeave: boolean): Replay 
 
 /** The shortest file that says the same: all that are here, then the clocks. */
 export function compactSnapshot(state: SnapshotState): string {
-  const records: SnapshotRecord[] = Array.from(state.alive, ([name, address]) => ({
-    kind: "alive",
-    name,
-    address,
-  }));
-  records.push(
-    { kind: "clock", ltime: state.clock },
-    { kind: "event-clock", ltime: state.eventClock },
-    { kind: "query-clock", ltime: state.queryClock },
-  );
+  const records: SnapshotRecord[] = [];
+  for (const [name, address] of state.alive) records.push({ kind: "alive", name, address });
+  for (const kind of clockKinds) records.push({ kind, ltime: state[clocks[kind]] });
   return records.map((record) => formatRecord(record) ?? "").join("");
 }
 
@@ -140,37 +142,18 @@ export class SnapshotTally implements SnapshotState {
     this.#rejoinAfterLeave = rejoinAfterLeave;
     if (state === undefined) return;
     for (const [name, address] of state.alive) this.alive.set(name, address);
-    this.clock = state.clock;
-    this.eventClock = state.eventClock;
-    this.queryClock = state.queryClock;
+    for (const kind of clockKinds) this[clocks[kind]] = state[clocks[kind]];
   }
 
   add(record: SnapshotRecord): void {
-    switch (record.kind) {
-      case "alive":
-        this.alive.set(record.name, record.address);
-        return;
-      case "not-alive":
-        this.alive.delete(record.name);
-        return;
-      case "clock":
-        this.clock = record.ltime;
-        return;
-      case "event-clock":
-        this.eventClock = record.ltime;
-        return;
-      case "query-clock":
-        this.queryClock = record.ltime;
-        return;
-      case "leave":
-        if (!this.#rejoinAfterLeave) this.#forgetAll();
-    }
+    if (record.kind === "alive") this.alive.set(record.name, record.address);
+    else if (record.kind === "not-alive") this.alive.delete(record.name);
+    else if (record.kind !== "leave") this[clocks[record.kind]] = record.ltime;
+    else if (!this.#rejoinAfterLeave) this.#forgetAll();
   }
 
   #forgetAll(): void {
     this.alive.clear();
-    this.clock = 0;
-    this.eventClock = 0;
-    this.queryClock = 0;
+    for (const kind of clockKinds) this[clocks[kind]] = 0;
   }
 }

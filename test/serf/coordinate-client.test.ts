@@ -6,8 +6,8 @@ import { SeededRandom } from "../../src/base/random.js";
 import {
   type Coordinate,
   CoordinateClient,
-  freshCoordinate,
   isPlausible,
+  origin,
 } from "../../src/serf/coordinate.js";
 
 interface Recorded {
@@ -47,8 +47,6 @@ test("moves bit for bit as a stock client does", () => {
     expect(distanceNanos(client.coordinate, fromRecorded(step.other))).toBe(step.distance_ns_after);
   }
 });
-
-const origin = freshCoordinate();
 
 function elsewhere(parts: Partial<Coordinate> = {}): Coordinate {
   return { ...origin, vec: [0.01, 0, 0, 0, 0, 0, 0, 0], ...parts };
@@ -135,7 +133,7 @@ test("whatever peers say, our coordinate makes sense", () => {
 
 test("the round trip between two members is estimated from what they last said", () => {
   const client = new CoordinateClient("self", new SeededRandom(1));
-  expect(client.known("self")).toEqual(freshCoordinate());
+  expect(client.known("self")).toEqual(origin);
   client.update("a", elsewhere({ vec: [0.01, 0, 0, 0, 0, 0, 0, 0] }), 10);
   client.update("b", elsewhere({ vec: [0.04, 0, 0, 0, 0, 0, 0, 0] }), 40);
   expect(client.rtt("a", "b")).toBeCloseTo(30.02, 5);
