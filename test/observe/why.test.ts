@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { sayRow } from "../../src/observe/why/deed-rows.js";
+import { sayRow } from "../../src/observe/why/timeline.js";
 import { seeds } from "../support/seeds.js";
 import type { ClusterNode } from "../support/serf-cluster.js";
 import { plainWords, Witnesses } from "./witnesses.js";

@@ -1,7 +1,6 @@
 import { parseJson } from "../../base/json-object.js";
 import type { Bytes } from "../../base/units.js";
 import type { Chronicle, WallTime } from "../../observe/chronicle.js";
-import { maxPages } from "../../observe/why/account.js";
 import { readQuestion, whyDictionary, writeAnswer } from "../../observe/why/answer.js";
 import { type Item, itemsAbout } from "../../observe/why/telling.js";
 import { packJson } from "../../rpc/packed-json.js";
@@ -24,23 +23,17 @@ const maxItems = 128;
  */
 export function answerWhy(parts: WhyAnswersParts, payload: Bytes, from: string): Bytes | undefined {
   const question = readQuestion(parseJson(decodeText(payload)));
-  if (question === undefined || question.page >= maxPages) return undefined;
+  if (question === undefined) return undefined;
   const { chronicle, self, wallClock } = parts;
   const { node, page, within } = question;
   const now = wallClock();
   const room = roomFor(from, parts);
-  const items = itemsAbout(node, {
-    self,
-    entries: chronicle.since(now - within),
-    roundTrips: chronicle.roundTrips(node).filter(({ at }) => at >= now - within),
-  });
-  const pack = (some: readonly Item[], more: boolean): Bytes => {
-    const reach = Math.min(within, now - (chronicle.since(0)[0]?.at ?? now));
-    return packJson(writeAnswer({ reach, more, items: some }, node, now), dictionary);
-  };
+  const reach = Math.min(within, now - (chronicle.since(0)[0]?.at ?? now));
+  const pack = (items: readonly Item[], more: boolean): Bytes =>
+    packJson(writeAnswer({ reach, more, items }, node, now), dictionary);
   const fits = (some: readonly Item[]): boolean => pack(some, true).length <= room;
   if (!fits([])) return undefined;
-  let rest: readonly Item[] = items;
+  let rest = itemsAbout(node, self, chronicle, now - within);
   for (let skipped = 0; skipped < page; skipped += 1) rest = rest.slice(takenOf(rest, fits));
   const taken = takenOf(rest, fits);
   const own = rest.slice(0, taken).filter((item) => fits([item]));

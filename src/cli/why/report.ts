@@ -1,8 +1,8 @@
 import { formatDuration } from "../../base/duration.js";
 import type { Millis } from "../../base/units.js";
 import type { WallTime } from "../../observe/chronicle.js";
-import { sayRow } from "../../observe/why/deed-rows.js";
 import { type Explained, type Explanation, explain } from "../../observe/why/explain.js";
+import { sayRow } from "../../observe/why/timeline.js";
 import { type WordStyle, Words } from "../../observe/why/verdict.js";
 import { clockText, escapeControls, escapeWord, layOut, toJson } from "../output.js";
 import type { Hearing } from "./inquiry.js";

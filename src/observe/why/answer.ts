@@ -1,7 +1,14 @@
 import { isCount, isObject } from "../../base/json-object.js";
 import type { Millis } from "../../base/units.js";
 import type { RoundTrip, WallTime } from "../chronicle.js";
-import { type Account, type Fact, isAge, type Loss, type WhyQuestion } from "./account.js";
+import {
+  type Account,
+  type Fact,
+  isAge,
+  type Loss,
+  maxPages,
+  type WhyQuestion,
+} from "./account.js";
 import { readDeed } from "./deed-rows.js";
 import type { Item } from "./telling.js";
 
@@ -20,7 +27,7 @@ export interface WhyAnswer {
 /** Items of an answer that are read; each has some bytes of a packet. */
 const maxItems = 512;
 
-/** What is asked must be longer ago than nothing, and a number that a clock can subtract. */
+/** A question reaches back at most so far: a clock has to be able to subtract it. */
 const longestWithin: Millis = 366 * 24 * 3_600_000;
 
 /** Characters of a member's name. */
@@ -94,7 +101,7 @@ function readItem(item: readonly unknown[], node: string, now: WallTime): Item |
 export function readQuestion(value: unknown): WhyQuestion | undefined {
   if (!isObject(value)) return undefined;
   const { node, page, within } = value;
-  if (!isName(node) || !isCount(page) || page >= 64) return undefined;
+  if (!isName(node) || !isCount(page) || page >= maxPages) return undefined;
   if (!isAge(within) || within > longestWithin) return undefined;
   return { node, within, page };
 }

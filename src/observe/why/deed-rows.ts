@@ -2,12 +2,7 @@ import { isCount as count } from "../../base/json-object.js";
 import { counted } from "../../base/phrases.js";
 import { type Deed, type DeedOf, maxNamed, memberEvents } from "../deed.js";
 import { isAge as time } from "./account.js";
-import type { TimelineRow } from "./timeline.js";
 import type { Words } from "./verdict.js";
-
-/*
- * Each kind of deed in one row: the fields by which one from elsewhere is believed, and the sentence.
- */
 
 /** Characters of a name, an address or another text; what is longer is no record of ours. */
 const maxText = 256;
@@ -17,9 +12,17 @@ type FieldCheck<T> = (value: unknown) => value is T;
 
 type FieldChecks<D> = { readonly [K in Exclude<keyof D, "kind">]-?: FieldCheck<D[K]> };
 
-interface Telling<D> {
+/** All that `why` knows of one kind of deed. */
+interface DeedRow<D> {
+  /** An agent believes a deed from elsewhere only if all its fields pass. */
   readonly fields: FieldChecks<D>;
   say(deed: D, words: Words): string;
+  /** 0, the default: a cause is found by it. 1: it followed. 2: it only completes the picture. */
+  weight?(deed: D): 0 | 1 | 2;
+  /** Equal for all members that saw the same thing; by default only its teller saw it. */
+  shared?(deed: D): string | undefined;
+  /** Equal for deeds in a row that a member tells as one; by default it tells each. */
+  repeated?(deed: D): string;
 }
 
 const text = (value: unknown): value is string =>
@@ -40,7 +43,7 @@ function maybe<T>(check: FieldCheck<T>): FieldCheck<T | undefined> {
   return (value): value is T | undefined => value === undefined || check(value);
 }
 
-const rows: { readonly [K in Deed["kind"]]: Telling<DeedOf<K>> } = {
+const rows: { readonly [K in Deed["kind"]]: DeedRow<DeedOf<K>> } = {
   probe: {
     fields: {
       node: text,
@@ -54,6 +57,8 @@ const rows: { readonly [K in Deed["kind"]]: Telling<DeedOf<K>> } = {
       delay: maybe(time),
     },
     say: sayProbe,
+    weight: ({ outcome }) => (outcome === "late" ? 2 : 0),
+    repeated: (deed) => `${deed.outcome} ${deed.tcp} ${deed.unheard} ${deed.heard} ${deed.node}`,
   },
   suspected: {
     fields: { node: text, by: text, exchanged: maybe(yes), incarnation: count, unheard: flag },
@@ -63,10 +68,14 @@ const rows: { readonly [K in Deed["kind"]]: Telling<DeedOf<K>> } = {
       if (exchanged === true) return `suspects ${name}, as a full exchange told it`;
       return `${words.name(by)} suspects ${name}`;
     },
+    // A member that keeps its suspicion to itself tells no other.
+    shared: ({ by, incarnation, unheard }) => (unheard ? undefined : `${incarnation} ${by}`),
   },
   confirmed: {
     fields: { node: text, by: text, confirmations: count },
     say: ({ by, node }, words) => `${words.name(by)} suspects ${words.name(node)} as well`,
+    weight: () => 1,
+    shared: ({ by }) => by,
   },
   cleared: {
     fields: {
@@ -79,6 +88,7 @@ const rows: { readonly [K in Deed["kind"]]: Telling<DeedOf<K>> } = {
       why === "refuted"
         ? `${words.name(node)} refuted: it is alive, after ${words.span(after)} as a suspect`
         : `suspects ${words.name(node)} no longer: it had heard nobody at all for ${words.span(after)}`,
+    shared: ({ incarnation, why }) => `${why} ${incarnation}`,
   },
   gone: {
     fields: {
@@ -90,6 +100,7 @@ const rows: { readonly [K in Deed["kind"]]: Telling<DeedOf<K>> } = {
       confirmations: count,
     },
     say: sayGone,
+    shared: ({ by, incarnation, state }) => `${state} ${incarnation} ${by}`,
   },
   appeared: {
     fields: {
@@ -104,20 +115,24 @@ const rows: { readonly [K in Deed["kind"]]: Telling<DeedOf<K>> } = {
       const elsewhere = from === undefined ? "" : ` instead of ${from}`;
       return `${words.name(node)} ${again}, at ${address}${elsewhere}`;
     },
+    shared: ({ address, incarnation }) => `${incarnation} ${address}`,
   },
   moved: {
     fields: { node: text, from: text, to: text, incarnation: count },
     say: ({ from, node, to }, words) => `${words.name(node)} moved from ${from} to ${to}`,
+    shared: ({ incarnation, to }) => `${incarnation} ${to}`,
   },
   strayed: {
     fields: { node: text, held: text, seen: text },
     say: ({ held, node, seen }, words) =>
       `${words.name(node)} is at ${seen}, and the others look for it at ${held}`,
+    shared: ({ held, seen }) => `${held} ${seen}`,
   },
   contested: {
     fields: { node: text, held: text, claimed: text },
     say: ({ claimed, held, node }, words) =>
       `two agents have the name ${words.name(node)}: ${held} and ${claimed} both answer by it`,
+    shared: ({ claimed, held }) => `${held} ${claimed}`,
   },
   accused: {
     fields: {
@@ -136,10 +151,14 @@ const rows: { readonly [K in Deed["kind"]]: Telling<DeedOf<K>> } = {
       const health = score === 0 ? "good again" : `${score} (0 is good)`;
       return `${words.name(node)} rates its own health as ${health}`;
     },
+    weight: () => 2,
+    repeated: ({ node, score }) => `${score} ${node}`,
   },
   told: {
     fields: { event: oneOf(...memberEvents), nodes: names, count },
     say: (deed) => `tells handlers and streams: ${deed.event}${sayCount(deed.count)}`,
+    weight: () => 1,
+    shared: ({ event }) => event,
   },
   handler: {
     fields: {
@@ -153,6 +172,7 @@ const rows: { readonly [K in Deed["kind"]]: Telling<DeedOf<K>> } = {
     },
     say: (deed, words) =>
       `ran ${words.name(deed.script)} for ${deed.event}${sayCount(deed.count)}, ${words.span(deed.took)}${failed(deed)}`,
+    weight: ({ failure }) => (failure === undefined ? 2 : 1),
   },
   applied: {
     fields: {
@@ -167,6 +187,7 @@ const rows: { readonly [K in Deed["kind"]]: Telling<DeedOf<K>> } = {
     },
     say: (deed, words) =>
       `balancer ${words.name(deed.balancer)} ${applied[deed.way]}${sayCount(deed.count)}, ${words.span(deed.took)} (${deed.cause})${failed(deed)}`,
+    weight: ({ failure }) => (failure === undefined ? 2 : 1),
   },
   stalled: {
     fields: { node: text, how: oneOf("paused", "busy", "clock"), took: time },
@@ -183,12 +204,16 @@ const rows: { readonly [K in Deed["kind"]]: Telling<DeedOf<K>> } = {
   },
 };
 
-export const deedKinds = Object.keys(rows);
+export const deedKinds = Object.keys(rows) as readonly Deed["kind"][];
+
+export function rowOf({ kind }: Deed): Omit<DeedRow<Deed>, "fields"> {
+  return rows[kind];
+}
 
 /** Undefined if it is no deed, or one of a later version that we do not know. */
 export function readDeed(value: Readonly<Record<string, unknown>>): Deed | undefined {
-  const { kind } = value;
-  if (typeof kind !== "string" || !isKind(kind)) return undefined;
+  const kind = deedKinds.find((one) => one === value.kind);
+  if (kind === undefined) return undefined;
   const shape: Readonly<Record<string, (field: unknown) => boolean>> = rows[kind].fields;
   const deed: Record<string, unknown> = { kind };
   for (const [name, check] of Object.entries(shape)) {
@@ -198,17 +223,6 @@ export function readDeed(value: Readonly<Record<string, unknown>>): Deed | undef
   }
   // Each field of its kind was looked at.
   return deed as unknown as Deed;
-}
-
-function isKind(kind: string): kind is Deed["kind"] {
-  return Object.hasOwn(rows, kind);
-}
-
-/** What happened, without its tellers and its time. */
-export function sayRow({ deed, times, until }: TimelineRow, words: Words): string {
-  const row: Pick<Telling<never>, "say"> = rows[deed.kind];
-  const said = row.say(deed as never, words);
-  return times === 1 ? said : `${said} (${words.times(times)}, until ${words.clock(until)})`;
 }
 
 const applied = {

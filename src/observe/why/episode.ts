@@ -16,13 +16,13 @@ export interface Episode {
 /** Signs that are further apart belong to different episodes, unless the member was gone in between. */
 const quiet: Millis = 45_000;
 
-/** That it joined is a matter of its own, unless something happens at once. */
+/** A join is an episode of its own, unless something happens within this time. */
 const arrival: Millis = 2_000;
 
 /** A pause of ours that is an episode even if no other member noticed it. */
 const longPause: Millis = 1_000;
 
-/** Acks that came late in one episode without anything else, and are not worth a word. */
+/** So many late acks, and nothing else, make no episode. */
 const unremarkable = 2;
 
 const accusing: readonly Deed["kind"][] = ["suspected", "gone"];
@@ -65,28 +65,8 @@ export function beginOf({ at, deed }: Fact): WallTime {
 }
 
 function isSign(deed: Deed, node: string): boolean {
-  switch (deed.kind) {
-    case "probe":
-    case "suspected":
-    case "confirmed":
-    case "cleared":
-    case "gone":
-    case "appeared":
-    case "moved":
-    case "strayed":
-    case "contested":
-    case "accused":
-    case "started":
-    case "leaving":
-      return deed.node === node;
-    case "stalled":
-      return deed.node === node && deed.took >= longPause;
-    case "health":
-    case "told":
-    case "handler":
-    case "applied":
-      return false;
-  }
+  if (!("node" in deed) || deed.node !== node || deed.kind === "health") return false;
+  return deed.kind !== "stalled" || deed.took >= longPause;
 }
 
 export function isArrival({ deed }: Fact): boolean {

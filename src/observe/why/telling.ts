@@ -1,17 +1,14 @@
 import { compareTexts } from "../../base/compare-texts.js";
-import { type Entry, entriesAbout, type RoundTrip, type WallTime } from "../chronicle.js";
+import {
+  type Chronicle,
+  type Entry,
+  entriesAbout,
+  type RoundTrip,
+  type WallTime,
+} from "../chronicle.js";
 import type { Deed } from "../deed.js";
 import type { Fact, Loss } from "./account.js";
-
-/** What a member knows, of which a part is told. */
-export interface Knowledge {
-  /** Its own name. */
-  readonly self: string;
-  /** All that it has of the time in question, oldest first. */
-  readonly entries: readonly Entry[];
-  /** Of the one in question, oldest first. */
-  readonly roundTrips: readonly RoundTrip[];
-}
+import { rowOf } from "./deed-rows.js";
 
 /** One thing to tell, of which as many go into an answer as there is room for. */
 export type Item =
@@ -32,7 +29,9 @@ const nearBy = 60_000;
 const maxText = 120;
 
 /** What `self` has to tell of `node`: what tells most first, of these the newest. */
-export function itemsAbout(node: string, { entries, roundTrips, self }: Knowledge): Item[] {
+export function itemsAbout(node: string, self: string, chronicle: Chronicle, since: WallTime) {
+  const entries = chronicle.since(since);
+  const roundTrips = chronicle.roundTrips(node).filter(({ at }) => at >= since);
   const about = new Set(entriesAbout(entries, node));
   const told = entries.filter((entry) => about.has(entry) || isOwn(entry.deed, self));
   const facts = condense(told.map((entry) => ({ ...entry, deed: trimmed(entry.deed, node) })));
@@ -56,22 +55,8 @@ function isOwn(deed: Deed, self: string): boolean {
   return "node" in deed && deed.node === self && kinds.includes(deed.kind);
 }
 
-/** 0: what a cause is found by. 1: what followed. 2: what only completes the picture. */
-function weightOf(deed: Deed): 0 | 1 | 2 {
-  switch (deed.kind) {
-    case "probe":
-      return deed.outcome === "late" ? 2 : 0;
-    case "confirmed":
-    case "told":
-      return 1;
-    case "handler":
-    case "applied":
-      return deed.failure === undefined ? 2 : 1;
-    case "health":
-      return 2;
-    default:
-      return 0;
-  }
+function weightOf(deed: Deed): number {
+  return rowOf(deed).weight?.(deed) ?? 0;
 }
 
 /** Without what is too long for an answer, or does not concern other members. */
@@ -169,7 +154,9 @@ function condense(entries: readonly Entry[]): Fact[] {
   /** The last fact of each kind of repetition; a fact of another kind ends them all. */
   const open = new Map<string | undefined, { times: number; until: WallTime }>();
   for (const entry of entries) {
-    const key = repetitionOf(entry.deed);
+    const { deed } = entry;
+    const repeated = rowOf(deed).repeated?.(deed);
+    const key = repeated && `${deed.kind} ${repeated}`;
     const before = open.get(key);
     if (before !== undefined) {
       before.times += 1;
@@ -182,11 +169,4 @@ function condense(entries: readonly Entry[]): Fact[] {
     else open.set(key, fact);
   }
   return facts;
-}
-
-/** Undefined: it is told each time. */
-function repetitionOf(deed: Deed): string | undefined {
-  if (deed.kind === "health") return `health ${deed.score} ${deed.node}`;
-  if (deed.kind !== "probe") return undefined;
-  return `probe ${deed.outcome} ${deed.tcp} ${deed.unheard} ${deed.heard} ${deed.node}`;
 }

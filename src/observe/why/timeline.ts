@@ -1,7 +1,9 @@
 import { compareTexts } from "../../base/compare-texts.js";
 import type { WallTime } from "../chronicle.js";
 import type { Deed } from "../deed.js";
-import { type Account, testimoniesOf } from "./account.js";
+import { type Account, type Testimony, tellers, testimoniesOf } from "./account.js";
+import { rowOf } from "./deed-rows.js";
+import type { Words } from "./verdict.js";
 
 /** One thing that happened, told by one member or by several. */
 export interface TimelineRow {
@@ -17,7 +19,10 @@ export interface TimelineRow {
   readonly times: number;
 }
 
-/** Gossip is through with all members by then; what comes later came otherwise and is another row. */
+/** What members tell of one thing, oldest first. */
+type Group = [Testimony, ...Testimony[]];
+
+/** Gossip has reached all members by then; what a member learns later is another row. */
 const sameWithin = 40_000;
 
 /** What all members tell, in one order; what several saw of one thing is one row. */
@@ -26,51 +31,31 @@ export function timelineOf(accounts: readonly Account[]): TimelineRow[] {
   told.sort(
     (one, other) => one.at - other.at || compareTexts(one.from, other.from) || one.seq - other.seq,
   );
-  const rows: TimelineRow[] = [];
-  const latest = new Map<
-    string | undefined,
-    { -readonly [Key in keyof TimelineRow]: TimelineRow[Key] }
-  >();
-  for (const { at, deed, from, times, until } of told) {
-    const key = sharedKey(deed);
-    const row = latest.get(key);
-    if (row === undefined || at - row.at > sameWithin) {
-      const begun = { at, until, who: [from], deed, times };
-      rows.push(begun);
-      if (key !== undefined) latest.set(key, begun);
-      continue;
-    }
-    row.until = Math.max(row.until, until);
-    if (!row.who.includes(from)) row.who = [...row.who, from];
-    // The member that found it out knows more than one that was told.
-    if ("by" in deed && deed.by === from) row.deed = deed;
+  const groups: Group[] = [];
+  const latest = new Map<string, Group>();
+  for (const one of told) {
+    const shared = rowOf(one.deed).shared?.(one.deed);
+    const key = `${one.deed.kind} ${shared}`;
+    const group = shared === undefined ? undefined : latest.get(key);
+    if (group === undefined || one.at - group[0].at > sameWithin) {
+      const begun: Group = [one];
+      groups.push(begun);
+      latest.set(key, begun);
+    } else group.push(one);
   }
-  return rows;
+  return groups.map(merged);
 }
 
-/** The same for all that saw the same thing; undefined: only its teller did. */
-function sharedKey(deed: Deed): string | undefined {
-  switch (deed.kind) {
-    case "suspected":
-      // A member that keeps its suspicion to itself tells no other.
-      return deed.unheard ? undefined : `suspected ${deed.incarnation} ${deed.by}`;
-    case "confirmed":
-      return `confirmed ${deed.by}`;
-    case "gone":
-      return `gone ${deed.state} ${deed.incarnation} ${deed.by}`;
-    case "cleared":
-      return `cleared ${deed.why} ${deed.incarnation}`;
-    case "appeared":
-      return `appeared ${deed.incarnation} ${deed.address}`;
-    case "moved":
-      return `moved ${deed.incarnation} ${deed.to}`;
-    case "strayed":
-      return `strayed ${deed.held} ${deed.seen}`;
-    case "contested":
-      return `contested ${deed.held} ${deed.claimed}`;
-    case "told":
-      return `told ${deed.event}`;
-    default:
-      return undefined;
-  }
+function merged(group: Group): TimelineRow {
+  const [first] = group;
+  // The member that found it out knows more than one that was told.
+  const { deed } = group.findLast(({ deed, from }) => "by" in deed && deed.by === from) ?? first;
+  const until = Math.max(...group.map((one) => one.until));
+  return { at: first.at, until, who: tellers(group), deed, times: first.times };
+}
+
+/** What happened, without its tellers and its time. */
+export function sayRow({ deed, times, until }: TimelineRow, words: Words): string {
+  const said = rowOf(deed).say(deed, words);
+  return times === 1 ? said : `${said} (${words.times(times)}, until ${words.clock(until)})`;
 }
