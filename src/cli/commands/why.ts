@@ -9,7 +9,7 @@ import { gossipAddress } from "../members/list.js";
 import { escapeWord, formatOption, outputFormat } from "../output.js";
 import { rpcOptions, unlessInterrupted, withAgent } from "../rpc-options.js";
 import { hearMembers } from "../why/inquiry.js";
-import { isExplained, jsonReport, textReport, type WhyReport } from "../why/report.js";
+import { type WhyReport, writeReport } from "../why/report.js";
 
 const defaultSince: Millis = hours(1);
 
@@ -38,8 +38,9 @@ export const whyCommand: Command = {
     if (since <= 0) throw new OperatorError("-since must be more than nothing, such as 10m");
     const answer = async (agent: RpcClient): Promise<number> => {
       const report = await askWhy(agent, node, since);
-      terminal.out(format === "json" ? jsonReport(report) : textReport(report, args.isOn("all")));
-      return isExplained(report) ? 0 : 2;
+      const { isExplained, text } = writeReport(report, format, args.isOn("all"));
+      terminal.out(text);
+      return isExplained ? 0 : 2;
     };
     return await withAgent(args, terminal, (agent) =>
       unlessInterrupted(terminal, () => answer(agent)),

@@ -3,7 +3,7 @@ import type { Millis } from "../../base/units.js";
 import type { WallTime } from "../../observe/chronicle.js";
 import { type Explained, type Explanation, explain } from "../../observe/why/explain.js";
 import { sayRow } from "../../observe/why/timeline.js";
-import { type WordStyle, Words } from "../../observe/why/verdict.js";
+import { Words } from "../../observe/why/verdict.js";
 import { clockText, escapeControls, escapeWord, layOut, toJson } from "../output.js";
 import type { Hearing } from "./inquiry.js";
 
@@ -26,10 +26,23 @@ const rowNames = 3;
 /** Characters of these names, if they are more than one. */
 const rowNamesLength = 30;
 
-export function textReport(report: WhyReport, all: boolean): string {
-  const style: WordStyle = { name: escapeWord, clock: (at) => clockText(at, report.now) };
-  const words = new Words(style);
-  const explanation = explain(report.node, report.hearing.accounts, words);
+/** `isExplained`: the last thing that was the matter has a cause, or nothing was the matter. */
+export function writeReport(report: WhyReport, format: "text" | "json", all: boolean) {
+  const { hearing, node, now } = report;
+  const words =
+    format === "json"
+      ? new Words({ name: (name) => name, clock: iso })
+      : new Words({ name: escapeWord, clock: (at) => clockText(at, now) });
+  const explanation = explain(node, hearing.accounts, words);
+  const [newest] = explanation.episodes;
+  const write = format === "json" ? jsonReport : textReport;
+  return {
+    text: write(report, explanation, words, all),
+    isExplained: hearing.accounts.length > 0 && newest?.verdict.cause !== "unknown",
+  };
+}
+
+function textReport(report: WhyReport, explanation: Explanation, words: Words, all: boolean) {
   const parts = [
     headline(report, words),
     ...causes(report, explanation, words),
@@ -39,11 +52,8 @@ export function textReport(report: WhyReport, all: boolean): string {
   return parts.map((part) => `${part}\n`).join("\n");
 }
 
-export function jsonReport(report: WhyReport): string {
+function jsonReport(report: WhyReport, { episodes, rows }: Explanation, words: Words): string {
   const { address, hearing, node, now, since, status } = report;
-  const iso = (at: WallTime): string => new Date(at).toISOString();
-  const words = new Words({ name: (name) => name, clock: iso });
-  const { episodes, rows } = explain(node, hearing.accounts, words);
   const whole = {
     node,
     status: status ?? null,
@@ -75,11 +85,8 @@ export function jsonReport(report: WhyReport): string {
   return `${toJson(whole)}\n`;
 }
 
-/** True if the last thing that was the matter can be named, or nothing was. */
-export function isExplained({ hearing, node }: WhyReport): boolean {
-  const words = new Words({ name: String, clock: String });
-  const [newest] = explain(node, hearing.accounts, words).episodes;
-  return hearing.accounts.length > 0 && newest?.verdict.cause !== "unknown";
+function iso(at: WallTime): string {
+  return new Date(at).toISOString();
 }
 
 function headline({ address, node, status }: WhyReport, words: Words): string {

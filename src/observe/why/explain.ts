@@ -16,7 +16,7 @@ import { type TimelineRow, timelineOf } from "./timeline.js";
 import type { Rule, Ruling, Verdict, Words } from "./verdict.js";
 
 /** What can have made a member go: the first that fits. What a member knows comes before what only fits. */
-const departure = firstOf([
+const departures: readonly Rule[] = [
   left,
   processGone,
   stoodStill,
@@ -32,16 +32,10 @@ const departure = firstOf([
   refuted,
   hostGone,
   slow,
-]);
+];
 
-const anyCause = firstOf([
-  contested,
-  readdressed,
-  moved(departure),
-  restarted(departure),
-  joined,
-  departure,
-]);
+/** The time line shows what members tell of themselves so long before and after an episode. */
+const around = 5_000;
 
 /** What happened to a member in one go, and why. */
 export interface Explained {
@@ -64,7 +58,6 @@ export function explain(node: string, accounts: readonly Account[], words: Words
   return { episodes, rows: timelineOf(accounts).filter((row) => concerns(row, node, episodes)) };
 }
 
-/** What members tell of themselves is of interest only while something happened to `node`. */
 function concerns(
   { at, deed, until }: TimelineRow,
   node: string,
@@ -77,27 +70,27 @@ function concerns(
   );
 }
 
-const around = 5_000;
-
 function causeOf(evidence: Evidence, words: Words): Verdict {
   const name = words.name(evidence.node);
-  const ruling: Ruling = anyCause(evidence, words, name) ?? {
-    cause: "unknown",
-    confidence: "possible",
-    summary: `What was seen of ${name} fits no cause that is known here.`,
-    because: [],
-  };
-  const { cause, confidence, members = [], ...said } = ruling;
+  const before = departureOf(evidence, words, name);
+  const found =
+    contested(evidence, words, name) ??
+    readdressed(evidence, words, name) ??
+    moved(evidence, words, name, before) ??
+    restarted(evidence, words, name, before) ??
+    joined(evidence, words, name) ??
+    before;
+  const summary = `What was seen of ${name} fits no cause that is known here.`;
+  const unknown: Ruling = { cause: "unknown", confidence: "possible", summary, because: [] };
+  const { cause, confidence, members = [], ...said } = found ?? unknown;
   const because = said.because.filter((one) => one !== false);
   return { cause, confidence, members, ...said, because };
 }
 
-function firstOf(rules: readonly Rule[]): Rule {
-  return (...given) => {
-    for (const rule of rules) {
-      const ruling = rule(...given);
-      if (ruling !== undefined) return ruling;
-    }
-    return undefined;
-  };
+function departureOf(evidence: Evidence, words: Words, name: string): Ruling | undefined {
+  for (const rule of departures) {
+    const ruling = rule(evidence, words, name);
+    if (ruling !== undefined) return ruling;
+  }
+  return undefined;
 }

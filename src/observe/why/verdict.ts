@@ -38,12 +38,6 @@ export interface Verdict {
   readonly advice?: string | undefined;
 }
 
-/** How names and times are written. */
-export interface WordStyle {
-  name(name: string): string;
-  clock(at: WallTime): string;
-}
-
 /** A verdict as a rule gives it: about no other members by default; `false` is a reason that does not apply. */
 export interface Ruling extends Omit<Verdict, "because" | "members"> {
   readonly members?: readonly string[];
@@ -56,14 +50,14 @@ export type Rule = (evidence: Evidence, words: Words, name: string) => Ruling | 
 /** Names in a sentence; beyond, they are counted. */
 const maxNames = 5;
 
-/** Parts of sentences. */
+/** Parts of sentences. The form of the report decides how names and times are written. */
 export class Words {
-  readonly name: WordStyle["name"];
-  readonly clock: WordStyle["clock"];
+  readonly name: (name: string) => string;
+  readonly clock: (at: WallTime) => string;
 
-  constructor(style: WordStyle) {
-    this.name = (name) => style.name(name);
-    this.clock = (at) => style.clock(at);
+  constructor({ clock, name }: Pick<Words, "clock" | "name">) {
+    this.name = name;
+    this.clock = clock;
   }
 
   /** `a, b and c`; each once. */

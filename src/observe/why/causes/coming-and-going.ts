@@ -4,6 +4,9 @@ import { isArrival } from "../episode.js";
 import type { Evidence } from "../evidence.js";
 import type { Rule, Ruling } from "../verdict.js";
 
+/** A rule for a member that is back; `before` is what had made it go. */
+type ReturnRule = (...given: [...Parameters<Rule>, before: Ruling | undefined]) => ReturnType<Rule>;
+
 /** The times that two members tell may be out of order by this much. */
 const clockFault = 300;
 
@@ -71,53 +74,47 @@ export const readdressed: Rule = (evidence, words, name) => {
   };
 };
 
-/** It was started again elsewhere; `departure` finds what had made it go. */
-export function moved(departure: Rule): Rule {
-  return (evidence, words, name) => {
-    const came = evidence.all("appeared").filter(({ deed }) => deed.from !== undefined);
-    const moves = [...evidence.all("moved"), ...came];
-    const last = moves.toSorted((one, other) => one.at - other.at).at(-1);
-    if (last === undefined) return undefined;
-    const to = destinationOf(last);
-    const who = tellers(moves.filter((move) => destinationOf(move) === to));
-    const how = came.length > 0 ? "after it was gone" : "before it was missed";
-    const before = departure(evidence, words, name);
-    return {
-      cause: "moved",
-      confidence: "certain",
-      summary: `${name} was started again elsewhere: at ${to} instead of ${last.deed.from}.`,
-      because: [
-        `${words.names(who)} saw it at ${to} ${how}`,
-        before !== undefined && `before: ${before.summary.replace(/\.$/, "")}`,
-        ...(before?.because ?? []),
-      ],
-    };
+/** It was started again elsewhere. */
+export const moved: ReturnRule = (evidence, words, name, before) => {
+  const came = evidence.all("appeared").filter(({ deed }) => deed.from !== undefined);
+  const moves = [...evidence.all("moved"), ...came];
+  const last = moves.toSorted((one, other) => one.at - other.at).at(-1);
+  if (last === undefined) return undefined;
+  const to = destinationOf(last);
+  const who = tellers(moves.filter((move) => destinationOf(move) === to));
+  const how = came.length > 0 ? "after it was gone" : "before it was missed";
+  return {
+    cause: "moved",
+    confidence: "certain",
+    summary: `${name} was started again elsewhere: at ${to} instead of ${last.deed.from}.`,
+    because: [
+      `${words.names(who)} saw it at ${to} ${how}`,
+      before !== undefined && `before: ${before.summary.replace(/\.$/, "")}`,
+      ...(before?.because ?? []),
+    ],
   };
-}
+};
 
-/** It was started again where it was; `departure` finds what had made it go. */
-export function restarted(departure: Rule): Rule {
-  return (evidence, words, name) => {
-    const before = departure(evidence, words, name);
-    const went = before?.cause === "left" ? "left on purpose" : "was stopped or killed";
-    const ruling = (confidence: Ruling["confidence"], reason: string): Ruling => ({
-      cause: "restarted",
-      confidence,
-      summary: `${name} ${went} and was started again, at the same address.`,
-      because: [reason, ...(before?.because ?? [])],
-    });
-    const start = evidence.all("started").at(-1);
-    if (start !== undefined && wasThereBefore(evidence, start)) {
-      return ruling("certain", `its agent is new since ${words.clock(start.at)}`);
-    }
-    // A member of Serf's does not tell that it was started.
-    const back = evidence.all("appeared").filter(({ deed }) => deed.before !== undefined);
-    if (evidence.own !== undefined || back[0] === undefined) return undefined;
-    if (before?.cause !== "left" && before?.cause !== "process-gone") return undefined;
-    const who = words.names(tellers(back));
-    return ruling("likely", `it is back since ${words.clock(back[0].at)}, as ${who} saw`);
-  };
-}
+/** It was started again where it was. */
+export const restarted: ReturnRule = (evidence, words, name, before) => {
+  const went = before?.cause === "left" ? "left on purpose" : "was stopped or killed";
+  const ruling = (confidence: Ruling["confidence"], reason: string): Ruling => ({
+    cause: "restarted",
+    confidence,
+    summary: `${name} ${went} and was started again, at the same address.`,
+    because: [reason, ...(before?.because ?? [])],
+  });
+  const start = evidence.all("started").at(-1);
+  if (start !== undefined && wasThereBefore(evidence, start)) {
+    return ruling("certain", `its agent is new since ${words.clock(start.at)}`);
+  }
+  // A member of Serf's does not tell that it was started.
+  const back = evidence.all("appeared").filter(({ deed }) => deed.before !== undefined);
+  if (evidence.own !== undefined || back[0] === undefined) return undefined;
+  if (before?.cause !== "left" && before?.cause !== "process-gone") return undefined;
+  const who = words.names(tellers(back));
+  return ruling("likely", `it is back since ${words.clock(back[0].at)}, as ${who} saw`);
+};
 
 export const left: Rule = (evidence, words, name) => {
   const { node } = evidence;

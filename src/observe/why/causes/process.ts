@@ -22,12 +22,14 @@ export const processGone: Rule = (evidence, words, name) => {
       advice: `Look for a firewall that rejects TCP to the gossip port of ${name}.`,
     };
   }
+  const { over } = evidence.episode;
+  const is = over ? "was" : "is";
   return {
     cause: "process-gone",
     confidence: verdicts.length > 0 ? "certain" : "likely",
-    summary: `The agent of ${name} ${evidence.episode.over ? "was" : "is"} not running; its host ${evidence.episode.over ? "was" : "is"} there.`,
+    summary: `The agent of ${name} ${is} not running; its host ${is} there.`,
     because,
-    advice: evidence.episode.over
+    advice: over
       ? undefined
       : `On the host of ${name}: see why the process ended (killed, out of memory, crashed), and start it.`,
   };
