@@ -16,24 +16,24 @@ export class ScrapedMember {
       observe: (observation) => chronicle.observe(observation),
     });
     const metrics = openMetrics({
-      startedAt: 1_700_000_000_000,
       now: () => cluster.now,
       serf: this.node.serf,
-      isJoined: () => true,
-      isSettled: () => true,
-      loopDelays: () => ({ p50: 0, p99: 0, max: 0 }),
+      arrival: { isComplete: true, isSettled: true },
+      loop: { delays: () => ({ p50: 0, p99: 0, max: 0 }) },
       chronicle,
-      sendErrors: () => 0,
-      handlers: () => ({ dropped: 0, expired: 0, merged: 0 }),
+      driver: { sendErrors: 0 },
+      hub: { counters: { dropped: 0, expired: 0, merged: 0 } },
       handlerStates: () => [],
       rpc: {
         counters: { accepted: 0, refused: 0, requests: 0, droppedRecords: 0 },
         connections: 0,
       },
-      balancing: () => undefined,
+      balancing: { status: undefined },
+      http: undefined,
+      names: { figures: undefined },
       ...parts,
     });
-    this.text = () => metrics.text();
+    this.text = async () => (await metrics()).text;
   }
 
   async scrape(): Promise<ReadonlyMap<string, number>> {

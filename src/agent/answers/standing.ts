@@ -1,8 +1,7 @@
 import { resolve } from "node:path";
 import { formatAddress } from "../../base/address.js";
-import type { LoopDelays, SelfInfo } from "../../observe/member-info.js";
+import type { SelfInfo } from "../../observe/member-info.js";
 import { type Setup, setupVariables } from "../../observe/setup.js";
-import { schedule } from "../../system/timers.js";
 import type { AgentContext } from "../context.js";
 import { LoopWatch } from "../metrics/loop-watch.js";
 import { now } from "../net/driver.js";
@@ -14,12 +13,15 @@ import { isRpcOpen } from "./rpc-listener.js";
 /** How the agent's member and its process do, how they are set up, and what the agent knows of the others. */
 export class Standing implements AgentPart {
   readonly infos: MemberInfos;
+  readonly loop: LoopWatch;
   readonly #context: AgentContext;
   readonly #startedAt = Date.now();
-  #watch: LoopWatch | undefined;
 
   constructor(context: AgentContext) {
     this.infos = new MemberInfos({ ...context, now, wallClock: Date.now });
+    this.loop = new LoopWatch((stall) => {
+      context.chronicle.note({ kind: "stalled", node: context.serf.local.name, ...stall });
+    });
     this.#context = context;
   }
 
@@ -27,20 +29,7 @@ export class Standing implements AgentPart {
     const { chronicle, serf } = this.#context;
     const { address, name: node } = serf.local;
     chronicle.note({ kind: "started", node, address: formatAddress(address) });
-    this.#watch = new LoopWatch({
-      now,
-      wallClock: Date.now,
-      processorTime: () => {
-        const { system, user } = process.cpuUsage();
-        return (system + user) / 1_000;
-      },
-      schedule,
-      onStall: (stall) => chronicle.note({ kind: "stalled", node, ...stall }),
-    });
-  }
-
-  delays(): LoopDelays {
-    return this.#watch?.delays() ?? { p50: 0, p99: 0, max: 0 };
+    this.loop.begin();
   }
 
   info(): SelfInfo {
@@ -56,7 +45,7 @@ export class Standing implements AgentPart {
       encrypted: files.keyring !== undefined,
       health,
       isolated,
-      loopDelayMillis: this.delays(),
+      loopDelayMillis: this.loop.delays(),
       rssBytes: process.memoryUsage.rss(),
       members: this.infos.counts(),
       balancers: balancing.names,
@@ -98,6 +87,6 @@ export class Standing implements AgentPart {
   }
 
   stop(): void {
-    this.#watch?.stop();
+    this.loop.stop();
   }
 }

@@ -2,7 +2,8 @@ import type { Instant, Millis } from "../../base/units.js";
 import type { WallTime } from "../../observe/chronicle.js";
 import type { Stalled } from "../../observe/deed.js";
 import type { LoopDelays } from "../../observe/member-info.js";
-import type { Schedule } from "../../system/timers.js";
+import { schedule } from "../../system/timers.js";
+import { now } from "../net/driver.js";
 
 /** A timer that does nothing else comes so often. */
 const period: Millis = 200;
@@ -16,23 +17,26 @@ const stallDelay: Millis = 300;
 /** What the two clocks may differ by in one {@link period}; below that a clock is only adjusted. */
 const clockJump: Millis = 500;
 
-/** An agent that stalls all the time tells only of what is longer than what it told so lately. */
+/** For so long after a stall, the agent tells only of longer ones. */
 const quietTime: Millis = 10_000;
-
-export interface LoopWatchParts {
-  readonly now: () => Instant;
-  readonly wallClock: () => WallTime;
-  /** Time on processors so far, of all threads of the process. */
-  readonly processorTime: () => Millis;
-  readonly schedule: Schedule;
-  readonly onStall: (stall: Pick<Stalled, "how" | "took">) => void;
-}
 
 interface ClockTimes {
   readonly at: Instant;
   readonly wall: WallTime;
+  /** Time on processors so far, of all threads of the process. */
   readonly processor: Millis;
 }
+
+type StallSink = (stall: Pick<Stalled, "how" | "took">) => void;
+
+/** The clocks and timers of this process; a test has others. */
+const processClocks = {
+  read(): ClockTimes {
+    const { system, user } = process.cpuUsage();
+    return { at: now(), wall: Date.now(), processor: (system + user) / 1_000 };
+  },
+  schedule,
+};
 
 /**
  * Watches how late timers come: acks that wait meanwhile make others look bad, and this agent dead. A long
@@ -40,18 +44,22 @@ interface ClockTimes {
  * of its doing: it was stopped, waited for a disk, or its machine stood still or had no time for it.
  */
 export class LoopWatch {
-  readonly #parts: LoopWatchParts;
+  readonly #onStall: StallSink;
+  readonly #clocks: typeof processClocks;
   /** In a ring. */
   readonly #delays = new Float64Array(maxDelays);
   #count = 0;
-  #last: ClockTimes;
   #told: { readonly at: Instant; readonly took: Millis } | undefined;
-  #takeOff: () => void = () => {};
+  #cancel: () => void = () => {};
 
-  constructor(parts: LoopWatchParts) {
-    this.#parts = parts;
-    this.#last = this.#read();
-    this.#schedule();
+  constructor(onStall: StallSink, clocks = processClocks) {
+    this.#onStall = onStall;
+    this.#clocks = clocks;
+  }
+
+  /** Watches from `before` on. */
+  begin(before = this.#clocks.read()): void {
+    this.#cancel = this.#clocks.schedule(period, () => this.#look(before));
   }
 
   /** Of the last minute; zeros before the first timer came. */
@@ -65,17 +73,11 @@ export class LoopWatch {
   }
 
   stop(): void {
-    this.#takeOff();
+    this.#cancel();
   }
 
-  #schedule(): void {
-    this.#takeOff = this.#parts.schedule(period, () => this.#look());
-  }
-
-  #look(): void {
-    const before = this.#last;
-    const reading = this.#read();
-    this.#last = reading;
+  #look(before: ClockTimes): void {
+    const reading = this.#clocks.read();
     const elapsed = reading.at - before.at;
     const delay = Math.max(0, elapsed - period);
     this.#delays[this.#count % maxDelays] = delay;
@@ -83,21 +85,15 @@ export class LoopWatch {
     const jump = Math.abs(reading.wall - before.wall - elapsed);
     if (delay >= stallDelay) {
       const isBusy = reading.processor - before.processor >= delay / 2;
-      this.#tell(isBusy ? "busy" : "paused", delay);
-    } else if (jump >= clockJump) this.#parts.onStall({ how: "clock", took: Math.round(jump) });
-    this.#schedule();
+      this.#tell(reading.at, isBusy ? "busy" : "paused", delay);
+    } else if (jump >= clockJump) this.#onStall({ how: "clock", took: Math.round(jump) });
+    this.begin(reading);
   }
 
-  #tell(how: "busy" | "paused", delay: Millis): void {
-    const { at } = this.#last;
+  #tell(at: Instant, how: "busy" | "paused", delay: Millis): void {
     const told = this.#told;
     if (told !== undefined && at - told.at < quietTime && delay <= told.took) return;
     this.#told = { at, took: delay };
-    this.#parts.onStall({ how, took: Math.round(delay) });
-  }
-
-  #read(): ClockTimes {
-    const { now, processorTime, wallClock } = this.#parts;
-    return { at: now(), wall: wallClock(), processor: processorTime() };
+    this.#onStall({ how, took: Math.round(delay) });
   }
 }

@@ -2,7 +2,7 @@ import { programOf } from "../../base/shell-words.js";
 import type { HandlerState } from "../../observe/handler-run.js";
 import { openFiles } from "../../system/processes.js";
 import { packageVersion } from "../answers/package-version.js";
-import type { Families, Family } from "./family.js";
+import { type Families, type Family, fieldFamilies } from "./family.js";
 
 /**
  * The process itself, under the names that all clients of Prometheus use. prom-client's own figures would
@@ -19,14 +19,14 @@ export const processFamilies: Families = {
   },
   "gossipd_event_loop_delay_seconds{percentile}": {
     help: "How late timers came in the last minute",
-    read: ({ loopDelays }) => {
-      const { max, p50, p99 } = loopDelays();
+    read: ({ loop }) => {
+      const { max, p50, p99 } = loop.delays();
       return { 50: p50 / 1_000, 99: p99 / 1_000, 100: max / 1_000 };
     },
   },
   process_start_time_seconds: {
     help: "When the process began, in seconds since 1970",
-    read: ({ startedAt }) => startedAt / 1_000,
+    read: () => performance.timeOrigin / 1_000,
   },
   process_cpu_seconds_total: {
     help: "Time that processors worked for the process",
@@ -87,14 +87,11 @@ export const handlerFamilies: Families = {
   },
   "gossipd_handler_events_lost_total{reason}": {
     help: "Events that no handler was told of: there was no room, or the time of a query was over",
-    read: ({ handlers }) => {
-      const { dropped, expired } = handlers();
-      return { dropped, expired };
-    },
+    read: ({ hub: { counters: of } }) => ({ dropped: of.dropped, expired: of.expired }),
   },
   gossipd_handler_changes_merged_total: {
     help: "Changes of members that newer ones replaced while they waited for a handler",
-    read: ({ handlers }) => handlers().merged,
+    read: ({ hub }) => hub.counters.merged,
   },
 };
 
@@ -129,44 +126,32 @@ export const clientFamilies: Families = {
     help: "RPC clients that connected",
     read: ({ rpc: { counters: of } }) => ({ accepted: of.accepted, refused: of.refused }),
   },
-  gossipd_rpc_requests_total: {
-    help: "Commands of RPC clients",
-    read: ({ rpc }) => rpc.counters.requests,
-  },
-  gossipd_rpc_records_dropped_total: {
-    help: "Records of streams that slow RPC clients did not take",
-    read: ({ rpc }) => rpc.counters.droppedRecords,
-  },
-  gossipd_http_clients: {
-    help: "HTTP connections that are open",
-    read: ({ http }) => http?.()?.connections,
-  },
-  gossipd_http_streams: {
-    help: "Event streams over HTTP that are open",
-    read: ({ http }) => http?.()?.streams,
-  },
-  gossipd_http_streams_cut_total: {
-    help: "Event streams over HTTP that were ended because the reader was too slow",
-    read: ({ http }) => http?.()?.streamsCut,
-  },
-  "gossipd_http_answers_total{status}": {
-    help: "Answers over HTTP by the class of their status",
-    read: ({ http }) => http?.()?.answers,
-  },
+  ...fieldFamilies(({ rpc }) => rpc.counters, {
+    requests: "gossipd_rpc_requests_total Commands of RPC clients",
+    droppedRecords:
+      "gossipd_rpc_records_dropped_total Records of streams that slow RPC clients did not take",
+  }),
+  ...fieldFamilies(({ http }) => http?.figures, {
+    connections: "gossipd_http_clients HTTP connections that are open",
+    streams: "gossipd_http_streams Event streams over HTTP that are open",
+    streamsCut:
+      "gossipd_http_streams_cut_total Event streams over HTTP that were ended because the reader was too slow",
+    answers: "gossipd_http_answers_total{status} Answers over HTTP by the class of their status",
+  }),
   "gossipd_dns_answers_total{protocol,rcode}": {
     help: "Answers in DNS by protocol and response code",
-    read: ({ dns }) =>
-      Array.from(dns?.()?.answers ?? [], ([key, value]) => {
+    read: ({ names }) =>
+      Array.from(names.figures?.answers ?? [], ([key, value]) => {
         const [protocol = "", rcode = ""] = key.split(" ");
         return [protocol, { [rcode]: value }];
       }),
   },
   gossipd_dns_truncated_total: {
     help: "Answers in DNS that told of a part of the members only, as not all fitted",
-    read: ({ dns }) => dns?.()?.truncated,
+    read: ({ names }) => names.figures?.truncated,
   },
   "gossipd_dns_dropped_total{reason}": {
     help: "Questions in DNS without an answer, as there were too many or the asker may not ask",
-    read: ({ dns }) => dns?.()?.dropped,
+    read: ({ names }) => names.figures?.dropped,
   },
 };

@@ -1,4 +1,4 @@
-import type { Admission, Cause } from "../../lb/model.js";
+import { admissions, type Cause } from "../../lb/model.js";
 import type {
   BalancerCondition,
   BalancerStatus,
@@ -6,13 +6,7 @@ import type {
   ServerStatus,
   VirtualIpStatus,
 } from "../../lb/report/status.js";
-import {
-  counterFamilies,
-  each,
-  type Families,
-  type MetricSource,
-  type MetricValue,
-} from "./family.js";
+import { countsOf, each, type Families, fieldFamilies, type MetricSource } from "./family.js";
 
 /** Pools of one balancer that are told; they come from the configurations of gossipd and of its proxy. */
 const maxPools = 100;
@@ -25,7 +19,6 @@ const conditions: readonly BalancerCondition[] = [
   "in step",
   "failed",
 ];
-const admissions: readonly Admission[] = ["ready", "drain", "out"];
 const causes: readonly Cause[] = [
   "alive",
   "suspected",
@@ -85,7 +78,7 @@ const ofBalancer: Families<BalancerStatus> = {
     help: "1 of the condition that the balancer is in, 0 of the others",
     read: ({ condition }) => conditions.map((one) => [one, one === condition]),
   },
-  ...counterFamilies(({ counters }: BalancerStatus) => counters, {
+  ...fieldFamilies(({ counters }: BalancerStatus) => counters, {
     passes:
       "gossipd_balancer_rounds_total Times that the proxy was compared with what the members say",
     changes: "gossipd_balancer_changes_total Rounds that changed the file or the proxy",
@@ -144,12 +137,16 @@ const ofVirtualIp: Families<VirtualIpStatus> = {
 
 /** The load balancers: what is wanted, what is served, and what it took to make these the same. */
 export const balancerFamilies: Families = {
-  ...each("balancer", ({ balancing }: MetricSource) => balancing()?.balancers ?? [], ofBalancer),
+  ...each(
+    "balancer",
+    ({ balancing }: MetricSource) => balancing.status?.balancers ?? [],
+    ofBalancer,
+  ),
   ...each("address", virtualIps, ofVirtualIp),
 };
 
 function virtualIps({ balancing }: MetricSource): (VirtualIpStatus & { name: string })[] {
-  const status = balancing()?.virtualIp;
+  const status = balancing.status?.virtualIp;
   return status ? [{ ...status, name: status.address }] : [];
 }
 
@@ -164,17 +161,4 @@ function servedState({ served }: ServerStatus): (typeof servedStates)[number] | 
 
 function isMissing(server: ServerStatus): boolean {
   return server.desired?.admission === "ready" && servedState(server) !== "ready";
-}
-
-function countsOf<Value extends string>(
-  values: readonly Value[],
-  servers: readonly ServerStatus[],
-  readOf: (server: ServerStatus) => Value | undefined,
-): MetricValue {
-  const counts = new Map(values.map((value) => [value, 0]));
-  for (const server of servers) {
-    const value = readOf(server);
-    if (value !== undefined) counts.set(value, (counts.get(value) ?? 0) + 1);
-  }
-  return [...counts];
 }

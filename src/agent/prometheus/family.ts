@@ -38,16 +38,25 @@ export function parseKey(key: string): { name: string; labels: string[] } {
   return { name, labels };
 }
 
-/** Plain counters of one part of the agent: by the field a name, a blank and the help. */
-export function counterFamilies<Field extends string, Of = MetricSource>(
-  countersOf: (of: Of) => NoInfer<Readonly<Record<Field, number>>>,
+/** Families that tell one field each of what `partOf` gives: by the field a key, a blank and the help. */
+export function fieldFamilies<Field extends string, Of = MetricSource>(
+  partOf: (of: Of) => NoInfer<Readonly<Record<Field, MetricValue>>> | undefined,
   rows: Readonly<Record<Field, string>>,
 ): Families<Of> {
   const families = Object.entries<string>(rows).map(([field, text]) => {
-    const [name = "", help = ""] = text.split(/ (.*)/, 2);
-    return [name, { help, read: (of: Of) => countersOf(of)[field as Field] }] as const;
+    const [key = "", help = ""] = text.split(/ (.*)/, 2);
+    return [key, { help, read: (of: Of) => partOf(of)?.[field as Field] }] as const;
   });
   return Object.fromEntries(families);
+}
+
+/** How many of `things` have each of a label's `values`. */
+export function countsOf<Thing, Value extends string>(
+  values: readonly Value[],
+  things: readonly Thing[],
+  readOf: (thing: Thing) => Value | undefined,
+): MetricValue {
+  return values.map((value) => [value, things.filter((one) => readOf(one) === value).length]);
 }
 
 /** The same families for each of several things, whose names are the values of one more label, the first. */
@@ -64,10 +73,8 @@ export function each<Of, Thing extends { readonly name: string }>(
   return Object.fromEntries(families);
 }
 
-/** Where the numbers come from: plain counters and states of the agent, read at each scrape. */
+/** The parts of the agent whose counters and states each scrape reads. */
 export interface MetricSource {
-  /** When the process began, in milliseconds since 1970. */
-  readonly startedAt: number;
   readonly now: () => Instant;
   readonly serf: Pick<
     Serf,
@@ -82,23 +89,15 @@ export interface MetricSource {
     | "stats"
     | "swimCounters"
   >;
-  /** False while the agent may not know all members. */
-  readonly isJoined: () => boolean;
-  /** Joined, no member is suspected, and nothing has changed lately. */
-  readonly isSettled: () => boolean;
+  readonly arrival: { readonly isComplete: boolean; readonly isSettled: boolean };
   readonly chronicle: Pick<Chronicle, "follow" | "followRoundTrips" | "since">;
-  /** Datagrams that this machine did not send. */
-  readonly sendErrors: () => number;
-  readonly handlers: () => QueueCounts;
+  readonly driver: { readonly sendErrors: number };
+  readonly hub: { readonly counters: QueueCounts };
   /** In the order of the configuration. */
   readonly handlerStates: () => readonly HandlerState[];
   readonly rpc: { readonly counters: Readonly<RpcCounters>; readonly connections: number };
-  /** undefined: nothing is balanced. */
-  readonly balancing: () => LbStatus | undefined;
-  /** How late timers came in the last minute. */
-  readonly loopDelays: () => LoopDelays;
-  /** undefined: no HTTP is served. */
-  readonly http?: () => HttpFigures | undefined;
-  /** undefined: DNS is not answered. */
-  readonly dns?: () => DnsFigures | undefined;
+  readonly balancing: { readonly status: LbStatus | undefined };
+  readonly loop: { delays(): LoopDelays };
+  readonly http: { readonly figures: HttpFigures } | undefined;
+  readonly names: { readonly figures: DnsFigures | undefined };
 }

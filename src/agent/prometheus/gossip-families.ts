@@ -1,15 +1,13 @@
 import type { Tally, Traffic } from "../../swim/counters.js";
-import { counterFamilies, type Families, type MetricValue } from "./family.js";
+import { countsOf, type Families, fieldFamilies, type MetricValue } from "./family.js";
 
-/** The members, and what the agent thinks of itself. */
-export const memberFamilies: Families = {
+const statuses = ["alive", "leaving", "left", "failed"] as const;
+
+export const gossipFamilies: Families = {
+  // The members, and what the agent thinks of itself.
   "gossipd_members{status}": {
     help: "Members that are remembered, ourselves included, by status",
-    read: ({ serf }) => {
-      const counts = { alive: 0, leaving: 0, left: 0, failed: 0 };
-      for (const { status } of serf.members()) if (status !== "none") counts[status] += 1;
-      return counts;
-    },
+    read: ({ serf }) => countsOf(statuses, serf.members(), ({ status }) => status),
   },
   gossipd_members_suspected: {
     help: "Members that are suspected of having failed",
@@ -28,11 +26,11 @@ export const memberFamilies: Families = {
   },
   gossipd_joined: {
     help: "1 if the members that are seen are all there is, 0 while there is a seed to join",
-    read: ({ isJoined }) => isJoined(),
+    read: ({ arrival }) => arrival.isComplete,
   },
   gossipd_settled: {
     help: "1 if joined, nobody is suspected, and for two seconds nothing has changed of the members",
-    read: ({ isSettled }) => isSettled(),
+    read: ({ arrival }) => arrival.isSettled,
   },
   gossipd_isolated: {
     help: "1 if there should be others and nobody is heard",
@@ -42,17 +40,15 @@ export const memberFamilies: Families = {
     help: "Lifeguard's score of our own health: 0 is well, 8 the worst",
     read: ({ now, serf }) => serf.health(now()).awareness,
   },
-  ...counterFamilies(({ serf }) => serf.swimCounters, {
+  ...fieldFamilies(({ serf }) => serf.swimCounters, {
     conflicts: "gossipd_name_conflicts_total Claims that a name which is taken is somewhere else",
   }),
-  ...counterFamilies(({ serf }) => serf.counters, {
+  ...fieldFamilies(({ serf }) => serf.counters, {
     membersRefused:
       "gossipd_members_refused_total Names that the full table of members had no place for",
   }),
-};
 
-/** What the failure detector does; how its probes ended is told by the chronicle. */
-export const detectorFamilies: Families = {
+  // What the failure detector does; how its probes ended is told by the chronicle.
   "gossipd_claims_total{claim}": {
     help: "Claims of others that were believed",
     read: ({ serf: { swimCounters: of } }) => ({
@@ -61,7 +57,7 @@ export const detectorFamilies: Families = {
       dead: of.deadClaims,
     }),
   },
-  ...counterFamilies(({ serf }) => serf.swimCounters, {
+  ...fieldFamilies(({ serf }) => serf.swimCounters, {
     claimsRefused:
       "gossipd_claims_refused_total Claims that no member could have made, and names that found no place",
     probes: "gossipd_probes_total Probes of members that were begun",
@@ -76,10 +72,8 @@ export const detectorFamilies: Families = {
     refutations: "gossipd_refutations_total Claims that we ourselves had failed which we refuted",
     pingsRelayed: "gossipd_pings_relayed_total Pings that we sent for other members",
   }),
-};
 
-/** What goes over the network, and what waits to go. */
-export const trafficFamilies: Families = {
+  // What goes over the network, and what waits to go.
   "gossipd_packets_total{direction,kind}": {
     help: "Gossip packets over UDP, by what their first message is for",
     read: ({ serf }) => byKind(packetsOf(serf.swimCounters.traffic), "count"),
@@ -90,7 +84,7 @@ export const trafficFamilies: Families = {
   },
   gossipd_packet_send_errors_total: {
     help: "Packets that our own machine did not send",
-    read: ({ sendErrors }) => sendErrors(),
+    read: ({ driver }) => driver.sendErrors,
   },
   "gossipd_decode_failures_total{reason}": {
     help: "Packets and streams that were no message, by what was wrong with them",
@@ -132,30 +126,15 @@ export const trafficFamilies: Families = {
       return { claim: serf.queuedClaims, event, intent, query };
     },
   },
-  ...counterFamilies(({ serf }) => serf.swimCounters, {
+  ...fieldFamilies(({ serf }) => serf.swimCounters, {
     streamsRefused:
       "gossipd_streams_refused_total Gossip connections that were refused or cut because there were too many",
     pushPulls: "gossipd_push_pulls_total Exchanges of the whole state that we began",
     pushPullsFailed:
       "gossipd_push_pulls_failed_total Exchanges of the whole state that we began and that failed",
   }),
-};
 
-type Directions = Record<"received" | "sent", Readonly<Record<string, Tally>>>;
-
-function packetsOf({ received, sent }: Traffic): Directions {
-  return { received, sent };
-}
-
-function byKind(directions: Directions, figure: keyof Tally): MetricValue {
-  return Object.entries(directions).map(([direction, kinds]) => [
-    direction,
-    Object.entries(kinds).map(([kind, tally]) => [kind, tally[figure]]),
-  ]);
-}
-
-/** User events, queries and their answers. */
-export const eventFamilies: Families = {
+  // User events, queries and their answers.
   "gossipd_messages_ignored_total{reason}": {
     help: "User events and queries that were heard before, came too late or found no room",
     read: ({ serf: { counters: of } }) => ({
@@ -180,9 +159,22 @@ export const eventFamilies: Families = {
     help: "Coordinates and round-trip times of others that cannot be",
     read: ({ serf }) => serf.coordinateCounters.rejected,
   },
-  ...counterFamilies(({ serf }) => serf.counters, {
+  ...fieldFamilies(({ serf }) => serf.counters, {
     userEvents: "gossipd_user_events_total User events that were delivered here",
     queries: "gossipd_queries_total Queries that were taken in here",
     unsendable: "gossipd_messages_unsendable_total Messages that are too long for any packet",
   }),
 };
+
+type Directions = Record<"received" | "sent", Readonly<Record<string, Tally>>>;
+
+function packetsOf({ received, sent }: Traffic): Directions {
+  return { received, sent };
+}
+
+function byKind(directions: Directions, figure: keyof Tally): MetricValue {
+  return Object.entries(directions).map(([direction, kinds]) => [
+    direction,
+    Object.entries(kinds).map(([kind, tally]) => [kind, tally[figure]]),
+  ]);
+}

@@ -1,29 +1,16 @@
 import Counter from "prom-client/lib/counter.js";
 import Gauge from "prom-client/lib/gauge.js";
 import Registry from "prom-client/lib/registry.js";
+import type { HttpHost } from "../../http/host.js";
 import { clientFamilies, handlerFamilies, processFamilies } from "./agent-families.js";
 import { balancerFamilies } from "./balancer-families.js";
 import { type Families, type MetricSource, type MetricValue, parseKey } from "./family.js";
-import {
-  detectorFamilies,
-  eventFamilies,
-  memberFamilies,
-  trafficFamilies,
-} from "./gossip-families.js";
+import { gossipFamilies } from "./gossip-families.js";
 import { countSightings } from "./sightings.js";
-
-/** What Prometheus is told when it asks. */
-export interface OpenMetrics {
-  readonly contentType: string;
-  text(): Promise<string>;
-}
 
 const families: Families = {
   ...processFamilies,
-  ...memberFamilies,
-  ...detectorFamilies,
-  ...trafficFamilies,
-  ...eventFamilies,
+  ...gossipFamilies,
   ...handlerFamilies,
   ...clientFamilies,
   ...balancerFamilies,
@@ -33,7 +20,7 @@ const families: Families = {
  * The agent's numbers for Prometheus, in a registry of their own. Nearly all are plain counters that are
  * read at a scrape; only what the chronicle tells is counted as it happens.
  */
-export function openMetrics(source: MetricSource): OpenMetrics {
+export function openMetrics(source: MetricSource): HttpHost["metrics"] {
   const registry = new Registry();
   const metrics = Object.entries(families).map(([key, { help, read }]) => {
     const { labels, name } = parseKey(key);
@@ -42,10 +29,10 @@ export function openMetrics(source: MetricSource): OpenMetrics {
     return { labels, metric, read };
   });
   countSightings(source, registry);
-  const text = async (): Promise<string> => {
+  return async () => {
     // Many families read these two, which are much work to put together.
-    const [balancing, states] = [source.balancing(), source.handlerStates()];
-    const asked = { ...source, balancing: () => balancing, handlerStates: () => states };
+    const [status, states] = [source.balancing.status, source.handlerStates()];
+    const asked = { ...source, balancing: { status }, handlerStates: () => states };
     for (const { labels, metric, read } of metrics) {
       metric.reset();
       // What has no labels is 0 after a reset; what the agent does not know is not told.
@@ -53,9 +40,8 @@ export function openMetrics(source: MetricSource): OpenMetrics {
       put(metric, [], read(asked));
     }
     // All families are read before the first wait, so that no two scrapes get into each other's way.
-    return await registry.metrics();
+    return { contentType: registry.contentType, text: await registry.metrics() };
   };
-  return { contentType: registry.contentType, text };
 }
 
 /** `values`: of the labels that lead to `reading`. */

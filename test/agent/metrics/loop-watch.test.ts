@@ -17,18 +17,16 @@ function watched() {
   let processor = 0;
   let due: { readonly delay: number; readonly run: () => void } | undefined;
   const stalls: { how: string; took: number }[] = [];
-  const watch = new LoopWatch({
-    now: () => at,
-    wallClock: () => wall,
-    processorTime: () => processor,
+  const watch = new LoopWatch((stall) => stalls.push(stall), {
+    read: () => ({ at, wall, processor }),
     schedule: (delay, run) => {
       due = { delay, run };
       return () => {
         due = undefined;
       };
     },
-    onStall: (stall) => stalls.push(stall),
   });
+  watch.begin();
   const pass = ({ late, work = 0, jump = 0 }: Span): void => {
     if (due === undefined) throw new Error("nobody waits");
     const elapsed = due.delay + late;

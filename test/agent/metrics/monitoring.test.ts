@@ -33,16 +33,18 @@ const handler: HandlerState = {
 function everything(): ScrapedMember {
   const balancers = [balancerStatus()];
   const member = new ScrapedMember(new SerfCluster(), "a", {
-    balancing: () => ({
-      at: "",
-      keeper: null,
-      self: "a",
-      joined: true,
-      virtualIp: null,
-      balancers,
-    }),
+    balancing: {
+      status: {
+        at: "",
+        keeper: null,
+        self: "a",
+        joined: true,
+        virtualIp: null,
+        balancers,
+      },
+    },
     handlerStates: () => [handler],
-    http: () => ({ connections: 0, streams: 0, streamsCut: 0, answers: { "2xx": 0 } }),
+    http: { figures: { connections: 0, streams: 0, streamsCut: 0, answers: { "2xx": 0 } } },
   });
   const run = { run: 1, event: "state", nodes: [], count: 0, took: 1 } as const;
   member.chronicle.note({ kind: "handler", script: "h", ...run });

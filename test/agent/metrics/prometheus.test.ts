@@ -1,5 +1,4 @@
 import { expect, test } from "vitest";
-import type { QueueCounts } from "../../../src/agent/handlers/handler-queue.js";
 import { seconds } from "../../../src/base/units.js";
 import { type BalancerStatus, type LbStatus, noCounts } from "../../../src/lb/report/status.js";
 import { Chronicle } from "../../../src/observe/chronicle.js";
@@ -260,13 +259,8 @@ const handler: HandlerState = {
 };
 
 test("handlers are told one by one", async () => {
-  const handlers = (): QueueCounts => ({
-    dropped: 5,
-    expired: 6,
-    merged: 7,
-  });
   const member = new ScrapedMember(new SerfCluster(), "a", {
-    handlers,
+    hub: { counters: { dropped: 5, expired: 6, merged: 7 } },
     handlerStates: () => [
       handler,
       {
@@ -301,14 +295,11 @@ test("clients are told by how they come", async () => {
       counters: { accepted: 11, refused: 12, requests: 13, droppedRecords: 14 },
       connections: 15,
     },
-    http: () => ({
-      connections: 16,
-      streams: 17,
-      streamsCut: 18,
-      answers: { "2xx": 19, "4xx": 20 },
-    }),
-    loopDelays: () => ({ p50: 1, p99: 2, max: 3_000 }),
-    sendErrors: () => 21,
+    http: {
+      figures: { connections: 16, streams: 17, streamsCut: 18, answers: { "2xx": 19, "4xx": 20 } },
+    },
+    loop: { delays: () => ({ p50: 1, p99: 2, max: 3_000 }) },
+    driver: { sendErrors: 21 },
   });
   expect(Object.fromEntries(await member.scrape())).toMatchObject({
     'gossipd_rpc_clients_total{result="accepted"}': 11,
@@ -342,7 +333,7 @@ function balanced(...balancers: BalancerStatus[]): ScrapedMember {
     virtualIp: null,
     balancers,
   };
-  return new ScrapedMember(new SerfCluster(), "a", { balancing: () => status });
+  return new ScrapedMember(new SerfCluster(), "a", { balancing: { status } });
 }
 
 test.for(
@@ -403,9 +394,11 @@ test("a pool is told by what is wanted, why, and what is served", async () => {
 test("each scrape asks balancers and handlers once, and anew", async () => {
   const asked = { balancing: 0, handlers: 0 };
   const member = new ScrapedMember(new SerfCluster(), "a", {
-    balancing: () => {
-      asked.balancing += 1;
-      return undefined;
+    balancing: {
+      get status() {
+        asked.balancing += 1;
+        return undefined;
+      },
     },
     handlerStates: () => {
       asked.handlers += 1;
