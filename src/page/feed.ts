@@ -1,8 +1,7 @@
 import type { LbStatus } from "../lb/report/status.js";
-import type { Entry } from "../observe/chronicle.js";
 import type { MemberInfo, SelfInfo } from "../observe/member-info.js";
-import type { StreamEvents, TimedEntry } from "../observe/topics.js";
-import { nothingKnown, type PageState, withEntry, withMembers, withPast } from "./state.js";
+import type { TimedEntry } from "../observe/topics.js";
+import { nothingKnown, type PageState, withEvent, withMembers, withPast } from "./state.js";
 
 const firstWait = 500;
 const longestWait = 5_000;
@@ -114,29 +113,16 @@ export class PageFeed {
         silence = setTimeout(() => stream.abort(new Error("it fell silent")), longestSilence);
         const { done, value } = await pieces.read();
         if (done) return "it ended the connection";
-        for (const event of reader.read(decoder.decode(value, { stream: true }))) {
-          this.#take(event, stream);
+        for (const { name, data } of reader.read(decoder.decode(value, { stream: true }))) {
+          if (name === "reset") return "it has forgotten what happened meanwhile";
+          this.#update(withEvent(this.#state, JSON.parse(data)));
+          this.#confirmSoon(stream);
         }
       }
     } finally {
       clearTimeout(silence);
       stream.abort();
     }
-  }
-
-  #take({ name, data }: StreamEvent, stream: AbortController): void {
-    if (name === "reset") {
-      stream.abort(new Error("it has forgotten what happened meanwhile"));
-      return;
-    }
-    const event: StreamEvents[keyof StreamEvents] = JSON.parse(data);
-    if ("deed" in event) {
-      this.#update(withEntry(this.#state, entryOf(event)));
-    } else if ("members" in event) {
-      const scope = event.event === "member-reap" ? "forgotten" : "some";
-      this.#update(withMembers(this.#state, scope, event.members));
-    }
-    this.#confirmSoon(stream);
   }
 
   #confirmSoon(stream: AbortController): void {
@@ -168,7 +154,7 @@ export class PageFeed {
       this.#ask(stream, self),
     ]);
     this.#recordOf = self.startedAt;
-    this.#update(withPast(this.#state, after, past.entries.map(entryOf)));
+    this.#update(withPast(this.#state, after, past.entries));
   }
 
   /** What is so now; `fresh` is what the agent has just said of itself. */
@@ -206,10 +192,6 @@ export class PageFeed {
   }
 }
 
-function entryOf(entry: TimedEntry): Entry {
-  return { ...entry, at: Date.parse(entry.at) };
-}
-
 class NotFound extends Error {}
 
 /** An agent that keeps no balancer has nothing there. */
@@ -238,29 +220,21 @@ export class EventStreamReader {
   /** At most one line that has not ended. */
   #rest = "";
   #name = "";
-  #data: string[] = [];
+  readonly #data: string[] = [];
 
   read(text: string): readonly StreamEvent[] {
     const lines = (this.#rest + text).split(/\r\n|\n|\r(?!$)/);
     this.#rest = lines.pop() ?? "";
-    return lines.flatMap((line) => this.#line(line));
-  }
-
-  #line(line: string): StreamEvent[] {
-    if (line === "") return this.#end();
-    const colon = line.indexOf(":");
-    const field = colon < 0 ? line : line.slice(0, colon);
-    const value = colon < 0 ? "" : line.slice(colon + 1).replace(/^ /, "");
-    if (field === "event") this.#name = value;
-    else if (field === "data") this.#data.push(value);
-    return [];
-  }
-
-  #end(): StreamEvent[] {
-    const event = { name: this.#name || "message", data: this.#data.join("\n") };
-    const empty = this.#data.length === 0;
-    this.#name = "";
-    this.#data = [];
-    return empty ? [] : [event];
+    const events: StreamEvent[] = [];
+    for (const line of lines) {
+      const [, field, value = ""] = /^([^:]*):? ?(.*)$/s.exec(line) ?? [];
+      if (field === "event") this.#name = value;
+      if (field === "data") this.#data.push(value);
+      if (line !== "") continue;
+      const data = this.#data.splice(0);
+      if (data.length > 0) events.push({ name: this.#name || "message", data: data.join("\n") });
+      this.#name = "";
+    }
+    return events;
   }
 }

@@ -60,7 +60,8 @@ export function memo<Props extends object>(
 ): FunctionComponent<Props> {
   class Remembered extends Component<Props> {
     override shouldComponentUpdate(next: Readonly<Props>): boolean {
-      return differs(this.props, next);
+      const keys = Object.keys({ ...this.props, ...next }) as (keyof Props)[];
+      return keys.some((key) => this.props[key] !== next[key]);
     }
 
     render(props: Props): ComponentChild {
@@ -68,9 +69,4 @@ export function memo<Props extends object>(
     }
   }
   return Remembered as unknown as FunctionComponent<Props>;
-}
-
-function differs<Props extends object>(one: Props, other: Props): boolean {
-  const keys = Object.keys(other) as (keyof Props)[];
-  return keys.length !== Object.keys(one).length || keys.some((key) => one[key] !== other[key]);
 }

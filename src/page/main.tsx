@@ -1,5 +1,5 @@
 import { type JSX, render } from "preact";
-import { useEffect, useMemo, useRef, useState } from "preact/hooks";
+import { useEffect, useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 import { BalancerCard } from "./balancer.js";
 import { Bar } from "./bar.js";
 import { PageFeed } from "./feed.js";
@@ -44,13 +44,10 @@ function App({ state, onRetry }: { state: PageState; onRetry: () => void }): JSX
       setLegend(true);
     }
   };
-  const keys = useRef(onKeyDown);
-  keys.current = onKeyDown;
-  useEffect(() => {
-    const listener = (event: KeyboardEvent) => keys.current(event);
-    addEventListener("keydown", listener);
-    return () => removeEventListener("keydown", listener);
-  }, []);
+  useLayoutEffect(() => {
+    addEventListener("keydown", onKeyDown);
+    return () => removeEventListener("keydown", onKeyDown);
+  });
 
   const name = shown(self?.name ?? "");
   const isWell = first?.tone === "good";

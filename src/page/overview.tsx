@@ -8,7 +8,7 @@ import { Sentence } from "./inline.js";
 import { standingOf } from "./members.js";
 import { differingOf } from "./pool.js";
 import type { PageState } from "./state.js";
-import { memberNames, members as named, type Part } from "./words.js";
+import { failureCause, memberNames, members as named, type Part } from "./words.js";
 
 interface OverviewProps {
   readonly state: PageState;
@@ -54,7 +54,7 @@ export function Overview({ state, self, members }: OverviewProps): JSX.Element {
 }
 
 /** One line on how the cluster does. */
-export interface HeadlineItem {
+interface Finding {
   readonly tone: "good" | "warn" | "bad";
   readonly parts: readonly Part[];
 }
@@ -72,13 +72,12 @@ export function findingsOf(
   { happenings, lb, self }: Known,
   members: readonly MemberInfo[],
   now?: number,
-): readonly HeadlineItem[] {
+): readonly Finding[] {
   const when = (at: number | undefined) =>
     now === undefined || at === undefined ? "" : ` ${ago(now - at)}`;
   const those = (standing: string) => members.filter((one) => standingOf(one) === standing);
-  const findings: HeadlineItem[] = [];
-  const add = (tone: HeadlineItem["tone"], ...parts: readonly Part[]) =>
-    findings.push({ tone, parts });
+  const findings: Finding[] = [];
+  const add = (tone: Finding["tone"], ...parts: readonly Part[]) => findings.push({ tone, parts });
 
   if (self?.isolated === true) add("bad", "This agent hears no other member: it may be cut off");
   else if (self?.joined === false) add("warn", "This agent has not found the others yet");
@@ -136,23 +135,11 @@ function failuresOf(failed: readonly MemberInfo[], happenings: readonly Entry[])
   for (const { at, deed } of happenings) {
     const failure = "node" in deed ? failures.get(deed.node) : undefined;
     if (failure === undefined) continue;
-    if (deed.kind === "probe") failure.cause = silences[deed.tcp];
-    if (deed.kind !== "gone") continue;
-    failure.at = at;
-    if (deed.why === "refused") failure.cause = silences.refused;
+    failure.cause = failureCause(deed) ?? failure.cause;
+    if (deed.kind === "gone") failure.at = at;
   }
   return [...failures.values()].sort((one, other) => (other.at ?? 0) - (one.at ?? 0));
 }
-
-/** What the last attempt to connect to a silent member came to. */
-const silences = {
-  refused: "its host refuses connections",
-  unreachable: "its host cannot be reached",
-  silent: "its process takes connections and does not answer",
-  closed: "something else answers at its address",
-  acked: "it answers over TCP, and UDP is blocked or lost",
-  untried: "it stopped answering",
-} as const;
 
 function mismatch({ desired, node, served }: ServerStatus): readonly Part[] {
   const who: Part = node === "" ? "a server of no member" : { member: node };
@@ -164,16 +151,10 @@ function mismatch({ desired, node, served }: ServerStatus): readonly Part[] {
   return [verb, who, ` (${desired?.cause ?? "gone"})`];
 }
 
-interface FailedHandler {
-  readonly at: number;
-  readonly script: string;
-  readonly failure: string;
-}
-
 /** Those whose last run failed, lately. */
-function failedHandlers(happenings: readonly Entry[], now: number | undefined): FailedHandler[] {
+function failedHandlers(happenings: readonly Entry[], now: number | undefined) {
   const since = (now ?? happenings.at(-1)?.at ?? 0) - recent;
-  const last = new Map<string, FailedHandler>();
+  const last = new Map<string, { at: number; script: string; failure: string }>();
   for (const { at, deed } of happenings) {
     if (deed.kind !== "handler" || at < since) continue;
     if (deed.failure === undefined) last.delete(deed.script);

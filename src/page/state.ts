@@ -1,6 +1,7 @@
 import type { LbStatus } from "../lb/report/status.js";
 import type { Entry } from "../observe/chronicle.js";
 import type { MemberInfo, SelfInfo } from "../observe/member-info.js";
+import type { StreamEvents, TimedEntry } from "../observe/topics.js";
 import { tagOf } from "./members.js";
 
 export type LinkState =
@@ -70,13 +71,24 @@ export function withMembers(
 }
 
 /** `news` is all that the agent has on record after the entry `after`; 0 begins anew. */
-export function withPast(state: PageState, after: number, news: readonly Entry[]): PageState {
+export function withPast(state: PageState, after: number, news: readonly TimedEntry[]): PageState {
   const known = state.happenings.filter(({ seq }) => seq <= after);
-  return { ...state, happenings: [...known, ...news].slice(-mostHappenings) };
+  return { ...state, happenings: [...known, ...news.map(entryOf)].slice(-mostHappenings) };
 }
 
-/** A deed shows on its member at once; the agent's own word on that member comes later. */
-export function withEntry(state: PageState, entry: Entry): PageState {
+/** What an event of the stream changes. Of a failure the deed comes first, and the agent's member event later. */
+export function withEvent(state: PageState, event: StreamEvents[keyof StreamEvents]): PageState {
+  if ("deed" in event) return withEntry(state, entryOf(event));
+  if (!("members" in event)) return state;
+  return withMembers(state, event.event === "member-reap" ? "forgotten" : "some", event.members);
+}
+
+function entryOf(entry: TimedEntry): Entry {
+  return { ...entry, at: Date.parse(entry.at) };
+}
+
+/** A deed shows on its member at once. */
+function withEntry(state: PageState, entry: Entry): PageState {
   const last = state.happenings.at(-1);
   // The past and the stream may both have it.
   if (last !== undefined && entry.seq <= last.seq) return state;

@@ -21,11 +21,7 @@ export interface DeedWords {
 }
 
 /** `self` is the agent whose page this is. */
-type DeedRows = {
-  readonly [Kind in Deed["kind"]]: (deed: DeedOf<Kind>, self: string) => DeedWords;
-};
-
-const rows: DeedRows = {
+const rows: { readonly [Kind in Deed["kind"]]: (deed: DeedOf<Kind>, self: string) => DeedWords } = {
   probe,
   suspected({ by, node, unheard }, self) {
     let cause = "told by gossip";
@@ -140,6 +136,22 @@ const tcpWords = {
   closed: "TCP connects and is ended without an answer, as by another program that listens there",
   refused: "TCP is refused: nobody listens there",
   unreachable: "TCP cannot reach it",
+} as const;
+
+/** What the headline gives as the cause if the deed's member has failed; undefined if the deed tells none. */
+export function failureCause(deed: Deed): string | undefined {
+  if (deed.kind === "probe") return silences[deed.tcp];
+  return deed.kind === "gone" && deed.why === "refused" ? silences.refused : undefined;
+}
+
+/** What the last attempt to connect to a silent member came to. */
+const silences = {
+  refused: "its host refuses connections",
+  unreachable: "its host cannot be reached",
+  silent: "its process takes connections and does not answer",
+  closed: "something else answers at its address",
+  acked: "it answers over TCP, and UDP is blocked or lost",
+  untried: "it stopped answering",
 } as const;
 
 const toldWords = {

@@ -1,10 +1,11 @@
 import { expect, test } from "vitest";
 import type { Deed } from "../../src/observe/deed.js";
 import type { MemberInfo } from "../../src/observe/member-info.js";
+import type { TimedEntry } from "../../src/observe/topics.js";
 import {
   nothingKnown,
   type PageState,
-  withEntry,
+  withEvent,
   withMembers,
   withPast,
 } from "../../src/page/state.js";
@@ -22,8 +23,12 @@ function everybody(...members: readonly MemberInfo[]): Input {
   return (state) => withMembers(state, "all", members);
 }
 
+function timed(seq: number, deed: Deed): TimedEntry {
+  return { seq, at: new Date(seq * 1_000).toISOString(), deed };
+}
+
 function happened(seq: number, deed: Deed): Input {
-  return (state) => withEntry(state, { seq, at: seq * 1_000, deed });
+  return (state) => withEvent(state, timed(seq, deed));
 }
 
 const suspected = (by: string): Deed => ({
@@ -73,7 +78,7 @@ test("suspicions are seen as soon as they are told, and end so too", () => {
 });
 
 test("what the record and the stream both tell is told once; another run of the agent counts anew", () => {
-  const past: Input = (state) => withPast(state, 0, [{ seq: 7, at: 7_000, deed: suspected("a") }]);
+  const past: Input = (state) => withPast(state, 0, [timed(7, suspected("a"))]);
   const state = after(past, happened(7, suspected("a")), happened(8, suspected("b")));
   expect(state.happenings.map(({ seq }) => seq)).toEqual([7, 8]);
   const anew = withPast(state, 0, []);
@@ -82,7 +87,7 @@ test("what the record and the stream both tell is told once; another run of the 
 });
 
 test("what was missed goes on behind what was known", () => {
-  const missed = [9, 10].map((seq) => ({ seq, at: seq * 1_000, deed: suspected("b") }));
+  const missed = [9, 10].map((seq) => timed(seq, suspected("b")));
   const known = after(happened(7, suspected("a")), happened(8, suspected("b")));
   const state = withPast(known, 8, missed);
   expect(state.happenings.map(({ seq }) => seq)).toEqual([7, 8, 9, 10]);
@@ -93,7 +98,7 @@ test("what is kept is bounded", () => {
     withPast(
       state,
       0,
-      Array.from({ length: 9_000 }, (_, seq) => ({ seq, at: seq, deed: suspected("a") })),
+      Array.from({ length: 9_000 }, (_, seq) => timed(seq, suspected("a"))),
     );
   let state = after(past, happened(9_001, suspected("b")));
   expect(state.happenings.length).toBe(4_096);
