@@ -3,7 +3,7 @@ import type { Millis } from "../../base/units.js";
 import { memberEvents } from "../../observe/deed.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { rpcErrors } from "../../rpc/messages.js";
-import { schedule } from "../../system/timers.js";
+import { within } from "../../system/timers.js";
 
 /** What is known of an agent at one time. */
 export type FeedState<T> =
@@ -90,14 +90,11 @@ export async function followAgent<T, End>(feed: AgentFeed<T>, until: Promise<End
     if (!isOver) await new Promise((resolve) => setTimeout(resolve, shortestPause));
   }
 
-  function pause(time: Millis): Promise<void> {
-    return new Promise((resolve) => {
-      const cancel = schedule(time, resolve);
-      endPause = () => {
-        cancel();
-        resolve();
-      };
+  function pause(time: Millis): Promise<unknown> {
+    const ended = new Promise<void>((resolve) => {
+      endPause = resolve;
     });
+    return within(time, ended);
   }
 
   function wake(): void {

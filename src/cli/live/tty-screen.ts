@@ -9,31 +9,21 @@ const leave = "\x1b[?7h\x1b[?25h\x1b[?1049l";
 const endings = ["SIGTERM", "SIGHUP", "SIGQUIT"] as const;
 
 /** What terminals send for keys that are no characters (ECMA-48, xterm's in both cursor modes). */
-const names: Readonly<Record<string, string>> = {
-  "\x1b[A": "up",
-  "\x1bOA": "up",
-  "\x1b[B": "down",
-  "\x1bOB": "down",
-  "\x1b[C": "right",
-  "\x1bOC": "right",
-  "\x1b[D": "left",
-  "\x1bOD": "left",
-  "\x1b[5~": "page up",
-  "\x1b[6~": "page down",
-  "\x1b[H": "home",
-  "\x1bOH": "home",
-  "\x1b[1~": "home",
-  "\x1b[F": "end",
-  "\x1bOF": "end",
-  "\x1b[4~": "end",
-  "\x1b": "escape",
-  "\x03": "ctrl-c",
-  "\x04": "ctrl-d",
-  "\x0c": "ctrl-l",
-  "\r": "enter",
-  "\n": "enter",
-  "\x7f": "backspace",
-  "\b": "backspace",
+const sequencesOf = {
+  up: ["\x1b[A", "\x1bOA"],
+  down: ["\x1b[B", "\x1bOB"],
+  right: ["\x1b[C", "\x1bOC"],
+  left: ["\x1b[D", "\x1bOD"],
+  "page up": ["\x1b[5~"],
+  "page down": ["\x1b[6~"],
+  home: ["\x1b[H", "\x1bOH", "\x1b[1~"],
+  end: ["\x1b[F", "\x1bOF", "\x1b[4~"],
+  escape: ["\x1b"],
+  "ctrl-c": ["\x03"],
+  "ctrl-d": ["\x04"],
+  "ctrl-l": ["\x0c"],
+  enter: ["\r", "\n"],
+  backspace: ["\x7f", "\b"],
 };
 
 // biome-ignore lint/suspicious/noControlCharactersInRegex: that is what a terminal sends
@@ -92,7 +82,7 @@ function open({ onKey, onResize }: ScreenUser): () => void {
 /** The keys in what came from a terminal at once; sequences that we do not know are left out. */
 export function readKeys(text: string): string[] {
   return (text.match(sequence) ?? []).flatMap((part) => {
-    const name = names[part];
+    const [name] = Object.entries(sequencesOf).find(([, sent]) => sent.includes(part)) ?? [];
     if (name !== undefined) return [name];
     return /^\P{Cc}$/u.test(part) ? [part] : [];
   });

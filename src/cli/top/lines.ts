@@ -53,7 +53,7 @@ export function memberLines(
   paint: Paint,
 ): string[] {
   const isSuspecting = members.some(({ suspectedBy }) => suspectedBy.length > 0);
-  const rows = sorted(members, order).map((member): Cell[] => {
+  const rows = members.toSorted(comparisons[order]).map((member): Cell[] => {
     const tags = Object.entries(member.tags).map(([key, value]) => `${key}=${value}`);
     return [
       { text: escapeWord(member.name) },
@@ -165,21 +165,14 @@ function shownStatus({ status, suspectedBy }: MemberReading): string {
   return status === "alive" && suspectedBy.length > 0 ? "suspected" : status;
 }
 
-/** `members` are sorted by name. */
-function sorted(members: readonly MemberReading[], order: SortOrder): readonly MemberReading[] {
-  switch (order) {
-    case "name":
-      return members;
-    case "trouble":
-      return members.toSorted(
-        (one, other) =>
-          compareTrouble(shownStatus(one), shownStatus(other)) ||
-          (other.lostProbes ?? 0) - (one.lostProbes ?? 0),
-      );
-    case "rtt":
-      return members.toSorted((one, other) => (other.rttMillis ?? -1) - (one.rttMillis ?? -1));
-  }
-}
+/** The members come sorted by name. */
+const comparisons: Record<SortOrder, (one: MemberReading, other: MemberReading) => number> = {
+  trouble: (one, other) =>
+    compareTrouble(shownStatus(one), shownStatus(other)) ||
+    (other.lostProbes ?? 0) - (one.lostProbes ?? 0),
+  name: () => 0,
+  rtt: (one, other) => (other.rttMillis ?? -1) - (one.rttMillis ?? -1),
+};
 
 export function nextOrder(order: SortOrder): SortOrder {
   return orders[(orders.indexOf(order) + 1) % orders.length] ?? "trouble";
