@@ -231,6 +231,15 @@ test("of an agent of Serf it shows what that knows, with times from its coordina
   ]);
 });
 
+test("an agent that tells no health score is not called well", async () => {
+  const serf = await bench();
+  serf.api.topics = undefined;
+  serf.api.known = [member("n1")];
+  serf.api.sections = new Map([["agent", new Map([["name", "n1"]])]]);
+  const { stdout } = await run(serf, "top");
+  expect(stdout.split("\n")[1]).toBe("1 member: 1 alive");
+});
+
 test("on a terminal it is drawn again and again, in colours, until q", async () => {
   const started = await bench();
   const terminal = new FakeTerminal({ SERF_RPC_ADDR: `127.0.0.1:${started.port}` });

@@ -48,7 +48,7 @@ export function topReader(filter: MemberFilter): (agent: RpcClient) => Promise<T
     const stats = await introduce("Error querying agent", () => agent.stats());
     const node = stats.get("agent")?.get("name") ?? "";
     const self = await agent.askIfKnown("self", {});
-    const health = Number(stats.get("serf")?.get("health_score") ?? "");
+    const health = Number(stats.get("serf")?.get("health_score"));
     return {
       at: new Date().toISOString(),
       node,
