@@ -138,7 +138,7 @@ function readPage(file: URL): string {
   }
 }
 
-/** Only what stands in the file itself may run, or be shown. */
+/** The browser may run and show only what stands in the file itself. */
 function policyOf(html: string): string {
   const hashes = (tag: string): string =>
     [...html.matchAll(new RegExp(`<${tag}(?:\\s[^>]*)?>([\\s\\S]*?)</${tag}>`, "g"))]

@@ -20,10 +20,10 @@ export interface HealthVerdict {
 }
 
 /** Whether an agent is well; with `mustBeReady` also whether it takes traffic. */
-export function verdictOn(standing: HealthFacts, mustBeReady: boolean): HealthVerdict {
-  const fault = faultOf(standing, mustBeReady);
-  const words = fault === undefined ? `healthy: ${describeHealth(standing)}` : `not ${fault}`;
-  const text = `${escapeControls(standing.name)} is ${escapeControls(words)}`;
+export function verdictOn(facts: HealthFacts, mustBeReady: boolean): HealthVerdict {
+  const fault = faultOf(facts, mustBeReady);
+  const words = fault === undefined ? `healthy: ${describeHealth(facts)}` : `not ${fault}`;
+  const text = `${escapeControls(facts.name)} is ${escapeControls(words)}`;
   return { code: fault === undefined ? 0 : 1, text };
 }
 

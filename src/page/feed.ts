@@ -12,7 +12,7 @@ const longestAnswer = 10_000;
 
 /** No event tells round-trip times, or what a proxy serves: the page asks for them. */
 const askEvery = 5_000;
-/** ... of more members than that, less often. */
+/** With more members than this it asks less often. */
 const many = 200;
 const askEveryOfMany = 15_000;
 
@@ -103,7 +103,7 @@ export class PageFeed {
       const reader = new EventStreamReader();
       const decoder = new TextDecoder();
       const pieces = answer.body.getReader();
-      // Events wait in the connection until all is known that was before them.
+      // Events wait in the connection until the page knows all that came before them.
       await this.#askAll(stream);
       this.#wait = firstWait;
       this.#update({ connection: { kind: "live" } });

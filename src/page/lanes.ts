@@ -10,7 +10,7 @@ interface Lane {
 const mostLanes = 40;
 const mostTags = 12;
 
-/** Tags by which members can be arranged: of some values, each of several members or of few members at all. */
+/** The tags by which members can be arranged: each has at least two values, and not too many. */
 export function arrangingTags(members: readonly MemberInfo[]): readonly string[] {
   const values = new Map<string, Set<string>>();
   for (const { tags } of members) {

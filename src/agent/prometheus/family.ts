@@ -10,7 +10,7 @@ import type { QueueCounts } from "../handlers/handler-queue.js";
 import type { DnsFigures } from "../net/dns-server.js";
 
 /**
- * A number, or readings by the values of the next label. A truth counts as 1 or 0. `undefined` is not told at
+ * A number, or readings by the values of the next label. A boolean counts as 1 or 0. `undefined` is not told at
  * all: it is not known, or there is nothing of the kind here.
  */
 export type MetricValue =

@@ -21,7 +21,7 @@ export interface AgentFeed<T> {
   readonly onState: (state: FeedState<T>) => void;
 }
 
-/** What an agent will say again however often it is asked. */
+/** An agent gives these errors again however often we ask. */
 const finalErrors = [rpcErrors.authInvalid, rpcErrors.authRequired, "Failed to compile regex"];
 
 /** Between two readings, however many events there are. */

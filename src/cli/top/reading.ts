@@ -35,10 +35,10 @@ export interface MemberReading extends Pick<MemberInfo, "name" | "address" | "ta
   readonly lostProbes: number | null;
 }
 
-/** Members whose coordinates are asked for one by one; with more of them there are no times. */
+/** `top` asks for coordinates one by one; with more members than this it shows no times. */
 const maxCoordinates = 200;
 
-/** How long coordinates are good enough, which change slowly. */
+/** Coordinates change slowly, so `top` keeps them for this long. */
 const coordinateAge: Millis = seconds(10);
 
 /** Makes a function that reads what `top` shows, again and again. */

@@ -5,7 +5,7 @@ import type { Deed, DeedOf } from "../deed.js";
 /** The query by which all members are asked what they saw of one; Serf's leave it to their handlers. */
 export const whyQuery = "gossipd-why";
 
-/** More than any agent remembers; a date can be told of whatever is so long ago. */
+/** Longer than any agent remembers, and short enough to give a valid date. */
 const longestAge: Millis = 10 * 366 * 24 * 3_600_000;
 
 export function isAge(value: unknown): value is Millis {
@@ -21,12 +21,12 @@ export interface WhyQuestion {
   readonly page: number;
 }
 
-/** Answers of one member that are asked for; beyond, its oldest and least telling records are left out. */
+/** A member tells at most so many pages; it leaves its oldest and least telling records out. */
 export const maxPages = 8;
 
 /** A record, or several in a row that say the same. */
 export interface Fact extends Entry {
-  /** Of how many. */
+  /** How many records it stands for. */
   readonly times: number;
   /** When the last of them was; `at` if there is one. */
   readonly until: WallTime;

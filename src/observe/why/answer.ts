@@ -24,7 +24,7 @@ export interface WhyAnswer {
   readonly items: readonly Item[];
 }
 
-/** Items of an answer that are read; each has some bytes of a packet. */
+/** The agent that asked reads at most so many items of an answer. */
 const maxItems = 512;
 
 /** A question reaches back at most so far: a clock has to be able to subtract it. */
@@ -33,7 +33,7 @@ const longestWithin: Millis = 366 * 24 * 3_600_000;
 /** Characters of a member's name. */
 const maxName = 128;
 
-/** `now` is that of the clock by which the items are. */
+/** `now` and the times of the items are of one clock. */
 export function writeAnswer(answer: WhyAnswer, node: string, now: WallTime): string {
   const { items, more, reach } = answer;
   return JSON.stringify({

@@ -5,7 +5,7 @@ import type { Deed } from "../deed.js";
 import { type Account, type Loss, type Testimony, tellers, testimoniesOf } from "./account.js";
 import { beginOf, type Episode } from "./episode.js";
 
-/** What else happened so near to an episode may have to do with it. */
+/** Another loss within this time of an episode may have the same cause. */
 const nearBy: Millis = 15_000;
 
 /** The others hear an accused member within this time, if they can hear it. */
@@ -14,7 +14,7 @@ const refutedWithin: Millis = 3_000;
 /** The times that two members tell may be out of order by this much. */
 const aMoment: Millis = 500;
 
-/** All that is known of one episode, as the rules of causes/ ask for it. */
+/** All that is known of one episode, as the rules of causes/ ask for it. "It" is the member in question. */
 export class Evidence {
   readonly node: string;
   readonly episode: Episode;
@@ -69,7 +69,7 @@ export class Evidence {
     return this.others.find(({ from }) => from === name);
   }
 
-  /** What `account` lost besides, near to this episode. */
+  /** The other members that the teller of `account` lost around this episode. */
   lossesOf(account: Account | undefined): readonly Loss[] {
     const { begin, end } = this.episode;
     return (account?.losses ?? []).filter(
