@@ -3,7 +3,7 @@ import { canonicalIp } from "../base/address.js";
 import { asFault } from "../base/errors.js";
 import { statRows } from "../lb/haproxy/answers.js";
 import { bindAddresses } from "../lb/haproxy/binds.js";
-import { checkFile } from "../lb/haproxy/check.js";
+import { checkHaproxy } from "../lb/haproxy/check.js";
 import { type ConfigServer, serversOf } from "../lb/haproxy/config-servers.js";
 import { ConfigText, type Section } from "../lb/haproxy/config-text.js";
 import { isHaproxy } from "../lb/haproxy/process-table.js";
@@ -28,7 +28,7 @@ export async function inspectHaproxy(question: ProxyQuestion, text: string): Pro
   const masterSocket = proxy.masterSocket ?? (start.process && start.masterSocket);
   return {
     program: start.program,
-    check: (binary) => checkFile({ binary, file, staged: file, around, timeout }),
+    check: (binary) => checkHaproxy({ binary, file, staged: file, around, timeout }),
     findPlaces: () => void parsed.places(pools, file),
     examineRunning: () =>
       examineRunning({ ...question, proxy: { ...proxy, masterSocket } }, parsed),

@@ -41,14 +41,11 @@ export function openCommand(config: BalancerConfig, deps: ProxyDeps): Proxy {
       const { version, servers } = readLoaded(deps.notes.read(key));
       const known = { at, process: version ?? "", servers, lingering: 0, trouble: undefined };
       if (confirm === undefined || version === undefined) return known;
-      try {
-        await run(confirm, reloadTimeout);
-      } catch (error) {
-        // It was restarted, or serves something else: an answer as good as any, and it is told anew.
-        deps.log.debug({ reason: asFault(error).message }, "not confirmed");
-        return { ...known, process: "", servers: [] };
-      }
-      return known;
+      const denial = await run(confirm, reloadTimeout).catch(asFault);
+      if (denial === undefined) return known;
+      // The program was restarted, or serves something else. That is no trouble: it is told anew.
+      deps.log.debug({ reason: denial.message }, "not confirmed");
+      return { ...known, process: "", servers: [] };
     },
 
     async render(current: string | undefined, desired: Desired): Promise<string> {
@@ -115,7 +112,7 @@ function withFile(argv: readonly string[], file: string): string[] {
 }
 
 /** Its exit status is all that the program says of the file; without one it has said nothing. */
-async function run(argv: readonly string[], timeout: Millis): Promise<void> {
+async function run(argv: readonly string[], timeout: Millis): Promise<undefined> {
   const result = await runProgram(argv, { timeout });
   const failure = programFailure(argv, { timeout }, result);
   if (failure === undefined) return;

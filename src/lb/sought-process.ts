@@ -1,7 +1,7 @@
 import { type Instant, type Millis, minutes, seconds } from "../base/units.js";
 import { entryOf, type ProcessEntry } from "../system/processes.js";
 
-/** How long until one that was not found is looked for again: doubled each time, up to the second. */
+/** The pause before the next search for a process that was not found doubles each time, up to the last. */
 const [firstPause, lastPause]: readonly [Millis, Millis] = [seconds(1), minutes(1)];
 
 export interface ProcessSearch {
@@ -32,7 +32,7 @@ export class SoughtProcess<Known extends ProcessSearch> {
     return this.#known;
   }
 
-  /** There is a sign of one that was not found. */
+  /** Ends the pause: something shows that the process is there by now. */
   seekAnew(): void {
     this.#pause = firstPause;
     this.#seekAt = Number.NEGATIVE_INFINITY;

@@ -1,6 +1,10 @@
 import { expect, test } from "vitest";
 import { ConfigText } from "../../src/lb/haproxy/config-text.js";
-import { type LineKind, linesOf, refuseSharedBackends } from "../../src/lb/haproxy/pool-text.js";
+import {
+  type LineKind,
+  linesOfPool,
+  refuseSharedBackends,
+} from "../../src/lb/haproxy/pool-text.js";
 import { renderServerLine } from "../../src/lb/haproxy/server-lines.js";
 import { desired, noted, sampleBalancer } from "./support/samples.js";
 
@@ -30,8 +34,8 @@ function lineIn(
   const places = new ConfigText(text).places(["web"], "proxy.cfg");
   const config = { ...sample, pools };
   const question = { config, places, kind, served: undefined, slots: 1, mayShrink: false, notes };
-  const all = linesOf({ ...question, desired: desired({ web1: "ready" }) });
-  const [line = ""] = all.get("web")?.map(renderServerLine) ?? [];
+  const all = desired({ web1: "ready" }).pools.flatMap((pool) => linesOfPool(pool, question));
+  const [line = ""] = all.map(renderServerLine);
   return line.replace(/^server \S+ \S+ weight \d+ ?/, "");
 }
 

@@ -10,8 +10,8 @@ import {
   tryBinds,
 } from "../../src/lb/haproxy/binds.js";
 import {
+  alertsIn,
   checkDescriptors,
-  faults,
   neededDescriptors,
   readDescriptors,
 } from "../../src/lb/haproxy/check.js";
@@ -47,21 +47,18 @@ describe("bind lines", () => {
 
   test("of equal lines those are new of which there are more", () => {
     const { binds } = withBinds(":80", ":80", ":81");
-    expect(
-      notAmong(
-        binds,
-        [":80"].map((bind) => `bind ${bind}`),
-      ).map(formOf),
-    ).toEqual(["bind :80", "bind :81"]);
+    expect(notAmong(binds, withBinds(":80").binds).map(formOf)).toEqual(["bind :80", "bind :81"]);
   });
 
   test("are not changed unasked", () => {
-    const live = withBinds(":80", ":81");
-    expect(() => refuseBindChanges(withBinds(":81", ":80"), live, file)).not.toThrow();
-    expect(() => refuseBindChanges(withBinds(":80", ":81", ":82 ssl"), live, file)).toThrow(
+    const live = withBinds(":80", ":81").binds;
+    expect(() => refuseBindChanges(withBinds(":81", ":80").binds, live, file)).not.toThrow();
+    expect(() => refuseBindChanges(withBinds(":80", ":81", ":82 ssl").binds, live, file)).toThrow(
       `${file}, line 4: "bind :82 ssl" is new: bind lines are not changed unless "allow_bind_changes" is true`,
     );
-    expect(() => refuseBindChanges(withBinds(":80"), live, file)).toThrow(`"bind :81" is gone`);
+    expect(() => refuseBindChanges(withBinds(":80").binds, live, file)).toThrow(
+      `"bind :81" is gone`,
+    );
   });
 
   test("that HAProxy follows already, as their owner had it load them, are in force", () => {
@@ -141,11 +138,11 @@ test("of what the checker says those lines are shown that say what is wrong, wit
 [ALERT]    (17) : config : Error(s) found in configuration file : /etc/haproxy/.staged
 [ALERT]    (17) : config : Fatal errors found in configuration.
 `;
-  expect(faults(output, "/etc/haproxy/.staged", file)).toBe(
+  expect(alertsIn(output, "/etc/haproxy/.staged", file)).toBe(
     `parsing [${file}:20] : unknown keyword 'garbage' in 'backend' section`,
   );
-  expect(faults("", "x", file)).toBe("it says nothing");
-  expect(faults("Segmentation fault\n", "x", file)).toBe("Segmentation fault");
+  expect(alertsIn("", "x", file)).toBe("it says nothing");
+  expect(alertsIn("Segmentation fault\n", "x", file)).toBe("Segmentation fault");
   const many = Array.from({ length: 9 }, (_, index) => `[ALERT] (1) : config : fault ${index}`);
-  expect(faults(many.join("\n"), "x", file)).toBe("fault 0; fault 1; fault 2; and 6 more");
+  expect(alertsIn(many.join("\n"), "x", file)).toBe("fault 0; fault 1; fault 2; and 6 more");
 });

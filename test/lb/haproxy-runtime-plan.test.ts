@@ -1,5 +1,8 @@
+import { join } from "node:path";
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
+import { readLbConfig } from "../../src/lb/config/config-file.js";
+import { openHaproxy } from "../../src/lb/haproxy/haproxy.js";
 import { type Drains, planSlots } from "../../src/lb/haproxy/runtime-plan.js";
 import type { PlannedPool } from "../../src/lb/haproxy/runtime-slot.js";
 import {
@@ -11,12 +14,15 @@ import { assignSlots } from "../../src/lb/haproxy/slots.js";
 import {
   type Admission,
   type Cause,
-  type ProxyObservation,
   type ServedServer,
   type Server,
   serverKey,
+  unobserved,
 } from "../../src/lb/model.js";
+import { tempDir } from "../agent/temp-dir.js";
+import { RecordedLog } from "../support/recorded-log.js";
 import { HaproxyModel } from "./support/haproxy-model.js";
+import { desired, noted } from "./support/samples.js";
 import "../support/seed.js";
 
 /** `web1 10.0.0.1`, or `web1 10.0.0.1 drain suspected 50`. */
@@ -66,11 +72,7 @@ function plan({
     },
     desired: { name: "web", servers: members.map(member) },
   };
-  return planSlots(now, [pool], observation(served.map(running)), drains ?? new Map());
-}
-
-function observation(servers: readonly ServedServer[]): ProxyObservation {
-  return { at: 0, trouble: undefined, process: "1@1", servers, lingering: 0 };
+  return planSlots(now, [pool], served.map(running), drains ?? new Map());
 }
 
 function commands(situation: Situation): readonly string[] {
@@ -322,11 +324,13 @@ describe("a reload is needed", () => {
 
 test("a proxy that cannot be asked is left alone", () => {
   const trouble = "runtime socket /run/s: not there";
-  const nothing = { ...observation([]), trouble };
-  expect(planSlots(0, [], nothing, new Map([["k", 1]]))).toEqual({
-    ...{ steps: [], reload: undefined, waits: [trouble], lookAgain: undefined },
-    drains: new Map([["k", 1]]),
-  });
+  const balancers = [{ config: "haproxy.cfg", pools: [{ members: "role=web", port: 80 }] }];
+  const file = join(tempDir({ "lb.json": JSON.stringify({ balancers }) }), "lb.json");
+  const deps = { log: new RecordedLog(), now: () => 0, notes: noted() };
+  const plans = readLbConfig(file).balancers.map((config) =>
+    openHaproxy(config, deps).plan(0, desired({ web1: "ready" }), "", unobserved(0, trouble)),
+  );
+  expect(plans).toEqual([{ steps: [], reload: undefined, waits: [trouble], lookAgain: undefined }]);
 });
 
 /** One round of the engine's, on the model: assign, plan, reload if need be, perform. */
@@ -368,7 +372,7 @@ class Balancer {
           ...(this.#dynamic ? { dynamic: { defaults: "" } } : {}),
         },
       ],
-      observation(observed),
+      observed,
       this.#drains,
     );
     this.#drains = drains;
@@ -515,7 +519,7 @@ describe("a server that is added", () => {
       ...{ drainLimit: 10_000, dynamic: { defaults } },
       desired: { name: "web", servers: members.map(member) },
     };
-    return planSlots(0, [pool], observation(served.map(running)), situation.drains ?? new Map());
+    return planSlots(0, [pool], served.map(running), situation.drains ?? new Map());
   }
 
   test("gets everything that the file would give it, and its checks before it is ready", () => {

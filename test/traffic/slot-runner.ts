@@ -65,7 +65,11 @@ export class SlotRunner {
     const changed = JSON.stringify(lines) !== JSON.stringify(before);
     if (changed) this.#write(lines);
     const planned: PlannedPool = { ...this.#pool(), lines, desired, exclusive, drainLimit };
-    const plan = planSlots(performance.now(), [planned], observed, this.#drains);
+    if (observed.trouble !== undefined) {
+      const waits = [observed.trouble];
+      return { steps: [], reload: undefined, waits, lookAgain: undefined, drains: this.#drains };
+    }
+    const plan = planSlots(performance.now(), [planned], observed.servers, this.#drains);
     this.#drains = plan.drains;
     await performSteps(this.socket, plan.steps);
     this.done.push(...plan.steps.map(({ words }) => words));

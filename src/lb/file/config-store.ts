@@ -126,9 +126,8 @@ export class ConfigStore {
       } catch (error) {
         await this.#disk.rm(path, { force: true }).catch(() => {});
         if (!folderIsNotOurs.has(codeOf(error) ?? "") || owner === undefined) throw error;
-        const away = this.#stagedAway;
-        await writeNew(this.#disk, away, bytes, 0o600, undefined);
-        this.#staged = { path: away, bytes, inPlace: true };
+        await writeNew(this.#disk, this.#stagedAway, bytes, 0o600, undefined);
+        this.#staged = { path: this.#stagedAway, bytes, inPlace: true };
       }
       return this.#staged.path;
     } catch (error) {
@@ -223,8 +222,7 @@ export class ConfigStore {
 
   async #removeLeftovers(): Promise<void> {
     const target = await this.#target().catch(() => this.#file);
-    const journal = temporaryOf(this.#journal);
-    for (const path of [stagedBeside(target), this.#stagedAway, journal]) {
+    for (const path of [stagedBeside(target), this.#stagedAway, temporaryOf(this.#journal)]) {
       // In a folder that is read-only there are none.
       await this.#disk.rm(path, { force: true }).catch(() => {});
     }

@@ -3,6 +3,7 @@ import { join } from "node:path";
 import { OperatorError, reasonOf } from "../../base/errors.js";
 import { isCount, isObject, parseObject } from "../../base/json-object.js";
 import type { Log } from "../../base/log.js";
+import { systemFault } from "../../base/system-texts.js";
 import { birthOf } from "../../system/processes.js";
 import type { Notes } from "../proxy.js";
 import { processRuns } from "../report/read-status.js";
@@ -64,9 +65,8 @@ export class StateDir {
     return first;
   }
 
-  /** What was remembered under this name; undefined if it was never, or is not readable. */
-  async #recall(name: string): Promise<unknown> {
-    const path = join(this.path, `${name}.json`);
+  /** What an earlier run kept in a file; undefined if there is none, or it is not readable. */
+  async #recall(path: string): Promise<unknown> {
     try {
       const bytes = await readBytes(realDisk, path);
       if (bytes === undefined) return undefined;
@@ -79,27 +79,25 @@ export class StateDir {
     return undefined;
   }
 
-  /** Keeps a JSON value for the next run. Throws OperatorError. */
-  async #remember(name: string, value: unknown): Promise<void> {
-    const path = join(this.path, `${name}.json`);
-    try {
-      await replaceOwn(realDisk, path, Buffer.from(`${JSON.stringify({ format, value })}\n`));
-    } catch (error) {
-      throw diskError(`cannot write ${path}`, error);
-    }
+  /** Keeps a JSON value for the next run, or says in the log that it cannot. */
+  async #remember(path: string, value: unknown): Promise<void> {
+    const bytes = Buffer.from(`${JSON.stringify({ format, value })}\n`);
+    await replaceOwn(realDisk, path, bytes).catch((thrown: unknown) => {
+      const error = `cannot write ${path}: ${systemFault(thrown)}`;
+      this.#log.warn({ error }, "notes are not kept");
+    });
   }
 
   /** The notes of one balancer's proxy, written behind: one write at a time, and one more if there is news. */
   async notes(name: string): Promise<Notes> {
-    const kept = await this.#recall(name);
+    const path = join(this.path, `${name}.json`);
+    const kept = await this.#recall(path);
     const values = new Map(typeof kept === "object" && kept !== null ? Object.entries(kept) : []);
     let hasNews = false;
     const writeNews = async (): Promise<void> => {
       while (hasNews) {
         hasNews = false;
-        await this.#remember(name, Object.fromEntries(values)).catch((error: unknown) => {
-          this.#log.warn({ error: reasonOf(error) }, "notes are not kept");
-        });
+        await this.#remember(path, Object.fromEntries(values));
       }
       this.#writing.delete(notes);
     };

@@ -1,7 +1,7 @@
 import { existsSync, readFileSync, realpathSync, statSync } from "node:fs";
 import { hostname } from "node:os";
 import { basename, dirname, resolve, sep } from "node:path";
-import type { Liquid, LiquidError, TagToken } from "liquidjs";
+import type { LiquidError, TagToken } from "liquidjs";
 import { formatHostPort } from "../../base/address.js";
 import { InvariantError, OperatorError, reasonOf } from "../../base/errors.js";
 import { isObject } from "../../base/json-object.js";
@@ -84,14 +84,11 @@ function readTemplate(path: string): string {
   }
 }
 
-/** `files`: takes the path of each part that is read, by its text. */
-async function makeEngine(
-  { template, lines }: TemplateQuestion,
-  files: Map<string, string>,
-): Promise<Liquid> {
-  const { Liquid: Engine, Value } = await lateModule(() => import("liquidjs"));
+/** `files` takes the path of each part that is read, by its text. */
+async function makeEngine({ template, lines }: TemplateQuestion, files: Map<string, string>) {
+  const { Liquid, Value } = await lateModule(() => import("liquidjs"));
   const folder = dirname(resolve(template));
-  const engine = new Engine({
+  const engine = new Liquid({
     root: [folder],
     fs: templatesOf(folder, files),
     strictVariables: true,
@@ -250,16 +247,15 @@ function faultOf(line: string): string | undefined {
   if (/[^\P{Cc}\t\r]|[\p{Zl}\p{Zp}\ufffe\uffff]|\r(?!$)/u.test(line)) return "a control character";
   const code = line.replace(/(^|\s)#.*$/, "");
   if (nothing.test(code)) return "a value that is not there";
-  return serverFault(code.trim());
+  const address = serverAddressIn(code.trim());
+  return address === undefined ? undefined : addressFault(address);
 }
 
-/** `server ADDRESS ...;` of nginx, and `server NAME ADDRESS ...` of HAProxy. */
-function serverFault(code: string): string | undefined {
+/** Of nginx's `server ADDRESS ...;` and of HAProxy's `server NAME ADDRESS ...`; undefined if the line is neither. */
+function serverAddressIn(code: string): string | undefined {
   if (!/^server(\s|;|$)/.test(code) || /^server\s*\{/.test(code)) return undefined;
-  const isNginx = code.endsWith(";");
-  const words = code.replace(/;$/, "").trim().split(/\s+/).slice(1);
-  const address = isNginx ? words[0] : words[1];
-  return addressFault(address ?? "");
+  const [, first = "", second = ""] = code.replace(/;$/, "").trim().split(/\s+/);
+  return code.endsWith(";") ? first : second;
 }
 
 /** Addresses of members are literal; the operator may also write a name, a path or a variable. */

@@ -1,7 +1,10 @@
 import { canonicalIp, formatHostPort } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
 import { tryListening } from "../../system/listeners.js";
-import type { ConfigText, Directive } from "./config-text.js";
+import type { Directive } from "./config-text.js";
+
+/** `bind` lines, in the order of their file. */
+export type Binds = readonly Directive[];
 
 /** One TCP address of a `bind` line. */
 export interface ListenAddress {
@@ -51,11 +54,8 @@ export function parseForm(form: string): Directive {
 }
 
 /** Those of `lines` that `others` do not have; of equal ones as many as there are more. */
-export function notAmong(
-  lines: readonly Directive[],
-  others: readonly string[],
-): readonly Directive[] {
-  const left = [...others];
+export function notAmong(lines: Binds, others: Binds): Binds {
+  const left = others.map(formOf);
   return lines.filter((line) => {
     const index = left.indexOf(formOf(line));
     if (index < 0) return true;
@@ -66,13 +66,9 @@ export function notAmong(
 
 /**
  * The lines by which HAProxy listens: those of `live`, which was loaded last as far as is known, and those of `next`
- * that its owner had it load since. The ports at which it `listens` tell that; undefined: it is not seen.
+ * that its owner had it load since. The ports at which it `listens` tell that, if the system shows them.
  */
-export function bindsInForce(
-  live: readonly Directive[],
-  next: readonly Directive[],
-  listens: ReadonlySet<number> | undefined,
-): readonly Directive[] {
+export function bindsInForce(live: Binds, next: Binds, listens?: ReadonlySet<number>): Binds {
   const portsOf = (bind: Directive): readonly number[] =>
     bindAddresses(bind).map(({ port }) => port);
   const before = new Set(live.flatMap(portsOf));
@@ -80,7 +76,7 @@ export function bindsInForce(
     portsOf(bind).length > 0 && portsOf(bind).every(is);
   return [
     ...live.filter((bind) => !isEach(bind, (port) => listens?.has(port) === false)),
-    // With other options at the same port it cannot be seen.
+    // The ports do not show whether only the options of a line have changed.
     ...next.filter((bind) =>
       isEach(bind, (port) => listens?.has(port) === true && !before.has(port)),
     ),
@@ -91,16 +87,10 @@ export function bindsInForce(
  * Refuses a text that listens elsewhere than HAProxy does: members never change that, so it is a mistake in a
  * template, and a costly one.
  */
-export function refuseBindChanges(
-  next: Pick<ConfigText, "binds">,
-  live: Pick<ConfigText, "binds">,
-  file: string,
-): void {
-  const added = notAmong(next.binds, live.binds.map(formOf));
-  const removed = notAmong(live.binds, next.binds.map(formOf));
+export function refuseBindChanges(next: Binds, live: Binds, file: string): void {
   const [change] = [
-    ...added.map((bind) => `line ${bind.line}: ${quote(bind)} is new`),
-    ...removed.map((bind) => `${quote(bind)} is gone`),
+    ...notAmong(next, live).map((bind) => `line ${bind.line}: ${quote(bind)} is new`),
+    ...notAmong(live, next).map((bind) => `${quote(bind)} is gone`),
   ];
   if (change === undefined) return;
   throw new OperatorError(
@@ -113,17 +103,13 @@ function quote(bind: Directive): string {
 }
 
 /**
- * Listens for a moment on what is new, to see whether HAProxy could. Its checker does not try, and a reload
- * with an address that another program has costs 2 s in which every connection is refused. `own` are the lines
- * by which HAProxy listens already. Throws OperatorError.
+ * Listens for a moment on what is new in `next`, to see whether HAProxy could. Its checker does not try, and a reload
+ * with an address that another program has costs 2 s in which every connection is refused. HAProxy listens
+ * by `live` already. Throws OperatorError.
  */
-export async function tryBinds(
-  lines: readonly Directive[],
-  own: readonly Directive[],
-  file: string,
-): Promise<void> {
-  const held = own.flatMap(bindAddresses);
-  for (const address of lines.flatMap(bindAddresses)) {
+export async function tryBinds(next: Binds, live: Binds, file: string): Promise<void> {
+  const held = live.flatMap(bindAddresses);
+  for (const address of notAmong(next, live).flatMap(bindAddresses)) {
     if (held.some((other) => overlaps(address, other))) continue;
     const code = await tryListening(address);
     const what = faultTexts[code ?? ""];

@@ -8,12 +8,12 @@ import { serversOf } from "./config-servers.js";
 import type { ConfigText } from "./config-text.js";
 import type { AroundHaproxy } from "./start.js";
 
-/** What is worth a line of an error; the rest repeats it. */
+/** An error shows so many of the checker's lines; the others repeat them. */
 const mostLines = 3;
 
 export interface HaproxyCheck {
   readonly binary: string;
-  /** What it is called for people. */
+  /** The real file, which errors name. */
   readonly file: string;
   /** Where the text to be checked lies. */
   readonly staged: string;
@@ -22,7 +22,7 @@ export interface HaproxyCheck {
 }
 
 /** Asks HAProxy itself whether a file is right where it is loaded. Throws OperatorError with its words. */
-export async function checkFile(question: HaproxyCheck): Promise<void> {
+export async function checkHaproxy(question: HaproxyCheck): Promise<void> {
   const { around, binary, file, staged, timeout } = question;
   const { folder: cwd, variables: env } = around.start;
   const argv = [binary, "-c", ...around.filesWith(staged).flatMap((path) => ["-f", path])];
@@ -32,7 +32,7 @@ export async function checkFile(question: HaproxyCheck): Promise<void> {
       `cannot check ${file}: there is no program ${binary}; install HAProxy or give its path as "binary"`,
     );
   }
-  const words = faults(result.output, staged, file);
+  const words = alertsIn(result.output, staged, file);
   if (result.timedOut) {
     throw new OperatorError(
       `cannot check ${file}: ${binary} -c did not end within ${timeout} ms (names that are looked up?); ${words}`,
@@ -49,7 +49,7 @@ const verdicts =
   /^config : (Error\(s\) found in configuration file|Fatal errors found in configuration)/;
 
 /** The checker's own lines that say what is wrong, with the name of the real file in them. */
-export function faults(output: string, staged: string, file: string): string {
+export function alertsIn(output: string, staged: string, file: string): string {
   const lines = output.split("\n").filter((line) => line.trim() !== "");
   const alerts = lines.flatMap((line) => {
     const words = /^\[ALERT\]\s*\([^)]*\)\s*:\s*(.*)$/.exec(line)?.[1];
@@ -104,10 +104,10 @@ function fixedPart(text: ConfigText): number {
 /** CAP_SYS_RESOURCE: with it the limit can be raised, up to what the kernel has at all. */
 const raiseLimits = 1n << 24n;
 
-/** How many files a master may open if it wants to; undefined if that is not known. */
+/** How many files a master may open at most; undefined if that is not known. */
 export async function descriptorsAllowed(master: number): Promise<number | undefined> {
   if (((maskOf(master, "CapEff") ?? 0n) & raiseLimits) === 0n) return openFilesLimit(master)?.hard;
-  // Without it HAProxy will tell by itself, later and less politely.
+  // If the kernel's limit is not known, HAProxy itself finds the lack when it loads the file.
   const most = await procText("sys/fs/nr_open");
   return most === undefined ? undefined : Number(most);
 }

@@ -62,7 +62,7 @@ export class ConfigText {
   /** As they were asked for last. */
   #places: { readonly pools: readonly string[]; readonly found: readonly PoolPlace[] } | undefined;
 
-  /** Without more HAProxy loads this text alone, with our own variables. */
+  /** By default HAProxy loads this text alone, with our own variables. */
   constructor(text: string, surroundings: Partial<ConfigSurroundings> = {}) {
     this.text = text;
     this.surroundings = surroundings;

@@ -16,21 +16,21 @@ import {
 import type { Manner } from "../probe.js";
 import type { Proxy, ProxyDeps } from "../proxy.js";
 import { textHash } from "../text-hash.js";
-import { bindsInForce, formOf, notAmong, parseForm, refuseBindChanges, tryBinds } from "./binds.js";
-import { checkFile } from "./check.js";
+import { bindsInForce, formOf, parseForm, refuseBindChanges, tryBinds } from "./binds.js";
+import { checkHaproxy } from "./check.js";
 import { mannerWith, serversOf } from "./config-servers.js";
 import { ConfigText, type PoolPlace } from "./config-text.js";
 import {
-  defaultsOf,
   type LineKind,
-  linesOf,
+  linesOfPool,
   optionsIn,
   ownedLines,
   refuseSharedBackends,
+  serverDefaultsOf,
   shapeOf,
 } from "./pool-text.js";
 import { planReload, reloadHaproxy } from "./reload.js";
-import { RunningHaproxy } from "./running.js";
+import { noSocket, RunningHaproxy } from "./running.js";
 import { performSteps } from "./runtime-perform.js";
 import { type Drains, planSlots } from "./runtime-plan.js";
 import type { PlannedPool } from "./runtime-slot.js";
@@ -51,7 +51,7 @@ export function openHaproxy(config: BalancerConfig, deps: ProxyDeps): Proxy {
  */
 const loadedKey = "haproxy loaded";
 
-/** Two texts are looked at in a round, the old one and the new one. */
+/** A round looks at two texts, the old one and the new one. */
 const keptTexts = 4;
 
 class Haproxy implements Proxy {
@@ -72,7 +72,7 @@ class Haproxy implements Proxy {
   #disk: ConfigText | undefined;
   /** Where the pools were seen last. */
   #seen: readonly PoolPlace[] = [];
-  /** Asked for with each probe of each member. */
+  /** Kept, since each probe of each member asks for one. */
   readonly #manners = new WeakMap<PoolPlace, Manner>();
   /** The process that was seen last. */
   #process = "";
@@ -95,7 +95,7 @@ class Haproxy implements Proxy {
       const config = seen && this.#parse(seen.text);
       this.#disk = config;
       const places = this.#placesIn(config);
-      // In a file that lost its markers: HAProxy serves what it loaded, so no member is out.
+      // If the file has lost its markers, HAProxy still serves what it loaded: the earlier places count.
       if (places.length > 0) this.#seen = places;
       const observed = await this.#running.observe(config, only === "process" ? [] : this.#seen);
       if (observed.process !== this.#process) this.#around.lookAnew();
@@ -112,7 +112,7 @@ class Haproxy implements Proxy {
     const known = place && this.#manners.get(place);
     if (known !== undefined) return known;
     const options = optionsIn(this.#config, pool, place, this.#deps.notes);
-    const manner = mannerWith(`${place === undefined ? "" : defaultsOf(place)} ${options}`);
+    const manner = mannerWith(`${place === undefined ? "" : serverDefaultsOf(place)} ${options}`);
     if (place !== undefined) this.#manners.set(place, manner);
     return manner;
   }
@@ -124,21 +124,22 @@ class Haproxy implements Proxy {
   ): Promise<string> {
     const { file, template } = this.#config;
     const config = current === undefined ? undefined : this.#parse(current);
-    const lines = linesOf({
+    const question = {
       config: this.#config,
-      desired,
       places: this.#placesIn(config),
       served: observed.trouble === undefined ? observed.servers : undefined,
       kind: this.#kindOf(config),
       slots: this.#settings.slots,
       mayShrink: config !== undefined && this.#staleness(config, observed) !== undefined,
       notes: this.#deps.notes,
-    });
+    };
+    const texts = new Map<string, readonly string[]>();
     for (const pool of desired.pools) {
-      const nodes = withoutSlot(pool, lines.get(pool.name) ?? []);
+      const lines = linesOfPool(pool, question);
+      const nodes = withoutSlot(pool, lines);
       if (nodes.length > 0) this.#deps.log.warn({ pool: pool.name, nodes }, "no slot for servers");
+      texts.set(pool.name, lines.map(renderServerLine));
     }
-    const texts = new Map([...lines].map(([pool, own]) => [pool, own.map(renderServerLine)]));
     if (template !== undefined) {
       const { renderTemplate } = await lateModule(() => import("../file/template.js"));
       return await renderTemplate({ template, desired, lines: texts });
@@ -192,22 +193,21 @@ class Haproxy implements Proxy {
     const listeners = await listenersOf(Number.parseInt(this.#process, 10));
     const ports = listeners && new Set(listeners.map(({ port }) => port));
     const binds = bindsInForce(before.binds, next.binds, ports);
-    if (!this.#settings.allowBindChanges) refuseBindChanges(next, { binds }, file);
+    if (!this.#settings.allowBindChanges) refuseBindChanges(next.binds, binds, file);
     await this.#checkWords(staged, next);
-    await tryBinds(notAmong(next.binds, binds.map(formOf)), binds, file);
+    await tryBinds(next.binds, binds, file);
     await this.#running.checkDescriptors(before, next);
   }
 
   plan(now: Instant, desired: Desired, text: string, observed: ProxyObservation): ProxyPlan {
     if (observed.trouble !== undefined) {
-      const waits = [observed.trouble];
-      return { steps: [], reload: undefined, waits, lookAgain: undefined };
+      return { steps: [], reload: undefined, waits: [observed.trouble], lookAgain: undefined };
     }
     const config = this.#parse(text);
     const stale = this.#staleness(config, observed);
     const pools = this.#planned(config, desired);
     if (this.#kindOf(config) === "named") return planReload(pools, observed, stale);
-    const { drains, ...plan } = planSlots(now, pools, observed, this.#drains);
+    const { drains, ...plan } = planSlots(now, pools, observed.servers, this.#drains);
     this.#drains = drains;
     return { ...plan, reload: stale ?? plan.reload };
   }
@@ -215,7 +215,7 @@ class Haproxy implements Proxy {
   async perform(steps: readonly Step[]): Promise<void> {
     if (steps.length === 0) return;
     const stats = this.#running.stats(this.#disk);
-    if (stats === undefined) throw new OperatorError(this.#running.noSocket);
+    if (stats === undefined) throw noSocket(this.#config.file);
     await performSteps(stats, steps, this.#process);
   }
 
@@ -281,7 +281,7 @@ class Haproxy implements Proxy {
         desired: pool,
         exclusive: settings.exclusive !== undefined,
         drainLimit: settings.drainLimit,
-        ...(dynamic ? { dynamic: { defaults: defaultsOf(place) } } : {}),
+        ...(dynamic ? { dynamic: { defaults: serverDefaultsOf(place) } } : {}),
       };
     });
   }
@@ -329,7 +329,7 @@ class Haproxy implements Proxy {
     const { file, checkTimeout: timeout } = this.#config;
     const around = this.#around;
     const binary = this.#settings.binary ?? around.start.program ?? "haproxy";
-    await checkFile({ binary, file, staged, around, timeout });
+    await checkHaproxy({ binary, file, staged, around, timeout });
     this.#checked = [...this.#checked, this.#shapeHash(next)].slice(-keptTexts);
   }
 
@@ -341,11 +341,10 @@ class Haproxy implements Proxy {
     const { file } = this.#config;
     if (!this.#checked.includes(this.#shapeHash(next))) await this.#checkWords(file, next);
     const binds = this.#loadedBy(this.#process)?.binds;
-    if (binds === undefined) return;
-    await tryBinds(notAmong(next.binds, binds), binds.map(parseForm), file);
+    if (binds !== undefined) await tryBinds(next.binds, binds.map(parseForm), file);
   }
 
-  /** Without it a new process takes every server for well, so it is no reason not to load the file. */
+  /** A failure here does not stop the reload: the new process then takes every server for well. */
   async #handStatesOver(path: string, next: ConfigText, desired: Desired): Promise<void> {
     try {
       const answers = await this.#running.stats(this.#disk)?.ask(["show servers state"]);

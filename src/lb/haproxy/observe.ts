@@ -135,7 +135,7 @@ function backendsOf(pools: readonly RuntimePool[]): readonly string[] {
   return [...new Set(pools.map(({ backend }) => backend))];
 }
 
-/** The newest of them are asked; more is the governor's business. */
+/** So many old workers are asked, the newest ones; the governor keeps their number down. */
 const mostAsked = 8;
 
 /**

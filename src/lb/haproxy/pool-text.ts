@@ -1,6 +1,6 @@
 import { OperatorError } from "../../base/errors.js";
 import type { BalancerConfig } from "../config/config.js";
-import type { Desired, Pool, ServedServer } from "../model.js";
+import type { Pool, ServedServer } from "../model.js";
 import type { Notes } from "../proxy.js";
 import { defaultServerWords } from "./config-servers.js";
 import { headerOf, type PoolPlace, settingOf } from "./config-text.js";
@@ -15,7 +15,6 @@ export type LineKind = "slots" | "dynamic" | "named";
 
 export interface LinesQuestion {
   readonly config: BalancerConfig;
-  readonly desired: Desired;
   /** Where the pools are in the file now; none of those that are not in it yet. */
   readonly places: readonly PoolPlace[];
   /** What the running process has; undefined if it cannot be asked. */
@@ -30,12 +29,8 @@ export interface LinesQuestion {
 /** Clients' sessions may keep connections to a server's former address for about so long. */
 const slotRest = 60_000;
 
-/** The lines between the markers of each pool. */
-export function linesOf(question: LinesQuestion): ReadonlyMap<string, readonly ServerLine[]> {
-  return new Map(question.desired.pools.map((pool) => [pool.name, linesOfPool(pool, question)]));
-}
-
-function linesOfPool(pool: Pool, question: LinesQuestion): readonly ServerLine[] {
+/** The lines between the markers of a pool. */
+export function linesOfPool(pool: Pool, question: LinesQuestion): readonly ServerLine[] {
   const { config, kind, notes, places, slots, mayShrink } = question;
   const place = places.find((one) => one.pool === pool.name);
   const setting = (keyword: string) => place && settingOf(place.section, keyword)?.words;
@@ -101,7 +96,7 @@ function othersIn({ section, numbers }: PoolPlace): readonly ServerLine[] {
 }
 
 /** The words of the `default-server` lines that the servers of a pool have. */
-export function defaultsOf({ section }: PoolPlace): string {
+export function serverDefaultsOf({ section }: PoolPlace): string {
   return [section.defaults, section].flatMap(defaultServerWords).join(" ");
 }
 

@@ -2,7 +2,7 @@ import { readFile } from "node:fs/promises";
 import { OperatorError } from "../../base/errors.js";
 import { childrenOf, entryOf, type ProcessEntry } from "../../system/processes.js";
 
-/** The processes of one HAProxy, as the system tells them: for those without a master socket. */
+/** The processes of one HAProxy, as the system tells them; needed where there is no master socket. */
 export interface ProcessFamily {
   readonly master: number;
   /** The newest first: that is the one that serves, unless a reload is just failing. */

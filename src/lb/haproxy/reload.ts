@@ -6,7 +6,7 @@ import { ignores } from "../../system/process-group.js";
 import { startedAt, variablesOf } from "../../system/processes.js";
 import type { ProxyObservation, ProxyPlan, ServedServer } from "../model.js";
 import { FileRefused, ProxyBusy } from "../proxy.js";
-import { faults } from "./check.js";
+import { alertsIn } from "./check.js";
 import { observeHaproxy } from "./observe.js";
 import { haproxyFamilyOf } from "./process-table.js";
 import type { PlannedPool } from "./runtime-slot.js";
@@ -63,13 +63,13 @@ export async function reloadHaproxy(paths: ReloadPaths): Promise<void> {
 }
 
 async function byMaster(paths: ReloadPaths, master: MasterSocket, end: Instant): Promise<number> {
-  const before = await stateOf(master, Math.min(end, paths.now() + masterGrace), paths.now);
+  const before = await stateOf(paths, master, Math.min(end, paths.now() + masterGrace));
   // Before 2.7 nothing is answered, and the connection may well break: what counts is what follows.
   const answer = await master.ask("reload", paths.timeout).catch(() => "");
   if (/^Success=0.*\n?.*still in progress/m.test(answer)) {
     throw new ProxyBusy(`HAProxy is loading its file already: ${paths.file} is loaded after that`);
   }
-  if (/^Success=0/m.test(answer)) throw refused(paths, faults(answer, paths.file, paths.file));
+  if (/^Success=0/m.test(answer)) throw refused(paths, alertsIn(answer, paths.file, paths.file));
   let seen: MasterState | undefined;
   let trouble = "";
   do {
@@ -88,17 +88,13 @@ async function byMaster(paths: ReloadPaths, master: MasterSocket, end: Instant):
   throw unseen(paths, `no new process within ${paths.timeout} ms: ${what}`);
 }
 
-/** A master is not there for a moment after each reload, also of another program. */
-async function stateOf(
-  master: MasterSocket,
-  end: Instant,
-  now: () => Instant,
-): Promise<MasterState> {
+/** Asks until `end`: a master is away for a moment after each reload, also after one by another program. */
+async function stateOf(paths: ReloadPaths, master: MasterSocket, end: Instant) {
   for (;;) {
     try {
       return await master.state();
     } catch (error) {
-      if (now() >= end) throw error;
+      if (paths.now() >= end) throw error;
     }
     await sleep(pollInterval);
   }
@@ -124,7 +120,7 @@ async function bySignal(paths: ReloadPaths, master: number, end: Instant): Promi
   let tried: number | undefined;
   while (paths.now() < end) {
     await sleep(pollInterval);
-    // Before its workers: a master that waits again has begun the new one by then, if it did.
+    // This comes before the look at the workers: a master that waits again has started any new worker by then.
     const waiting = await waitingWith(master);
     const workers = (await haproxyFamilyOf(master))?.workers ?? [];
     const fresh = workers.find((pid) => !before.includes(pid));
@@ -144,7 +140,7 @@ async function haveStopped(old: readonly number[], fresh: number): Promise<boole
   const listening = await Promise.all(old.map(isListening));
   if (listening.includes(true)) return false;
   if (!listening.includes(undefined)) return true;
-  // Its files are not for us to see. One that could not load the file has ended by then.
+  // The system hides their sockets from us. A new process that cannot load the file ends within a second.
   const started = await startedAt(fresh);
   return started !== undefined && Date.now() - started > seconds(1);
 }

@@ -1,4 +1,4 @@
-import { asFault, OperatorError, reasonOf } from "../../base/errors.js";
+import { asFault, OperatorError } from "../../base/errors.js";
 import type { HaproxyConfig } from "../config/config.js";
 import { type ProxyObservation, unobserved } from "../model.js";
 import type { ProxyDeps } from "../proxy.js";
@@ -63,12 +63,7 @@ export class RunningHaproxy {
     );
   }
 
-  /** What to do if there is no runtime socket. */
-  get noSocket(): string {
-    return `there is no way to ask HAProxy what it serves: add "stats socket PATH mode 600 level admin" to the section global of ${this.#file}, or give "socket" or "master_socket"`;
-  }
-
-  /** What it serves. That it cannot be asked is told in the answer. */
+  /** What HAProxy serves; if it cannot be asked, the observation says why. */
   async observe(
     config: ConfigText | undefined,
     places: readonly PoolPlace[],
@@ -116,13 +111,13 @@ export class RunningHaproxy {
       return `${worker ?? ""}@reload ${reloads}`;
     }
     const family = await haproxyFamilyOf(await this.masterProcess(config));
-    if (family === undefined) throw new OperatorError(this.noSocket);
+    if (family === undefined) throw noSocket(this.#file);
     return `${family.workers[0] ?? ""}@`;
   }
 
   /**
-   * Its silence is no trouble until there is something to be loaded, but told once. For a moment it is
-   * not there after each reload: then what it said last has to do.
+   * A silent master is no trouble until a file has to be loaded, but the log says so once. A master is away for a
+   * moment after each reload: then its last answer counts.
    */
   async #askMaster(): Promise<MasterState | undefined> {
     try {
@@ -130,12 +125,11 @@ export class RunningHaproxy {
       this.#silences = 0;
       return state;
     } catch (error) {
-      if (!(error instanceof OperatorError)) throw error;
+      const { message: reason } = asFault(error);
       this.#silences += 1;
       if (this.#silences === 1) return this.#masterState;
-      if (this.#silences === 2) {
-        this.#deps.log.warn({ reason: reasonOf(error) }, "master of haproxy does not answer");
-      }
+      if (this.#silences === 2)
+        this.#deps.log.warn({ reason }, "master of haproxy does not answer");
       return undefined;
     }
   }
@@ -145,6 +139,12 @@ export class RunningHaproxy {
     const family = await haproxyFamilyOf(Number.parseInt(process, 10));
     return family === undefined ? 0 : Math.max(0, family.workers.length - 1);
   }
+}
+
+export function noSocket(file: string): OperatorError {
+  return new OperatorError(
+    `there is no way to ask HAProxy what it serves: add "stats socket PATH mode 600 level admin" to the section global of ${file}, or give "socket" or "master_socket"`,
+  );
 }
 
 function runtimePool({ pool, section, lines }: PoolPlace): RuntimePool {

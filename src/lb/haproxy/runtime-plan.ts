@@ -1,15 +1,10 @@
 import { counted } from "../../base/phrases.js";
 import type { Instant, Millis } from "../../base/units.js";
+import { getsRequests, type ProxyPlan, type ServedServer } from "../model.js";
 import {
-  getsRequests,
-  type ProxyObservation,
-  type ProxyPlan,
-  type ServedServer,
-} from "../model.js";
-import {
-  decide,
   endAgainAfter,
   isEmptying,
+  nextFor,
   type PlannedPool,
   patienceWith,
   refusedOption,
@@ -39,14 +34,10 @@ export interface RuntimePlan extends ProxyPlan {
 export function planSlots(
   now: Instant,
   pools: readonly PlannedPool[],
-  observed: ProxyObservation,
+  servers: readonly ServedServer[],
   drains: Drains,
 ): RuntimePlan {
-  if (observed.trouble !== undefined) {
-    const waits = [observed.trouble];
-    return { steps: [], reload: undefined, waits, lookAgain: undefined, drains };
-  }
-  const plans = pools.map((pool) => planPool(now, pool, observed, drains));
+  const plans = pools.map((pool) => planPool(now, pool, servers, drains));
   const steps = plans.flatMap((plan) => plan.steps);
   const lookAgain = Math.min(...plans.map((plan) => plan.lookAgain));
   const reasons = plans.flatMap(({ reload }) => reload ?? []);
@@ -60,7 +51,12 @@ export function planSlots(
 }
 
 /** Its `lookAgain` is infinite if nothing is under way. */
-function planPool(now: Instant, pool: PlannedPool, { servers }: ProxyObservation, drains: Drains) {
+function planPool(
+  now: Instant,
+  pool: PlannedPool,
+  servers: readonly ServedServer[],
+  drains: Drains,
+) {
   const served = servers.filter((server) => server.pool === pool.pool);
   const slots = slotsOf(pool, served);
   const actions: SlotAction[] = [];
@@ -71,7 +67,7 @@ function planPool(now: Instant, pool: PlannedPool, { servers }: ProxyObservation
     const key = clockKey(slot.served);
     const known = drains.get(key);
     const since = known ?? now;
-    const verdict = decide(pool, slot, now - since, known !== undefined);
+    const verdict = nextFor(pool, slot, now - since, known !== undefined);
     if (isEmptying(slot)) clocks.set(key, since);
     if (verdict.kind === "delete") clocks.set(key, now);
     if (verdict.kind === "end") clocks.set(key, now - patienceWith(pool, slot) + endAgainAfter);

@@ -61,12 +61,12 @@ export function slotsOf(pool: PlannedPool, served: readonly ServedServer[]): rea
     const member = line === undefined ? undefined : members.get(serverKey(line));
     const wish = wishFor(line, member);
     const ends = pool.exclusive && wish.kind === "drain";
-    // Of an exclusive pool nothing may go on that is not the one: writes to a former primary are lost.
+    // In an exclusive pool only the primary may have sessions: writes to a former one are lost.
     const hard = ends && (successor !== undefined || member === undefined);
     const { ip, port } = line ?? (server.state === "maint" ? server : placeholder);
     const who = line?.node ?? server.node ?? `${server.ip}:${server.port}`;
-    const moved = line !== undefined && (line.ip !== server.ip || line.port !== server.port);
-    const passing = dynamic !== undefined && (line === undefined || moved);
+    const isAsWritten = line?.ip === server.ip && line.port === server.port;
+    const passing = dynamic !== undefined && !isAsWritten;
     const slot = { served: server, addition, passing, wish, ip, port, who };
     return hard ? { ...slot, wish: { ...wish, kind: "out" } } : slot;
   };
@@ -175,8 +175,8 @@ export function patienceWith(pool: PlannedPool, { wish }: Slot): Millis {
   return wish.kind === "out" ? endAgainAfter : pool.drainLimit;
 }
 
-/** `age` is how long it has been emptying, `known` whether that began in an earlier round. */
-export function decide(pool: PlannedPool, slot: Slot, age: Millis, known: boolean): SlotVerdict {
+/** What comes next for a slot that has been emptying for `age`; `known`: that began in an earlier round. */
+export function nextFor(pool: PlannedPool, slot: Slot, age: Millis, known: boolean): SlotVerdict {
   const { served, wish } = slot;
   const name = `${pool.backend}/${served.name}`;
   const act = (
@@ -189,14 +189,16 @@ export function decide(pool: PlannedPool, slot: Slot, age: Millis, known: boolea
   // In maintenance this also closes the connections that requests left behind (measured): without any
   // under way none is left that leads to the former address.
   const address = addressCommand(name, slot.ip, slot.port);
-  if (wish.kind === "ready" && stays) {
+  const isFree = served.state === "maint" && served.inUse === 0 && !slot.passing;
+  if (wish.kind === "ready" && (stays || isFree)) {
     const { weight, cause } = wish.server;
     // Never in percent: of a slot that began with weight 0 that is 0 for ever.
     const weigh = served.weight === weight ? [] : [`set server ${name} weight ${weight}`];
     const who = `${slot.who}, ${cause}`;
     if (served.state !== "ready") {
+      const arrive = stays ? (slot.addition ?? []) : [address];
       const ready = `set server ${name} state ready`;
-      return act("admit", `ready (${who})`, [...(slot.addition ?? []), ...weigh, ready]);
+      return act("admit", `ready (${who})`, [...arrive, ...weigh, ready]);
     }
     if (weigh.length === 0) return { kind: "done" };
     // One with weight 0 gets nothing, but for what is bound to it.
@@ -218,15 +220,7 @@ export function decide(pool: PlannedPool, slot: Slot, age: Millis, known: boolea
     if (slot.addition !== undefined) return act("tidy", `add (${slot.who})`, slot.addition);
     if (slot.passing) return removal(name, slot, age, known);
     if (stays) return { kind: "done" };
-    if (wish.kind !== "ready") {
-      return act("tidy", `address ${slot.ip}:${slot.port} (${why})`, [address]);
-    }
-    const { weight, cause } = wish.server;
-    return act("admit", `ready (${slot.who}, ${cause})`, [
-      address,
-      ...(served.weight === weight ? [] : [`set server ${name} weight ${weight}`]),
-      `set server ${name} state ready`,
-    ]);
+    return act("tidy", `address ${slot.ip}:${slot.port} (${why})`, [address]);
   }
   const stop = `set server ${name} state maint`;
   if (wish.kind === "out") return act("cut", `out (${slot.who}, ${why})`, [stop, end], urgent);

@@ -1,5 +1,5 @@
 import type { Millis } from "../../base/units.js";
-import { type Pool, type ServedServer, serverKey } from "../model.js";
+import { type Pool, type ServedServer, type Server, serverKey } from "../model.js";
 import { lineOf, placeholder, type ServerLine, withCookie } from "./server-lines.js";
 
 /** More in one pool than this cost more than they help: 5,000 free ones take 37 MB. */
@@ -68,14 +68,14 @@ export function assignSlots(question: SlotQuestion): readonly ServerLine[] {
   const before = new Map(slots.map((slot) => [slot.number, slot]));
   const fresh = [...numbers].filter((number) => !before.has(number));
   const places = [...free.map((slot) => slot.number), ...fresh.sort(ascending)];
-  const strangers = homeless.filter((server) => {
+  const strangers: Server[] = [];
+  for (const server of homeless) {
     const own = sticky ? free.find(({ former }) => former === server.node)?.number : undefined;
-    const index = own === undefined ? -1 : places.indexOf(own);
-    if (own === undefined || index < 0) return true;
-    places.splice(index, 1);
-    homes.set(serverKey(server), own);
-    return false;
-  });
+    if (own !== undefined && places.includes(own)) {
+      places.splice(places.indexOf(own), 1);
+      homes.set(serverKey(server), own);
+    } else strangers.push(server);
+  }
   for (const [index, server] of strangers.entries()) {
     const place = places[index];
     if (place !== undefined) homes.set(serverKey(server), place);

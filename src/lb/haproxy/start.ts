@@ -35,7 +35,7 @@ export interface HaproxyStart {
   readonly variables: Environment;
 }
 
-/** Those by which a master tells a new one that it is one: a checker must not take itself for it. */
+/** By these variables a master hands over to its successor. A checker that had them would take itself for one. */
 const handedOver = /^HAPROXY_(MWORKER|PROCESSES$|LOAD_SUCCESS$)/;
 
 /** How the HAProxy that loads `file` was started; if none does, how Debian's package would start it. */
@@ -51,7 +51,7 @@ export async function findStart(file: string): Promise<HaproxyStart> {
   return (await loads(debian)) ? debian : unknownStart(file);
 }
 
-/** What is known if nothing is: HAProxy loads this file alone. */
+/** What the driver assumes if it finds nothing: HAProxy loads this file alone. */
 function unknownStart(file: string): HaproxyStart {
   const folder = process.cwd();
   return { process: undefined, folder, configurations: [file], variables: process.env };
@@ -206,7 +206,7 @@ export class AroundHaproxy {
   async look(): Promise<void> {
     this.start = await this.#sought.find();
     const { files, own } = await filesOf(this.start, this.#file);
-    // One that was removed is missed where it was.
+    // If our file was removed, it keeps its place among the others.
     if (own >= 0 || this.#files.length === 0) {
       this.#own = Math.max(own, 0);
       const known = new Map(this.#files.map((one) => [one.path, one]));

@@ -1,7 +1,6 @@
 import { dirname, isAbsolute, resolve } from "node:path";
 import { OperatorError } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
-import { decodeAnyText } from "../../files/file-text.js";
 import {
   allProcesses,
   argumentsOf,
@@ -12,10 +11,10 @@ import {
   sharesPaths,
 } from "../../system/processes.js";
 import type { NginxConfig } from "../config/config.js";
-import { behindLinks, diskError, readBytes, realDisk } from "../file/disk.js";
+import { behindLinks, KnownText, realDisk } from "../file/disk.js";
 import { programFailure, runProgram } from "../run-program.js";
 import type { ProcessSearch } from "../sought-process.js";
-import { loads } from "./check.js";
+import { loadsFile } from "./includes.js";
 
 /** Where an nginx has its things. */
 export interface Installation {
@@ -69,7 +68,8 @@ export async function findInstallation(
       `${file} has no events block, so it is not nginx's main file, and ${binary} does not tell where that is: set main_file`,
     );
   }
-  const main = mainFile === file ? text : await readText(mainFile);
+  const main = mainFile === file ? text : (await new KnownText(mainFile).read())?.text;
+  if (main === undefined) throw new OperatorError(`there is no file ${mainFile}`);
   const prefix = build?.prefix ?? dirname(mainFile);
   const inPrefix = (path: string): string => (isAbsolute(path) ? path : resolve(prefix, path));
   const log = directive(main, "error_log") ?? build?.errorLog ?? "stderr";
@@ -84,14 +84,6 @@ export async function findInstallation(
   return { binary, mainFile, master: inPrefix(pidFile), errorLog };
 }
 
-async function readText(path: string): Promise<string> {
-  const bytes = await readBytes(realDisk, path).catch((error: unknown) => {
-    throw diskError(`cannot read ${path}`, error);
-  });
-  if (bytes === undefined) throw new OperatorError(`there is no file ${path}`);
-  return decodeAnyText(bytes).text;
-}
-
 /** The first word after a directive, if it begins a line. */
 function directive(text: string, name: string): string | undefined {
   const [, bare, quoted] =
@@ -99,7 +91,7 @@ function directive(text: string, name: string): string | undefined {
   return bare ?? quoted;
 }
 
-/** By program, since none tells another thing before it is replaced. */
+/** By program: its answer stays the same until it is replaced. */
 const builds = new Map<string, Promise<Build | undefined>>();
 
 async function knownBuild(binary: string, timeout: Millis): Promise<Build | undefined> {
@@ -141,7 +133,8 @@ export async function findNginx(file: string, timeout: Millis): Promise<NginxSta
   const wanted = await behindLinks(realDisk, file);
   for (const entry of await allProcesses()) {
     const start = await startOf(entry, timeout);
-    if (start?.mainFile && (await loads(start.mainFile, wanted).catch(() => false))) return start;
+    if (start?.mainFile && (await loadsFile(start.mainFile, wanted).catch(() => false)))
+      return start;
   }
   return { process: undefined, program: undefined, mainFile: undefined };
 }

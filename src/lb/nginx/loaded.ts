@@ -11,6 +11,8 @@ export interface Loaded {
   /** {@link Worker.id}. */
   readonly workers: readonly string[];
   readonly servers: readonly ServedServer[];
+  /** True if the file surely changed after they started; never noted. */
+  readonly isOutdated?: boolean;
 }
 
 /** As many reloads as may have workers that still finish; beyond that the oldest are forgotten. */

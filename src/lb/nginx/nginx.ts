@@ -1,6 +1,6 @@
 import { stat } from "node:fs/promises";
 import { bareUrl } from "../../base/address.js";
-import { asFault, OperatorError, unlessFault } from "../../base/errors.js";
+import { asFault, assert, OperatorError, unlessFault } from "../../base/errors.js";
 import type { Instant, Millis } from "../../base/units.js";
 import { startedAt } from "../../system/processes.js";
 import type { BalancerConfig, NginxConfig } from "../config/config.js";
@@ -40,16 +40,11 @@ const generationBlock = "generation";
 /** By so much the times of a file and of a process may be off. */
 const clockSlack: Millis = 100;
 
-/** `isOutdated`: as in an {@link ProxyObservation}. */
-type LookedUp = Loaded & { readonly isOutdated?: boolean };
-
 /** While old workers finish: how often they are looked at. */
 const lookAgain: Millis = 200;
 
 export function openNginx(config: BalancerConfig, deps: ProxyDeps): Proxy {
-  if (config.proxy.kind !== "nginx") {
-    throw new OperatorError(`balancer ${config.name} is no nginx but ${config.proxy.kind}`);
-  }
+  assert(config.proxy.kind === "nginx", "a proxy is opened by its kind");
   return new Nginx(config, config.proxy, deps);
 }
 
@@ -60,7 +55,7 @@ class Nginx implements Proxy {
   readonly #deps: ProxyDeps;
   readonly #pools: readonly string[];
   readonly #loaded: LoadedByWorkers;
-  /** What an observation found loaded, which has no place in it. */
+  /** What the workers had loaded at each observation, which has no field for that. */
   readonly #found = new WeakMap<ProxyObservation, Loaded>();
   readonly #sought: SoughtProcess<NginxStart>;
   readonly #file: KnownText;
@@ -87,8 +82,7 @@ class Nginx implements Proxy {
       this.#text = text;
       const { master } = await this.#installation(text);
       const processes = await this.#processes(master);
-      const loaded: LookedUp =
-        this.#loaded.of(processes.workers) ?? (await this.#lookedUp(processes, text));
+      const loaded = this.#loaded.of(processes.workers) ?? (await this.#lookedUp(processes, text));
       const old = this.#loaded.lingering(processes.workers, loaded.servers);
       const observation: ProxyObservation = {
         at: this.#deps.now(),
@@ -117,8 +111,7 @@ class Nginx implements Proxy {
       pools.find((one) => one.name === name)?.serverOptions ?? "";
     const lines = new Map(desired.pools.map((one) => [one.name, poolLines(one, optionsOf(one))]));
     if (template !== undefined) {
-      const generation = generationOf(lines);
-      return renderTemplate({ template, desired, lines, generation });
+      return renderTemplate({ template, desired, lines, generation: generationOf(lines) });
     }
     if (current === undefined) {
       throw new OperatorError(
@@ -197,8 +190,7 @@ class Nginx implements Proxy {
     const { file } = this.#config;
     const url = this.#nginx.generation;
     if (url === undefined) return;
-    const optional = [generationBlock];
-    const blocks = findBlocks(text, this.#pools, { file, optional });
+    const blocks = findBlocks(text, this.#pools, { file, optional: [generationBlock] });
     if (blocks.some(({ name }) => name === generationBlock)) return;
     const [begin, end] = markersOf(generationBlock);
     throw new OperatorError(
@@ -235,7 +227,7 @@ class Nginx implements Proxy {
   }
 
   /** What workers have loaded that another program started: the file, if it was not changed since. */
-  async #lookedUp(processes: NginxProcesses, text: string): Promise<LookedUp> {
+  async #lookedUp(processes: NginxProcesses, text: string): Promise<Loaded> {
     const starts = await Promise.all(serving(processes.workers).map(({ pid }) => startedAt(pid)));
     const first = Math.min(...starts.map((start) => start ?? 0));
     // Not the time of the content: that of a file that was moved to its place is older.

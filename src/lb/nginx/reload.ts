@@ -1,10 +1,10 @@
-import { open } from "node:fs/promises";
+import { open, stat } from "node:fs/promises";
 import { get } from "node:http";
 import { setTimeout as sleep } from "node:timers/promises";
 import { bareUrl } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
-import { diskError, ignoreMissing } from "../file/disk.js";
+import { diskError } from "../file/disk.js";
 import { FileRefused } from "../proxy.js";
 import { oneLine, quoted } from "../values.js";
 import { type NginxProcesses, nginxProcesses, serving } from "./installation.js";
@@ -37,7 +37,9 @@ export async function reloadNginx(
   limit: Millis,
 ): Promise<NginxProcesses> {
   const { pid, id } = before.master;
-  const emergencies = await watchLog(errorLog);
+  // The log may come into being with the reload, or be closed to us.
+  const logged = errorLog === undefined ? undefined : await stat(errorLog).catch(() => undefined);
+  const emergencies = () => emergenciesIn(errorLog, logged?.size).catch(() => []);
   try {
     process.kill(pid, "SIGHUP");
   } catch (error) {
@@ -67,20 +69,9 @@ export async function reloadNginx(
   }
 }
 
-/** Gives a function that reads the emergencies that nginx logs from now on; none if the log cannot be read. */
-async function watchLog(path: string | undefined): Promise<() => Promise<readonly string[]>> {
-  if (path === undefined) return async () => [];
-  try {
-    // It may come into being with the reload.
-    const file = await open(path, "r").catch(ignoreMissing);
-    const stats = await file?.stat().finally(() => file.close());
-    return () => emergenciesIn(path, stats?.size ?? 0).catch(() => []);
-  } catch {
-    return async () => [];
-  }
-}
-
-async function emergenciesIn(path: string, start: number): Promise<readonly string[]> {
+/** The emergencies that nginx has logged behind the byte `start`. */
+async function emergenciesIn(path: string | undefined, start = 0): Promise<readonly string[]> {
+  if (path === undefined) return [];
   const file = await open(path, "r");
   try {
     const { size } = await file.stat();
