@@ -17,19 +17,9 @@ export interface Contact extends ClusterQuestion {
   readonly application: ApplicationState | undefined;
 }
 
-export const defaultRpc = { host: "127.0.0.1", port: 7_373 };
-
-export function agentTarget({ env, plan }: Examination): { host: string; port: number } {
-  const [, v6, host, port] = /^(?:\[([^\]]+)\]|([^:]*)):(\d+)$/.exec(env.SERF_RPC_ADDR ?? "") ?? [];
-  if (port === undefined) return plan.rpc ?? defaultRpc;
-  return plan.rpc ?? { host: v6 ?? (host || "127.0.0.1"), port: Number(port) };
-}
-
 /** Throws OperatorError if no agent answers. */
-export async function reachAgent(examination: Examination): Promise<Contact> {
-  const { env, plan } = examination;
-  const authKey = plan.rpcAuth ?? env.SERF_RPC_AUTH ?? "";
-  const connect = () => RpcClient.connect({ ...agentTarget(examination), authKey });
+export async function reachAgent({ plan, target }: Examination): Promise<Contact> {
+  const connect = () => RpcClient.connect(target);
   const agent = await connect();
   try {
     const [members, stats] = await Promise.all([agent.members(), agent.stats()]);
@@ -52,7 +42,7 @@ export async function reachAgent(examination: Examination): Promise<Contact> {
 
 /** Whether the agent runs and is well. `reached` is what came of {@link reachAgent}. */
 export function examineAgent(examination: Examination, reached: Contact | OperatorError): Found {
-  const { host, port } = agentTarget(examination);
+  const { host, port } = examination.target;
   const findings = new Findings("agent", `agent at ${host}:${port}`);
   if (reached instanceof OperatorError) return explainUnreached(reached, examination, findings);
   const { self, setup, stats } = reached;

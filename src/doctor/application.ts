@@ -3,7 +3,7 @@ import { firstCommand } from "../base/shell-words.js";
 import type { ApplicationCheck, ApplicationState } from "../observe/setup.js";
 import { listenersOf, portStateOf } from "../system/listeners.js";
 import { asWarning, type Details, Findings, type Found, pathWord } from "./finding.js";
-import { firstTextOf } from "./programs.js";
+import { firstTextOf } from "./paths.js";
 import { configsOf, examineCommand } from "./service.js";
 
 export interface ApplicationQuestion {
@@ -11,7 +11,7 @@ export interface ApplicationQuestion {
   /** The PATH that it is started with. */
   readonly path: string;
   /** Where balancers look for it: the tag `port` of its member; undefined: it has none. */
-  readonly portTag: number | undefined;
+  readonly portTag: string | undefined;
 }
 
 const seeItsLog = "what it said itself is in the log of its container: docker logs, kubectl logs";
@@ -28,7 +28,7 @@ export async function examineApplication(question: ApplicationQuestion): Promise
   await examineCommand(words, { path, folder: state.folder }, lacks);
   const own = new Findings("application", about);
   if (state.phase !== "running") return [...lacks.all, ...tellEnd(state, lacks.hasFaults, own)];
-  await examinePorts(question, own);
+  await examineListening(question, own);
   if (!own.hasFaults) examineChecks(state, own);
   // If it runs well without a file, the missing file is only a warning.
   return [...(own.hasFaults ? lacks.all : lacks.all.map(asWarning)), ...own.all];
@@ -65,8 +65,9 @@ function causeOfEnd(lastEnd: string): string | undefined {
   return /SIGSEGV|SIGABRT|SIGBUS|status 13[49]/.test(lastEnd) ? "it crashed" : undefined;
 }
 
-async function examinePorts(question: ApplicationQuestion, findings: Findings): Promise<void> {
-  const { portTag, state } = question;
+async function examineListening(question: ApplicationQuestion, findings: Findings): Promise<void> {
+  const { state } = question;
+  const portTag = readPortTag(question.portTag);
   const open = state.pid === null ? undefined : await listenersOf(state.pid);
   if (open === undefined) return;
   const wanted = new Map<number, string[]>();

@@ -19,7 +19,8 @@ import {
   operand,
   pathWord,
 } from "./finding.js";
-import { examineFolder, findProxyProgram, isReadableFile } from "./programs.js";
+import { examineFolder, isReadableFile } from "./paths.js";
+import { findProxyProgram } from "./programs.js";
 import { examineProxy } from "./proxy.js";
 import type { ServerDeps } from "./servers.js";
 import { examineVirtualIp } from "./shared-address.js";

@@ -4,9 +4,13 @@ import type { Found } from "./finding.js";
 import type { HandlerSetup } from "./handlers.js";
 import type { SeedDeps } from "./seeds.js";
 
+export const defaultRpc = { host: "127.0.0.1", port: 7_373 };
+
 /** What the operator asks doctor to look at. */
 export interface Examination {
   readonly plan: PlannedAgent;
+  /** Where the running agent is asked, and with which token. */
+  readonly target: { readonly host: string; readonly port: number; readonly authKey: string };
   readonly env: Environment;
   readonly folder: string;
   readonly proxyConfigs: readonly string[];

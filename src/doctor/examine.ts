@@ -1,20 +1,19 @@
-import { lookup } from "node:dns/promises";
 import { formatHostPort } from "../base/address.js";
 import { asFault, OperatorError } from "../base/errors.js";
-import type { Resolution } from "../observe/resolution.js";
 import { within } from "../system/timers.js";
-import {
-  agentTarget,
-  type Contact,
-  defaultRpc,
-  examineAgent,
-  reachAgent,
-} from "./agent-contact.js";
-import { examineApplication, readPortTag } from "./application.js";
+import { type Contact, examineAgent, reachAgent } from "./agent-contact.js";
+import { examineApplication } from "./application.js";
 import { examineCluster } from "./cluster.js";
-import type { Diagnosis, Examination, ExaminedPart, PlannedAgent } from "./examination.js";
+import {
+  type Diagnosis,
+  defaultRpc,
+  type Examination,
+  type ExaminedPart,
+  type PlannedAgent,
+} from "./examination.js";
 import { type Finding, Findings, type Found, pathWord } from "./finding.js";
 import { examineHandler, examineRuns, type HandlerSetup } from "./handlers.js";
+import { examineNames } from "./names.js";
 import { examinePorts } from "./ports.js";
 import { systemFolders } from "./programs.js";
 import { proxyParts } from "./proxies.js";
@@ -42,9 +41,8 @@ export async function examine(examination: Examination): Promise<Diagnosis> {
 const clientCommand =
   /gossipd (handlers(?: (?:log|rerun))?|lb (?:accept|resume|status)|members|join|keys|why|force-leave|ready|info)\b/g;
 
-/** Remedies are there to be typed: what is for our agent says where that is, unless it is where all look. */
-function addressed(finding: Finding, examination: Examination): Finding {
-  const { host, port } = agentTarget(examination);
+/** Operators type remedies: a command for our agent gets its address, unless that is the default one. */
+function addressed(finding: Finding, { target: { host, port } }: Examination): Finding {
   if (host === defaultRpc.host && port === defaultRpc.port) return finding;
   const flag = `-rpc-addr=${formatHostPort(host, port)}`;
   const remedy = finding.remedy.map((line) =>
@@ -102,7 +100,7 @@ function handlersOf(plan: PlannedAgent, contact: Contact | undefined): readonly 
 async function examineOwnApplication(contact: Contact): Promise<Found> {
   const { application: state, members, self, setup } = contact;
   if (state === undefined) return [];
-  const portTag = readPortTag(members.find(({ name }) => name === self)?.tags.get("port"));
+  const portTag = members.find(({ name }) => name === self)?.tags.get("port");
   return examineApplication({ state, path: setup?.environment.PATH ?? systemFolders, portTag });
 }
 
@@ -145,35 +143,4 @@ function remedyOfConfig(line: string, show: string): readonly string[] {
       ? `correct it; where each value comes from: ${show}`
       : `correct it in ${file}, then: gossipd config check -config-file ${pathWord(file)}`,
   ];
-}
-
-/** The system's resolver, as programs ask it: a dot at the end keeps it from trying other domains. */
-async function systemLookUp(name: string): Promise<readonly string[]> {
-  return (await lookup(`${name}.`, { all: true })).map(({ address }) => address);
-}
-
-/**
- * Whether the programs of this machine find the members by DNS, if the agent answers it. `resolution` is what the
- * agent answers for its own member; undefined: it is too old to say.
- */
-export async function examineNames(resolution?: Resolution, lookUp = systemLookUp): Promise<Found> {
-  const { name = "", places: [place] = [], servers: [server] = [] } = resolution ?? {};
-  // A member's name that is no host name cannot be looked up.
-  if (server === undefined || place?.target !== name) return [];
-  const findings = new Findings("names", "names of the members in DNS");
-  const found = await lookUp(name).catch(() => undefined);
-  if (found?.includes(place.ip)) return findings.ok(`programs on this machine find ${name}`);
-  const domain = name.slice(name.lastIndexOf(".node.") + ".node.".length);
-  const [host, port] = server.replace(/^0\.0\.0\.0:|^\[::\]:/, "127.0.0.1:").split(/:(?=\d+$)/);
-  const what = found
-    ? `find ${name} at ${found.join(", ")}, not at ${place.ip}`
-    : `do not find ${name}`;
-  return findings.warn(`programs on this machine ${what}`, {
-    cause: `the agent answers at ${host}:${port}, but the system's resolver does not ask there for ${domain}`,
-    remedy: [
-      `systemd-resolved, under [Resolve]: DNS=${host}:${port}, Domains=~${domain}, DNSSEC=no`,
-      `dnsmasq: server=/${domain}/${host}#${port} and rebind-domain-ok=/${domain}/`,
-      "others: docs/dns.md, Wiring",
-    ],
-  });
 }

@@ -4,7 +4,8 @@ import { firstCommand } from "../base/shell-words.js";
 import type { HandlerRun, HandlerState } from "../observe/handler-run.js";
 import { findInPath, isExecutable } from "../system/paths.js";
 import { Findings, type Found, operand, pathWord } from "./finding.js";
-import { type CommandPlace, pathIn } from "./programs.js";
+import { pathIn } from "./paths.js";
+import type { CommandPlace } from "./programs.js";
 import { examineProgram } from "./script.js";
 
 /** A script behind one or more filters. */

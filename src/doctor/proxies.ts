@@ -16,13 +16,14 @@ import { listenersOf } from "../system/listeners.js";
 import { kindOfPath } from "../system/paths.js";
 import type { Environment } from "../system/process-group.js";
 import { sharesPaths } from "../system/processes.js";
-import { agentTarget, type Contact } from "./agent-contact.js";
+import type { Contact } from "./agent-contact.js";
 import { examineBalancers, examineTold } from "./balancers.js";
 import type { Examination, ExaminedPart } from "./examination.js";
 import { type Details, Findings, type Found, nameList, operand, pathWord } from "./finding.js";
 import type { HandlerSetup } from "./handlers.js";
+import { firstTextOf, shipped } from "./paths.js";
 import { Applications } from "./peers.js";
-import { type CommandPlace, firstTextOf, shipped } from "./programs.js";
+import type { CommandPlace } from "./programs.js";
 import { examineProxy } from "./proxy.js";
 import type { ServerDeps } from "./servers.js";
 
@@ -68,8 +69,8 @@ async function examineLb(config: LbConfig | Error, scene: Scene, deps: ServerDep
 }
 
 /**
- * Whether we see what the agent does, and may do it: its process is here at the port at which it takes commands, and
- * has the same files. In another container another process may have its number.
+ * Whether the doctor sees the same machine as the agent: the agent's process listens here at its RPC port, and has
+ * the same files. Its number alone does not tell, as a process in another container may have the same.
  */
 async function isSeenHere({ pid, rpc }: Setup): Promise<boolean> {
   const [listeners, hasSameFiles] = await Promise.all([listenersOf(pid), sharesPaths(pid)]);
@@ -81,19 +82,8 @@ function serverDeps({ contact, plan }: Scene): ServerDeps {
   const { members = [], peers, setup } = contact ?? {};
   const ports = [setup?.bound, setup?.rpc].map((one = "") => Number(/:(\d+)$/.exec(one)?.[1]));
   const own = [7_946, 7_373, plan.gossip?.port ?? 0, plan.rpc?.port ?? 0, ...ports];
-  return {
-    applications: new Applications(peers),
-    ownPorts: new Set([...own, ...members.map(({ port }) => port)]),
-    ownerAt: (ip) => {
-      const found = members.filter(({ addr }) => formatIp(addr) === ip);
-      const [member = found[0], second] = found.filter(({ status }) => status === "alive");
-      // Members that share an address, as on one machine, tell nothing of whose a server is.
-      if (member === undefined || second !== undefined) return undefined;
-      const { name, port, status, tags } = member;
-      return { name, status, gossipPort: port, portTag: tags.get("port") };
-    },
-    askPort: async (node, port) => await peers?.port(node, port),
-  };
+  const ownPorts = new Set([...own, ...members.map(({ port }) => port)]);
+  return { members, peers, applications: new Applications(peers), ownPorts };
 }
 
 /** The files that our own handlers keep, and those that others name in their text. */
@@ -168,9 +158,8 @@ async function examineListed(file: string, scene: Scene, handler?: string): Prom
     findings.fail(found, whyUnlisted(scene, handler));
   }
   if (meant.length === 0) {
-    const roles = [...new Set(alive.map(({ tags }) => `role=${tags.get("role") ?? ""}`))].join(
-      ", ",
-    );
+    const seen = new Set(alive.map(({ tags }) => `role=${tags.get("role") ?? ""}`));
+    const roles = [...seen].join(", ");
     findings.fail(`no member that is alive has the tag role=${role}`, {
       cause: roles === "" ? "the agent knows no other member that is alive" : `they have: ${roles}`,
       remedy: `on each web server: gossipd tags -set role=${shellWord(role)}`,
@@ -191,7 +180,7 @@ function whyUnlisted(scene: Scene, handler: string | undefined): Details {
     const remedy = `start the agent with: -event-handler '*=${shipped("handlers/haproxy.sh")}'`;
     return { cause: "the agent has no event handler that would write them", remedy };
   }
-  const { host, port } = agentTarget(scene);
+  const { host, port } = scene.target;
   // Agents of Serf's run none again by themselves.
   const rerun = scene.contact?.runs
     ? `run it again: gossipd handlers rerun ${operand(handler)}`

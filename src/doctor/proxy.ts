@@ -4,7 +4,8 @@ import { Findings, type Found } from "./finding.js";
 import { inspectHaproxy } from "./haproxy.js";
 import type { Inspection, ProxyQuestion } from "./inspection.js";
 import { inspectNginx } from "./nginx.js";
-import { findProxyProgram, isReadableFile } from "./programs.js";
+import { isReadableFile } from "./paths.js";
+import { findProxyProgram } from "./programs.js";
 import { examineServers, type ServerDeps, type ServerPlace } from "./servers.js";
 
 const kinds = {

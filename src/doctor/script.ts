@@ -4,7 +4,8 @@ import { shellWord } from "../base/shell-words.js";
 import { runProgram } from "../lb/run-program.js";
 import { findInPath, isExecutable, kindOfPath } from "../system/paths.js";
 import { type Findings, type Found, notFlag, pathWord } from "./finding.js";
-import { beginningOf, elfLoader, findNearby, nearTo, whyMissing } from "./programs.js";
+import { beginningOf, findNearby, nearTo, whyMissing } from "./paths.js";
+import { elfLoader } from "./programs.js";
 
 /** A script or program that is to be run, and where its faults are noted. */
 interface Runnable {

@@ -1,11 +1,12 @@
+import { type Address, formatAddress } from "../base/address.js";
 import type { Reach } from "../observe/reach.js";
 import { asWarning, Findings, type Found, operand } from "./finding.js";
 
 export interface SeedDeps {
   /** Addresses, or why there are none. */
-  resolveSeed(seed: string): Promise<readonly string[] | string>;
+  resolveSeed(seed: string): Promise<readonly Address[] | string>;
   /** A ping to an address as a member with our keys would send it; `plain`: without any. */
-  probe(address: string, plain: boolean): Promise<Reach>;
+  probe(address: Address, plain: boolean): Promise<Reach>;
   /** Whether we have keys. */
   readonly encrypted: boolean;
 }
@@ -34,9 +35,9 @@ async function examineSeed(seed: string, deps: SeedDeps): Promise<Found> {
   return findings.all;
 }
 
-async function examineAddress(address: string, deps: SeedDeps, findings: Findings): Promise<Found> {
-  const reach = await deps.probe(address, false);
-  const port = address.slice(address.lastIndexOf(":") + 1);
+async function examineAddress(to: Address, deps: SeedDeps, findings: Findings): Promise<Found> {
+  const reach = await deps.probe(to, false);
+  const [address, port] = [formatAddress(to), to.port];
   const about = `member to join at ${address}`;
   switch (reach.tcp) {
     case "answers":
@@ -47,7 +48,7 @@ async function examineAddress(address: string, deps: SeedDeps, findings: Finding
         remedy: `on both machines: iptables -I INPUT -p udp --dport ${port} -j ACCEPT`,
       });
     case "mute":
-      return examineKeys(address, deps, findings.about(about, "keys"));
+      return explainMute(to, deps, findings.about(about, "keys"));
     case "refused":
       return findings.fail(`nothing listens at ${address}`, {
         cause: "no agent runs there, or it listens on another address or port",
@@ -67,7 +68,7 @@ async function examineAddress(address: string, deps: SeedDeps, findings: Finding
   }
 }
 
-async function examineKeys(address: string, deps: SeedDeps, findings: Findings): Promise<Found> {
+async function explainMute(address: Address, deps: SeedDeps, findings: Findings): Promise<Found> {
   if (deps.encrypted && (await deps.probe(address, true)).tcp === "answers") {
     return findings.fail("does not encrypt, but this agent does", {
       cause: "members understand each other only with the same keys, or all without",

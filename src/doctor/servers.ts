@@ -1,10 +1,10 @@
 import { lookup } from "node:dns/promises";
 import { connect } from "node:net";
-import { canonicalIp, formatHostPort } from "../base/address.js";
-import type { PortState } from "../observe/reach.js";
+import { canonicalIp, formatHostPort, formatIp } from "../base/address.js";
+import type { RpcMember } from "../rpc/api.js";
 import { type ListeningSocket, listenersAt, ownerOf, readListeners } from "../system/listeners.js";
 import { Findings, type Found, operand } from "./finding.js";
-import type { Applications } from "./peers.js";
+import type { Applications, Peers } from "./peers.js";
 import { machineIps } from "./ports.js";
 
 /** A server of a balancer, as its configuration has it. */
@@ -17,19 +17,12 @@ export interface ServerPlace {
   readonly port: number;
 }
 
-/** The member that a server belongs to. */
-interface ServerOwner {
-  readonly name: string;
-  readonly status: string;
-  /** Its tag `port`, if it has one. */
-  readonly portTag: string | undefined;
-  readonly gossipPort: number;
-}
+type ServerOwner = Pick<RpcMember, "name" | "addr" | "port" | "status" | "tags">;
 
 export interface ServerDeps {
-  ownerAt(ip: string): ServerOwner | undefined;
-  /** What the member says of a port of its own machine; undefined: it does not say. */
-  askPort(node: string, port: number): Promise<PortState | undefined>;
+  /** Those whose servers they may be; none without an agent. */
+  readonly members: readonly ServerOwner[];
+  readonly peers: Pick<Peers, "port"> | undefined;
   readonly applications: Applications;
   /** Ports of this machine that are no service behind a balancer: of agents and of the balancers. */
   readonly ownPorts: ReadonlySet<number>;
@@ -63,12 +56,11 @@ export async function examineServers(
 ): Promise<readonly Examined[]> {
   const examined: Examined[] = [];
   const listeners = await readListeners();
-  const known = new Set(servers.map(({ port }) => port));
+  const around = { ...deps, listeners, known: new Set(servers.map(({ port }) => port)) };
   const looked = servers.slice(0, mostServers);
   for (let at = 0; at < looked.length; at += atOnce) {
     const some = looked.slice(at, at + atOnce);
-    const looks = some.map((server) => examineServer(server, { ...deps, listeners, known }));
-    examined.push(...(await Promise.all(looks)));
+    examined.push(...(await Promise.all(some.map((server) => examineServer(server, around)))));
   }
   return examined;
 }
@@ -99,8 +91,16 @@ async function examineServer(server: ServerPlace, around: Around): Promise<Exami
     return { server, answers: false, findings: findings.all };
   }
   const dialled = port === 0 ? "refused" : await dial(ip, port);
-  const look = { ...around, ...server, ip, owner: around.ownerAt(ip), findings };
+  const look = { ...around, ...server, ip, owner: ownerAt(ip, around), findings };
   return { server, answers: dialled === "answers", findings: await explain(dialled, look) };
+}
+
+/** The member that a server belongs to. */
+function ownerAt(ip: string, { members }: ServerDeps): ServerOwner | undefined {
+  const found = members.filter(({ addr }) => formatIp(addr) === ip);
+  const [member = found[0], second] = found.filter(({ status }) => status === "alive");
+  // Members that share an address, as on one machine, tell nothing of whose a server is.
+  return second === undefined ? member : undefined;
 }
 
 async function explain(dialled: DialResult, look: ServerLook): Promise<Found> {
@@ -142,7 +142,7 @@ async function explainRefusal(look: ServerLook): Promise<Found> {
     return findings.include(await applications.tell(node));
   }
   if (isLocal(ip) && listeners !== undefined) return explainLocalRefusal(look, listeners);
-  const state = node === undefined ? undefined : await look.askPort(node, port);
+  const state = node === undefined ? undefined : await look.peers?.port(node, port);
   if (state?.listens === "loopback") {
     const found = `connection refused: on ${node} the service listens on port ${port} of 127.0.0.1 alone`;
     return findings.fail(found, { remedy: `on ${node} have it listen on 0.0.0.0 or ${ip}` });
@@ -155,7 +155,7 @@ async function explainRefusal(look: ServerLook): Promise<Found> {
     });
   }
   const others = (state?.others ?? []).filter(
-    (one) => !known.has(one) && one !== owner?.gossipPort && one !== 7_373,
+    (one) => !known.has(one) && one !== owner?.port && one !== 7_373,
   );
   return explainClosedPort(look, others.map(String), others);
 }
@@ -174,7 +174,7 @@ async function explainLocalRefusal(
     return findings.fail(found, { remedy });
   }
   const others = here.filter(
-    ({ port }) => !known.has(port) && !ownPorts.has(port) && port !== look.owner?.gossipPort,
+    ({ port }) => !known.has(port) && !ownPorts.has(port) && port !== look.owner?.port,
   );
   const exact = others.filter((one) => one.ip === ip);
   const ports = new Map((exact.length > 0 ? exact : others).map((one) => [one.port, one]));
@@ -202,7 +202,7 @@ function explainClosedPort(
   if (likely.length === 1) {
     const only = String(likely[0]);
     const change =
-      owner?.portTag === String(port)
+      owner?.tags.get("port") === String(port)
         ? `${on}: gossipd tags -set port=${only}`
         : `change ${where}: port ${only} in place of ${port}`;
     const shown = open.find((one) => one.startsWith(only)) ?? only;

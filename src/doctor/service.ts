@@ -5,14 +5,8 @@ import { runProgram } from "../lb/run-program.js";
 import { portStateOf, readListeners } from "../system/listeners.js";
 import { isAllowed, kindOfPath } from "../system/paths.js";
 import { Findings, type Found, pathWord } from "./finding.js";
-import {
-  type CommandPlace,
-  findProgram,
-  firstTextOf,
-  nearTo,
-  pathIn,
-  whyMissing,
-} from "./programs.js";
+import { firstTextOf, nearTo, pathIn, whyMissing } from "./paths.js";
+import { type CommandPlace, findProgram } from "./programs.js";
 import { examineProgram } from "./script.js";
 
 export interface ServiceQuestion extends CommandPlace {
@@ -68,7 +62,7 @@ export async function examineCommand(
     own.fail(`there is no file ${script}, which ${program} is to run`, { cause });
   }
   for (const named of namedPaths(rest, folder)) examinePath(named, rest, findings);
-  for (const config of configsOf(rest, folder)) examineConfig(config, findings);
+  for (const config of configsOf(rest, folder)) examinePathsIn(config, findings);
 }
 
 /** The configuration files that a command line names and that are there. */
@@ -147,7 +141,7 @@ const folderKey = /dir(ectory)?|folder|(^|_|-)root$|path$/i;
 const fileKey = /(cert|key|ca|pem|secret)(_?-?(file|path))?$/i;
 
 /** Paths that a configuration file names; of whatever format, a key and a value in one line. */
-function examineConfig(config: string, all: Findings): void {
+function examinePathsIn(config: string, all: Findings): void {
   const text = firstTextOf(config);
   const tlsIsOff = /\b(enable_)?(ssl|tls)(_enabled)?["']?\s*[:=]\s*(false|no|off)\b/i.test(text);
   for (const [index, line] of text.split("\n").entries()) {
@@ -198,9 +192,8 @@ async function examinePort(port: number | undefined, findings: Findings): Promis
   }
 }
 
-async function tryIt(question: ServiceQuestion, findings: Findings): Promise<Found> {
-  const { command, folder, path } = question;
-  const limits = { timeout: tryTime, cwd: folder, env: { ...process.env, PATH: path } };
+async function tryIt({ command, folder }: ServiceQuestion, findings: Findings): Promise<Found> {
+  const limits = { timeout: tryTime, cwd: folder };
   const { code, output, signal, timedOut } = await runProgram(["/bin/sh", "-c", command], limits);
   const words = output.trim().split("\n").slice(-3).join(" | ");
   const cause = words === "" ? undefined : `it says: ${words}`;

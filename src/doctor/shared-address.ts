@@ -8,7 +8,8 @@ import { programFailure, runProgram } from "../lb/run-program.js";
 import { claimTag, parseClaim } from "../lb/vip/claim.js";
 import { kindOfPath } from "../system/paths.js";
 import { Findings, type Found } from "./finding.js";
-import { findProgram, howToInstall, isReadableFile } from "./programs.js";
+import { isReadableFile } from "./paths.js";
+import { findProgram, howToInstall } from "./programs.js";
 
 /** What keeps the address that moves between balancers from being served. */
 export function examineVirtualIp(

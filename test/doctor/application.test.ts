@@ -20,7 +20,8 @@ const ended: ApplicationState = {
   complaint: null,
 };
 
-async function examined(over: Partial<ApplicationState>, portTag?: number) {
+async function examined(over: Partial<ApplicationState>, port?: number) {
+  const portTag = port?.toString();
   return await examineApplication({ state: { ...ended, ...over }, path: "/usr/bin:/bin", portTag });
 }
 

@@ -29,9 +29,9 @@ async function examined(answers: readonly StatusAnswer[], isOurs: boolean): Prom
     view: undefined,
     deps: {
       applications: new Applications(undefined),
-      askPort: async () => undefined,
+      peers: undefined,
       ownPorts: new Set(),
-      ownerAt: () => undefined,
+      members: [],
     },
     status: undefined,
     keeper: { told: answers, isOurs, file },

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 import { examineCluster } from "../../src/doctor/cluster.js";
 import { Findings } from "../../src/doctor/finding.js";
+import { isReadableFile } from "../../src/doctor/paths.js";
 import { Peers } from "../../src/doctor/peers.js";
-import { isReadableFile } from "../../src/doctor/programs.js";
 import type { Deed } from "../../src/observe/deed.js";
 import type { Reach } from "../../src/observe/reach.js";
 import type { KeyReport } from "../../src/rpc/api.js";

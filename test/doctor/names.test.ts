@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { examineNames } from "../../src/doctor/examine.js";
+import { examineNames } from "../../src/doctor/names.js";
 import type { Resolution } from "../../src/observe/resolution.js";
 import { told, words } from "./files.js";
 

@@ -64,12 +64,13 @@ const key = (fill: number): Keyring => new Keyring([new Uint8Array(16).fill(fill
 function deps(keyring?: Keyring): SeedDeps {
   return {
     encrypted: keyring !== undefined,
-    resolveSeed: async (seed) => (seed === "nowhere" ? "lookup nowhere: no such host" : [seed]),
-    probe: async (address, plain) => {
-      const [ip = "", port] = address.split(":");
-      const to = { ip: ipOf(ip), port: Number(port) };
-      return await probeReach({ address: to, keyring: plain ? undefined : keyring, timeout: 300 });
+    resolveSeed: async (seed) => {
+      if (seed === "nowhere") return "lookup nowhere: no such host";
+      const [ip = "", port] = seed.split(":");
+      return [{ ip: ipOf(ip), port: Number(port) }];
     },
+    probe: (address, plain) =>
+      probeReach({ address, keyring: plain ? undefined : keyring, timeout: 300 }),
   };
 }
 

@@ -4,6 +4,7 @@ import { expect, onTestFinished, test } from "vitest";
 import { Applications } from "../../src/doctor/peers.js";
 import { examineServers, type ServerDeps } from "../../src/doctor/servers.js";
 import { parseListeners, portStateOf } from "../../src/system/listeners.js";
+import { ipOf } from "../agent/loopback-member.js";
 import { told, words } from "./files.js";
 
 const ip = "127.23.9.8";
@@ -26,8 +27,8 @@ async function shut(): Promise<number> {
 const nobody: ServerDeps = {
   applications: new Applications(undefined),
   ownPorts: new Set([7_946]),
-  ownerAt: () => undefined,
-  askPort: async () => undefined,
+  members: [],
+  peers: undefined,
 };
 
 async function examined(host: string, port: number, deps: Partial<ServerDeps> = {}) {
@@ -37,13 +38,9 @@ async function examined(host: string, port: number, deps: Partial<ServerDeps> = 
 }
 
 const web1 = (over: object = {}): Partial<ServerDeps> => ({
-  ownerAt: () => ({
-    name: "web1",
-    status: "alive",
-    portTag: undefined,
-    gossipPort: 7_946,
-    ...over,
-  }),
+  members: [
+    { name: "web1", addr: ipOf(ip), port: 7_946, status: "alive", tags: new Map(), ...over },
+  ],
 });
 
 test("a server that accepts connections is well", async () => {
@@ -68,7 +65,7 @@ test("another port that is open at the address is named as the one that may be m
   const file = words(await examined(ip, wrong));
   expect(file).toContain(`the port may be wrong: ${right} (node`);
   expect(file).toContain(`change line 9 of x.cfg: port ${right} in place of ${wrong}`);
-  const tag = words(await examined(ip, wrong, web1({ portTag: String(wrong) })));
+  const tag = words(await examined(ip, wrong, web1({ tags: new Map([["port", String(wrong)]]) })));
   expect(tag).toContain(`on web1: gossipd tags -set port=${right}`);
   const own = await examined(ip, wrong, { ownPorts: new Set([right]) });
   expect(words(own)).not.toContain("the port may be wrong");

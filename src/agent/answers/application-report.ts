@@ -1,7 +1,8 @@
 import type { Bytes } from "../../base/units.js";
-import { examineApplication, readPortTag } from "../../doctor/application.js";
-import type { Finding } from "../../doctor/finding.js";
-import type { ApplicationFault, ApplicationReport, ApplicationState } from "../../observe/setup.js";
+import { examineApplication } from "../../doctor/application.js";
+import type { Finding, Found } from "../../doctor/finding.js";
+import type { ReachAnswer } from "../../observe/reach.js";
+import type { ApplicationFault, ApplicationState } from "../../observe/setup.js";
 import { defaultPath } from "../../system/paths.js";
 import { encodeText } from "../../wire/text.js";
 
@@ -11,33 +12,30 @@ const maxText = 200;
 /** No operator types more lines of remedy. */
 const maxRemedies = 4;
 
-/** What the doctor finds of the agent's application. `port` is the member's tag of that name. */
-export function findingsAbout(state: ApplicationState, port: string | undefined) {
-  const path = process.env.PATH ?? defaultPath;
-  return examineApplication({ state, path, portTag: readPortTag(port) });
+/** What the doctor finds of the agent's application. `portTag` is the member's tag `port`. */
+export function findingsAbout(state: ApplicationState, portTag: string | undefined) {
+  return examineApplication({ state, path: process.env.PATH ?? defaultPath, portTag });
 }
 
 /**
- * As many faults from `skip` on as `pack` makes an answer of `room` bytes of: others ask again for the
- * rest. One that is too long even alone comes without its cause, then without what else can be missed.
+ * The answer with as many faults from `skip` on as fit into `room` bytes: the member that asks comes back for the
+ * rest. A fault that is too long even alone loses its cause first, then its remedies.
  */
 export function packReport(
-  findings: readonly Finding[],
+  answer: ReachAnswer,
+  findings: Found,
   skip: number,
   room: number,
-  pack: (report: ApplicationReport) => unknown,
 ): Bytes {
   const all = findings.filter(({ result }) => result === "fail").map(shortened);
   const packed = (faults: readonly ApplicationFault[]): Bytes =>
-    encodeText(JSON.stringify(pack({ count: all.length, faults })));
+    encodeText(JSON.stringify({ ...answer, application: { count: all.length, faults } }));
   const [first, ...rest] = all.slice(skip);
   if (first === undefined) return packed([]);
   const form = formsOf(first).find((one) => packed([one]).length <= room);
   let best = packed(form === undefined ? [] : [form]);
-  const taken = [first];
-  for (const fault of rest) {
-    taken.push(fault);
-    const bytes = packed(taken);
+  for (let count = 1; count <= rest.length; count += 1) {
+    const bytes = packed([first, ...rest.slice(0, count)]);
     if (bytes.length > room) break;
     best = bytes;
   }
@@ -60,11 +58,6 @@ function cut(text: string): string {
 
 /** The same fault, each time told in fewer words. */
 function formsOf(fault: ApplicationFault): readonly ApplicationFault[] {
-  const { remedy } = fault;
-  return [
-    fault,
-    { ...fault, cause: null },
-    { ...fault, cause: null, remedy: remedy.slice(0, 1) },
-    { ...fault, cause: null, remedy: [] },
-  ];
+  const bare = { ...fault, cause: null };
+  return [fault, bare, { ...bare, remedy: fault.remedy.slice(0, 1) }, { ...bare, remedy: [] }];
 }

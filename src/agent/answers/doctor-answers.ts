@@ -2,7 +2,7 @@ import { OperatorError } from "../../base/errors.js";
 import { numberIn, parseObject } from "../../base/json-object.js";
 import { lateModule } from "../../base/late-module.js";
 import type { Bytes } from "../../base/units.js";
-import type { Finding } from "../../doctor/finding.js";
+import type { Found } from "../../doctor/finding.js";
 import { type PortState, type Reach, type ReachAnswer, reachQuery } from "../../observe/reach.js";
 import type { ApplicationState, Setup } from "../../observe/setup.js";
 import type { Member } from "../../serf/events.js";
@@ -19,10 +19,10 @@ export interface DoctorParts extends Responder {
   readonly application: () => ApplicationState | undefined;
 }
 
-/** Questions of others at the same time; the agent does not answer more: every member of the cluster may ask. */
+/** The agent answers at most so many questions at a time, since every member of the cluster may ask. */
 const maxAnswering = 4;
 
-/** Faults that are counted on: an answer has room for a few. */
+/** A report has at most so many faults; one answer has room for a few of them. */
 const maxFaults = 64;
 
 /** An agent that asks for the rest of a report gets the rest of the same report. */
@@ -38,7 +38,7 @@ const maxQuestionBytes = 1_024;
 export function answerDoctor({ peers, topics }: Insight, parts: DoctorParts): void {
   const { application, keyring, members, self, setup } = parts;
   let answering = 0;
-  let faults: { readonly at: number; readonly found: Promise<readonly Finding[]> } | undefined;
+  let faults: { readonly at: number; readonly found: Promise<Found> } | undefined;
 
   topics.on("setup", setup);
   topics.on("application", () => ({ application: application() ?? null }));
@@ -81,7 +81,7 @@ export function answerDoctor({ peers, topics }: Insight, parts: DoctorParts): vo
       faults = { at: performance.now(), found: findingsAbout(state, own?.tags.get("port")) };
     }
     const found = (await faults.found).slice(0, maxFaults);
-    return packReport(found, skip, room, (report) => ({ ...answer, application: report }));
+    return packReport(answer, found, skip, room);
   }
 }
 

@@ -1,19 +1,19 @@
-import { probeReach, type ReachProbe } from "../../agent/answers/reach-probe.js";
+import { probeReach } from "../../agent/answers/reach-probe.js";
 import type { GivenFlag } from "../../agent/config/config.js";
 import { checkConfig } from "../../agent/config/config-check.js";
 import { lbConfigOf } from "../../agent/config/lb-config.js";
 import { options } from "../../agent/config/settings.js";
 import { loadKeyring } from "../../agent/disk/keyring-file.js";
 import { handlerKey, parseHandler } from "../../agent/handlers/handler-spec.js";
-import { resolveBind, splitHostPort, splitRpcAddress } from "../../agent/net/addresses.js";
+import { resolveBind, splitRpcAddress } from "../../agent/net/addresses.js";
 import { resolveTargets, seedCommand } from "../../agent/net/join-targets.js";
 import { holdFor } from "../../agent/net/lookup.js";
-import { formatAddress, formatIp, parseIp } from "../../base/address.js";
+import { formatIp } from "../../base/address.js";
 import { ignoreFault, unlessFault } from "../../base/errors.js";
 import { counted } from "../../base/phrases.js";
 import { shellWord } from "../../base/shell-words.js";
 import { seconds } from "../../base/units.js";
-import type { Diagnosis, PlannedAgent } from "../../doctor/examination.js";
+import { type Diagnosis, defaultRpc, type PlannedAgent } from "../../doctor/examination.js";
 import { examine } from "../../doctor/examine.js";
 import { causalOrder, type Finding } from "../../doctor/finding.js";
 import type { HandlerSetup } from "../../doctor/handlers.js";
@@ -60,9 +60,13 @@ export const doctorCommand: Command = {
     gossipd doctor -service '/opt/app/bin/server --config /etc/app.yaml'`,
   run: async (args, terminal) => {
     const format = outputFormat(args);
+    const { env } = terminal;
+    const plan = await planOf(args, terminal);
+    const authKey = args.text("rpc-auth") ?? plan.rpcAuth ?? env.SERF_RPC_AUTH ?? "";
     const diagnosis = await examine({
-      plan: await planOf(args, terminal),
-      env: terminal.env,
+      plan,
+      target: { ...(plan.rpc ?? rpcOfClients(env)), authKey },
+      env,
       folder: process.cwd(),
       proxyConfigs: args.texts("proxy-config"),
       keepalived: args.text("keepalived"),
@@ -97,7 +101,7 @@ async function planOf(args: Arguments, terminal: Terminal): Promise<PlannedAgent
     faults: isGiven ? faults : [],
     warnings: isGiven ? config.warnings : [],
     rpc: rpc && { host: clientHost(rpc.host), port: rpc.port },
-    rpcAuth: args.text("rpc-auth") ?? (settings.rpcAuth || undefined),
+    rpcAuth: settings.rpcAuth || undefined,
     gossip: bind && { host: formatIp(bind.address.ip), port: bind.address.port },
     handlerTexts: settings.eventHandlers,
     // Commands are the agent's to run.
@@ -108,11 +112,10 @@ async function planOf(args: Arguments, terminal: Terminal): Promise<PlannedAgent
     resolveSeed: async (seed) => {
       const found = resolveTargets([seed], bind?.address.port ?? 7_946);
       const { failures, targets } = await holdFor(found);
-      return targets.length === 0
-        ? failures.join("; ")
-        : targets.map(({ address }) => formatAddress(address));
+      return targets.length === 0 ? failures.join("; ") : targets.map(({ address }) => address);
     },
-    probe: (address, plain) => probeAt(address, plain ? undefined : keyring),
+    probe: (address, plain) =>
+      probeReach({ address, keyring: plain ? undefined : keyring, timeout: probeTimeout }),
   };
 }
 
@@ -129,6 +132,14 @@ function isAboutAgent(given: readonly GivenFlag[], env: Terminal["env"]): boolea
   return names.some((name) => !/rpc[-_](addr|auth)$/i.test(name));
 }
 
+/** Where clients look for the agent if no flag says it. */
+function rpcOfClients(env: Terminal["env"]): typeof defaultRpc {
+  const [, v6, host, port] = /^(?:\[([^\]]+)\]|([^:]*)):(\d+)$/.exec(env.SERF_RPC_ADDR ?? "") ?? [];
+  return port === undefined
+    ? defaultRpc
+    : { host: v6 ?? (host || "127.0.0.1"), port: Number(port) };
+}
+
 function clientHost(host: string): string {
   if (host === "" || host === "0.0.0.0") return "127.0.0.1";
   return host === "::" ? "::1" : host;
@@ -142,12 +153,6 @@ function setupsOf(texts: readonly string[]): readonly HandlerSetup[] {
     filters.set(spec.script, [...known, handlerKey(spec).replace(/:$/, "")]);
   }
   return [...filters].map(([script, names]) => ({ filters: names, script }));
-}
-
-async function probeAt(address: string, keyring: ReachProbe["keyring"]) {
-  const { host, port = 7_946 } = splitHostPort(address);
-  const ip = parseIp(host) ?? new Uint8Array(4);
-  return await probeReach({ address: { ip, port }, keyring, timeout: probeTimeout });
 }
 
 function verdictOf({ findings, cutOff }: Diagnosis): keyof typeof exitCodes {
