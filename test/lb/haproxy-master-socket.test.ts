@@ -22,7 +22,6 @@ test("a master tells its processes and its failures", () => {
     failed: 1,
     worker: 30132,
     lingering: [22436, 22296],
-    version: "2.6.12-1+deb12u4",
   });
 });
 
@@ -31,7 +30,7 @@ test("a master may be without a worker for a moment, and older ones tell no fail
     parseProcesses(
       "#<PID> <type> <relative PID> <reloads> <uptime> <version>\n7 master 0 3 0d00h00m08s 2.4.0\n# workers\n# programs",
     ),
-  ).toMatchObject({ master: 7, reloads: 3, failed: 0, worker: undefined, version: "2.4.0" });
+  ).toMatchObject({ master: 7, reloads: 3, failed: 0, worker: undefined });
 });
 
 test.for(["", "Unknown command: 'show proc'", "# workers\n17 worker 0 0d00h00m01s 2.6"])(

@@ -121,8 +121,6 @@ export interface MasterState {
   readonly worker: number | undefined;
   /** Those of earlier configurations, with their last connections. */
   readonly lingering: readonly number[];
-  /** `2.6.12-1`. */
-  readonly version: string;
 }
 
 /** Ends an answer that is longer. */
@@ -190,7 +188,7 @@ export class MasterSocket {
  */
 export function parseProcesses(answer: string): MasterState | undefined {
   let section = "";
-  let master: Pick<MasterState, "master" | "reloads" | "failed" | "version"> | undefined;
+  let master: Pick<MasterState, "master" | "reloads" | "failed"> | undefined;
   let worker: number | undefined;
   const lingering: number[] = [];
   for (const line of answer.split("\n")) {
@@ -200,8 +198,7 @@ export function parseProcesses(answer: string): MasterState | undefined {
     if (type === "master") {
       const [note = "", failed = 0] = /\[failed: (\d+)\]/.exec(line) ?? [];
       const cells = line.replace(note, "").trim().split(/\s+/);
-      const version = cells.at(-1) ?? "";
-      master = { master: pid, reloads: Number(cells.at(-3)), failed: Number(failed), version };
+      master = { master: pid, reloads: Number(cells.at(-3)), failed: Number(failed) };
     } else if (type === "worker" && section === "workers") worker = pid;
     else if (type === "worker" && section === "old workers") lingering.push(pid);
   }
