@@ -11,7 +11,7 @@ import { holdFor } from "../../agent/net/lookup.js";
 import { formatIp } from "../../base/address.js";
 import { ignoreFault, unlessFault } from "../../base/errors.js";
 import { counted } from "../../base/phrases.js";
-import { shellWord } from "../../base/shell-words.js";
+import { shellWord, unquoted } from "../../base/shell-words.js";
 import { seconds } from "../../base/units.js";
 import { type Diagnosis, defaultRpc, type PlannedAgent } from "../../doctor/examination.js";
 import { examine } from "../../doctor/examine.js";
@@ -134,7 +134,8 @@ function isAboutAgent(given: readonly GivenFlag[], env: Terminal["env"]): boolea
 
 /** Where clients look for the agent if no flag says it. */
 function rpcOfClients(env: Terminal["env"]): typeof defaultRpc {
-  const [, v6, host, port] = /^(?:\[([^\]]+)\]|([^:]*)):(\d+)$/.exec(env.SERF_RPC_ADDR ?? "") ?? [];
+  const address = unquoted(env.SERF_RPC_ADDR ?? "");
+  const [, v6, host, port] = /^(?:\[([^\]]+)\]|([^:]*)):(\d+)$/.exec(address) ?? [];
   return port === undefined
     ? defaultRpc
     : { host: v6 ?? (host || "127.0.0.1"), port: Number(port) };
