@@ -1,3 +1,4 @@
+import { formatHostPort } from "../base/address.js";
 import { OperatorError } from "../base/errors.js";
 import type { HandlerState } from "../observe/handler-run.js";
 import type { ApplicationState, Setup } from "../observe/setup.js";
@@ -43,7 +44,7 @@ export async function reachAgent({ plan, target }: Examination): Promise<Contact
 /** Whether the agent runs and is well. `reached` is what came of {@link reachAgent}. */
 export function examineAgent(examination: Examination, reached: Contact | OperatorError): Found {
   const { host, port } = examination.target;
-  const findings = new Findings("agent", `agent at ${host}:${port}`);
+  const findings = new Findings("agent", `agent at ${formatHostPort(host, port)}`);
   if (reached instanceof OperatorError) return explainUnreached(reached, examination, findings);
   const { self, setup, stats } = reached;
   const other = setup === undefined ? " (one of Serf's, or an older gossipd)" : "";

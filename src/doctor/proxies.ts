@@ -1,5 +1,5 @@
 import { basename, resolve } from "node:path";
-import { formatIp } from "../base/address.js";
+import { formatHostPort, formatIp } from "../base/address.js";
 import { attempt, unlessFault } from "../base/errors.js";
 import { balancerTag, stateOf } from "../base/member-state.js";
 import { firstCommand, shellWord } from "../base/shell-words.js";
@@ -184,7 +184,7 @@ function whyUnlisted(scene: Scene, handler: string | undefined): Details {
   // Agents of Serf's run none again by themselves.
   const rerun = scene.contact?.runs
     ? `run it again: gossipd handlers rerun ${operand(handler)}`
-    : `by hand: SERF_EVENT=member-join SERF_RPC_ADDR=${host}:${port} sh -c ${operand(handler)}`;
+    : `by hand: SERF_EVENT=member-join SERF_RPC_ADDR=${formatHostPort(host, port)} sh -c ${operand(handler)}`;
   const remedy = ["gossipd handlers, and gossipd handlers log, show its runs", rerun];
   return { cause: "the handler was not run for them, failed, or writes another file", remedy };
 }

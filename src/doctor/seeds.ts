@@ -1,4 +1,4 @@
-import { type Address, formatAddress } from "../base/address.js";
+import { type Address, formatAddress, formatIp } from "../base/address.js";
 import type { Reach } from "../observe/reach.js";
 import { asWarning, Findings, type Found, operand } from "./finding.js";
 
@@ -61,7 +61,7 @@ async function examineAddress(to: Address, deps: SeedDeps, findings: Findings): 
       return findings.fail(`${address} does not answer (${reach.tcp})`, {
         cause: "the machine is off, the address is wrong, or a firewall drops what comes",
         remedy: [
-          `nc -vz ${address.slice(0, address.lastIndexOf(":"))} ${port}`,
+          `nc -vz ${formatIp(to.ip)} ${port}`,
           `let TCP and UDP port ${port} through, in both directions`,
         ],
       });

@@ -22,3 +22,8 @@ test("SERF_RPC_ADDR may stand in quotes, as an env file of Docker leaves it", as
   const address = `127.0.0.1:${await portOfNoAgent()}`;
   expect(await diagnosisWith(`"${address}"`)).toContain(`agent at ${address}: it is not running`);
 });
+
+test("an IPv6 address of the agent keeps its brackets", async () => {
+  const address = `[::ffff:127.0.0.1]:${await portOfNoAgent()}`;
+  expect(await diagnosisWith(address)).toContain(`agent at ${address}: it is not running`);
+});

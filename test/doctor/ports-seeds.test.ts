@@ -108,3 +108,12 @@ test("keys that differ are told from keys that one of both does not have", async
   );
   expect(words(await examineSeeds([sealed], deps(key(1))))).toBe("");
 });
+
+test("nc is given an IPv6 address without brackets, which it would take for a name", async () => {
+  const found = await examineSeeds(["db"], {
+    encrypted: false,
+    resolveSeed: async () => [{ ip: ipOf("2001:db8::1"), port: 7_946 }],
+    probe: async (to) => ({ address: formatAddress(to), tcp: "silent", udp: "silent" }),
+  });
+  expect(words(found)).toContain("nc -vz 2001:db8::1 7946");
+});
