@@ -132,13 +132,11 @@ function isAboutAgent(given: readonly GivenFlag[], env: Terminal["env"]): boolea
   return names.some((name) => !/rpc[-_](addr|auth)$/i.test(name));
 }
 
-/** Where clients look for the agent if no flag says it. */
+/** Where clients look for the agent if no flag says it. Throws OperatorError. */
 function rpcOfClients(env: Terminal["env"]): typeof defaultRpc {
   const address = unquoted(env.SERF_RPC_ADDR ?? "");
-  const [, v6, host, port] = /^(?:\[([^\]]+)\]|([^:]*)):(\d+)$/.exec(address) ?? [];
-  return port === undefined
-    ? defaultRpc
-    : { host: v6 ?? (host || "127.0.0.1"), port: Number(port) };
+  const { host, port } = address === "" ? defaultRpc : splitRpcAddress(address);
+  return { host: host || defaultRpc.host, port };
 }
 
 function clientHost(host: string): string {
