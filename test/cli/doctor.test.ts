@@ -31,5 +31,5 @@ test("an IPv6 address of the agent keeps its brackets", async () => {
 test("an SERF_RPC_ADDR that is no address is refused in one line", async () => {
   const terminal = new FakeTerminal({ SERF_RPC_ADDR: "127.0.0.1:99999" });
   expect(await runProgram(["doctor"], terminal)).not.toBe(0);
-  expect(terminal.stdout + terminal.stderr).toContain("address 127.0.0.1:99999: invalid port");
+  expect(terminal.stdout + terminal.stderr).toContain("address 99999: invalid port");
 });
