@@ -35,7 +35,7 @@ export class Agent {
   /** The parts that have not heard yet that the agent goes, the last first. */
   readonly #staying: AgentPart[];
   #joining: Promise<unknown> = Promise.resolve();
-  /** Resolves when a leave has nothing left to do but tell the others; undefined: the agent stays. */
+  /** Set when the leave begins, and resolves when only the others are left to tell; undefined: the agent stays. */
   #readyToLeave: Promise<void> | undefined;
   #othersTold: Promise<void> | undefined;
   #giveUpLeave: () => void = () => {};
@@ -84,6 +84,10 @@ export class Agent {
     return this.#readyToLeave !== undefined;
   }
 
+  get #stays(): boolean {
+    return !this.isLeaving && this.#stopped === undefined;
+  }
+
   /** The agent's own member as RPC clients are told of it. */
   get self(): RpcMember {
     return rpcMember(this.context.serf.local);
@@ -91,42 +95,45 @@ export class Agent {
 
   /** Begins to serve clients and to be found by other hosts. Throws OperatorError. */
   async serve(): Promise<void> {
-    for (const part of this.#parts) {
-      if (this.isLeaving || this.#stopped !== undefined) return;
-      await part.serve?.();
-    }
+    for (const part of this.#parts) if (this.#stays) await part.serve?.();
   }
 
   /**
    * Begins the application, joins `start_join` once, and then looks for the members that `retry_join`, `start_join`
    * and `discover` lead to, and stays with them. Resolves with how the join went; undefined if there is nothing to
-   * join. `ended` is called when the application has ended.
+   * join. An application that ends by itself begins the leave, and `onLeave` is called then.
    */
-  async enter(ended: () => void = () => {}): Promise<JoinOutcome | undefined> {
+  async enter(onLeave: () => void = () => {}): Promise<JoinOutcome | undefined> {
     if (this.isLeaving) return undefined;
-    this.#beginCompanion(ended);
+    this.#beginCompanion(onLeave);
     const { join, live } = this.context;
     const { replayOnJoin, startJoin } = live.settings;
     const joining = startJoin.length === 0 ? undefined : join(startJoin, replayOnJoin);
     this.#joining = Promise.resolve(joining);
     const outcome = await joining;
-    if (!this.isLeaving && this.#stopped === undefined && outcome?.contacted !== 0) this.#seek();
+    if (this.#stays && outcome?.contacted !== 0) this.#seek();
     return outcome;
   }
 
-  #beginCompanion(ended: () => void): void {
+  #beginCompanion(onLeave: () => void): void {
     const { companion, environment, log, tags } = this.context;
     const tell = (state: string): void => {
       tags.underlie(new Map([[stateTag, state]])).catch((thrown: unknown) => {
         log.warn({ state, reason: String(thrown) }, "tag state could not be set");
       });
     };
+    const ended = (): void => {
+      if (!this.#stays) return;
+      // No balancer is waited for, but the join is: a member that hears of this one after its leave sees it fail.
+      this.#readyToLeave = within(joinGrace, this.#joining).then(() => this.#withdraw());
+      onLeave();
+    };
     companion?.begin({ log, environment: environment(), tell, ended });
   }
 
   #seek(): void {
     const { address, driver, exit, live, log, network, noteContact, serf } = this.context;
-    const seeds = seedsOf(live.settings, address.bound.port, network.source, driver);
+    const seeds = seedsOf(live.settings, address.bound.port, network.find, driver);
     if (seeds === undefined) return;
     const { replayOnJoin: replay, retryInterval: interval, retryMaxAttempts } = live.settings;
     const onGiveUp = (): void => exit("failed", "none of the members to join could be reached");
@@ -145,13 +152,6 @@ export class Agent {
     void balancing.reload(() => lbConfigOf(config));
     void names.reload(config.settings);
     return fault;
-  }
-
-  /** Leaves without waiting for balancers, as the application has ended. */
-  leaveAtOnce(limit: Millis): Promise<boolean> {
-    // A member that is just being joined would hear of this one after its leave, and see it fail.
-    this.#readyToLeave ??= within(joinGrace, this.#joining).then(() => this.#withdraw());
-    return this.leave(limit);
   }
 
   /**

@@ -36,7 +36,7 @@ export class MemoryRelease implements AgentPart {
   /** Of the next look, or of the end of the wait for an ack. */
   #dueAt: Instant = 0;
   #awaitsAck = false;
-  #takeOff: () => void = () => {};
+  #cancel: () => void = () => {};
 
   constructor(parts: MemoryReleaseParts) {
     this.#parts = parts;
@@ -60,7 +60,7 @@ export class MemoryRelease implements AgentPart {
 
   stop(): void {
     this.#awaitsAck = false;
-    this.#takeOff();
+    this.#cancel();
   }
 
   #lookIn(delay: Millis): void {
@@ -68,9 +68,9 @@ export class MemoryRelease implements AgentPart {
   }
 
   #after(delay: Millis, run: () => void): void {
-    this.#takeOff();
+    this.#cancel();
     this.#dueAt = this.#parts.now() + delay;
-    this.#takeOff = this.#parts.schedule(delay, run);
+    this.#cancel = this.#parts.schedule(delay, run);
   }
 
   #look(): void {
@@ -98,7 +98,7 @@ const major = Number.parseInt(process.versions.node, 10);
 const tunable: ReadonlySet<number> = new Set([24, 26]);
 let isTuned = false;
 
-/** Those of this process. */
+/** How this process measures and collects its memory. */
 export const processMemory: Pick<MemoryReleaseParts, "collect" | "heldBytes"> = {
   heldBytes: () => {
     const { malloced_memory, total_physical_size } = getHeapStatistics();
@@ -119,7 +119,7 @@ export const processMemory: Pick<MemoryReleaseParts, "collect" | "heldBytes"> = 
   },
 };
 
-/** V8 has it for tests, in contexts that are made while the flag is set. */
+/** V8 offers `gc` for tests, in contexts that are made while the flag is set. */
 function collectAll(): void {
   setFlagsFromString("--expose-gc");
   const collect: (how?: object) => void = runInNewContext("gc");

@@ -1,9 +1,8 @@
 import { formatAddress } from "../base/address.js";
-import type { OperatorError } from "../base/errors.js";
 import { asFault, introduce, withPrefix } from "../base/errors.js";
 import { type Millis, seconds } from "../base/units.js";
 import { Agent } from "./agent.js";
-import { type Given, loadConfig } from "./config/config.js";
+import { type Config, type Given, loadConfig } from "./config/config.js";
 import { planAgent } from "./config/plan.js";
 import type { Settings } from "./config/settings.js";
 import type { AgentContext } from "./context.js";
@@ -62,19 +61,18 @@ export async function runAgent(
   terminal: AgentTerminal,
   make?: CompanionMaker,
 ): Promise<number> {
-  const run = new AgentRun(given, terminal);
+  const life = new AgentRun(given, terminal);
   const removals: (() => void)[] = [];
   const on = (signal: NodeJS.Signals, listener: () => void): void => {
     process.on(signal, listener);
     removals.push(() => process.off(signal, listener));
   };
   for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const)
-    on(signal, () => run.handle(signal));
+    on(signal, () => life.handle(signal));
   // Without a listener for SIGUSR1 Node.js would open a debugger port.
-  if (make === undefined) on("SIGUSR1", () => terminal.err(run.dumpMetrics()));
-  else for (const signal of passedOn) on(signal, () => run.passOn(signal));
-  run.start(make).catch((thrown: unknown) => run.refuseStart(asFault(thrown)));
-  const code = await run.finish();
+  if (make === undefined) on("SIGUSR1", () => terminal.err(life.dumpMetrics()));
+  else for (const signal of passedOn) on(signal, () => life.passOn(signal));
+  const code = await life.run(make);
   for (const remove of removals) remove();
   return code;
 }
@@ -102,11 +100,20 @@ class AgentRun {
     this.#terminal = terminal;
   }
 
-  async start(make: CompanionMaker | undefined): Promise<void> {
+  /** Starts the agent, waits for the outcome, stops the agent, and resolves with the exit code. */
+  async run(make: CompanionMaker | undefined): Promise<number> {
+    this.#start(make).catch((thrown: unknown) => this.#refuseStart(asFault(thrown).message));
+    const outcome = await this.#outcome;
+    const agent = this.#agent;
+    await agent?.stop();
+    this.#syslog?.close();
+    return exitCode(outcome, agent?.isLeaving === true, this.#companion);
+  }
+
+  async #start(make: CompanionMaker | undefined): Promise<void> {
     const { program } = this.#terminal;
     const title = program.slice(0, 1).toUpperCase() + program.slice(1);
-    const config = loadConfig(this.#given);
-    for (const warning of config.warnings) this.#say(warning);
+    const config = this.#loadConfig();
     const logs = new Logs(config.settings.logLevel, (text) => this.#terminal.out(text));
     if (config.settings.enableSyslog) await this.#openSyslog(config.settings, logs);
     const companion = make?.(config.settings);
@@ -152,6 +159,12 @@ class AgentRun {
     logs.open();
   }
 
+  #loadConfig(): Config {
+    const config = loadConfig(this.#given);
+    for (const warning of config.warnings) this.#say(warning);
+    return config;
+  }
+
   async #openSyslog({ syslogFacility }: Settings, logs: Logs): Promise<void> {
     const { Syslog } = await import("./log/syslog.js");
     const syslog = await Syslog.open(syslogFacility);
@@ -159,22 +172,16 @@ class AgentRun {
     this.#syslog = syslog;
   }
 
-  refuseStart({ message }: OperatorError): void {
+  #refuseStart(message: string): void {
     this.#say(message);
     if (agentPortTaken.test(message)) this.#say(portsAdvice);
     if (this.#agent?.isLeaving !== true) this.#end("failed");
   }
 
   #companionEnded(agent: Agent): void {
-    if (agent.isLeaving || this.#isOver) return;
     agent.context.logs.open();
-    this.#say("The application has ended, leaving...");
-    this.#blameSignal();
-    this.#endAfter(agent.leaveAtOnce(leaveLimit));
-  }
-
-  /** Images of nginx, HAProxy and others are stopped by a signal that means something else elsewhere. */
-  #blameSignal(): void {
+    this.#leave(agent, "The application has ended, leaving...");
+    // Images of nginx, HAProxy and others are stopped by a signal that means something else elsewhere.
     const passed = this.#passedOn;
     if (passed === undefined || performance.now() - passed.at > blameTime) return;
     const { signal } = passed;
@@ -186,9 +193,7 @@ class AgentRun {
   #reload(agent: Agent): void {
     this.#say("Reloading configuration...");
     try {
-      const config = loadConfig(this.#given);
-      for (const warning of config.warnings) this.#say(warning);
-      const fault = agent.reload(config);
+      const fault = agent.reload(this.#loadConfig());
       if (fault !== undefined) this.#say(fault);
     } catch (error) {
       this.#say(asFault(error).message);
@@ -231,8 +236,7 @@ class AgentRun {
     } else if (reaction === "stop") this.#end("stopped");
     else {
       this.#isTold = true;
-      this.#say("Gracefully shutting down agent...");
-      this.#endAfter(agent.leave(leaveLimit));
+      this.#leave(agent, "Gracefully shutting down agent...");
     }
   }
 
@@ -243,23 +247,15 @@ class AgentRun {
     return this.#interruptedAt - last < echoTime;
   }
 
-  /** Ends when the others know that the agent leaves, or have not heard it in time. */
-  #endAfter(leave: Promise<boolean>): void {
-    void leave.then((isKnown) => this.#end(isKnown ? "left" : "failed"));
+  /** The run ends when the others know that the agent leaves, or have not heard it in time. */
+  #leave(agent: Agent, why: string): void {
+    this.#say(why);
+    void agent.leave(leaveLimit).then((isKnown) => this.#end(isKnown ? "left" : "failed"));
   }
 
   #end(outcome: AgentEnd): void {
     this.#isOver = true;
     this.#resolve(outcome);
-  }
-
-  /** Waits for the outcome, stops the agent, and resolves with the exit code. */
-  async finish(): Promise<number> {
-    const outcome = await this.#outcome;
-    const agent = this.#agent;
-    await agent?.stop();
-    this.#syslog?.close();
-    return exitCode(outcome, agent?.isLeaving === true, this.#companion);
   }
 
   #say(text: string): void {

@@ -7,7 +7,7 @@ import {
   parseIp,
   sameIp,
 } from "../../base/address.js";
-import { OperatorError, prefixed, withPrefix } from "../../base/errors.js";
+import { introduce, OperatorError, withPrefix } from "../../base/errors.js";
 import type { Bytes } from "../../base/units.js";
 import { portNumber } from "../../files/port-number.js";
 import type { HttpAddress } from "../../http/server.js";
@@ -19,14 +19,8 @@ import { holdFor, lookupOne } from "./lookup.js";
 /** The port of Serf's gossip. */
 export const usualPort = 7946;
 
-export interface HostPort {
-  readonly host: string;
-  /** Undefined if the text has none. */
-  readonly port: number | undefined;
-}
-
 /** Takes `host`, `host:port`, `[v6]` and `[v6]:port` apart; the port may be a name. Throws {@link OperatorError}. */
-export function splitHostPort(text: string): HostPort {
+export function splitHostPort(text: string): { host: string; port: number | undefined } {
   const bracketed = /^\[([^\]]*)\](?::(.*))?$/.exec(text);
   if (bracketed !== null) return { host: bracketed[1] as string, port: parsePort(bracketed[2]) };
   const colons = text.split(":").length - 1;
@@ -116,14 +110,12 @@ export function advertisedAddress(choice: AdvertiseChoice, bound: Address): Addr
   return { ip: mapped(ip), port };
 }
 
-async function resolveOne(option: string, text: string): Promise<AdvertiseChoice & { ip: Bytes }> {
-  try {
+function resolveOne(option: string, text: string): Promise<AdvertiseChoice & { ip: Bytes }> {
+  return introduce(`Invalid ${option} address`, async () => {
     const { host, port } = splitHostPort(text);
     const ip = host === "" ? new Uint8Array(4) : parseIp(host);
     return { ip: ip ?? (await holdFor(lookupOne(host))), port };
-  } catch (error) {
-    throw prefixed(`Invalid ${option} address`, error);
-  }
+  });
 }
 
 /** Where a client on this host reaches what listens at `host`, which may be empty, and `port`. */
@@ -144,18 +136,12 @@ const defaultHost = "127.0.0.1";
  */
 export function parseHttpAddress(text: string): HttpAddress {
   if (text.startsWith("unix:")) return { kind: "unix", path: socketPath(text) };
-  return {
-    kind: "tcp",
-    ...parsePortAddress("-http-addr", text, "host:port, a port, or unix:/path"),
-  };
+  const forms = "host:port, a port, or unix:/path";
+  return { kind: "tcp", ...parsePortAddress("-http-addr", text, forms) };
 }
 
 /** Reads `host:port`, `[v6]:port`, and `:port` or `port` for 127.0.0.1. Throws {@link OperatorError}. */
-export function parsePortAddress(
-  flag: string,
-  text: string,
-  forms: string,
-): { readonly host: string; readonly port: number } {
+export function parsePortAddress(flag: string, text: string, forms: string) {
   return withPrefix(`${flag} ${text}`, () => {
     const { host, port } = splitHostPort(/^\d+$/.test(text) ? `:${text}` : text);
     if (port === undefined) throw new OperatorError(`no port: say ${forms}`);

@@ -1,20 +1,15 @@
 import { rpcLimits } from "../../rpc/host.js";
 
 /** How many connections of each kind may be open at once. */
-export interface ConnectionLimits {
-  /** Those of other members, or of strangers, to the gossip's port; those included that are about to close. */
-  readonly gossip: number;
-  /** The agent's own to other members. */
-  readonly dialled: number;
-  readonly rpc: number;
-  /** At each HTTP address. */
-  readonly http: number;
-}
+export type ConnectionLimits = Readonly<typeof usual>;
 
-const usual: ConnectionLimits = {
+const usual = {
+  /** Those of other members, or of strangers, to the gossip's port; those included that are about to close. */
   gossip: 2_048,
+  /** The agent's own to other members. */
   dialled: 512,
   rpc: rpcLimits.connections,
+  /** At each HTTP address. */
   http: 1_200,
 };
 

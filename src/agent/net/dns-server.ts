@@ -1,4 +1,4 @@
-import { createSocket, type Socket as UdpSocket } from "node:dgram";
+import type { Socket as UdpSocket } from "node:dgram";
 import { once } from "node:events";
 import { type AddressInfo, createServer, type Server, type Socket } from "node:net";
 import { formatHostPort } from "../../base/address.js";
@@ -7,10 +7,11 @@ import type { Log } from "../../base/log.js";
 import { Places } from "../../base/places.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
 import { type Asker, answer, type DnsAnswer, type Zone } from "../../dns/answer.js";
-import type { schedule } from "../../system/timers.js";
+import type { Schedule } from "../../system/timers.js";
 import { systemCode, systemReason } from "../disk/system-errors.js";
 import { isLoopback } from "./ip-ranges.js";
 import { IpTexts } from "./ip-text.js";
+import { bindUdp } from "./sockets.js";
 
 /** Answers of an agent; what is asked beyond gets none, or the members' gossip would have to wait. */
 const maxPerSecond = 10_000;
@@ -31,7 +32,7 @@ const maxUnreadBytes = 262_144;
 export interface DnsHost {
   readonly log: Log;
   readonly now: () => Instant;
-  readonly schedule: typeof schedule;
+  readonly schedule: Schedule;
   /** What is answered from just now. */
   readonly zone: () => Zone;
   readonly allows: (ip: Bytes) => boolean;
@@ -55,6 +56,7 @@ export class DnsServer {
   readonly #host: DnsHost;
   readonly #listeners: (UdpSocket | Server)[] = [];
   readonly #connections: Places<Socket>;
+  readonly #texts = new IpTexts(false);
   readonly #clients = new Set<Socket>();
   /** What asks again, and what ends the timer, for each question that waits. At most {@link maxWaiting}. */
   readonly #waiting = new Map<() => void, () => void>();
@@ -77,22 +79,12 @@ export class DnsServer {
     try {
       const server = createServer({ noDelay: true }, (socket) => this.#serve(socket));
       this.#listeners.push(server);
-      server.listen({ host, port, exclusive: true });
-      await once(server, "listening");
-      const { address, family, port: bound } = server.address() as AddressInfo;
-      const isIpv6 = family === "IPv6";
-      const udp = createSocket({
-        type: isIpv6 ? "udp6" : "udp4",
-        // Only addresses are ever sent to.
-        lookup: (to, _options, done) => done(null, to, isIpv6 ? 6 : 4),
-      });
+      await once(server.listen({ host, port, exclusive: true }), "listening");
+      const { address, port: bound } = server.address() as AddressInfo;
+      const udp = await bindUdp(address, bound);
       this.#listeners.push(udp);
-      const listening = once(udp, "listening");
-      udp.bind({ address, port: bound, exclusive: true });
-      await listening;
-      const texts = new IpTexts(isIpv6);
       udp.on("message", (packet, from) => {
-        const ip = texts.parse(from.address, from.port)?.ip;
+        const ip = this.#texts.parse(from.address, from.port)?.ip;
         // To port 0, which a datagram may come from, Node.js refuses to send.
         if (ip === undefined || from.port === 0) return;
         this.#take(packet, ip, from.address, "udp", (bytes) => {
@@ -185,7 +177,7 @@ export class DnsServer {
   /** Each message has its length in two bytes before it; several may be under way. */
   #serve(socket: Socket): void {
     const from = socket.remoteAddress ?? "";
-    const ip = new IpTexts(false).parse(from, 0)?.ip;
+    const ip = this.#texts.parse(from, 0)?.ip;
     socket.on("error", ignore);
     if (ip === undefined) {
       socket.destroy();

@@ -7,15 +7,9 @@ import {
   parseIp,
   sameIp,
 } from "../../base/address.js";
-import { asFault, OperatorError, prefixed } from "../../base/errors.js";
+import { asFault, introduce, OperatorError } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
-import { OutputTail } from "../../base/output-tail.js";
-import { type Millis, seconds } from "../../base/units.js";
-import { inheritedEnvironment } from "../../handler/handler-input.js";
 import type { JoinResult, JoinTarget } from "../../swim/join.js";
-import { Child } from "../../system/child.js";
-import { within } from "../../system/timers.js";
-import { systemReason } from "../disk/system-errors.js";
 import { splitHostPort, usualPort } from "./addresses.js";
 import { isLoopback } from "./ip-ranges.js";
 import { lookupHost, lookupService } from "./lookup.js";
@@ -70,22 +64,12 @@ export function failureList(failures: readonly string[]): string {
   return `${count}\n${failures.map((line) => `\t* ${line}\n`).join("")}\n`;
 }
 
-/** What the addresses to join came to: the targets to contact, and which could not be resolved. */
-export interface ResolvedTargets {
-  /** Each address once, in the order in which it is to be tried. */
-  readonly targets: readonly JoinTarget[];
-  /** One line each, in the form in which they are shown. */
-  readonly failures: readonly string[];
-}
-
 /**
  * Resolves addresses of the form `[name/]host[:port]`, all IP addresses of each host in turn. DNS is
- * asked anew each time; the port is `defaultPort` (the agent's bind port) if not given.
+ * asked anew each time; the port is `defaultPort` (the agent's bind port) if not given. Gives each target once, in
+ * the order in which it is to be tried, and a line for each address that could not be resolved.
  */
-export async function resolveTargets(
-  addresses: readonly string[],
-  defaultPort: number,
-): Promise<ResolvedTargets> {
+export async function resolveTargets(addresses: readonly string[], defaultPort: number) {
   const failures: string[] = [];
   const found = addresses.map((text) =>
     resolveTarget(text, defaultPort).catch((error: unknown) => {
@@ -100,17 +84,15 @@ export async function resolveTargets(
  * The targets behind one address; a name that begins with `_` or `dnssrv+` stands for the hosts and ports of its
  * SRV records. Throws {@link OperatorError} if there are none.
  */
-export async function resolveTarget(text: string, defaultPort: number): Promise<JoinTarget[]> {
-  try {
+export function resolveTarget(text: string, defaultPort: number): Promise<JoinTarget[]> {
+  return introduce(`Failed to resolve ${text}`, async () => {
     const service = serviceIn(text);
     if (service !== undefined) return await resolveService(service);
     const { name, host, port } = parseTarget(text, defaultPort);
     const ip = parseIp(host);
     const ips = ip === undefined ? await lookupHost(host) : [ip];
     return ips.map((one) => ({ address: { ip: one, port }, name }));
-  } catch (error) {
-    throw prefixed(`Failed to resolve ${text}`, error);
-  }
+  });
 }
 
 /** The name of which an address means the SRV records; undefined if it means a host. */
@@ -144,9 +126,7 @@ export function parseTarget(text: string, defaultPort: number) {
   const rest = text.slice(slash + 1);
   // Node.js needs 5 ms to get its pattern for IPv6 ready, which `host:port` is not worth.
   const isIpv6 = rest.split(":").length > 2 && isIP(rest) === 6;
-  const { host, port = defaultPort } = isIpv6
-    ? { host: rest, port: undefined }
-    : splitHostPort(rest);
+  const { host, port = defaultPort } = splitHostPort(isIpv6 ? `[${rest}]` : rest);
   if (host === "") throw new OperatorError("empty host name provided");
   return { name: slash < 0 ? "" : text.slice(0, slash), host, port };
 }
@@ -179,45 +159,7 @@ function unique(targets: readonly JoinTarget[]): JoinTarget[] {
   });
 }
 
-/** Entries of `-retry-join` that begin so are shell commands that print addresses. */
-const commandPrefix = "exec=";
-
-const commandTimeout: Millis = seconds(10);
-
-/** More than a thousand addresses; of what is beyond the end counts. */
-const outputBytes = 64 * 1_024;
-const errorBytes = 1_024;
-
-/** The command of an entry of `-retry-join`; undefined if it is none. */
+/** The shell command of an entry of `-retry-join` that is one; it prints addresses. */
 export function seedCommand(entry: string): string | undefined {
-  return entry.startsWith(commandPrefix) ? entry.slice(commandPrefix.length) : undefined;
-}
-
-/**
- * The addresses that a shell command prints, with blanks between them, as programs for go-netaddrs do. It is ended
- * after ten seconds, with all that it started. Rejects with {@link OperatorError} if it fails.
- */
-export async function runSeedCommand(command: string): Promise<string[]> {
-  const [output, errors] = [new OutputTail(outputBytes), new OutputTail(errorBytes)];
-  const child = new Child(["/bin/sh", "-c", command], {
-    env: inheritedEnvironment(process.env, ""),
-    output: (chunk) => output.write(chunk),
-    errors: (chunk) => errors.write(chunk),
-    isBound: true,
-  });
-  const ended = await within(commandTimeout, child.ended);
-  if (!ended) {
-    child.signal("SIGKILL");
-    child.closeOutput();
-  }
-  const { fault, signal, status } = await child.ended;
-  if (status === 0 && ended) return textOf(output).split(/\s+/).filter(Boolean);
-  const said = textOf(errors).trim().split("\n").at(-1);
-  const exit = signal ?? (fault ? systemReason(fault) : `exit status ${status}`);
-  const parts = [commandPrefix + command, ended ? exit : "it took too long", said];
-  throw new OperatorError(parts.filter(Boolean).join(": "));
-}
-
-function textOf(tail: OutputTail): string {
-  return Buffer.from(tail.bytes()).toString();
+  return /^exec=(.*)$/s.exec(entry)?.[1];
 }

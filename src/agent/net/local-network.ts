@@ -5,7 +5,7 @@ import type { Settings } from "../config/settings.js";
 import type { Logs } from "../log/logs.js";
 import type { AgentPart } from "../part.js";
 import type { Discovery } from "./mdns.js";
-import type { AddressSource } from "./seed-sources.js";
+import type { FindMembers } from "./seed-sources.js";
 
 export interface LocalNetworkParts {
   readonly logs: Pick<Logs, "of">;
@@ -15,8 +15,8 @@ export interface LocalNetworkParts {
 }
 
 /**
- * Makes the agent be found by multicast with `discover`, and finds the others. Nothing of it is loaded without
- * that setting.
+ * With `discover` the agent finds other members by multicast, and they find it. Nothing of that is loaded without
+ * the setting.
  */
 export class LocalNetwork implements AgentPart {
   readonly #parts: LocalNetworkParts;
@@ -27,11 +27,9 @@ export class LocalNetwork implements AgentPart {
     this.#parts = parts;
   }
 
-  /** Where `find` leads at any time, as the network may be another one later; undefined without `discover`. */
-  get source(): AddressSource | undefined {
-    if (this.#discovery === undefined) return undefined;
-    const { text } = this.#discovery;
-    return { text, find: async () => (await this.#discovery?.find()) ?? [] };
+  /** Asks the network in which the agent is by then; undefined without `discover`. */
+  get find(): FindMembers | undefined {
+    return this.#discovery && (async () => (await this.#discovery?.find()) ?? []);
   }
 
   async serve(): Promise<void> {
@@ -55,7 +53,7 @@ export class LocalNetwork implements AgentPart {
     else this.#discovery = discovery;
   }
 
-  /** The agent has another address: what others find has it in it, and goes over the network of that address. */
+  /** The agent has another address: it announces that one from now on, in the network of that address. */
   move(): void {
     if (this.#discovery === undefined) return;
     this.#discovery.close();

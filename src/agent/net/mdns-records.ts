@@ -39,11 +39,8 @@ export interface Announcement {
   readonly advertised: Address;
 }
 
-/** Empty if the question is not for this member. */
-export type MdnsAnswers = (question: Pick<DnsQuestion, "name" | "type">) => readonly DnsRecord[];
-
-/** What a member says of itself when it is asked: the records of Serf. */
-export function answersOf({ advertised, cluster, hostName, nodeName }: Announcement): MdnsAnswers {
+/** What a member says of itself when it is asked: the records of Serf; none if the question is not for it. */
+export function answersOf({ advertised, cluster, hostName, nodeName }: Announcement) {
   const service = serviceName(cluster);
   const name = `${instanceLabels(nodeName)}.${service}`;
   const data = unmapped(advertised.ip);
@@ -53,7 +50,7 @@ export function answersOf({ advertised, cluster, hostName, nodeName }: Announcem
   const server: DnsRecord = { name, type: "SRV", ttl, data: place };
   const address: DnsRecord = { name: hostName, type: data.length === 4 ? "A" : "AAAA", ttl, data };
   const text: DnsRecord = { name, type: "TXT", ttl, data: [`Serf '${cluster}' cluster`] };
-  return ({ name: asked, type }) => {
+  return ({ name: asked, type }: Pick<DnsQuestion, "name" | "type">): readonly DnsRecord[] => {
     const isWanted = (record: DnsRecord): boolean => type === "ANY" || type === record.type;
     switch (comparable(asked)) {
       case comparable(service):
@@ -78,16 +75,12 @@ export function peersIn(records: readonly DnsRecord[], service: string): Address
     const host = comparable(name);
     if ((type === "A" || type === "AAAA") && !hosts.has(host)) hosts.set(host, data);
   }
-  const peers: Address[] = [];
-  for (const record of records) {
-    if (record.type !== "SRV" || !comparable(record.name).endsWith(suffix)) continue;
-    const { port, target } = record.data;
-    const ip = hosts.get(comparable(target));
-    if (ip === undefined || port === 0) continue;
-    peers.push({ ip, port });
-    if (peers.length === maxPeersPerPacket) break;
-  }
-  return peers;
+  const peers = records.flatMap(({ data, name, type }) => {
+    if (type !== "SRV" || !comparable(name).endsWith(suffix)) return [];
+    const ip = hosts.get(comparable(data.target));
+    return ip === undefined || data.port === 0 ? [] : { ip, port: data.port };
+  });
+  return peers.slice(0, maxPeersPerPacket);
 }
 
 /**

@@ -2,6 +2,7 @@ import { createSocket, type RemoteInfo, type Socket } from "node:dgram";
 import { once } from "node:events";
 import { isIPv6 } from "node:net";
 import { networkInterfaces, platform } from "node:os";
+import { setTimeout as sleep } from "node:timers/promises";
 import { formatAddress, sameAddress } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
@@ -11,14 +12,8 @@ import type { DnsRecord } from "../../dns/records.js";
 import { nothingAsked, question, writeMessage } from "../../dns/write-message.js";
 import type { JoinTarget } from "../../swim/join.js";
 import { systemReason } from "../disk/system-errors.js";
-import {
-  type Announcement,
-  answersOf,
-  type MdnsAnswers,
-  peersIn,
-  serviceName,
-} from "./mdns-records.js";
-import type { AddressSource } from "./seed-sources.js";
+import { type Announcement, answersOf, peersIn, serviceName } from "./mdns-records.js";
+import type { FindMembers } from "./seed-sources.js";
 
 /** How long answers are waited for; those that come later count the next time. */
 const answerTime: Millis = 200;
@@ -52,49 +47,21 @@ interface DiscoveryOptions extends Announcement {
   readonly ipv6: boolean;
 }
 
+type MdnsAnswers = ReturnType<typeof answersOf>;
+
 type TakeRecords = (records: readonly DnsRecord[]) => void;
 
-/** Multicast DNS on this host. */
-interface MdnsLink {
-  /** Asks for `service`, and hands over what is answered until the next question. Rejects if it could ask nowhere. */
-  ask(service: string, take: TakeRecords): Promise<void>;
-  close(): void;
-}
+/** Asks for `service`, and hands over what is answered until the next question. Rejects if it could ask nowhere. */
+type Ask = (service: string, take: TakeRecords) => Promise<void>;
 
-/** Serf tries an address that it found once and never again. Here it is a seed as any other. */
-export type Discovery = AddressSource & Pick<MdnsLink, "close">;
+export type Discovery = Awaited<ReturnType<typeof discover>>;
 
 /** Finds the members of a cluster by multicast DNS, and is found by them. Throws {@link OperatorError}. */
-export async function discover(options: DiscoveryOptions): Promise<Discovery> {
-  return discoveryOn(options, linkOf(await openResponders(options), options));
-}
-
-export function discoveryOn({ advertised, cluster }: Announcement, link: MdnsLink): Discovery {
-  const service = serviceName(cluster);
-  const found = new Map<string, JoinTarget>();
-  const take: TakeRecords = (records) => {
-    for (const address of peersIn(records, service)) {
-      // The agent hears itself as well, which tells nothing of the others.
-      if (sameAddress(address, advertised) || found.size >= maxFound) continue;
-      found.set(formatAddress(address), { address, name: "" });
-    }
-  };
-  const find = async (): Promise<readonly JoinTarget[]> => {
-    await link.ask(service, take).catch((error: unknown) => {
-      throw new OperatorError(`Failed to poll for new hosts: ${systemReason(error)}`);
-    });
-    await new Promise((resolve) => setTimeout(resolve, answerTime));
-    const targets = [...found.values()];
-    found.clear();
-    return targets;
-  };
-  return { text: `mDNS cluster ${cluster}`, find, close: link.close };
-}
-
-function linkOf(responders: readonly Socket[], options: DiscoveryOptions): MdnsLink {
+export async function discover(options: DiscoveryOptions) {
   const { ipv4, ipv6, log } = options;
+  const responders = await openResponders(options);
   const askers: Socket[] = [];
-  const ask: MdnsLink["ask"] = async (service, take) => {
+  const ask: Ask = async (service, take) => {
     for (const socket of askers.splice(0)) socket.close();
     if (!ipv4 && !ipv6) throw new OperatorError("both IPv4 and IPv6 are disabled for mDNS");
     const asked = waysOf(options).map(async (way) => {
@@ -117,15 +84,35 @@ function linkOf(responders: readonly Socket[], options: DiscoveryOptions): MdnsL
   const close = (): void => {
     for (const socket of [...askers.splice(0), ...responders]) socket.close();
   };
-  return { ask, close };
+  return { find: finder(options, ask), close };
+}
+
+/** Serf tries an address that it found once and never again. Here it is a seed as any other. */
+export function finder({ advertised, cluster }: Announcement, ask: Ask): FindMembers {
+  const service = serviceName(cluster);
+  const found = new Map<string, JoinTarget>();
+  const take: TakeRecords = (records) => {
+    for (const address of peersIn(records, service)) {
+      // The agent hears itself as well, which tells nothing of the others.
+      if (sameAddress(address, advertised) || found.size >= maxFound) continue;
+      found.set(formatAddress(address), { address, name: "" });
+    }
+  };
+  return async () => {
+    await ask(service, take).catch((error: unknown) => {
+      throw new OperatorError(`Failed to poll for new hosts: ${systemReason(error)}`);
+    });
+    await sleep(answerTime);
+    const targets = [...found.values()];
+    found.clear();
+    return targets;
+  };
 }
 
 async function askOn(socket: Socket, way: Way, service: string, log: Log): Promise<void> {
   socket.bind(0);
   await once(socket, "listening");
-  socket.on("error", (error) => noteTrouble(log, error));
-  socket.setMulticastTTL(255);
-  if (way.interface !== undefined) socket.setMulticastInterface(way.interface);
+  prepare(socket, way, log);
   const id = 1 + Math.floor(Math.random() * 65_535);
   const asked = { id, flags: 0, asked: question(service, "PTR"), name: service, answers: [] };
   const packet = writeMessage({ ...asked, maxBytes: maxPacketBytes });
@@ -187,12 +174,17 @@ function joinGroup(socket: Socket, way: Way, log: Log): void {
       }
     }
   };
-  socket.on("error", (error) => noteTrouble(log, error));
   join();
   const timer = setInterval(join, interfacesInterval);
   socket.on("close", () => clearInterval(timer));
-  socket.setMulticastTTL(255);
   socket.setMulticastLoopback(true);
+  prepare(socket, way, log);
+}
+
+/** For a socket that is bound, and is to send to the group. */
+function prepare(socket: Socket, way: Way, log: Log): void {
+  socket.on("error", (error) => noteTrouble(log, error));
+  socket.setMulticastTTL(255);
   if (way.interface !== undefined) socket.setMulticastInterface(way.interface);
 }
 

@@ -62,8 +62,12 @@ export async function sourceTowards(
 
 /** One of IPv4 and one of IPv6 usually belong to the same network: no start is delayed for their choice. */
 function hasTwoOfAKind(ips: readonly Bytes[]): boolean {
-  const short = ips.filter((ip) => unmapped(ip).length === 4).length;
-  return short > 1 || ips.length - short > 1;
+  const ipv4s = ips.filter(isIpv4).length;
+  return ipv4s > 1 || ips.length - ipv4s > 1;
+}
+
+function isIpv4(ip: Bytes): boolean {
+  return unmapped(ip).length === 4;
 }
 
 /** IPv4 first, as an address is chosen without seeds. With `again` until a name is known. */
@@ -75,11 +79,9 @@ async function lookUpPatiently(
   const until = now() + patience;
   for (;;) {
     const found = await lookUp(seeds, until - now());
-    if (found.length > 0) {
-      const isShort = ({ ip }: Address): boolean => unmapped(ip).length === 4;
-      return [...found.filter(isShort), ...found.filter((one) => !isShort(one))];
+    if (found.length > 0 || !again || now() + pause >= until) {
+      return [...found.filter(({ ip }) => isIpv4(ip)), ...found.filter(({ ip }) => !isIpv4(ip))];
     }
-    if (!again || now() + pause >= until) return [];
     await wait(pause);
   }
 }
@@ -96,15 +98,14 @@ export const systemRoutes = {
   /** This host's address on the way there; undefined if there is no way. */
   sourceFor: (to: Address): Promise<Bytes | undefined> =>
     new Promise((resolve) => {
-      const ip = unmapped(to.ip);
-      const socket = createSocket(ip.length === 4 ? "udp4" : "udp6");
+      const socket = createSocket(isIpv4(to.ip) ? "udp4" : "udp6");
       const end = (source: Bytes | undefined): void => {
         socket.close();
         resolve(source);
       };
       socket.once("error", () => end(undefined));
       // This sends nothing: the system only looks up the way.
-      socket.connect(to.port || usualPort, formatIp(ip), (error?: Error) => {
+      socket.connect(to.port || usualPort, formatIp(to.ip), (error?: Error) => {
         end(error === undefined ? parseIp(socket.address().address) : undefined);
       });
     }),

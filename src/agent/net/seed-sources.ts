@@ -1,58 +1,82 @@
 import { asFault, OperatorError } from "../../base/errors.js";
+import { OutputTail } from "../../base/output-tail.js";
+import { type Millis, seconds } from "../../base/units.js";
+import { inheritedEnvironment } from "../../handler/handler-input.js";
 import type { SeedPlan, SeedSource } from "../../serf/seeds.js";
 import type { JoinTarget } from "../../swim/join.js";
+import { Child } from "../../system/child.js";
+import { within } from "../../system/timers.js";
 import type { Settings } from "../config/settings.js";
+import { systemReason } from "../disk/system-errors.js";
 import type { Driver } from "./driver.js";
-import { resolveTarget, resolveTargets, runSeedCommand, seedCommand } from "./join-targets.js";
+import { resolveTarget, resolveTargets, seedCommand } from "./join-targets.js";
+
+/** Finds the members that are there now. Rejects with {@link OperatorError} if that is not known. */
+export type FindMembers = () => Promise<readonly JoinTarget[]>;
+
+const commandTimeout: Millis = seconds(10);
+
+/** More than a thousand addresses; of a longer output the end counts. */
+const outputBytes = 64 * 1_024;
+const errorBytes = 1_024;
 
 /**
- * What knows where members are: the names of `-retry-join`, the local network. All are asked in the same
- * way, first in quick succession and then ever more rarely ({@link SeedSource}).
+ * Where the settings and the local network lead; undefined: nowhere. The member asks all sources in the same way,
+ * first in quick succession and then ever more rarely ({@link SeedSource}).
  */
-export interface AddressSource {
-  /** As operators know it. */
-  readonly text: string;
-  /** Who is there now. Rejects with {@link OperatorError} if that is not known. */
-  readonly find: () => Promise<readonly JoinTarget[]>;
-}
-
-/** One entry of `-retry-join` or `-join`. */
-function entrySource(text: string, defaultPort: number): AddressSource {
-  return { text, find: () => resolveTarget(text, defaultPort) };
-}
-
-/** One entry of `-retry-join`, which may also be a command: clients that name addresses cannot have one run. */
-export function retrySource(text: string, defaultPort: number): AddressSource {
-  const command = seedCommand(text);
-  if (command === undefined) return entrySource(text, defaultPort);
-  const find = async (): Promise<readonly JoinTarget[]> => {
-    const { failures, targets } = await resolveTargets(await runSeedCommand(command), defaultPort);
-    if (targets.length === 0 && failures.length > 0) throw new OperatorError(failures.join("; "));
-    return targets;
-  };
-  return { text, find };
-}
-
-/** The source as the member asks it. */
-function seedSource({ find, text }: AddressSource, driver: Driver): SeedSource {
-  return {
+export function seedsOf(
+  { discover, retryJoin, startJoin }: Settings,
+  port: number,
+  findNearby: FindMembers | undefined,
+  driver: Driver,
+): Pick<SeedPlan, "awaited" | "others"> | undefined {
+  const source = (text: string, find: FindMembers): SeedSource => ({
     text,
     find: async (_now, done) => {
       const found = await find().catch((error: unknown) => asFault(error).message);
       driver.feed((now) => done(now, found));
     },
-  };
+  });
+  const awaited = retryJoin.map((text) => source(text, () => resolveRetry(text, port)));
+  const others = startJoin.map((text) => source(text, () => resolveTarget(text, port)));
+  if (findNearby !== undefined) others.push(source(`mDNS cluster ${discover}`, findNearby));
+  return awaited.length + others.length === 0 ? undefined : { awaited, others };
 }
 
-/** Where the settings and the local network lead; undefined: nowhere. */
-export function seedsOf(
-  { retryJoin, startJoin }: Pick<Settings, "retryJoin" | "startJoin">,
-  defaultPort: number,
-  network: AddressSource | undefined,
-  driver: Driver,
-): Pick<SeedPlan, "awaited" | "others"> | undefined {
-  const awaited = retryJoin.map((text) => seedSource(retrySource(text, defaultPort), driver));
-  const others = startJoin.map((text) => seedSource(entrySource(text, defaultPort), driver));
-  if (network !== undefined) others.push(seedSource(network, driver));
-  return awaited.length + others.length === 0 ? undefined : { awaited, others };
+/** One entry of `-retry-join`, which may also be a command: clients that name addresses cannot have one run. */
+export async function resolveRetry(text: string, defaultPort: number): Promise<JoinTarget[]> {
+  const command = seedCommand(text);
+  if (command === undefined) return await resolveTarget(text, defaultPort);
+  const { failures, targets } = await resolveTargets(await runSeedCommand(command), defaultPort);
+  if (targets.length === 0 && failures.length > 0) throw new OperatorError(failures.join("; "));
+  return targets;
+}
+
+/**
+ * The addresses that a shell command prints, with blanks between them, as programs for go-netaddrs do. It is ended
+ * after ten seconds, with all that it started. Rejects with {@link OperatorError} if it fails.
+ */
+async function runSeedCommand(command: string): Promise<string[]> {
+  const [output, errors] = [new OutputTail(outputBytes), new OutputTail(errorBytes)];
+  const child = new Child(["/bin/sh", "-c", command], {
+    env: inheritedEnvironment(process.env, ""),
+    output: (chunk) => output.write(chunk),
+    errors: (chunk) => errors.write(chunk),
+    isBound: true,
+  });
+  const ended = await within(commandTimeout, child.ended);
+  if (!ended) {
+    child.signal("SIGKILL");
+    child.closeOutput();
+  }
+  const { fault, signal, status } = await child.ended;
+  if (status === 0 && ended) return textOf(output).split(/\s+/).filter(Boolean);
+  const said = textOf(errors).trim().split("\n").at(-1);
+  const exit = signal ?? (fault ? systemReason(fault) : `exit status ${status}`);
+  const parts = [`exec=${command}`, ended ? exit : "it took too long", said];
+  throw new OperatorError(parts.filter(Boolean).join(": "));
+}
+
+function textOf(tail: OutputTail): string {
+  return Buffer.from(tail.bytes()).toString();
 }

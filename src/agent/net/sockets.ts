@@ -1,4 +1,5 @@
-import { createSocket, type Socket } from "node:dgram";
+import { createSocket, type Socket, type SocketOptions } from "node:dgram";
+import { once } from "node:events";
 import type { Address } from "../../base/address.js";
 import type { Log } from "../../base/log.js";
 import type { Bytes } from "../../base/units.js";
@@ -35,6 +36,26 @@ export async function closeSockets({ tcp, udp }: Sockets): Promise<void> {
   await Promise.all([udp.close(), tcp.stop()]);
 }
 
+/** A socket at the address `host`, which is only ever given addresses to send to. Rejects with the system's error. */
+export async function bindUdp(host: string, port: number, options: Partial<SocketOptions> = {}) {
+  const family = host.includes(":") ? 6 : 4;
+  const socket = createSocket({
+    ...options,
+    type: `udp${family}`,
+    lookup: (address, _options, done) => done(null, address, family),
+  });
+  try {
+    // Without a lookup to wait for, `bind` tells at once how it went.
+    const listening = once(socket, "listening");
+    socket.bind({ address: host, port, exclusive: true });
+    await listening;
+    return socket;
+  } catch (error) {
+    socket.close();
+    throw error;
+  }
+}
+
 /** What a burst of gossip may take before the agent gets to read it; the system may grant less. */
 const receiveBufferBytes = 2 * 1_048_576;
 
@@ -49,29 +70,13 @@ export class UdpSocket {
     this.#socket = socket;
     this.#texts = texts;
     this.#log = log;
-    socket.removeAllListeners("error");
     socket.on("error", (error) => this.#note(error, "udp socket failed"));
   }
 
   /** Binds to what the listener got. Rejects with the system's error. */
-  static async bind(bound: BoundTo, log: Log): Promise<UdpSocket> {
-    const { host, port, dual } = bound;
-    const ipv6 = host.includes(":");
-    const socket = createSocket({
-      type: ipv6 ? "udp6" : "udp4",
-      ipv6Only: ipv6 && !dual,
-      recvBufferSize: receiveBufferBytes,
-      // Only addresses are ever sent to.
-      lookup: (address, _options, done) => done(null, address, ipv6 ? 6 : 4),
-    });
-    await new Promise<void>((resolve, reject) => {
-      socket.once("error", reject);
-      socket.bind({ address: host, port, exclusive: true }, resolve);
-    }).catch((error: unknown) => {
-      socket.close();
-      throw error;
-    });
-    return new UdpSocket(socket, new IpTexts(dual), log);
+  static async bind({ dual, host, port }: BoundTo, log: Log): Promise<UdpSocket> {
+    const options = { ipv6Only: host.includes(":") && !dual, recvBufferSize: receiveBufferBytes };
+    return new UdpSocket(await bindUdp(host, port, options), new IpTexts(dual), log);
   }
 
   /** Begins to hand over what comes; empty datagrams are dropped. */

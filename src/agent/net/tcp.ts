@@ -102,18 +102,14 @@ export class TcpStreams {
   }
 
   dial(stream: StreamId, to: Address): void {
-    const where = `dial tcp ${formatAddress(to)}`;
-    if (this.#outbound >= this.#limits.dialled) {
-      queueMicrotask(() => this.#handler?.closed(stream, `${where}: too many open connections`));
-      return;
-    }
     let socket: Socket;
     try {
+      if (this.#outbound >= this.#limits.dialled) throw new Error("too many open connections");
       const host = this.#texts.format(to.ip);
       socket = connect({ host, port: to.port, allowHalfOpen: true, noDelay: true });
     } catch (error) {
-      // A peer may announce a port or an address that cannot be dialled.
-      const reason = `${where}: ${systemReason(error)}`;
+      // A peer may also announce a port or an address that cannot be dialled.
+      const reason = `dial tcp ${formatAddress(to)}: ${systemReason(error)}`;
       queueMicrotask(() => this.#handler?.closed(stream, reason));
       return;
     }

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { type Discovery, discoveryOn } from "../../../src/agent/net/mdns.js";
+import { finder } from "../../../src/agent/net/mdns.js";
 import { answersOf, peersIn, serviceName } from "../../../src/agent/net/mdns-records.js";
 import { formatAddress, parseIp } from "../../../src/base/address.js";
 import type { Bytes } from "../../../src/base/units.js";
@@ -100,19 +100,17 @@ describe("the members in an answer", () => {
   });
 });
 
-/** A discovery that hears these addresses answer at once. */
-function discovery(...ips: string[]): Discovery {
-  return discoveryOn(announcement, {
-    ask: async (asked, hear) => {
-      expect(asked).toBe(service);
-      for (const ip of ips) hear([server, { ...address, data: ipOf(ip) } as DnsRecord]);
-    },
-    close: () => {},
+/** What is found if these addresses answer at once. */
+function foundOf(...ips: string[]) {
+  const find = finder(announcement, async (asked, hear) => {
+    expect(asked).toBe(service);
+    for (const ip of ips) hear([server, { ...address, data: ipOf(ip) } as DnsRecord]);
   });
+  return find();
 }
 
 test("who answers is found once, but for ourselves", async () => {
-  const found = await discovery("10.77.0.1", "10.77.0.2", "10.77.0.3", "10.77.0.2").find();
+  const found = await foundOf("10.77.0.1", "10.77.0.2", "10.77.0.3", "10.77.0.2");
   expect(found.map((one) => formatAddress(one.address))).toEqual([
     "10.77.0.2:7950",
     "10.77.0.3:7950",
@@ -120,9 +118,6 @@ test("who answers is found once, but for ourselves", async () => {
 });
 
 test("that nobody can be asked is the operator's to know", async () => {
-  const cut = discoveryOn(announcement, {
-    ask: () => Promise.reject(new Error("no interface")),
-    close: () => {},
-  });
-  await expect(cut.find()).rejects.toThrow("Failed to poll for new hosts: no interface");
+  const find = finder(announcement, () => Promise.reject(new Error("no interface")));
+  await expect(find()).rejects.toThrow("Failed to poll for new hosts: no interface");
 });

@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
 import { resolveTargets } from "../../../src/agent/net/join-targets.js";
-import { retrySource } from "../../../src/agent/net/seed-sources.js";
+import { resolveRetry } from "../../../src/agent/net/seed-sources.js";
 import { formatAddress } from "../../../src/base/address.js";
 
 async function found(entry: string): Promise<string[]> {
-  return (await retrySource(entry, 7).find()).map(({ address }) => formatAddress(address));
+  return (await resolveRetry(entry, 7)).map(({ address }) => formatAddress(address));
 }
 
 test.for([
