@@ -1,12 +1,11 @@
 import { OperatorError } from "../base/errors.js";
 import { hours, type Millis, seconds } from "../base/units.js";
 import {
+  type Job,
   type NetworkName,
   networkOf,
   networks,
   type ProfileName,
-  type ScenarioOrder,
-  type SizeOrder,
 } from "../simulate/job.js";
 import { type Arguments, flags, type OptionSpec } from "./command.js";
 import { formatOption } from "./output.js";
@@ -77,9 +76,9 @@ export const simulateOptions: readonly OptionSpec[] = [
   }),
 ];
 
-/** The runs that the flags ask for, by size. Throws {@link OperatorError}. */
-export function readOrders(args: Arguments): readonly SizeOrder[] {
-  const sizes = nodesOf(args);
+/** The runs that the flags ask for. Throws {@link OperatorError}. */
+export function readJob(args: Arguments): Job {
+  const counts = nodesOf(args);
   const seed = integer(args, "seed", 0, largestSeed);
   const repeat = integer(args, "repeat", 1, mostRepetitions);
   const profile = word(args, "profile", profileNames, "lan");
@@ -87,19 +86,18 @@ export function readOrders(args: Arguments): readonly SizeOrder[] {
     profile,
     conditions: conditionsOf(args, profile),
     refusals: !args.isOn("disable-refusal-detection"),
-    compression: args.switched("compress") ?? Math.max(...sizes) <= mostCompressingNodes,
+    compression: args.switched("compress") ?? Math.max(...counts) <= mostCompressingNodes,
     steady: duration(args, "steady", seconds(30), 1_000),
     killSpread: duration(args, "kill-within", 0),
     stallTime: duration(args, "stall-for", seconds(10)),
     watch: args.duration("watch") === undefined ? undefined : duration(args, "watch", 0),
   };
-  return sizes.map((nodes) => {
-    const fates = fatesOf(args, nodes);
-    const start = word(args, "start", starts, nodes <= mostColdNodes ? "cold" : "settled");
-    const order = { ...common, ...fates, start };
-    const others = Array.from({ length: repeat - 1 }, (_, index) => seed + index + 1);
-    return [{ ...order, seed }, ...others.map((one): ScenarioOrder => ({ ...order, seed: one }))];
-  });
+  const sizes = counts.map((nodes) => ({
+    ...fatesOf(args, nodes),
+    start: word(args, "start", starts, nodes <= mostColdNodes ? "cold" : "settled"),
+  }));
+  const others = Array.from({ length: repeat - 1 }, (_, index) => seed + index + 1);
+  return { common, sizes, seeds: [seed, ...others] };
 }
 
 function nodesOf(args: Arguments): number[] {
@@ -111,7 +109,7 @@ function nodesOf(args: Arguments): number[] {
   });
 }
 
-function conditionsOf(args: Arguments, profile: ProfileName): ScenarioOrder["conditions"] {
+function conditionsOf(args: Arguments, profile: ProfileName) {
   const { jitter, latency, tail } =
     networks[word(args, "network", networkNames, networkOf[profile])];
   return {
@@ -134,13 +132,12 @@ function lossOf(args: Arguments): number {
 }
 
 function fatesOf(args: Arguments, nodes: number) {
-  // The smallest groups have no member to spare.
-  const usual = nodes < 5 ? 0 : 1;
   const fates = {
     nodes,
+    // The smallest groups have no member to spare.
     killed: members(args, "kill", nodes, nodes < 3 ? 0 : 1),
     hostsLost: members(args, "kill-hosts", nodes, 0),
-    leaving: members(args, "leave", nodes, usual),
+    leaving: members(args, "leave", nodes, nodes < 5 ? 0 : 1),
     stalled: members(args, "stall", nodes, 0),
   };
   const gone = fates.killed + fates.hostsLost + fates.leaving + fates.stalled;

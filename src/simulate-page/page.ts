@@ -1,6 +1,9 @@
 import uPlot from "uplot";
 import type { Axis, Plot, Series } from "../simulate/plots.js";
 
+/** A series with its colour in the scheme that is shown. */
+type Line = Series & { readonly stroke: string };
+
 const height = 300;
 
 /** Colour-blind readers can tell these apart, on white and on black. */
@@ -25,6 +28,10 @@ document.querySelectorAll<HTMLElement>(".plot").forEach((place, index) => {
 
 function drawPlot(plot: Plot, place: HTMLElement, dark: boolean): uPlot {
   const palette = dark ? palettes.dark : palettes.light;
+  const lines = plot.series.map((series) => ({
+    ...series,
+    stroke: palette[series.colour % palette.length] ?? "#888888",
+  }));
   const ink = dark ? "#98a3b3" : "#5d6878";
   const grid = dark ? "#2c3542" : "#e6eaef";
   const options: uPlot.Options = {
@@ -32,20 +39,20 @@ function drawPlot(plot: Plot, place: HTMLElement, dark: boolean): uPlot {
     height,
     scales: { x: scaleOf(plot.x, plot.xs), y: scaleOf(plot.y, []) },
     axes: [axisOf(plot.x, ink, grid, plot.xs), { ...axisOf(plot.y, ink, grid, []), size: 62 }],
-    series: [{}, ...plot.series.map((series) => lineOf(series, palette, plot.xs.length < 20))],
+    series: [{}, ...lines.map((line) => lineOf(line, plot.xs.length < 20))],
     legend: {
       live: false,
       markers: {
         width: 2,
-        stroke: (_chart, place) => colourOf(plot.series[place - 1], palette),
+        stroke: (_chart, place) => lines[place - 1]?.stroke ?? "",
         fill: (_chart, place) => {
-          const series = plot.series[place - 1];
-          return series?.dashed === true ? "transparent" : colourOf(series, palette);
+          const line = lines[place - 1];
+          return line?.dashed === false ? line.stroke : "transparent";
         },
       },
     },
     cursor: { drag: { x: true, y: false }, points: { size: 7 } },
-    plugins: [tooltip(plot)],
+    plugins: [tooltip(plot, lines)],
   };
   return new uPlot(options, [[...plot.xs], ...plot.series.map(({ ys }) => [...ys])], place);
 }
@@ -91,16 +98,7 @@ function trimmed(value: number): string {
   return String(Number(value.toPrecision(3)));
 }
 
-function colourOf(series: Pick<Series, "colour"> | undefined, palette: readonly string[]): string {
-  return palette[(series?.colour ?? 0) % palette.length] ?? "#888888";
-}
-
-function lineOf(
-  { colour, dashed, label, stepped }: Series,
-  palette: readonly string[],
-  marked: boolean,
-): uPlot.Series {
-  const stroke = colourOf({ colour }, palette);
+function lineOf({ dashed, label, stepped, stroke }: Line, marked: boolean): uPlot.Series {
   const stepper = uPlot.paths.stepped?.({ align: 1 });
   return {
     label,
@@ -114,7 +112,7 @@ function lineOf(
 }
 
 /** Shows all values at the place that is pointed at or touched. */
-function tooltip(plot: Plot): uPlot.Plugin {
+function tooltip(plot: Plot, lines: readonly Line[]): uPlot.Plugin {
   const tip = document.createElement("div");
   tip.className = "tip";
   tip.hidden = true;
@@ -127,11 +125,17 @@ function tooltip(plot: Plot): uPlot.Plugin {
         });
       },
       setCursor: (chart) => {
-        const { idx, left = -1 } = chart.cursor;
-        const x = idx === undefined || idx === null ? undefined : plot.xs[idx];
-        tip.hidden = x === undefined || left < 0;
-        if (tip.hidden || x === undefined || idx === undefined || idx === null) return;
-        tip.replaceChildren(textLine(show(x, plot.x)), ...valueLines(chart, plot, idx));
+        const { left = -1 } = chart.cursor;
+        const index = chart.cursor.idx ?? -1;
+        const x = left < 0 ? undefined : plot.xs[index];
+        tip.hidden = x === undefined;
+        if (x === undefined) return;
+        const values = lines.flatMap(({ label, stroke, ys }, place) => {
+          const value = ys[index] ?? null;
+          if (value === null || chart.series[place + 1]?.show === false) return [];
+          return markedLine(`${label}: ${show(value, plot.y)}`, stroke);
+        });
+        tip.replaceChildren(textLine(show(x, plot.x)), ...values);
         const width = tip.offsetWidth;
         const beside = left + 14 + width > chart.over.clientWidth ? left - width - 14 : left + 14;
         tip.style.transform = `translate(${Math.max(0, beside)}px, 8px)`;
@@ -140,19 +144,12 @@ function tooltip(plot: Plot): uPlot.Plugin {
   };
 }
 
-function valueLines(chart: uPlot, plot: Plot, index: number): HTMLElement[] {
-  return plot.series.flatMap(({ label, ys }, place) => {
-    const value = ys[index];
-    const line = chart.series[place + 1];
-    if (value === undefined || value === null || line?.show === false) return [];
-    const element = textLine(`${label}: ${show(value, plot.y)}`);
-    const mark = document.createElement("i");
-    const { stroke } = line ?? {};
-    mark.style.background =
-      typeof stroke === "function" ? String(stroke(chart, place + 1)) : String(stroke);
-    element.prepend(mark);
-    return [element];
-  });
+function markedLine(text: string, colour: string): HTMLElement {
+  const element = textLine(text);
+  const mark = document.createElement("i");
+  mark.style.background = colour;
+  element.prepend(mark);
+  return element;
 }
 
 function textLine(text: string): HTMLElement {

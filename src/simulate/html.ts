@@ -1,25 +1,63 @@
-import { readFileSync } from "node:fs";
-import type { Plot } from "./plots.js";
-import type { Headline, ReportTable } from "./tables.js";
+import {
+  accessSync,
+  constants,
+  readFileSync,
+  renameSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from "node:fs";
+import { dirname } from "node:path";
+import { OperatorError, reasonOf } from "../base/errors.js";
+import type { DetectionSummary } from "../sim/scenario/summary.js";
+import type { SizeResult } from "./job.js";
+import { type Plot, plotsOf } from "./plots.js";
+import type { ReportTable } from "./tables.js";
+import { bytes, count, time } from "./units.js";
 
 /** What a page says. */
-export interface Page {
-  readonly title: string;
-  /** What was simulated, in a sentence. */
+interface Report {
+  /** What was simulated, in a sentence without its dot. */
   readonly about: string;
   /** What makes the same page again. */
   readonly command: string;
   readonly version: string;
-  readonly headlines: readonly Headline[];
-  readonly plots: readonly Plot[];
+  readonly results: readonly SizeResult[];
   readonly tables: readonly ReportTable[];
 }
 
 /**
- * A page that needs nothing but itself: script, style and figures are in it, and its policy keeps it
- * from loading anything. `assets` is the folder with the built script and style.
+ * Gives what writes the whole page to `path`, or nothing. `assets` is the folder with the built script and style.
+ * Both throw {@link OperatorError}: the operator hears before a long run that its report cannot be written.
  */
-export function htmlPage(page: Page, assets: URL): string {
+export function reportWriter(path: string, assets: URL): (report: Report) => void {
+  const unwritable = (cause: unknown): OperatorError =>
+    new OperatorError(`-html=${path}: cannot be written: ${reasonOf(cause)}`, { cause });
+  try {
+    if (statSync(path, { throwIfNoEntry: false })?.isDirectory() === true) {
+      throw new Error("it is a directory");
+    }
+    accessSync(dirname(path), constants.W_OK);
+  } catch (thrown) {
+    throw unwritable(thrown);
+  }
+  return (report) => {
+    const page = htmlPage(report, assets);
+    const temporary = `${path}.${process.pid}.tmp`;
+    try {
+      writeFileSync(temporary, page, { flag: "wx" });
+      renameSync(temporary, path);
+    } catch (thrown) {
+      rmSync(temporary, { force: true });
+      throw unwritable(thrown);
+    }
+  };
+}
+
+/** A page that needs nothing but itself: script, style and figures are in it, and its policy lets it load nothing. */
+function htmlPage({ about, command, results, tables, version }: Report, assets: URL): string {
+  const title = titleOf(results);
+  const plots = plotsOf(results);
   const script = readFileSync(new URL("page.js", assets), "utf8");
   const style = readFileSync(new URL("page.css", assets), "utf8");
   return `<!doctype html>
@@ -29,32 +67,59 @@ export function htmlPage(page: Page, assets: URL): string {
 <meta name="viewport" content="width=device-width, initial-scale=1">
 <meta name="color-scheme" content="light dark">
 <meta http-equiv="Content-Security-Policy" content="default-src 'none'; script-src 'unsafe-inline'; style-src 'unsafe-inline'; base-uri 'none'; form-action 'none'">
-<title>${escapeHtml(page.title)}</title>
+<title>${escapeHtml(title)}</title>
 <style>
 ${style.replaceAll("</style", "<\\/style")}</style>
 </head>
 <body>
 <main>
-<h1>${escapeHtml(page.title)}</h1>
-<p class="note">${escapeHtml(page.about)}</p>
-<code class="command">${escapeHtml(page.command)}</code>
+<h1>${escapeHtml(title)}</h1>
+<p class="note">${escapeHtml(about)}.</p>
+<code class="command">${escapeHtml(command)}</code>
 <dl class="headlines">
-${page.headlines.map(({ label, value }) => `<div><dt>${escapeHtml(label)}</dt><dd>${escapeHtml(value)}</dd></div>`).join("\n")}
+${headlinesOf(results).join("\n")}
 </dl>
 <div class="plots">
-${page.plots.map(plotSection).join("\n")}
+${plots.map(plotSection).join("\n")}
 </div>
 <div class="tables">
-${page.tables.map(tableSection).join("\n")}
+${tables.map(tableSection).join("\n")}
 </div>
-<footer>Simulated by gossipd ${escapeHtml(page.version)}: the members are the same code as the agent's, on a network and a clock of their own. The same command gives the same figures. Plots: drag to zoom, double-click to see all, click a name to hide its line. Drawn with uPlot.</footer>
+<footer>Simulated by gossipd ${escapeHtml(version)}: the members are the same code as the agent's, on a network and a clock of their own. The same command gives the same figures. Plots: drag to zoom, double-click to see all, click a name to hide its line. Drawn with uPlot.</footer>
 </main>
-<script type="application/json" id="plots">${escapeJson(page.plots)}</script>
+<script type="application/json" id="plots">${escapeJson(plots)}</script>
 <script>
 ${script.replaceAll("</script", "<\\/script")}</script>
 </body>
 </html>
 `;
+}
+
+/** `Simulated: clusters of 10, 100 and 1,000 members`. */
+function titleOf(results: readonly SizeResult[]): string {
+  const sizes = results.map(({ nodes }) => count(nodes));
+  const last = sizes.pop();
+  const of = sizes.length === 0 ? "a cluster of" : `clusters of ${sizes.join(", ")} and`;
+  return `Simulated: ${of} ${last} members`;
+}
+
+/** What operators ask first, of the largest group. */
+function headlinesOf(results: readonly SizeResult[]): string[] {
+  const [largest] = results.toSorted((one, other) => other.nodes - one.nodes);
+  if (largest === undefined) return [];
+  const known = ({ all }: DetectionSummary) => (all.count === 0 ? undefined : time(all.median));
+  return Object.entries({
+    members: count(largest.nodes),
+    "all have joined": largest.join && time(largest.join.all.median),
+    "all know of a killed process": known(largest.killed),
+    "all know of a lost host": known(largest.hostsLost),
+    "an event has reached all": time(largest.userEvent.all.median),
+    "all know of a leave": known(largest.leaves),
+    "steady UDP per member": `${bytes(largest.steady.udpBytes.median)}/s`,
+    "well, and declared failed": count(largest.falseAlarms.members),
+  }).flatMap(([label, value]) =>
+    value === undefined ? [] : `<div><dt>${label}</dt><dd>${escapeHtml(value)}</dd></div>`,
+  );
 }
 
 function plotSection({ note, title }: Plot): string {

@@ -6,14 +6,25 @@ import type { profiles } from "../swim/config.js";
 
 export type ProfileName = keyof typeof profiles;
 
-/** One run; the profile is named, so that the command needs nothing of the core. */
-export type ScenarioOrder = Omit<Scenario, "timing"> & { readonly profile: ProfileName };
+/** What differs between the groups that are compared. */
+export type Size = Pick<
+  Scenario,
+  "nodes" | "killed" | "hostsLost" | "leaving" | "stalled" | "start"
+>;
 
-/** Runs of one size, with different seeds; at least one. */
-export type SizeOrder = readonly [ScenarioOrder, ...ScenarioOrder[]];
+/** What is to be simulated: each size with each seed. */
+export interface Job {
+  /** The profile is named, so that the command needs nothing of the core. */
+  readonly common: Omit<Scenario, keyof Size | "seed" | "timing"> & {
+    readonly profile: ProfileName;
+  };
+  readonly sizes: readonly Size[];
+  readonly seeds: readonly [number, ...number[]];
+}
 
-export interface SizeResult {
-  readonly summary: SizeSummary;
+/** All that was measured of one size: times in milliseconds, traffic per member and second. */
+export interface SizeResult extends SizeSummary {
+  readonly scenario: Job["common"] & Size;
   readonly cost: Cost;
 }
 

@@ -1,5 +1,4 @@
 import type { Curve } from "../sim/scenario/quantiles.js";
-import type { SizeSummary } from "../sim/scenario/summary.js";
 import type { SizeResult } from "./job.js";
 import { count } from "./units.js";
 
@@ -38,30 +37,29 @@ const percent = (label: string): Axis => ({ label, unit: "%", log: false });
 
 /** All plots that the results have something to show for. */
 export function plotsOf(results: readonly SizeResult[]): Plot[] {
-  const summaries = results.map(({ summary }) => summary);
   return [
-    joinPlot(summaries),
-    ...crashPlots(summaries),
-    newsPlot(summaries),
-    trafficPlot(summaries),
-    ...sizePlots(summaries),
+    joinPlot(results),
+    ...crashPlots(results),
+    newsPlot(results),
+    trafficPlot(results),
+    ...sizePlots(results),
   ].filter(({ series }) => series.length > 0);
 }
 
-function joinPlot(summaries: readonly SizeSummary[]): Plot {
+function joinPlot(results: readonly SizeResult[]): Plot {
   return overTime(
     "Convergence after all join at once",
     "Share of the members whose view has everybody.",
     seconds("seconds since all joined through one member"),
     percent("complete views, %"),
-    summaries.flatMap(({ join, nodes }, colour) =>
+    results.flatMap(({ join, nodes }, colour) =>
       join === undefined ? [] : [curveLine(`${count(nodes)} members`, colour, join.curve)],
     ),
   );
 }
 
-function crashPlots(summaries: readonly SizeSummary[]): Plot[] {
-  const crashes = summaries
+function crashPlots(results: readonly SizeResult[]): Plot[] {
+  const crashes = results
     .flatMap(({ hostsLost, killed, nodes }, colour) => [
       { label: `${count(nodes)}, process killed`, colour, dashed: false, ends: killed },
       { label: `${count(nodes)}, host lost`, colour, dashed: true, ends: hostsLost },
@@ -90,20 +88,20 @@ function crashPlots(summaries: readonly SizeSummary[]): Plot[] {
   ];
 }
 
-function newsPlot(summaries: readonly SizeSummary[]): Plot {
-  const [only] = summaries;
+function newsPlot(results: readonly SizeResult[]): Plot {
+  const [only] = results.length === 1 ? results : [];
   const lines =
-    summaries.length === 1 && only !== undefined
-      ? [
+    only === undefined
+      ? results.map(({ nodes, userEvent }, colour) =>
+          curveLine(`${count(nodes)} members`, colour, userEvent.curve),
+        )
+      : [
           curveLine("user event", 0, only.userEvent.curve),
           curveLine("tags", 1, only.tags.curve),
           ...(only.leaves.first.count === 0 ? [] : [curveLine("leave", 2, only.leaves.curve)]),
-        ]
-      : summaries.map(({ nodes, userEvent }, colour) =>
-          curveLine(`${count(nodes)} members`, colour, userEvent.curve),
-        );
+        ];
   return overTime(
-    summaries.length === 1 ? "How news spread" : "How a user event spreads",
+    only === undefined ? "How a user event spreads" : "How news spread",
     "Share of the members that have heard of it.",
     seconds("seconds since it was said"),
     percent("members that know, %"),
@@ -112,11 +110,10 @@ function newsPlot(summaries: readonly SizeSummary[]): Plot {
 }
 
 /** Sizes take different times, so each is drawn as far as it went. */
-function trafficPlot(summaries: readonly SizeSummary[]): Plot {
-  const end = Math.max(...summaries.map(({ timeline }) => timeline.at(-1)?.at ?? 0));
+function trafficPlot(results: readonly SizeResult[]): Plot {
+  const end = Math.max(...results.map(({ timeline }) => timeline.at(-1)?.at ?? 0));
   const xs = Array.from({ length: points + 1 }, (_, index) => ((index / points) * end) / 1_000);
-  const [only] = summaries;
-  const phases = summaries.length === 1 ? (only?.phases ?? []) : [];
+  const phases = results.length === 1 ? results.flatMap((only) => only.phases) : [];
   const told = phases.map(({ at, name }) => `${name} ${Math.round(at / 1_000)} s`).join(", ");
   return {
     title: "Traffic over time",
@@ -124,7 +121,7 @@ function trafficPlot(summaries: readonly SizeSummary[]): Plot {
     x: seconds("seconds of virtual time"),
     y: { label: "bytes per second and member", unit: "B/s", log: true },
     xs,
-    series: summaries.map(({ nodes, timeline }, colour) => ({
+    series: results.map(({ nodes, timeline }, colour) => ({
       label: `${count(nodes)} members`,
       colour,
       dashed: false,
@@ -139,11 +136,11 @@ function trafficPlot(summaries: readonly SizeSummary[]): Plot {
   };
 }
 
-type Measure = (summary: SizeSummary) => { readonly median: number | undefined } | undefined;
+type Measure = (result: SizeResult) => { readonly median: number | undefined } | undefined;
 
 /** What changes with the size of the group; nothing if there is only one size. */
-function sizePlots(summaries: readonly SizeSummary[]): Plot[] {
-  const sorted = summaries.toSorted((one, other) => one.nodes - other.nodes);
+function sizePlots(results: readonly SizeResult[]): Plot[] {
+  const sorted = results.toSorted((one, other) => one.nodes - other.nodes);
   const xs = sorted.map(({ nodes }) => nodes);
   if (new Set(xs).size < 2) return [];
   const x: Axis = { label: "members", unit: "members", log: true };

@@ -1,6 +1,6 @@
 import { Worker } from "node:worker_threads";
 import { OperatorError } from "../base/errors.js";
-import type { JobProgress, SizeOrder, SizeResult, WorkerMessage } from "./job.js";
+import type { Job, JobProgress, SizeResult, WorkerMessage } from "./job.js";
 import { memory } from "./units.js";
 
 const bytesPerMiB = 2 ** 20;
@@ -20,12 +20,12 @@ const nurseryShare = 0.25;
 
 /**
  * Runs all sizes in a thread of its own, with most of the memory that is free; `workerFile` is the
- * built worker.ts. Rejects with
- * {@link OperatorError} if that does not suffice, and as soon as `signal` is raised with its reason.
+ * built worker.ts. Rejects with {@link OperatorError} if that does not suffice, and with the reason of `signal`
+ * as soon as that is raised.
  */
 export async function simulate(
   workerFile: URL,
-  sizes: readonly SizeOrder[],
+  job: Job,
   signal: AbortSignal,
   onProgress: (progress: JobProgress) => void,
   freeBytes = process.availableMemory(),
@@ -34,10 +34,10 @@ export async function simulate(
   const heapMiB = Math.floor((freeBytes * heapShare) / bytesPerMiB);
   const nurseryMiB = Math.min(largestNurseryMiB, Math.ceil(heapMiB * nurseryShare));
   const worker = new Worker(workerFile, {
-    workerData: sizes,
+    workerData: job,
     resourceLimits: { maxOldGenerationSizeMb: heapMiB, maxYoungGenerationSizeMb: nurseryMiB },
   });
-  let running = sizes[0]?.[0].nodes ?? 0;
+  let running = job.sizes[0]?.nodes ?? 0;
   try {
     return await new Promise((resolve, reject) => {
       signal.addEventListener("abort", () => reject(signal.reason));

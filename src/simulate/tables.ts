@@ -1,4 +1,4 @@
-import type { DetectionSummary, SizeSummary, SpreadSummary } from "../sim/scenario/summary.js";
+import type { DetectionSummary, SpreadSummary } from "../sim/scenario/summary.js";
 import type { SizeResult } from "./job.js";
 import { bytes, count, digits, memory, none, range, time } from "./units.js";
 
@@ -11,51 +11,44 @@ export interface ReportTable {
   readonly rows: readonly (readonly string[])[];
 }
 
-/** One answer in a few words. */
-export interface Headline {
-  readonly label: string;
-  readonly value: string;
-}
-
 /** All tables that the results have something to say for. */
 export function tablesOf(results: readonly SizeResult[], compression: boolean): ReportTable[] {
-  const summaries = results.map(({ summary }) => summary);
   return [
-    joinTable(summaries),
-    crashTable(summaries),
-    newsTable(summaries),
-    trafficTable(summaries, compression),
-    alarmTable(summaries),
+    joinTable(results),
+    crashTable(results),
+    newsTable(results),
+    trafficTable(results, compression),
+    alarmTable(results),
     costTable(results),
   ].filter(({ rows }) => rows.length > 0);
 }
 
-function joinTable(summaries: readonly SizeSummary[]): ReportTable {
+function joinTable(results: readonly SizeResult[]): ReportTable {
   return {
     title: "Join, all members at once and through one",
     note: "Until so many of the views have every member.",
     columns: ["members", "half", "99 %", "all", "incomplete"],
-    rows: summaries.flatMap(({ join, nodes, seeds }) =>
-      join === undefined ? [] : [[count(nodes), ...spreadCells(join, seeds.length)]],
+    rows: results.flatMap(({ join, nodes }) =>
+      join === undefined ? [] : [[count(nodes), ...spreadCells(join)]],
     ),
   };
 }
 
-function newsTable(summaries: readonly SizeSummary[]): ReportTable {
+function newsTable(results: readonly SizeResult[]): ReportTable {
   return {
     title: "News, until so many of the members have it",
     note: "One user event, one member that changes its tags, and all that leave gracefully.",
     columns: ["members", "news", "half", "99 %", "all", "missed"],
-    rows: summaries.flatMap(({ leaves, nodes, seeds, tags, userEvent }) => [
-      [count(nodes), "event", ...spreadCells(userEvent, seeds.length)],
-      [count(nodes), "tags", ...spreadCells(tags, seeds.length)],
+    rows: results.flatMap(({ leaves, nodes, tags, userEvent }) => [
+      [count(nodes), "event", ...spreadCells(userEvent)],
+      [count(nodes), "tags", ...spreadCells(tags)],
       ...(leaves.all.count === 0 ? [] : [[count(nodes), "leave", ...leaveCells(leaves)]]),
     ]),
   };
 }
 
-function spreadCells({ all, half, missed, most }: SpreadSummary, runs: number): string[] {
-  return [...[half, most, all].map((one) => range(one, runs, time)), count(missed)];
+function spreadCells({ all, half, missed, most }: SpreadSummary): string[] {
+  return [...[half, most, all].map((one) => range(one, time)), count(missed)];
 }
 
 /** Over all pairs of one that left and one that should know of it. */
@@ -65,7 +58,7 @@ function leaveCells({ curve, missed }: DetectionSummary): string[] {
 
 const quantiles = ["median", "p90", "p99", "max"] as const;
 
-function crashTable(summaries: readonly SizeSummary[]): ReportTable {
+function crashTable(results: readonly SizeResult[]): ReportTable {
   const heads = (until: string) => [`${until}: median`, ...quantiles.slice(1)];
   const row = (nodes: number, what: string, { all, first, missed }: DetectionSummary): string[] => {
     const cells = [first, all].flatMap((one) => quantiles.map((name) => time(one[name])));
@@ -75,30 +68,30 @@ function crashTable(summaries: readonly SizeSummary[]): ReportTable {
     title: "Crashes, until they are known as failures",
     note: "First: until one other member knows; all: until every member does that stayed. Medians and more over those that crashed: processes whose hosts say that nobody listens, and hosts that say nothing.",
     columns: ["members", "crashed", "number", ...heads("first"), ...heads("all"), "missed"],
-    rows: summaries.flatMap(({ hostsLost, killed, nodes }) => [
+    rows: results.flatMap(({ hostsLost, killed, nodes }) => [
       ...(killed.first.count === 0 ? [] : [row(nodes, "process", killed)]),
       ...(hostsLost.first.count === 0 ? [] : [row(nodes, "host", hostsLost)]),
     ]),
   };
 }
 
-function trafficTable(summaries: readonly SizeSummary[], compression: boolean): ReportTable {
+function trafficTable(results: readonly SizeResult[], compression: boolean): ReportTable {
   return {
     title: "Traffic that a member sends, per second",
     note: `Steady: while nothing happened. Overall: from the beginning to the end. UDP with the headers of IP and UDP, 28 bytes for each packet, TCP without; ${compression ? "compressed, as agents do by default" : "not compressed, which agents do by default: push/pulls and large packets become smaller then"}.`,
     columns: ["members", "steady: packets", "UDP", "TCP", "overall: packets", "UDP", "TCP"],
-    rows: summaries.map(({ nodes, overall, seeds, steady }) => {
+    rows: results.map(({ nodes, overall, steady }) => {
       const cells = [steady, overall].flatMap(({ packets, tcpBytes, udpBytes }) => [
-        range(packets, seeds.length, (value) => (value === undefined ? none : digits(value))),
-        range(udpBytes, seeds.length, bytes),
-        range(tcpBytes, seeds.length, bytes),
+        range(packets, (value) => (value === undefined ? none : digits(value))),
+        range(udpBytes, bytes),
+        range(tcpBytes, bytes),
       ]);
       return [count(nodes), ...cells];
     }),
   };
 }
 
-function alarmTable(summaries: readonly SizeSummary[]): ReportTable {
+function alarmTable(results: readonly SizeResult[]): ReportTable {
   return {
     title: "False alarms",
     note: "Members that were here and well and were declared failed, and to how many members that was told; those that stood still or left on purpose apart, with the number of members that were told.",
@@ -112,19 +105,16 @@ function alarmTable(summaries: readonly SizeSummary[]): ReportTable {
       "stalled ones",
       "leaving ones",
     ],
-    rows: summaries.map(({ excusedAlarms, falseAlarms, nodes }) => {
-      const { believedFor } = falseAlarms;
-      return [
-        count(nodes),
-        count(falseAlarms.members),
-        count(falseAlarms.views),
-        believedFor.count === 0 ? none : time(believedFor.median),
-        believedFor.count === 0 ? none : time(believedFor.max),
-        count(believedFor.missing),
-        excused(excusedAlarms.stalledMembers, excusedAlarms.stalledViews),
-        excused(excusedAlarms.leavingMembers, excusedAlarms.leavingViews),
-      ];
-    }),
+    rows: results.map(({ excusedAlarms, falseAlarms: { believedFor, members, views }, nodes }) => [
+      count(nodes),
+      count(members),
+      count(views),
+      believedFor.count === 0 ? none : time(believedFor.median),
+      believedFor.count === 0 ? none : time(believedFor.max),
+      count(believedFor.missing),
+      excused(excusedAlarms.stalledMembers, excusedAlarms.stalledViews),
+      excused(excusedAlarms.leavingMembers, excusedAlarms.leavingViews),
+    ]),
   };
 }
 
@@ -138,35 +128,14 @@ function costTable(results: readonly SizeResult[]): ReportTable {
     title: "The simulation itself",
     note: "Virtual time is that of one run; processor time and memory are those of all runs of the size.",
     columns: ["members", "runs", "virtual time", "processor time", "memory"],
-    rows: results.map(({ cost, summary }) => [
-      count(summary.nodes),
-      count(summary.seeds.length),
-      range(summary.virtualTime, summary.seeds.length, time),
+    rows: results.map(({ cost, nodes, seeds, virtualTime }) => [
+      count(nodes),
+      count(seeds.length),
+      range(virtualTime, time),
       time(cost.cpu),
       memory(cost.memoryBytes),
     ]),
   };
-}
-
-/** What operators ask first, of the largest group. */
-export function headlinesOf(results: readonly SizeResult[]): Headline[] {
-  const [largest] = results
-    .map(({ summary }) => summary)
-    .toSorted((one, other) => other.nodes - one.nodes);
-  if (largest === undefined) return [];
-  const { falseAlarms, hostsLost, join, killed, leaves, nodes, steady, userEvent } = largest;
-  const known = (what: string, { all }: DetectionSummary): Headline[] =>
-    all.count === 0 ? [] : [{ label: `all know of ${what}`, value: time(all.median) }];
-  return [
-    { label: "members", value: count(nodes) },
-    ...(join === undefined ? [] : [{ label: "all have joined", value: time(join.all.median) }]),
-    ...known("a killed process", killed),
-    ...known("a lost host", hostsLost),
-    { label: "an event has reached all", value: time(userEvent.all.median) },
-    ...known("a leave", leaves),
-    { label: "steady UDP per member", value: `${bytes(steady.udpBytes.median)}/s` },
-    { label: "well, and declared failed", value: count(falseAlarms.members) },
-  ];
 }
 
 const noteWidth = 80;

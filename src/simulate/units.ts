@@ -39,13 +39,11 @@ export function digits(value: number): string {
   return value.toFixed(value >= 10 ? 1 : 2);
 }
 
-/** The middle, and from where to where if there were several runs: `168 ms (108–258 ms)`. */
+/** The middle, and from where to where if the runs differ: `168 ms (108–258 ms)`. */
 export function range(
   { least, median, most }: Range,
-  runs: number,
   show: (value: number | undefined) => string,
 ): string {
-  if (runs === 1) return show(median);
   const [from, to] = [show(least), show(most)];
   if (from === to) return from;
   const unit = / \S+$/.exec(to)?.[0] ?? "";

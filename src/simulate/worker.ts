@@ -4,40 +4,39 @@ import { sumOf } from "../sim/scenario/quantiles.js";
 import { runScenario, type ScenarioReport } from "../sim/scenario/run.js";
 import { summarise } from "../sim/scenario/summary.js";
 import { profiles } from "../swim/config.js";
-import type { ScenarioOrder, SizeOrder, SizeResult, WorkerMessage } from "./job.js";
+import type { Job, Size, SizeResult, WorkerMessage } from "./job.js";
 
 /** How often the worker tells how far it is, in milliseconds of real time. */
 const tellInterval = 100;
 
-const orders = workerData as readonly SizeOrder[];
-const total = sumOf(orders.flat(), workOf);
+const { common, seeds, sizes } = workerData as Job;
+const total = seeds.length * sumOf(sizes, workOf);
 let finished = 0;
 let toldAt = 0;
 let mostMemory = 0;
 
-tell({ kind: "result", results: orders.map(runSize) });
+tell({ kind: "result", results: sizes.map(runSize) });
 
-function runSize([first, ...others]: SizeOrder): SizeResult {
+function runSize(size: Size): SizeResult {
   const before = process.cpuUsage();
+  const [first, ...others] = seeds;
   mostMemory = 0;
-  const reports = [runOne(first), ...others.map(runOne)] as const;
+  const reports = [runOne(size, first), ...others.map((seed) => runOne(size, seed))] as const;
   const { system, user } = process.cpuUsage(before);
-  return {
-    summary: summarise(reports),
-    cost: { cpu: (user + system) / 1_000, memoryBytes: mostMemory },
-  };
+  const cost = { cpu: (user + system) / 1_000, memoryBytes: mostMemory };
+  return { scenario: { ...common, ...size }, ...summarise(reports), cost };
 }
 
-function runOne(order: ScenarioOrder): ScenarioReport {
-  const { nodes, profile, seed } = order;
-  const work = workOf(order);
-  const report = runScenario({ ...order, timing: profiles[profile] }, (share) => {
+function runOne(size: Size, seed: number): ScenarioReport {
+  const scenario = { ...common, ...size, seed, timing: profiles[common.profile] };
+  const work = workOf(size);
+  const report = runScenario(scenario, (share) => {
     const now = performance.now();
     if (now - toldAt < tellInterval) return;
     toldAt = now;
     mostMemory = Math.max(mostMemory, process.memoryUsage.rss());
     const done = (finished + share * work) / total;
-    tell({ kind: "progress", progress: { done, nodes, seed } });
+    tell({ kind: "progress", progress: { done, nodes: size.nodes, seed } });
   });
   mostMemory = Math.max(mostMemory, process.memoryUsage.rss());
   finished += work;
@@ -50,6 +49,6 @@ function tell(message: WorkerMessage): void {
 }
 
 /** How much there is to do in a run, in no unit: when all join at once, all hear of all. */
-function workOf({ nodes, start }: ScenarioOrder): number {
+function workOf({ nodes, start }: Size): number {
   return start === "cold" ? nodes + nodes ** 2 / 100 : nodes;
 }

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { parseArguments } from "../../src/cli/argv.js";
 import { runProgram } from "../../src/cli/main.js";
-import { readOrders, simulateOptions } from "../../src/cli/simulate-options.js";
+import { readJob, simulateOptions } from "../../src/cli/simulate-options.js";
 import { ProgressBar } from "../../src/cli/status-line.js";
 import type { Plot } from "../../src/simulate/plots.js";
 import { simulate as simulation } from "../../src/simulate/simulation.js";
@@ -220,15 +220,9 @@ test("an argument that is no flag is refused with the help", async () => {
 
 test("a group that does not fit into the memory is said to be too large", async () => {
   const worker = new URL("../../dist/bundle/simulate/worker.js", import.meta.url);
-  const [order] = readOrders(parseArguments({ options: simulateOptions }, ["-nodes=2000"]));
+  const job = readJob(parseArguments({ options: simulateOptions }, ["-nodes=2000"]));
   const { signal } = new AbortController();
-  const ran = simulation(
-    worker,
-    order === undefined ? [] : [order],
-    signal,
-    () => {},
-    50 * 2 ** 20,
-  );
+  const ran = simulation(worker, job, signal, () => {}, 50 * 2 ** 20);
   await expect(ran).rejects.toThrow(
     /^-nodes=2000: so many members do not fit into the 40.0 MiB of memory /,
   );
@@ -271,10 +265,10 @@ describe("the progress bar", () => {
 });
 
 test.for([
-  [range({ least: 108, median: 168, most: 258 }, 3, time), "168 ms (108–258 ms)"],
-  [range({ least: 900, median: 1_234, most: undefined }, 3, time), "1.23 s (900 ms–never)"],
-  [range({ least: 2, median: 2, most: 2 }, 3, String), "2"],
-  [range({ least: 7, median: 7, most: 7 }, 1, time), "7 ms"],
+  [range({ least: 108, median: 168, most: 258 }, time), "168 ms (108–258 ms)"],
+  [range({ least: 900, median: 1_234, most: undefined }, time), "1.23 s (900 ms–never)"],
+  [range({ least: 2, median: 2, most: 2 }, String), "2"],
+  [range({ least: 7, median: 7, most: 7 }, time), "7 ms"],
   [time(undefined), "never"],
   [time(0), "0 ms"],
   [time(999.4), "999 ms"],

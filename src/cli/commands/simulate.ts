@@ -1,18 +1,19 @@
 import { shellWord } from "../../base/shell-words.js";
-import type { SizeOrder, SizeResult } from "../../simulate/job.js";
+import type { Job, SizeResult } from "../../simulate/job.js";
 import { simulate } from "../../simulate/simulation.js";
 import { tablesOf, toText } from "../../simulate/tables.js";
 import { count, share, time } from "../../simulate/units.js";
 import { UsageError } from "../argv.js";
 import type { Arguments, Command } from "../command.js";
 import { outputFormat, toJson } from "../output.js";
-import { readOrders, simulateOptions } from "../simulate-options.js";
+import { readJob, simulateOptions } from "../simulate-options.js";
 import { ProgressBar } from "../status-line.js";
 import { installedVersion } from "./version.js";
 
 /** From here and from the bundle alike, the package's folder is three up. */
 const bundle = new URL("../../../dist/bundle/", import.meta.url);
 const workerFile = new URL("simulate/worker.js", bundle);
+const pageAssets = new URL("simulate-page/", bundle);
 
 /** What a shell says of a command that was interrupted. */
 const interruptedExitCode = 130;
@@ -35,16 +36,18 @@ export const simulateCommand: Command = {
   run: async (args, terminal) => {
     if (args.positionals.length > 0) throw new UsageError("simulate takes flags only.");
     const format = outputFormat(args);
-    const orders = readOrders(args);
+    const job = readJob(args);
     const path = args.text("html");
-    const report = path === undefined ? undefined : await import("../simulate-report.js");
-    if (path !== undefined) report?.checkWritable(path);
+    const writeReport =
+      path === undefined
+        ? undefined
+        : (await import("../../simulate/html.js")).reportWriter(path, pageAssets);
     const interrupt = new AbortController();
     terminal.onInterrupt(() => interrupt.abort());
     const bar = new ProgressBar(terminal);
     let results: readonly SizeResult[];
     try {
-      results = await simulate(workerFile, orders, interrupt.signal, ({ done, nodes, seed }) =>
+      results = await simulate(workerFile, job, interrupt.signal, ({ done, nodes, seed }) =>
         bar.show(done, `${count(nodes)} members, seed ${seed}`),
       );
     } catch (thrown) {
@@ -53,14 +56,12 @@ export const simulateCommand: Command = {
     } finally {
       bar.clear();
     }
-    const command = givenCommand(args, orders);
-    const about = describeOrders(orders);
+    const command = givenCommand(args, job);
+    const about = describeJob(job);
     const version = installedVersion();
-    const compression = orders[0]?.[0].compression ?? false;
-    const tables = tablesOf(results, compression);
-    const whole = { about, command, version, tables };
-    if (path !== undefined) report?.writeReport(path, whole, results, bundle);
-    const measured = plain({ version, command, sizes: sizesOf(orders, results) });
+    const tables = tablesOf(results, job.common.compression);
+    writeReport?.({ about, command, version, results, tables });
+    const measured = plain({ version, command, sizes: results });
     const text = format === "json" ? toJson(measured) : toText(`${about}\n${command}`, tables);
     terminal.out(`${text}\n`);
     return 0;
@@ -68,36 +69,25 @@ export const simulateCommand: Command = {
 };
 
 /** What is the same for all sizes, in a line. */
-function describeOrders(orders: readonly SizeOrder[]): string {
-  const [first] = orders[0] ?? [];
-  if (first === undefined) return "";
-  const { compression, conditions, profile, refusals, seed, stallTime } = first;
+function describeJob({ common, seeds, sizes }: Job): string {
+  const { compression, conditions, profile, refusals, stallTime } = common;
   const { jitter, latency, loss } = conditions;
-  const last = orders[0]?.at(-1)?.seed ?? seed;
   return [
     `Profile ${profile}`,
     `${latency} to ${Number((latency + jitter).toFixed(3))} ms from one member to another`,
     `${share(loss)} of the packets lost`,
-    ...(orders.some(([{ stalled }]) => stalled > 0) ? [`stalls of ${time(stallTime)}`] : []),
+    ...(sizes.some(({ stalled }) => stalled > 0) ? [`stalls of ${time(stallTime)}`] : []),
     ...(refusals ? [] : ["refused connections not counted"]),
     compression ? "compressed" : "not compressed",
-    last === seed ? `seed ${seed}` : `seeds ${seed} to ${last}`,
+    seeds.length === 1 ? `seed ${seeds[0]}` : `seeds ${seeds[0]} to ${seeds.at(-1)}`,
   ].join(", ");
 }
 
 /** The command line with its seed, which repeats the run. */
-function givenCommand(args: Arguments, orders: readonly SizeOrder[]): string {
+function givenCommand(args: Arguments, { seeds }: Job): string {
   const flags = args.given.map(({ flag, value }) => `-${flag}=${shellWord(value)}`);
-  if (args.integer("seed") === undefined) flags.push(`-seed=${orders[0]?.[0].seed ?? 1}`);
+  if (args.integer("seed") === undefined) flags.push(`-seed=${seeds[0]}`);
   return ["gossipd simulate", ...flags].join(" ");
-}
-
-/** Everything that was measured, times in milliseconds, traffic per member and second. */
-function sizesOf(orders: readonly SizeOrder[], results: readonly SizeResult[]): object[] {
-  return results.map(({ cost, summary }, index) => {
-    const { seed: _, ...scenario } = orders[index]?.[0] ?? { seed: 0 };
-    return { scenario, ...summary, cost };
-  });
 }
 
 /** Rounded to microseconds, and null for what there is none of, so that every key is there. */
