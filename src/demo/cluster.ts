@@ -5,8 +5,8 @@ import { AgentProgram, type AgentProgramOptions } from "../kit/agent-program.js"
 import { freePort } from "../kit/loopback.js";
 import type { Program } from "../kit/program.js";
 import type { DemoProxy } from "./load-balancer.js";
-import { readComplaint, readNews } from "./news.js";
-import type { DemoScreen } from "./screen.js";
+import { tellNews } from "./news.js";
+import { tell } from "./screen.js";
 import { packageRoot, startServer, type Workshop } from "./workshop.js";
 
 /** The balancer is host 10; every web node that starts gets the next address. */
@@ -23,7 +23,6 @@ export class Cluster {
   /** Web nodes that are gone and may return, the last one last. */
   gone: readonly string[] = [];
   readonly #workshop: Workshop;
-  readonly #screen: DemoScreen;
   readonly #hasManyAddresses: boolean;
   /** A web server and the agent beside it: two processes that share a machine, or would. */
   readonly #running = new Map<string, { server: Program; agent: Program }>();
@@ -31,9 +30,8 @@ export class Cluster {
   #seed = "";
   #nextHost = balancerHost;
 
-  constructor(workshop: Workshop, screen: DemoScreen, hasManyAddresses: boolean) {
+  constructor(workshop: Workshop, hasManyAddresses: boolean) {
     this.#workshop = workshop;
-    this.#screen = screen;
     this.#hasManyAddresses = hasManyAddresses;
   }
 
@@ -51,13 +49,7 @@ export class Cluster {
       tags: { role: "balancer" },
       args: ["-event-handler", `*=${script}`, "-log-level", "debug"],
       env,
-      onLine: (line) => {
-        const news = readNews(line);
-        if (news !== undefined)
-          this.#screen.tell(news.name, `${news.what}, says the balancer's agent`);
-        const complaint = readComplaint(line);
-        if (complaint !== undefined) this.#screen.tell("handler", complaint);
-      },
+      onLine: tellNews,
     });
     this.#seed = agent.gossip;
   }
@@ -81,13 +73,13 @@ export class Cluster {
   async kill(name: string): Promise<void> {
     const node = this.#running.get(name);
     this.#running.delete(name);
-    this.#screen.tell(name, "its agent and its web server get a SIGKILL");
+    tell(name, "its agent and its web server get a SIGKILL");
     await Promise.all([node?.agent.kill(), node?.server.kill()]);
     if (this.#workshop.hasOwnAgent) this.gone = [...this.gone, name];
   }
 
   async leave(name: string): Promise<void> {
-    this.#screen.tell(name, "its agent leaves; its web server still answers");
+    tell(name, "its agent leaves; its web server still answers");
     const signal = this.#workshop.hasOwnAgent ? "SIGTERM" : "SIGINT";
     await this.#running.get(name)?.agent.stop(agentEndBound, signal);
   }
@@ -98,7 +90,7 @@ export class Cluster {
     this.#running.delete(name);
     this.gone = [...this.gone, name];
     await node?.server.stop(serverEndBound);
-    this.#screen.tell(name, "its web server has stopped");
+    tell(name, "its web server has stopped");
   }
 
   #takeIp(): string {

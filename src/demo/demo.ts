@@ -13,7 +13,7 @@ import { followFile } from "./news.js";
 import { startNginx } from "./nginx.js";
 import type { DemoOptions, ProxyName } from "./options.js";
 import { summary, verdict } from "./report.js";
-import type { DemoScreen } from "./screen.js";
+import { keepStatus, paint, paintName, showLine, tell } from "./screen.js";
 import { Stage, stepTitle } from "./stage.js";
 import type { Workshop } from "./workshop.js";
 
@@ -39,29 +39,22 @@ export const firstNodes = ["web1", "web2", "web3"] as const;
 export async function runDemo(
   options: DemoOptions,
   workshop: Workshop,
-  screen: DemoScreen,
   atEnd: (undo: () => void) => void,
 ): Promise<number> {
   const isDistinct = await hasManyAddresses();
-  if (!isDistinct) screen.tell("demo", "only 127.0.0.1 here: nodes differ by their ports");
+  if (!isDistinct) tell("demo", "only 127.0.0.1 here: nodes differ by their ports");
   const ip = "127.0.0.1";
-  const [port, statusPort] = [await freePort(ip), await freePort(ip)];
-  const listen = { ip, port, statusPort };
-  const proxy = await startLoadBalancer(options.proxy, workshop, listen, screen);
-  screen.tell("balancer", `${proxy.title} is on http://${ip}:${port}`);
-  const stopFollowing = followFile(proxy.written, ({ added, removed }) => {
-    for (const line of removed) screen.tell("handler", screen.paint(`- ${line}`, "red"));
-    for (const line of added) screen.tell("handler", screen.paint(`+ ${line}`, "green"));
-  });
-  atEnd(stopFollowing);
-  const cluster = new Cluster(workshop, screen, isDistinct);
+  const listen = { ip, port: await freePort(ip), statusPort: await freePort(ip) };
+  const proxy = await startLoadBalancer(options.proxy, workshop, listen);
+  tell("balancer", `${proxy.title} is on http://${ip}:${listen.port}`);
+  atEnd(followFile(proxy.written));
+  const cluster = new Cluster(workshop, isDistinct);
   await cluster.startBalancerAgent(proxy);
-  const stage = new Stage(cluster, proxy, screen);
+  const stage = new Stage(cluster, proxy);
   atEnd(() => stage.close());
   await stage.open(firstNodes);
   const stopLoad = startLoad({
-    ip,
-    port,
+    ...listen,
     ...clients,
     onOutcome: (one) => stage.handleOutcome(one),
   });
@@ -69,19 +62,19 @@ export async function runDemo(
 
   const scripted = options.script || !process.stdin.isTTY;
   if (scripted && !options.script) {
-    screen.tell("demo", "no terminal to press keys on: this is what --script shows");
+    tell("demo", "no terminal to press keys on: this is what --script shows");
   }
-  const interactive = scripted ? undefined : new Interactive(cluster, stage, screen);
-  const clearStatus = screen.keepStatus(() => statusLine(cluster, stage, interactive, screen));
+  const interactive = scripted ? undefined : new Interactive(cluster, stage);
+  const clearStatus = keepStatus(() => statusLine(cluster, stage, interactive));
   atEnd(clearStatus);
   if (interactive) await interactive.run(process.stdin, atEnd);
-  else await runScript(stage, scriptedSteps(workshop.hasOwnAgent), screen);
+  else await runScript(stage, scriptedSteps(workshop.hasOwnAgent));
   clearStatus();
   await stopLoad();
 
   const { right, lines } = verdict(stage.phases);
-  for (const line of ["", ...summary(stage.phases), ""]) screen.line(line);
-  for (const line of lines) screen.line(screen.paint(line, right ? "green" : "red"));
+  for (const line of ["", ...summary(stage.phases), ""]) showLine(line);
+  for (const line of lines) showLine(paint(line, right ? "green" : "red"));
   return right || !scripted ? 0 : 1;
 }
 
@@ -90,19 +83,14 @@ async function startLoadBalancer(
   name: ProxyName,
   workshop: Workshop,
   listen: Listen,
-  screen: DemoScreen,
 ): Promise<DemoProxy> {
-  const installed = (wanted: ProxyName) =>
-    name === wanted || name === "auto" ? workshop.find(wanted) : undefined;
-  const haproxy = installed("haproxy");
-  if (haproxy !== undefined) return startHaproxy(haproxy, workshop, listen);
-  const nginx = installed("nginx");
-  if (nginx !== undefined) return startNginx(nginx, workshop, listen);
-  if (name === "haproxy" || name === "nginx") {
-    throw new OperatorError(`--proxy ${name}: ${name} is not installed`);
+  for (const [kind, start] of Object.entries({ haproxy: startHaproxy, nginx: startNginx })) {
+    const program = name === kind || name === "auto" ? workshop.find(kind) : undefined;
+    if (program !== undefined) return start(program, workshop, listen);
+    if (name === kind) throw new OperatorError(`--proxy ${name}: ${name} is not installed`);
   }
   if (name === "auto")
-    screen.tell("demo", "neither haproxy nor nginx is installed: taking its own balancer");
+    tell("demo", "neither haproxy nor nginx is installed: taking its own balancer");
   return startBuiltin(workshop, listen);
 }
 
@@ -110,23 +98,18 @@ async function startLoadBalancer(
  * How things are, in parts of falling importance: each node's share of the answers since the last
  * call, how many requests were lost in all, and the keys. `choice` is undefined without keys.
  */
-function statusLine(
-  cluster: Cluster,
-  stage: Stage,
-  choice: Interactive | undefined,
-  screen: DemoScreen,
-): string[] {
+function statusLine(cluster: Cluster, stage: Stage, choice: Interactive | undefined): string[] {
   const recent = stage.takeRecent();
   const names = new Set([...cluster.running, ...[...recent.answeredBy.keys()].sort()]);
   const parts = [...names].map((name) => {
     const share = (recent.answeredBy.get(name) ?? 0) / Math.max(1, recent.answered);
-    const title = name === choice?.chosen ? screen.paint(name, "inverse") : name;
-    return `${title} ${screen.paintName(name, "█".repeat(Math.round(share * blocks)))} `;
+    const title = name === choice?.chosen ? paint(name, "inverse") : name;
+    return `${title} ${paintName(name, "█".repeat(Math.round(share * blocks)))} `;
   });
   const lost = stage.phases.reduce((sum, phase) => sum + phase.tally.lost, 0);
-  const losses = screen.paint(`lost ${lost}`, lost > 0 ? "red" : "green");
+  const losses = paint(`lost ${lost}`, lost > 0 ? "red" : "green");
   if (choice === undefined) return [...parts, ` ${losses}`];
-  const keys = keyWords.map((word) => screen.paint(word[0] ?? "", "bold") + word.slice(1));
+  const keys = keyWords.map((word) => paint(word[0] ?? "", "bold") + word.slice(1));
   return [...parts, ` ${losses}  `, keys.join(" ")];
 }
 
@@ -145,17 +128,13 @@ export function scriptedSteps(killedReturn: boolean): readonly DemoStep[] {
 }
 
 /** Carries out `steps` one after the other, for as long as the balancer follows. */
-async function runScript(
-  stage: Stage,
-  steps: readonly DemoStep[],
-  screen: DemoScreen,
-): Promise<void> {
+async function runScript(stage: Stage, steps: readonly DemoStep[]): Promise<void> {
   await sleep(watchFor);
   for (const step of steps) {
     if (stage.phases.at(-1)?.watch.settledAfter === undefined) return;
-    screen.tell("script", stepTitle(step));
+    tell("script", stepTitle(step));
     const { tally } = await stage.perform(step);
     await sleep(watchFor);
-    screen.tell("clients", `${tally.answered} answers, ${tally.lost} requests lost`);
+    tell("clients", `${tally.answered} answers, ${tally.lost} requests lost`);
   }
 }

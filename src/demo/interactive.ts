@@ -5,7 +5,7 @@ import { pause } from "../kit/waiting.js";
 import type { Cluster } from "./cluster.js";
 import type { DemoStep } from "./expectation.js";
 import { formatSeconds } from "./report.js";
-import type { DemoScreen } from "./screen.js";
+import { tell } from "./screen.js";
 import type { Stage } from "./stage.js";
 
 /** A digit chooses a node, so there are no more nodes than these. */
@@ -49,12 +49,10 @@ export class Interactive {
   #steps: Promise<void> = Promise.resolve();
   readonly #cluster: Cluster;
   readonly #stage: Stage;
-  readonly #screen: DemoScreen;
 
-  constructor(cluster: Cluster, stage: Stage, screen: DemoScreen) {
+  constructor(cluster: Cluster, stage: Stage) {
     this.#cluster = cluster;
     this.#stage = stage;
-    this.#screen = screen;
   }
 
   /** The node that the next stop or kill is for. */
@@ -65,7 +63,7 @@ export class Interactive {
 
   /** Resolves when the user quits. `onTerminal` gets what gives the terminal back, for an early end. */
   async run(input: ReadStream, onTerminal: (restore: () => void) => void): Promise<void> {
-    this.#showKeys();
+    showKeys();
     await new Promise<void>((resolve) => {
       onTerminal(readKeys(input, (key) => this.#handle(key, resolve)));
     });
@@ -80,20 +78,16 @@ export class Interactive {
     const wish = readWish(key, { running, gone, chosen: this.chosen, nextName });
     if (wish === undefined) return;
     if (wish.kind === "quit") quit();
-    else if (wish.kind === "help") this.#showKeys();
+    else if (wish.kind === "help") showKeys();
     else if (wish.kind === "choose") this.#chosen = wish.name;
     else if (wish.kind === "step") this.#enqueue(wish.step);
-    else this.#screen.tell("you", `cannot: ${wish.why}`);
-  }
-
-  #showKeys(): void {
-    for (const line of keyLines) this.#screen.tell("keys", line);
+    else tell("you", `cannot: ${wish.why}`);
   }
 
   #enqueue(step: DemoStep): void {
     if (this.#waiting.length >= waitingLimit) return;
     this.#waiting.push(step);
-    this.#screen.tell("you", `${step.kind} ${step.name}`);
+    tell("you", `${step.kind} ${step.name}`);
     this.#steps = this.#steps.then(async () => {
       await this.#perform(step);
       this.#waiting.shift();
@@ -109,11 +103,15 @@ export class Interactive {
       const phase = await this.#stage.perform(step);
       const { answered, lost } = phase.tally;
       const settled = `settled after ${formatSeconds(phase.watch.settledAfter)}`;
-      this.#screen.tell("clients", `${settled}: ${answered} answers, ${lost} requests lost`);
+      tell("clients", `${settled}: ${answered} answers, ${lost} requests lost`);
     } catch (error) {
-      this.#screen.tell(step.name, reasonOf(error));
+      tell(step.name, reasonOf(error));
     }
   }
+}
+
+function showKeys(): void {
+  for (const line of keyLines) tell("keys", line);
 }
 
 /** Hands each key to `onKey` as it is pressed; returns what gives the terminal back. */

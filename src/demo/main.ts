@@ -6,7 +6,7 @@ import { killAll, stopAll } from "../kit/program.js";
 import { runBalancer } from "./builtin.js";
 import { runDemo } from "./demo.js";
 import { type DemoOptions, helpText, parseOptions } from "./options.js";
-import { DemoScreen } from "./screen.js";
+import { mute } from "./screen.js";
 import { runWebServer } from "./web-server.js";
 import { Workshop } from "./workshop.js";
 
@@ -25,11 +25,10 @@ async function main(args: readonly string[]): Promise<void> {
 
 /** A signal ends the demo in order, a second one at once; whatever ends it, it leaves nothing behind. */
 async function runAndTidy(options: DemoOptions): Promise<void> {
-  const screen = new DemoScreen(process.stdout);
   /** The last first. At most one for each part of the demo. */
   const undos: (() => void)[] = [];
   const undoAll = () => {
-    screen.muted = true;
+    mute();
     for (const undo of undos.splice(0)) undo();
   };
   const end = () => {
@@ -53,7 +52,7 @@ async function runAndTidy(options: DemoOptions): Promise<void> {
   // The reader has gone (`| head`).
   process.stdout.once("error", () => process.exit(1));
   try {
-    process.exitCode = await runDemo(options, workshop, screen, (undo) => undos.unshift(undo));
+    process.exitCode = await runDemo(options, workshop, (undo) => undos.unshift(undo));
   } catch (error) {
     // What fails because a signal is ending the demo is not worth a word.
     if (signals === 0) throw error;

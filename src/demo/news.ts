@@ -1,6 +1,7 @@
 // What the demo learns of the balancer's agent: from its log, and from the file that its handler writes.
 import { readFileSync } from "node:fs";
 import type { Millis } from "../base/units.js";
+import { paint, tell } from "./screen.js";
 
 const lookEvery: Millis = 100;
 
@@ -11,6 +12,14 @@ const happenings: Readonly<Record<string, string>> = {
   Update: "was updated",
   Reap: "was forgotten",
 };
+
+/** Tells the user what a line of the agent's log says, if it is worth that. */
+export function tellNews(line: string): void {
+  const news = readNews(line);
+  if (news !== undefined) tell(news.name, `${news.what}, says the balancer's agent`);
+  const complaint = readComplaint(line);
+  if (complaint !== undefined) tell("handler", complaint);
+}
 
 /** The member event of a log line; the same line from gossipd and from Serf. */
 export function readNews(line: string): { what: string; name: string } | undefined {
@@ -27,8 +36,6 @@ export function readComplaint(line: string): string | undefined {
   return status === undefined ? undefined : `failed: ${status}`;
 }
 
-type LineChanges = ReturnType<typeof lineChanges>;
-
 /** The lines that one text has and the other has not, without the blanks around them. */
 export function lineChanges(before: string, now: string) {
   const old = linesOf(before);
@@ -39,13 +46,15 @@ export function lineChanges(before: string, now: string) {
   };
 }
 
-/** Follows the file that a handler writes; tells of each change. Returns what ends it. */
-export function followFile(file: string, onChange: (changes: LineChanges) => void): () => void {
+/** Follows the file that a handler writes, and tells the user of each change. Returns what ends it. */
+export function followFile(file: string): () => void {
   let before = readOrEmpty(file);
   const timer = setInterval(() => {
     const now = readOrEmpty(file);
     if (now === before) return;
-    onChange(lineChanges(before, now));
+    const { added, removed } = lineChanges(before, now);
+    for (const line of removed) tell("handler", paint(`- ${line}`, "red"));
+    for (const line of added) tell("handler", paint(`+ ${line}`, "green"));
     before = now;
   }, lookEvery);
   return () => clearInterval(timer);

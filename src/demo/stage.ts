@@ -12,7 +12,7 @@ import {
 import { type RequestOutcome, RequestTally } from "./load.js";
 import type { DemoProxy } from "./load-balancer.js";
 import { formatSeconds, Phase, phaseOf } from "./report.js";
-import type { DemoScreen } from "./screen.js";
+import { tell } from "./screen.js";
 
 /** How often the balancer is asked what it serves. */
 const lookEvery: Millis = 200;
@@ -35,14 +35,12 @@ export class Stage {
   readonly #lastAnswer = new Map<string, Instant>();
   readonly #cluster: Cluster;
   readonly #proxy: DemoProxy;
-  readonly #screen: DemoScreen;
   #expected: ExpectedServers = new Map();
   #observing = true;
 
-  constructor(cluster: Cluster, proxy: DemoProxy, screen: DemoScreen) {
+  constructor(cluster: Cluster, proxy: DemoProxy) {
     this.#cluster = cluster;
     this.#proxy = proxy;
-    this.#screen = screen;
   }
 
   /** Starts the first nodes, all at once, and looks at the balancer from then on. */
@@ -111,14 +109,14 @@ export class Stage {
       if (!this.#observing || phase === undefined) return;
       const known = phase.watch.faults.length;
       phase.watch.observe(performance.now(), served);
-      for (const fault of phase.watch.faults.slice(known)) this.#screen.tell("WRONG", fault);
+      for (const fault of phase.watch.faults.slice(known)) tell("WRONG", fault);
       await sleep(lookEvery);
     }
   }
 
   async #settle({ watch }: Phase): Promise<void> {
     if (!(await holds(() => watch.settledAt !== undefined, watch.bound + 1_000))) return;
-    this.#screen.tell(
+    tell(
       "balancer",
       `serves what it should, ${formatSeconds(watch.settledAfter)} after the change began`,
     );
@@ -126,14 +124,14 @@ export class Stage {
 
   #tellLoss(why: string): void {
     const lost = this.phases.at(-1)?.tally.lost ?? 0;
-    if (lost <= lossesTold) this.#screen.tell("client", `lost a request: ${why}`);
-    if (lost === lossesTold) this.#screen.tell("client", "the next losses are only counted");
+    if (lost <= lossesTold) tell("client", `lost a request: ${why}`);
+    if (lost === lossesTold) tell("client", "the next losses are only counted");
   }
 
   async #stopWhenQuiet(name: string): Promise<void> {
     const quiet = () => performance.now() - (this.#lastAnswer.get(name) ?? 0) > quietAfter;
-    if (await holds(quiet, quietBound)) this.#screen.tell(name, "is sent nothing any more");
-    else this.#screen.tell(name, `is still sent requests after ${formatSeconds(quietBound)}`);
+    if (await holds(quiet, quietBound)) tell(name, "is sent nothing any more");
+    else tell(name, `is still sent requests after ${formatSeconds(quietBound)}`);
     await this.#cluster.stopServer(name);
   }
 }
