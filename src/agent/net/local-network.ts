@@ -66,5 +66,7 @@ export class LocalNetwork implements AgentPart {
   leaving(): void {
     this.#hasLeft = true;
     this.#discovery?.close();
+    // The member looks for seeds until its application has ended, and a question opens sockets.
+    this.#discovery = undefined;
   }
 }
