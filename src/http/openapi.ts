@@ -1,3 +1,5 @@
+import { admissions } from "../lb/model.js";
+import { noCounts } from "../lb/report/status.js";
 import { memberEvents } from "../observe/deed.js";
 import { deedKinds } from "../observe/why/deed-rows.js";
 import { eventFields, queryFields, rerunFields } from "./changing.js";
@@ -278,7 +280,7 @@ const schemas = {
     ip: text,
     port: integer,
     weight: number,
-    desired: recordOrNull({ admission: oneOf("ready", "drain", "out"), cause: text }),
+    desired: recordOrNull({ admission: oneOf(...admissions), cause: text }),
     inFile: flag,
     served: recordOrNull({
       name: text,
@@ -322,18 +324,7 @@ const schemas = {
     damped: list(record({ node: text, penalty: number, until: orNull(time) })),
     process: orNull(text),
     lingering: integer,
-    counters: integers(
-      "passes",
-      "changes",
-      "runtimeSteps",
-      "urgentSteps",
-      "reloads",
-      "failures",
-      "refusals",
-      "reloadFailures",
-      "rollbacks",
-      "drift",
-    ),
+    counters: integers(...Object.keys(noCounts())),
   }),
   LbStatus: record({
     at: time,
@@ -364,7 +355,7 @@ const schemas = {
     "balancer?": said("Only this one; all without it.", text),
     "pool?": said("For accept.", text),
     "node?": said("For forgive, override and prefer.", text),
-    "admission?": said("For override.", oneOf("ready", "drain", "out", "none")),
+    "admission?": said("For override.", oneOf(...admissions, "none")),
     "for?": said("How long an override holds, as in 10m.", text),
   }),
   UserEventRequest: bodyOf(eventFields),
