@@ -43,7 +43,8 @@ const coordinateAge: Millis = seconds(10);
 
 /** Makes a function that reads what `top` shows, again and again. */
 export function topReader(filter: MemberFilter): (agent: RpcClient) => Promise<TopReading> {
-  const serfMembers = serfMembersReader(filter);
+  let rtts = new Map<string, Millis>();
+  let estimatedAt = Number.NEGATIVE_INFINITY;
   return async (agent) => {
     const stats = await introduce("Error querying agent", () => agent.stats());
     const node = stats.get("agent")?.get("name") ?? "";
@@ -60,22 +61,9 @@ export function topReader(filter: MemberFilter): (agent: RpcClient) => Promise<T
       balancers: balancersIn(stats),
     };
   };
-}
 
-async function ourMembers(agent: RpcClient, { name, status, tags }: MemberFilter) {
-  const wanted = {
-    ...(name === "" ? {} : { name }),
-    ...(status === "" ? {} : { status }),
-    tags: Object.fromEntries(tags),
-  };
-  return (await introduce("Error retrieving members", () => agent.ask("members", wanted))).members;
-}
-
-/** An agent of Serf tells no times, so we estimate them and keep them for a while. */
-function serfMembersReader(filter: MemberFilter) {
-  let rtts = new Map<string, Millis>();
-  let estimatedAt = Number.NEGATIVE_INFINITY;
-  return async (agent: RpcClient, node: string): Promise<MemberReading[]> => {
+  /** An agent of Serf tells no times, so we estimate them and keep them for a while. */
+  async function serfMembers(agent: RpcClient, node: string): Promise<MemberReading[]> {
     const members = await membersOf(agent, filter);
     if (performance.now() - estimatedAt >= coordinateAge) {
       estimatedAt = performance.now();
@@ -92,7 +80,16 @@ function serfMembersReader(filter: MemberFilter) {
       suspectedBy: [],
       suspectedSince: null,
     }));
+  }
+}
+
+async function ourMembers(agent: RpcClient, { name, status, tags }: MemberFilter) {
+  const wanted = {
+    ...(name === "" ? {} : { name }),
+    ...(status === "" ? {} : { status }),
+    tags: Object.fromEntries(tags),
   };
+  return (await introduce("Error retrieving members", () => agent.ask("members", wanted))).members;
 }
 
 /** Asks for the coordinate of each member. The agent may have coordinates switched off. */
