@@ -37,8 +37,6 @@ export class Steering {
   observed: ProxyObservation | undefined;
   /** The process that a round saw last; undefined after a start and after a reload of ours. */
   process: string | undefined;
-  /** The version that the last rescue was for. */
-  rescued: string | undefined;
   /** The last round failed, and no other has begun. */
   hasFailed = false;
   /**
@@ -51,6 +49,8 @@ export class Steering {
   readonly #file: FileChange;
   readonly #turn = new Turn();
   #observedAt: Instant = 0;
+  /** The version that the last rescue was for. */
+  #rescued: string | undefined;
 
   constructor(parts: SyncParts, file: FileChange) {
     this.#parts = parts;
@@ -60,9 +60,11 @@ export class Steering {
   /**
    * Takes out at once what must get no requests any more, by the socket, whatever a round is doing;
    * while one waits for the checker, or after one that failed, everything that needs no other file.
-   * `isDone`: another rescue has done it, also one that is still under way now. Never throws.
+   * Does nothing if another rescue has done it for `seen`, also one that is still under way now. Never throws.
    */
-  *rescue(round?: Round, isDone = () => false): Work<void> {
+  *rescue(round?: Round, seen?: { version: string; process: string }): Work<void> {
+    const isDone = (): boolean =>
+      seen !== undefined && seen.version === this.#rescued && seen.process === this.process;
     if (isDone() || this.#parts.config.dryRun) return;
     if (this.#file.text === undefined || this.#file.allowed().frozen) return;
     this.lookAgain = undefined;
@@ -77,7 +79,7 @@ export class Steering {
     try {
       const { goal, plan, steps } = yield* this.#stepNow(isDoable, round);
       this.lookAfter({ ...plan, steps });
-      this.rescued = goal.version;
+      this.#rescued = goal.version;
     } catch (error) {
       const fields = { balancer: config.name, error: reasonOf(error) };
       // A round tells of its own failure, and of a proxy that is away.

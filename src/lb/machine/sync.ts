@@ -119,9 +119,7 @@ export class Sync {
       steering.record.confirm(desired, observed);
       return { kind: "confirmed", waits: [], lookAgain: undefined };
     }
-    const isRescued = (): boolean =>
-      steering.rescued === desired.version && observed.process === steering.process;
-    yield* steering.rescue(undefined, isRescued);
+    yield* steering.rescue(undefined, { version: desired.version, process: observed.process });
     const text = yield* ask("render", file.text, desired, observed);
     if (this.#parts.config.dryRun) return this.#wouldDo(desired, text, observed);
     yield* file.put(round, desired, text);
