@@ -1,6 +1,7 @@
 import { join } from "node:path";
 import { OperatorError } from "../base/errors.js";
 import { type Millis, seconds } from "../base/units.js";
+import { inTime } from "../system/timers.js";
 import type { BalancerConfig } from "./config/config.js";
 import type { ConfigStore } from "./file/config-store.js";
 import { diskError, KnownText, realDisk, replaceOwn } from "./file/disk.js";
@@ -158,15 +159,8 @@ async function limited<T>(
   what: string,
   host: Pick<LbHost, "after">,
 ): Promise<T> {
-  let takeOff = (): void => {};
-  const tooLong = new Promise<never>((_, reject) => {
-    takeOff = host.after(limit, () =>
-      reject(new OperatorError(`${what} took longer than ${limit} ms`)),
-    );
-  });
-  try {
-    return await Promise.race([work, tooLong]);
-  } finally {
-    takeOff();
-  }
+  const ending = work.then((value) => ({ value }));
+  const ended = await inTime(limit, ending, (delay, run) => host.after(delay, run));
+  if (ended === undefined) throw new OperatorError(`${what} took longer than ${limit} ms`);
+  return ended.value;
 }

@@ -2,6 +2,7 @@ import { once } from "node:events";
 import type { IncomingMessage } from "node:http";
 import { connect, type Socket } from "node:net";
 import type { Millis } from "../base/units.js";
+import { inTime } from "../system/timers.js";
 import { codeOf } from "./file/disk.js";
 import type { ProbeQuestion } from "./policy/decision.js";
 
@@ -64,12 +65,7 @@ async function tryOnce({ ip, port, probe }: ProbeQuestion, manner: Manner): Prom
     const [response] = await once(asking.on("error", afterOutcome).end(), "response");
     return markOf(response);
   };
-  let timer: NodeJS.Timeout | undefined;
-  const late = new Promise<TryResult>((resolve) => {
-    timer = setTimeout(resolve, timeout, "silent");
-  });
-  const outcome = await Promise.race([converse().catch(outcomeOf), late]);
-  clearTimeout(timer);
+  const outcome = (await inTime(timeout, converse().catch(outcomeOf))) ?? "silent";
   socket.destroy();
   return outcome;
 }

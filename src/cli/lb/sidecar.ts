@@ -10,6 +10,7 @@ import { claimTag } from "../../lb/vip/claim.js";
 import { memberEvents } from "../../observe/deed.js";
 import type { RpcEvent } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
+import { inTime } from "../../system/timers.js";
 import { selfOf } from "./host.js";
 
 /** Events only wake: what counts is the list of members, since an agent may merge or drop events. */
@@ -71,7 +72,7 @@ export class Sidecar {
       this.#parts.log.warn({ reason, retryMillis: wait }, "agent out of reach, the pools stay");
       this.#agent = undefined;
       if (this.#believed) this.#update(this.#believed, { isolated: true, joined: true });
-      await Promise.race([this.#pause(wait), end]);
+      await inTime(wait, end, this.#parts.after);
     }
     await this.#leave();
   }
@@ -200,14 +201,8 @@ export class Sidecar {
     if (agent === undefined) return;
     if (this.#parts.balancer.names.length === 0) return agent.close();
     const own = this.#claim === "" ? [balancerTag] : [balancerTag, claimTag];
-    await Promise.race([agent.setTags(new Map(), own).catch(troubleOf), this.#pause(farewell)]);
+    await inTime(farewell, agent.setTags(new Map(), own).catch(troubleOf), this.#parts.after);
     agent.close();
-  }
-
-  #pause(delay: Millis): Promise<void> {
-    return new Promise((resolve) => {
-      this.#parts.after(delay, resolve);
-    });
   }
 }
 
