@@ -5,7 +5,7 @@ import type { Bytes } from "./units.js";
  *
  * `ip` has 4 or 16 bytes, as they were announced. An IPv4 address has a form of either length; both are one
  * address to us ({@link sameIp}) and two to Serf's agents, which compare the bytes.
- * So whatever is passed on keeps its form, and nobody but this file looks at the form.
+ * So an address that is passed on keeps its form, and only this file looks at the form.
  */
 export interface Address {
   readonly ip: Bytes;
@@ -126,36 +126,20 @@ function parseIpv6(text: string): Bytes | undefined {
   const head = parseGroups(halves[0] as string, halves.length === 1);
   const tail = halves.length === 2 ? parseGroups(halves[1] as string, true) : [];
   if (head === undefined || tail === undefined) return undefined;
-  const missing = 8 - head.length - tail.length;
+  const missing = 16 - head.length - tail.length;
   if (halves.length === 1 ? missing !== 0 : missing < 1) return undefined;
-  const groups = [...head, ...new Array<number>(missing).fill(0), ...tail];
-  const ip = new Uint8Array(16);
-  for (const [index, group] of groups.entries()) {
-    ip[2 * index] = group >> 8;
-    ip[2 * index + 1] = group & 0xff;
-  }
-  return ip;
+  return Uint8Array.from([...head, ...new Uint8Array(missing), ...tail]);
 }
 
-/** The 16-bit groups of `text`; dotted IPv4 may stand at the end when `last`. */
+/** The bytes of the 16-bit groups in `text`; dotted IPv4 may stand at the end when `last`. */
 function parseGroups(text: string, last: boolean): number[] | undefined {
   if (text === "") return [];
-  const groups: number[] = [];
   const parts = text.split(":");
-  for (const [index, part] of parts.entries()) {
-    if (part.includes(".")) {
-      const ip = last && index === parts.length - 1 ? parseIpv4(part) : undefined;
-      if (ip === undefined) return undefined;
-      groups.push(
-        ((ip[0] as number) << 8) | (ip[1] as number),
-        ((ip[2] as number) << 8) | (ip[3] as number),
-      );
-    } else {
-      if (!/^[0-9a-fA-F]{1,4}$/.test(part)) return undefined;
-      groups.push(Number.parseInt(part, 16));
-    }
-  }
-  return groups;
+  const dotted = last ? parseIpv4(parts.at(-1) as string) : undefined;
+  if (dotted !== undefined) parts.pop();
+  if (!parts.every((part) => /^[0-9a-fA-F]{1,4}$/.test(part))) return undefined;
+  const groups = parts.map((part) => Number.parseInt(part, 16));
+  return [...groups.flatMap((group) => [group >> 8, group & 0xff]), ...(dotted ?? [])];
 }
 
 /** A URL for readers who may not know its secrets: without user, password and query. */

@@ -23,8 +23,8 @@ const word = /(?:-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?|true|false|null)(?!
  * otherwise where it goes wrong, but nothing of what stands there.
  */
 export function parseFirstJson(text: string): unknown {
-  const start = skipBlanks(text);
-  if (start === text.length) throw new OperatorError("EOF");
+  const start = text.search(/[^ \t\r\n]/);
+  if (start < 0) throw new OperatorError("EOF");
   const end = endOfValue(text, start);
   if (end === undefined) throw new OperatorError("unexpected EOF");
   try {
@@ -50,37 +50,19 @@ function hintAt(text: string, index: number): string {
   return isLast ? "; no comma stands behind the last one" : "";
 }
 
-function skipBlanks(text: string): number {
-  return /^[ \t\r\n]*/.exec(text)?.[0].length ?? 0;
-}
-
 /** Where the value that begins at `start` ends; undefined if a bracket or quote stays open. */
 function endOfValue(text: string, start: number): number | undefined {
+  if (!'"{}[]'.includes(text.charAt(start))) return endOfWord(text, start + 1);
   let depth = 0;
-  let index = start;
-  while (index < text.length) {
+  let inString = false;
+  for (let index = start; index < text.length; index += 1) {
     const character = text[index];
-    if (character === '"') {
-      const end = endOfString(text, index);
-      if (end === undefined) return undefined;
-      index = end;
-    } else {
-      if (character === "{" || character === "[") depth += 1;
-      if (character === "}" || character === "]") depth -= 1;
-      index += 1;
-      if (depth === 0 && !"{[]}".includes(character as string)) {
-        index = endOfWord(text, index);
-      }
-    }
-    if (depth <= 0) return index;
-  }
-  return undefined;
-}
-
-function endOfString(text: string, start: number): number | undefined {
-  for (let index = start + 1; index < text.length; index += 1) {
-    if (text[index] === "\\") index += 1;
-    else if (text[index] === '"') return index + 1;
+    if (character === '"') inString = !inString;
+    else if (inString && character === "\\") index += 1;
+    if (inString) continue;
+    if (character === "{" || character === "[") depth += 1;
+    if (character === "}" || character === "]") depth -= 1;
+    if (depth <= 0) return index + 1;
   }
   return undefined;
 }

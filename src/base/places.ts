@@ -15,7 +15,7 @@ export interface PlacesParts<Guest> {
  */
 export class Places<Guest> {
   readonly #parts: PlacesParts<Guest>;
-  /** The client that was heard last stands last. */
+  /** The guest that was heard last stands last. */
   readonly #guests = new Set<Guest>();
   #isFull = false;
 

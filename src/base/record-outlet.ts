@@ -1,4 +1,4 @@
-/** What text is written to: a stream of Node.js, or another that makes nobody wait. */
+/** What text is written to: a stream of Node.js, or another whose `write` does not block. */
 export interface TextStream {
   /** What was written and is still to be taken. */
   readonly writableLength: number;

@@ -1,6 +1,6 @@
 import { introduce } from "../base/errors.js";
 import { type Bytes, seconds } from "../base/units.js";
-import type { MemberFilter, QueryAnswer, RpcMember } from "../rpc/api.js";
+import type { MemberFilter, RpcMember } from "../rpc/api.js";
 import { askMembers, collectAnswers, type Inquiry } from "../rpc/ask-members.js";
 import type { RpcClient } from "../rpc/client.js";
 
@@ -21,24 +21,9 @@ export function aliveNames(members: readonly RpcMember[]): string[] {
   return members.filter(({ status }) => status === "alive").map(({ name }) => name);
 }
 
-/** Sends a query. Calls `begin` once when the agent has taken it, and always before the first `take`. */
-export function sendQuery(
-  agent: RpcClient,
-  inquiry: Inquiry,
-  begin: () => void,
-  take: (answer: QueryAnswer) => void,
-): Promise<void> {
-  let hasBegun = false;
-  const beginOnce = (): void => {
-    if (!hasBegun) begin();
-    hasBegun = true;
-  };
-  // The first answers can arrive before we have seen the agent's confirmation.
-  const onAnswer = (answer: QueryAnswer): void => {
-    beginOnce();
-    take(answer);
-  };
-  return introduce("Error sending query", () => askMembers(agent, inquiry, onAnswer, beginOnce));
+/** As {@link askMembers}, with Serf's words before a failure. */
+export function sendQuery(...asked: Parameters<typeof askMembers>): Promise<void> {
+  return introduce("Error sending query", () => askMembers(...asked));
 }
 
 /** Asks agents of ours by a query, through any kind of agent; resolves with the answers by name. */

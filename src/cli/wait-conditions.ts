@@ -7,7 +7,7 @@ import { parseStatusAnswers, type StatusAnswer } from "../lb/questions.js";
 import type { SelfInfo } from "../observe/member-info.js";
 import type { DigestAnswer } from "../observe/view/view-exchange.js";
 import type { MemberFilter, RpcMember } from "../rpc/api.js";
-import { type RpcClient, UnknownTopicError } from "../rpc/client.js";
+import type { RpcClient } from "../rpc/client.js";
 import { aliveNames, askPeers, membersOf } from "./asking.js";
 import { askDigests, viewOf } from "./members/agreement.js";
 import { memberChanges } from "./members/changes.js";
@@ -50,12 +50,9 @@ export function hasSettled(now: () => number): Condition {
   let changedAt = 0;
   return async (agent) => {
     if (knowsItself) {
-      try {
-        return findingOf(await introduce("Error querying agent", () => agent.ask("self", {})));
-      } catch (thrown) {
-        if (!(thrown instanceof Error && thrown.cause instanceof UnknownTopicError)) throw thrown;
-        knowsItself = false;
-      }
+      const self = await introduce("Error querying agent", () => agent.askIfKnown("self", {}));
+      if (self !== undefined) return findingOf(self);
+      knowsItself = false;
     }
     const members = await membersOf(agent);
     if (before === undefined || memberChanges(before, members).length > 0) changedAt = now();

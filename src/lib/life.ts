@@ -1,15 +1,14 @@
+import { deferred } from "../base/deferred.js";
 import { OperatorError } from "../base/errors.js";
 
 /** The time from the start of an agent to its end. What is asked of it fails when it ends. */
 export class Life {
-  #close: (reason: string) => void = () => {};
+  readonly #closed = deferred<string>();
   /** Resolves with the reason when all is over. */
-  readonly closed = new Promise<string>((resolve) => {
-    this.#close = resolve;
-  });
+  readonly closed = this.#closed.promise;
   #stop: () => Promise<void> = async () => {};
   #reason: string | undefined;
-  /** What still waits: as many as the program asks for at once. */
+  /** Rejects each call that still waits: as many as the program asks for at once. */
   readonly #waiting = new Set<(error: OperatorError) => void>();
 
   get isOver(): boolean {
@@ -29,15 +28,12 @@ export class Life {
   /** What `work` gives; rejects with {@link OperatorError} if the end comes first. */
   async whileIt<Result>(work: () => Promise<Result>): Promise<Result> {
     this.check();
-    let giveUp: (error: OperatorError) => void = () => {};
-    const ended = new Promise<never>((_, reject) => {
-      giveUp = reject;
-    });
-    this.#waiting.add(giveUp);
+    const ended = deferred<never>();
+    this.#waiting.add(ended.reject);
     try {
-      return await Promise.race([work(), ended]);
+      return await Promise.race([work(), ended.promise]);
     } finally {
-      this.#waiting.delete(giveUp);
+      this.#waiting.delete(ended.reject);
     }
   }
 
@@ -49,7 +45,7 @@ export class Life {
       try {
         await this.#stop();
       } finally {
-        this.#close(reason);
+        this.#closed.resolve(reason);
       }
     }
     await this.closed;

@@ -207,22 +207,22 @@ export class RpcClient {
    * it or did not answer, or if the cluster is not encrypted.
    */
   async installKey(key: string): Promise<KeyReport> {
-    return keyReportOf(await this.#connection.installKey(textOf("key", key)));
+    return keyReportOf(await this.#connection.keys("install", textOf("key", key)));
   }
 
   /** Makes `key`, which must be installed, the one that all members encrypt with. */
   async useKey(key: string): Promise<KeyReport> {
-    return keyReportOf(await this.#connection.useKey(textOf("key", key)));
+    return keyReportOf(await this.#connection.keys("use", textOf("key", key)));
   }
 
   /** Takes `key`, which must not be in use, out of the keyring of every member. */
   async removeKey(key: string): Promise<KeyReport> {
-    return keyReportOf(await this.#connection.removeKey(textOf("key", key)));
+    return keyReportOf(await this.#connection.keys("remove", textOf("key", key)));
   }
 
   /** Counts on how many members each key is. */
   async listKeys(): Promise<KeyReport> {
-    return keyReportOf(await this.#connection.listKeys());
+    return keyReportOf(await this.#connection.keys("list"));
   }
 
   /** Where the member `node` is in Vivaldi's space; undefined if the agent does not know (yet). */

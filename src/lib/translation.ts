@@ -1,8 +1,9 @@
+import { EventEmitter, on } from "node:events";
 import { formatIp } from "../base/address.js";
 import { OperatorError } from "../base/errors.js";
 import type * as rpc from "../rpc/api.js";
 import type { RemoteQuery } from "../rpc/client.js";
-import { longestQuery } from "../rpc/messages.js";
+import { longestQuery, maxRelays } from "../rpc/messages.js";
 import { bytesOf, flagOf, type Payload, pairsOf, textOf, textsOf } from "./arguments.js";
 import { type ClusterEvent, isMemberEvent } from "./events.js";
 import type { Member, MemberFilter, MemberStatus, Stats } from "./members.js";
@@ -59,8 +60,8 @@ export function clusterEvent(
 export function questionOf(name: string, payload: Payload, options: QueryOptions): rpc.RpcQuestion {
   const { filterNodes = [], filterTags = {}, requestAck = false, timeout = 0 } = options;
   const { relayFactor = 0 } = options;
-  if (!Number.isInteger(relayFactor) || relayFactor < 0 || relayFactor > 255) {
-    throw new OperatorError(`"relayFactor" must be 0 to 255, not ${relayFactor}`);
+  if (!Number.isInteger(relayFactor) || relayFactor < 0 || relayFactor > maxRelays) {
+    throw new OperatorError(`"relayFactor" must be 0 to ${maxRelays}, not ${relayFactor}`);
   }
   if (!Number.isFinite(timeout) || timeout < 0) {
     throw new OperatorError(`"timeout" must be milliseconds, not negative, not ${timeout}`);
@@ -80,27 +81,18 @@ export function questionOf(name: string, payload: Payload, options: QueryOptions
 export async function* repliesTo(
   ask: (sink: (answer: rpc.QueryAnswer) => void) => Promise<RemoteQuery>,
 ): AsyncGenerator<QueryReply, void, undefined> {
-  /** At most an ack and a response of each member. */
-  const waiting: QueryReply[] = [];
-  let wake = (): void => {};
+  const query = new EventEmitter();
+  /** Keeps at most an ack and a response of each member. */
+  const replies: AsyncIterable<QueryReply[]> = on(query, "reply", { close: ["over"] });
+  const { stop, done } = await ask((answer) => query.emit("reply", replyOf(answer)));
   let isOver = false;
-  const { stop, done } = await ask((answer) => {
-    waiting.push(replyOf(answer));
-    wake();
-  });
   const end = (): void => {
     isOver = true;
-    wake();
+    query.emit("over");
   };
   done.then(end, end);
   try {
-    for (;;) {
-      for (let reply = waiting.shift(); reply !== undefined; reply = waiting.shift()) yield reply;
-      if (isOver) break;
-      await new Promise<void>((resolve) => {
-        wake = resolve;
-      });
-    }
+    for await (const emitted of replies) yield* emitted;
     await done;
   } finally {
     // A caller that leaves the loop does not care whether the agent heard of it.

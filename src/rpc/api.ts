@@ -93,6 +93,12 @@ export interface KeyReport {
   readonly error: string | undefined;
 }
 
+/** The report of an operation that was refused before any member heard of it. */
+export function refusedKeys(error: string): KeyReport {
+  const counts = { numNodes: 0, numResponses: 0, numErrors: 0 };
+  return { messages: new Map(), keys: new Map(), ...counts, error };
+}
+
 /** A point in Vivaldi's space, in seconds but for `error`, which has no unit. */
 export interface RpcCoordinate extends Position {
   readonly error: number;

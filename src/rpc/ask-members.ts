@@ -1,3 +1,4 @@
+import { deferred } from "../base/deferred.js";
 import type { Bytes, Millis } from "../base/units.js";
 import type { QueryAnswer, RpcApi, RpcQuestion } from "./api.js";
 import type { RemoteQuery, RpcClient } from "./client.js";
@@ -17,26 +18,23 @@ const internalPrefix = "_serf_";
 
 /**
  * Asks members through `agent` and gives each answer to `take`. Resolves when all that are awaited have
- * spoken, or when the query is over. `begun` is called when the agent has taken the query; the first
- * answers may have come before.
+ * spoken, or when the query is over. `begin` is called once when the agent has taken the query, and
+ * always before the first `take`.
  */
 export async function askMembers(
   agent: Pick<RpcClient, "query">,
   { awaited, afterAck, payload = "", ...asked }: Inquiry,
   take: (answer: QueryAnswer) => void,
-  begun: () => void = () => {},
+  begin: () => void = () => {},
 ): Promise<void> {
   const last = asked.name.startsWith(internalPrefix) ? "ack" : "response";
   const missing = new Set(awaited);
   const timers = new Set<NodeJS.Timeout>();
-  let complete = (): void => {};
-  const allSpoke = new Promise<void>((resolve) => {
-    complete = resolve;
-  });
+  const allSpoke = deferred();
   const strike = (name: string): void => {
-    if (missing.delete(name) && missing.size === 0) complete();
+    if (missing.delete(name) && missing.size === 0) allSpoke.resolve();
   };
-  if (awaited?.length === 0) complete();
+  if (awaited?.length === 0) allSpoke.resolve();
   const question: RpcQuestion = {
     filterNodes: [],
     filterTags: new Map(),
@@ -46,15 +44,22 @@ export async function askMembers(
     ...asked,
     payload: typeof payload === "string" ? new TextEncoder().encode(payload) : payload,
   };
+  let hasBegun = false;
+  const beginOnce = (): void => {
+    if (!hasBegun) begin();
+    hasBegun = true;
+  };
   const running = await agent.query(question, (answer) => {
+    // The first answers can arrive before we have seen the agent's confirmation.
+    beginOnce();
     take(answer);
     if (answer.kind === last) strike(answer.from);
     else if (afterAck !== undefined && missing.has(answer.from)) {
       timers.add(setTimeout(strike, afterAck, answer.from));
     }
   });
-  begun();
-  await Promise.race([running.done, allSpoke]);
+  beginOnce();
+  await Promise.race([running.done, allSpoke.promise]);
   missing.clear();
   for (const timer of timers) clearTimeout(timer);
   // An agent that is told so has less to keep; the connection may be closed by then.
@@ -79,13 +84,10 @@ export function queryWithin(
   question: RpcQuestion,
   sink: (answer: QueryAnswer) => void,
 ): RemoteQuery {
-  let conclude = (): void => {};
-  const done = new Promise<void>((resolve) => {
-    conclude = resolve;
-  });
+  const done = deferred();
   const end = api.query(question, (record) => {
-    if (record.kind === "done") conclude();
+    if (record.kind === "done") done.resolve();
     else sink(record);
   });
-  return { stop: async () => end(), done };
+  return { stop: async () => end(), done: done.promise };
 }

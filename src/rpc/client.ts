@@ -1,5 +1,6 @@
+import { deferred } from "../base/deferred.js";
 import { OperatorError } from "../base/errors.js";
-import { type Bytes, longestTimer, type Millis } from "../base/units.js";
+import type { Bytes, Millis } from "../base/units.js";
 import type { TopicName, Topics } from "../observe/topics.js";
 import type {
   KeyOperation,
@@ -112,30 +113,26 @@ export class RpcClient {
   /** Asks the cluster; resolves when the agent has taken the query. `sink` gets what comes of it. */
   async query(question: RpcQuestion, sink: (answer: QueryAnswer) => void): Promise<RemoteQuery> {
     const connection = this.#connection;
-    let conclude: (failure?: string) => void = () => {};
-    const done = new Promise<void>((resolve, reject) => {
-      conclude = (failure) =>
-        failure === undefined ? resolve() : reject(new OperatorError(failure));
-    });
+    const done = deferred();
     // A caller that stops a query does not wait for its end.
-    const ended = done.catch(() => {});
+    const ended = done.promise.catch(() => {});
     const take = (value: unknown, seq: number): void => {
       const record = queryRecord.decode(value);
       if (record.kind === "done") {
         connection.forget(seq);
-        conclude();
+        done.resolve();
       } else if (record.from !== "") {
         // Serf can send an answer without a sender when an answer and the deadline come together.
         sink(record);
       }
     };
-    const seq = await connection.follow("query", question, { take, end: conclude });
+    const end = (reason: string): void => done.reject(new OperatorError(reason));
+    const seq = await connection.follow("query", question, { take, end });
     const { answer, cluster } = connection.timeouts;
     const patience = question.timeout === undefined ? cluster : question.timeout + answer;
-    const giveUp = () => connection.end("the agent did not say that the query is over");
-    const timer = setTimeout(giveUp, Math.min(patience, longestTimer));
+    const timer = connection.endAfter(patience, "the agent did not say that the query is over");
     void ended.then(() => clearTimeout(timer));
-    return { stop: () => connection.call("stop", seq), done };
+    return { stop: () => connection.call("stop", seq), done: done.promise };
   }
 
   /** Answers a query that came as an event on this connection. */
@@ -143,24 +140,20 @@ export class RpcClient {
     await this.#connection.call("respond", { id, payload });
   }
 
-  /** Puts a key, in base64, into the keyring of every member. */
-  installKey(key: string): Promise<KeyReport> {
-    return this.#keys("install", key);
-  }
-
-  /** Makes an installed key the one that members encrypt with. */
-  useKey(key: string): Promise<KeyReport> {
-    return this.#keys("use", key);
-  }
-
-  /** Takes a key out of the keyring of every member. */
-  removeKey(key: string): Promise<KeyReport> {
-    return this.#keys("remove", key);
+  /** `key` is in base64. The report is there also if the operation failed; rejects if the agent gave none. */
+  async keys(operation: KeyOperation, key = ""): Promise<KeyReport> {
+    const { cluster } = this.#connection.timeouts;
+    const { error, body } =
+      operation === "list"
+        ? await this.#connection.exchange("list-keys", undefined, cluster)
+        : await this.#connection.exchange(`${operation}-key`, key, cluster);
+    if (body === undefined) throw new OperatorError(error);
+    return { ...body, error: error === "" ? undefined : error };
   }
 
   /** Counts on how many members each key is. */
   listKeys(): Promise<KeyReport> {
-    return this.#keys("list", "");
+    return this.keys("list");
   }
 
   /** Where `node` is in Vivaldi's space; undefined if the agent does not know. */
@@ -202,17 +195,6 @@ export class RpcClient {
 
   close(): void {
     this.#connection.end("connection closed");
-  }
-
-  /** The report is there also if the operation failed; rejects if the agent gave none. */
-  async #keys(operation: KeyOperation, key: string): Promise<KeyReport> {
-    const { cluster } = this.#connection.timeouts;
-    const { error, body } =
-      operation === "list"
-        ? await this.#connection.exchange("list-keys", undefined, cluster)
-        : await this.#connection.exchange(`${operation}-key`, key, cluster);
-    if (body === undefined) throw new OperatorError(error);
-    return { ...body, error: error === "" ? undefined : error };
   }
 }
 

@@ -3,8 +3,7 @@ import { connect, type Socket } from "node:net";
 import { formatHostPort } from "../base/address.js";
 import { OperatorError, reasonOf } from "../base/errors.js";
 import { systemFault } from "../base/system-texts.js";
-import type { Millis } from "../base/units.js";
-import { longestTimer } from "../base/units.js";
+import { longestTimer, type Millis } from "../base/units.js";
 import { FramingError, ValueReader } from "./framing.js";
 import {
   commands,
@@ -135,11 +134,9 @@ export class RpcConnection {
     const { explains, request, response } = commands[command];
     this.#socket.write(packMessage(requestHeader.encode({ command, seq }), request.encode(body)));
     return await new Promise((resolve, reject) => {
-      const timer = setTimeout(
-        () => {
-          this.end(`no answer from the agent within ${patience / 1_000} s`);
-        },
-        Math.min(patience, longestTimer),
+      const timer = this.endAfter(
+        patience,
+        `no answer from the agent within ${patience / 1_000} s`,
       );
       const settle = (error: string, value?: unknown): void => {
         const isRead = value !== undefined && (error === "" || explains);
@@ -173,7 +170,7 @@ export class RpcConnection {
     this.#followers.delete(seq);
   }
 
-  /** Ends the connection and whatever waits for it; the first reason counts and is returned. */
+  /** Ends the connection, and with it all requests and followers; the first reason counts and is returned. */
   end(reason: string): string {
     this.#reason ??= reason;
     clearTimeout(this.#stalled);
@@ -190,6 +187,11 @@ export class RpcConnection {
     return this.#reason;
   }
 
+  /** Ends the connection after `patience`, unless the caller clears the timer before. */
+  endAfter(patience: Millis, reason: string): NodeJS.Timeout {
+    return setTimeout(() => this.end(reason), Math.min(patience, longestTimer));
+  }
+
   #receive(chunk: Buffer): void {
     this.#reader.feed(chunk);
     try {
@@ -202,10 +204,9 @@ export class RpcConnection {
     }
     clearTimeout(this.#stalled);
     if (this.#reason !== undefined || !(this.#reader.partial || this.#header)) return;
-    const limit = Math.min(this.timeouts.answer, longestTimer);
-    this.#stalled = setTimeout(
-      () => this.end("the agent stopped in the middle of an answer"),
-      limit,
+    this.#stalled = this.endAfter(
+      this.timeouts.answer,
+      "the agent stopped in the middle of an answer",
     );
   }
 
@@ -225,7 +226,7 @@ export class RpcConnection {
     if (pending === undefined && !this.#followers.has(seq)) {
       throw new FramingError(`nothing was asked as ${seq}`);
     }
-    // An agent that refuses a request so sends no body, and closes the connection.
+    // An agent that refuses a request in this way sends no body, and closes the connection.
     const isRefusal = error === rpcErrors.authRequired || error === rpcErrors.command;
     if (pending !== undefined && (!pending.hasBody || isRefusal)) pending.settle(error);
     else this.#header = { error, seq };

@@ -1,3 +1,5 @@
+import { OperatorError } from "../base/errors.js";
+import { oncePer } from "../base/once-per.js";
 import { type Millis, nanosPerMilli } from "../base/units.js";
 import type { QueryRecord, RpcCoordinate, RpcEvent, RpcMember, RpcQuestion, Stats } from "./api.js";
 import {
@@ -26,6 +28,15 @@ export const rpcVersion = 1;
 
 /** 104 days: what is longer is no exact number of nanoseconds any more. */
 export const longestQuery: Millis = Math.floor(Number.MAX_SAFE_INTEGER / nanosPerMilli);
+
+/** The highest relay factor of a query: its field has one byte. */
+export const maxRelays = 255;
+
+/** Throws OperatorError in Serf's words. */
+export function checkRelayFactor(factor: number): void {
+  if (factor >= 0 && factor <= maxRelays) return;
+  throw new OperatorError(`Relay factor must be between 0 and ${maxRelays}`);
+}
 
 /** Of both ends: each asks the other for a sign of life after 30 s without traffic. */
 export const socketOptions = { noDelay: true, keepAlive: true, keepAliveInitialDelay: 30_000 };
@@ -73,16 +84,7 @@ const member = struct<RpcMember>({
 });
 
 /** Each is packed once: clients ask for members more often than members change. */
-const packedMembers = new WeakMap<RpcMember, Packed>();
-
-function packMember(one: RpcMember): Packed {
-  let packed = packedMembers.get(one);
-  if (packed === undefined) {
-    packed = Packed.of([member.encode(one)]);
-    packedMembers.set(one, packed);
-  }
-  return packed;
-}
+const packMember = oncePer((one: RpcMember) => Packed.of([member.encode(one)]));
 
 /** Never nil, as in Serf: clients in other languages go through the list without a check. */
 const members: Codec<readonly RpcMember[]> = {

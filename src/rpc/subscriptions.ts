@@ -3,11 +3,15 @@ import type { Bytes, Instant } from "../base/units.js";
 import type { RpcEvent, RpcQuestion, StreamRecord, Unsubscribe } from "./api.js";
 import type { Sequence } from "./codecs.js";
 import type { RpcHost } from "./host.js";
-import { eventRecord, logRecord, packResponse, queryRecord, rpcErrors } from "./messages.js";
+import {
+  checkRelayFactor,
+  eventRecord,
+  logRecord,
+  packResponse,
+  queryRecord,
+  rpcErrors,
+} from "./messages.js";
 import { type Outlet, OutletFeed } from "./outlet.js";
-
-/** The field has one byte. */
-const maxRelays = 255;
 
 /** Subscriptions of one kind, by their feeds. */
 type Running = Map<OutletFeed, { readonly seq: Sequence; readonly end: Unsubscribe }>;
@@ -65,9 +69,7 @@ export class Subscriptions {
 
   query(seq: Sequence, question: RpcQuestion): OutletFeed {
     const { api, limits } = this.#host;
-    if (question.relayFactor < 0 || question.relayFactor > maxRelays) {
-      throw new OperatorError(`Relay factor must be between 0 and ${maxRelays}`);
-    }
+    checkRelayFactor(question.relayFactor);
     if (this.#queries.size >= limits.runningQueries) {
       throw new OperatorError(`a connection can have ${limits.runningQueries} queries at a time`);
     }

@@ -21,9 +21,9 @@ test("a key is in the file when the agent says that it is installed", async ({
   const file = join(directory, "keys.json");
   writeFileSync(file, JSON.stringify([oldKey]));
   const client = await clientOf(await start([`-keyring-file=${file}`]));
-  expect(await client.installKey(newKey)).toMatchObject({ error: undefined, numResponses: 1 });
+  expect(await client.keys("install", newKey)).toMatchObject({ error: undefined, numResponses: 1 });
   expect(readFileSync(file, "utf8")).toBe(`[\n  "${oldKey}",\n  "${newKey}"\n]`);
-  await client.useKey(newKey);
+  await client.keys("use", newKey);
   expect(readFileSync(file, "utf8")).toBe(`[\n  "${newKey}",\n  "${oldKey}"\n]`);
   client.close();
 });
@@ -36,11 +36,11 @@ test("a key that cannot be saved is not installed", async ({ start, directory })
   mkdirSync(file);
   const client = await clientOf(agent);
   const reason = `Failed to write keyring file: open ${file}: is a directory`;
-  expect(await client.installKey(newKey)).toMatchObject({
+  expect(await client.keys("install", newKey)).toMatchObject({
     error: "1/1 nodes reported failure",
     messages: new Map([["a", reason]]),
   });
-  expect((await client.listKeys()).keys).toEqual(new Map([[oldKey, 1]]));
+  expect((await client.keys("list")).keys).toEqual(new Map([[oldKey, 1]]));
   expect(agent.output).toContain(`[ERR] serf: Failed to install key: ${reason}`);
   expect(agent.output).not.toContain(newKey);
   client.close();
@@ -48,8 +48,8 @@ test("a key that cannot be saved is not installed", async ({ start, directory })
 
 test("without a keyring file keys are changed and kept nowhere", async ({ start }) => {
   const client = await clientOf(await start([`-encrypt=${oldKey}`]));
-  expect(await client.installKey(newKey)).toMatchObject({ error: undefined });
-  expect((await client.listKeys()).keys).toEqual(
+  expect(await client.keys("install", newKey)).toMatchObject({ error: undefined });
+  expect((await client.keys("list")).keys).toEqual(
     new Map([
       [oldKey, 1],
       [newKey, 1],

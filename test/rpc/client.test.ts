@@ -219,20 +219,20 @@ test("the report about keys is there also if the operation failed", async () => 
     numErrors: 1,
     error: "1/3 nodes reported failure",
   };
-  expect(await client.listKeys()).toEqual(bench.api.report);
+  expect(await client.keys("list")).toEqual(bench.api.report);
   const change = { ...bench.api.report, keys: new Map() };
-  expect(await client.installKey("a")).toEqual(change);
-  expect(await client.useKey("b")).toEqual(change);
+  expect(await client.keys("install", "a")).toEqual(change);
+  expect(await client.keys("use", "b")).toEqual(change);
   bench.api.report = { ...bench.api.report, error: undefined };
-  expect(await client.removeKey("c")).toEqual({ ...change, error: undefined });
+  expect(await client.keys("remove", "c")).toEqual({ ...change, error: undefined });
   expect(bench.api.calls).toEqual(["keys list ", "keys install a", "keys use b", "keys remove c"]);
 });
 
 test("no report about keys is an error", async () => {
   const bench = await Bench.start({ authKey: "secret" });
   const client = await connect(bench.port);
-  await expect(client.listKeys()).rejects.toThrow(/^Authentication required$/);
-  await expect(client.useKey("a")).rejects.toThrow(/^Authentication required$/);
+  await expect(client.keys("list")).rejects.toThrow(/^Authentication required$/);
+  await expect(client.keys("use", "a")).rejects.toThrow(/^Authentication required$/);
 });
 
 test("a coordinate comes back to the last bit", async () => {
@@ -309,8 +309,8 @@ test.for<{ command: string; ask: (client: RpcClient) => Promise<unknown>; patien
   { command: "tags", ask: (client) => client.setTags(new Map(), ["a"]), patience: "0.06" },
   { command: "info", ask: (client) => client.stats(), patience: "0.5" },
   { command: "query", ask: (client) => client.query(question, () => {}), patience: "0.5" },
-  { command: "install-key", ask: (client) => client.installKey("a"), patience: "0.06" },
-  { command: "list-keys", ask: (client) => client.listKeys(), patience: "0.06" },
+  { command: "install-key", ask: (client) => client.keys("install", "a"), patience: "0.06" },
+  { command: "list-keys", ask: (client) => client.keys("list"), patience: "0.06" },
   { command: "get-coordinate", ask: (client) => client.coordinate("a"), patience: "0.5" },
 ])("an agent that never answers $command is given up after a while", async ({ ask, patience }) => {
   const port = await fakeAgent(() => {});

@@ -8,7 +8,7 @@ import type { Topics } from "../../observe/topics.js";
 import type { RpcMember } from "../../rpc/api.js";
 import type { Member } from "../../serf/events.js";
 import type { Serf } from "../../serf/serf.js";
-import { memberPredicate } from "./member-list.js";
+import { memberPredicate, rpcMember } from "./member-list.js";
 
 export interface MemberInfosParts {
   readonly serf: Pick<Serf, "local" | "member" | "members" | "rtt" | "suspicions">;
@@ -58,20 +58,14 @@ export class MemberInfos {
     const self = serf.local.name;
     const suspicions = new Map(Array.from(serf.suspicions(), (one) => [one.node, one]));
     const lost = this.#lostProbes();
-    return members.map(({ address, delegate, name, protocol, status, tags }) => {
+    return members.map((member) => {
+      const { name } = member;
       const suspicion = suspicions.get(name);
       const rtt = coordinates && name !== self ? serf.rtt(self, name) : undefined;
       const last = chronicle.lastRoundTrip(name);
       const since = suspicion && wallClock() - (now() - suspicion.since);
       return {
-        name,
-        address: formatAddress(address),
-        ip: formatIp(address.ip),
-        port: address.port,
-        status,
-        tags: Object.fromEntries(tags),
-        protocol,
-        delegate,
+        ...bareInfo(rpcMember(member)),
         rttMillis: rounded(rtt),
         lastRttMillis: rounded(last?.rtt),
         lastAckedAt: last === undefined ? null : isoTime(last.at),

@@ -1,5 +1,6 @@
 import { formatAddress, formatIp } from "../../base/address.js";
 import { OperatorError, reasonOf } from "../../base/errors.js";
+import { oncePer } from "../../base/once-per.js";
 import type { LbMember } from "../../lb/model.js";
 import { ViewDigest, type ViewEntry } from "../../observe/view/view-digest.js";
 import { answerView, shortAnswer, viewQuery } from "../../observe/view/view-exchange.js";
@@ -18,20 +19,21 @@ import type { Insight } from "./insight.js";
  * object is also packed only once by the RPC.
  */
 export function memberList(serf: Pick<Serf, "member" | "memberCount" | "members">) {
-  const describe = oncePerMember(rpcMember);
-  /** Of the members when they were asked for last, sorted. */
+  const describe = oncePer(rpcMember);
+  /** The names of the members at the last request, sorted. */
   let names: readonly string[] = [];
   const sorted = (): readonly Member[] => {
     const known = names.map((name) => serf.member(name)).filter((member) => member !== undefined);
-    // As many as there are, and none of these missing: they are all, in order.
+    // If none of the names is gone and the count is the same, these are all members, in order.
     if (known.length === names.length && known.length === serf.memberCount) return known;
     const members = serf.members();
     names = members.map(({ name }) => name);
     return members;
   };
   return {
-    all: () => sorted().map(describe),
-    matching: (isWanted: (member: Member) => boolean) => sorted().filter(isWanted).map(describe),
+    members: () => sorted().map(describe),
+    membersFiltered: (filter: MemberFilter) =>
+      sorted().filter(memberPredicate(filter)).map(describe),
   };
 }
 
@@ -44,7 +46,7 @@ export function answerViews(
   serf: Pick<Serf, "local" | "members">,
   responseSizeLimit: number,
 ): void {
-  const entryOf = oncePerMember(({ name, address, status, tags }): ViewEntry => {
+  const entryOf = oncePer(({ name, address, status, tags }: Member): ViewEntry => {
     return { name, address: formatAddress(address), status, tags };
   });
   const view = (): ViewDigest => new ViewDigest(serf.members().map(entryOf));
@@ -62,22 +64,10 @@ export function lbMembers(serf: Pick<Serf, "members" | "suspects">): readonly Lb
   return members.map((one) => (serf.suspects(one.name) ? { ...one, suspected: true } : one));
 }
 
-const lbMember = oncePerMember(({ address, name, status, tags }): LbMember => {
+const lbMember = oncePer(({ address, name, status, tags }: Member): LbMember => {
   const { ip, port: gossipPort } = address;
   return { name, ip: formatIp(ip), gossipPort, tags, status, suspected: false };
 });
-
-/** Gives the same object for a member that stays as it is, so that what was computed of it is found again. */
-function oncePerMember<Form>(describe: (member: Member) => Form): (member: Member) => Form {
-  const described = new WeakMap<Member, Form>();
-  return (member) => {
-    const known = described.get(member);
-    if (known !== undefined) return known;
-    const form = describe(member);
-    described.set(member, form);
-    return form;
-  };
-}
 
 /** A member as the RPC describes it. */
 export function rpcMember(member: Member): RpcMember {
@@ -101,7 +91,7 @@ export function rpcMember(member: Member): RpcMember {
 const maxExpressionLength = 4_096;
 
 /**
- * What tells whether a member passes the filter of `members`. Each pattern stands between `^` and
+ * The test whether a member passes the filter of `members`. Each pattern stands between `^` and
  * `$`; by plain concatenation as in Serf, so that in `a|b` each side is anchored at one end only. An
  * empty pattern lets all pass, a missing tag is matched as the empty text.
  *

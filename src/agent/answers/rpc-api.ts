@@ -1,12 +1,18 @@
 import { arch, availableParallelism } from "node:os";
 import { asFault } from "../../base/errors.js";
-import type { KeyOperation, KeyReport, RpcApi, Stats, StreamRecord } from "../../rpc/api.js";
+import {
+  type KeyOperation,
+  type RpcApi,
+  refusedKeys,
+  type Stats,
+  type StreamRecord,
+} from "../../rpc/api.js";
 import type { SerfEvent } from "../../serf/events.js";
 import type { AgentContext } from "../context.js";
 import { decodeKey } from "../disk/keyring-file.js";
 import { now } from "../net/driver.js";
 import { failureList } from "../net/join-targets.js";
-import { memberList, memberPredicate, rpcMember } from "./member-list.js";
+import { memberList, rpcMember } from "./member-list.js";
 
 type ApiContext = Pick<
   AgentContext,
@@ -16,10 +22,8 @@ type ApiContext = Pick<
 /** What RPC clients can ask of the agent. After `leave` it goes on answering until it is stopped. */
 export function agentApi(context: ApiContext, leave: () => Promise<unknown>): RpcApi {
   const { coordinates, driver, hub, join, log, logs, serf, tags, topics } = context;
-  const members = memberList(serf);
   return {
-    members: members.all,
-    membersFiltered: (filter) => members.matching(memberPredicate(filter)),
+    ...memberList(serf),
     setTags: (set, remove) => tags.change(set, remove),
     stats: () => statsOf(context),
     subscribe: (filter, sink) => hub.subscribe(filter, (event) => sink(streamRecord(event))),
@@ -73,7 +77,7 @@ export function agentApi(context: ApiContext, leave: () => Promise<unknown>): Rp
           driver.feed((at) => serf.keys(at, operation, key, resolve));
         });
       } catch (thrown) {
-        return { ...nothingAsked, error: asFault(thrown).message };
+        return refusedKeys(asFault(thrown).message);
       }
     },
   };
@@ -85,15 +89,6 @@ const keyOperations: Readonly<Record<KeyOperation, string>> = {
   use: "Initiating primary key change",
   remove: "Initiating key removal",
   list: "Initiating key listing",
-};
-
-/** The report of an operation that was refused before any member heard of it. */
-const nothingAsked: Omit<KeyReport, "error"> = {
-  messages: new Map(),
-  keys: new Map(),
-  numNodes: 0,
-  numResponses: 0,
-  numErrors: 0,
 };
 
 /** In the words of Serf, which scripts read. */

@@ -2,7 +2,7 @@ import { formatDuration } from "../../base/duration.js";
 import { introduce } from "../../base/errors.js";
 import { type Millis, seconds } from "../../base/units.js";
 import { type HealthFacts, verdictOn } from "../../observe/health.js";
-import { type RpcClient, UnknownTopicError } from "../../rpc/client.js";
+import type { RpcClient } from "../../rpc/client.js";
 import { UsageError } from "../argv.js";
 import { type Command, flags } from "../command.js";
 import { rpcOptions, withAgent } from "../rpc-options.js";
@@ -38,10 +38,5 @@ async function lookAt(agent: RpcClient): Promise<HealthFacts> {
   const stats = await agent.stats();
   const name = stats.get("agent")?.get("name") ?? "";
   const state = stats.get("tags")?.get("state") ?? "";
-  try {
-    return { name, state, self: await agent.ask("self", {}) };
-  } catch (thrown) {
-    if (!(thrown instanceof UnknownTopicError)) throw thrown;
-    return { name, state, self: undefined };
-  }
+  return { name, state, self: await agent.askIfKnown("self", {}) };
 }

@@ -1,46 +1,34 @@
 import { sortedByKey } from "../../base/compare-texts.js";
 import { asFault, OperatorError } from "../../base/errors.js";
-import type { KeyReport } from "../../rpc/api.js";
-import type { RpcClient } from "../../rpc/client.js";
+import { type KeyOperation, refusedKeys } from "../../rpc/api.js";
 import { UsageError } from "../argv.js";
 import { type Arguments, type Command, flags, type Terminal } from "../command.js";
 import { escapeControls, escapeWord, layOut } from "../output.js";
 import { rpcOptions, withAgent } from "../rpc-options.js";
 
-/** One thing that can be done with keys, and what is said about it. */
-interface Operation {
-  readonly begins: string;
-  readonly succeeds: string;
-  readonly fails: string;
-  readonly run: (agent: RpcClient, key: string) => Promise<KeyReport>;
-}
-
-const operations = {
+/** What the command says about each operation. */
+const words = {
   install: {
     begins: "Installing key on all members...",
     succeeds: "Successfully installed key!",
     fails: "Error installing key",
-    run: (agent, key) => agent.installKey(key),
   },
   use: {
     begins: "Changing primary key on all members...",
     succeeds: "Successfully changed primary key!",
     fails: "Error changing primary key",
-    run: (agent, key) => agent.useKey(key),
   },
   remove: {
     begins: "Removing key on all members...",
     succeeds: "Successfully removed key!",
     fails: "Error removing key",
-    run: (agent, key) => agent.removeKey(key),
   },
   list: {
     begins: "Asking all members for installed keys...",
     succeeds: "Keys gathered, listing cluster keys...",
     fails: "Failed to gather member keys",
-    run: (agent) => agent.listKeys(),
   },
-} as const satisfies Record<string, Operation>;
+};
 
 export const keysCommand: Command = {
   name: "keys",
@@ -58,23 +46,27 @@ export const keysCommand: Command = {
     ...rpcOptions,
   ],
   run: async (args, terminal) => {
-    const { operation, key } = chosen(args);
+    const operation = chosen(args);
+    const { begins, fails, succeeds } = words[operation];
+    const key = operation === "list" ? "" : args.text(operation);
     return await withAgent(args, terminal, async (agent) => {
-      terminal.out(`==> ${operation.begins}\n`);
-      const { error, keys, messages, numNodes } = await operation.run(agent, key).catch(noReport);
+      terminal.out(`==> ${begins}\n`);
+      const { error, keys, messages, numNodes } = await agent
+        .keys(operation, key)
+        .catch((thrown: unknown) => refusedKeys(asFault(thrown).message));
       if (error !== undefined) {
         tellFailure(terminal, messages);
-        throw new OperatorError(`${operation.fails}: ${error}`);
+        throw new OperatorError(`${fails}: ${error}`);
       }
-      terminal.out(`==> ${operation.succeeds}\n`);
-      if (operation === operations.list) terminal.out(`\n${keyRows(keys, numNodes)}\n`);
+      terminal.out(`==> ${succeeds}\n`);
+      if (operation === "list") terminal.out(`\n${keyRows(keys, numNodes)}\n`);
       return 0;
     });
   },
 };
 
 /** The one operation that was asked for. Throws UsageError or OperatorError. */
-function chosen(args: Arguments): { operation: Operation; key: string } {
+function chosen(args: Arguments): KeyOperation {
   const changes = (["install", "use", "remove"] as const).filter((flag) => args.text(flag));
   const wanted = args.isOn("list") ? ["list" as const, ...changes] : changes;
   const [name] = wanted;
@@ -82,12 +74,7 @@ function chosen(args: Arguments): { operation: Operation; key: string } {
     throw new OperatorError("Only one of -install, -use, -remove, or -list allowed");
   }
   if (name === undefined) throw new UsageError("", "-install -use -remove -list");
-  return { operation: operations[name], key: args.text(name) ?? "" };
-}
-
-/** Stands in for the report that the agent did not give. */
-function noReport(thrown: unknown): Pick<KeyReport, "error" | "keys" | "messages" | "numNodes"> {
-  return { error: asFault(thrown).message, keys: new Map(), messages: new Map(), numNodes: 0 };
+  return name;
 }
 
 function tellFailure(terminal: Terminal, messages: ReadonlyMap<string, string>): void {

@@ -2,15 +2,13 @@ import { OperatorError } from "../../base/errors.js";
 import type { QueryAnswer, RpcQuestion } from "../../rpc/api.js";
 import type { Inquiry } from "../../rpc/ask-members.js";
 import type { RpcClient } from "../../rpc/client.js";
+import { checkRelayFactor } from "../../rpc/messages.js";
 import { parseTagPairs } from "../argv.js";
 import { aliveNames, membersOf, sendQuery } from "../asking.js";
 import { type Command, flags, type Terminal } from "../command.js";
 import { escapeControls, formatOption, toJson, toObject } from "../output.js";
 import { rpcOptions, unlessInterrupted, withAgent } from "../rpc-options.js";
 import { nameAndPayload } from "./event.js";
-
-/** The field of the protocol is of one byte. */
-const maxRelays = 255;
 
 const newline = "\n".charCodeAt(0);
 
@@ -40,9 +38,7 @@ export const queryCommand: Command = {
     const filterTags = parseTagPairs(args.texts("tag"));
     const { name, payload } = await nameAndPayload(queryCommand, args, terminal);
     const relayFactor = args.integer("relay-factor") ?? 0;
-    if (relayFactor < 0 || relayFactor > maxRelays) {
-      throw new OperatorError(`Relay factor must be between 0 and ${maxRelays}`);
-    }
+    checkRelayFactor(relayFactor);
     const question: RpcQuestion = {
       name,
       payload,
@@ -80,10 +76,11 @@ async function namesOfAsked(agent: RpcClient, question: RpcQuestion): Promise<st
 async function askForText(agent: RpcClient, inquiry: Inquiry, terminal: Terminal): Promise<void> {
   const counts = { ack: 0, response: 0 };
   const begin = (): void => terminal.out(`Query '${inquiry.name}' dispatched\n`);
-  await sendQuery(agent, inquiry, begin, (answer) => {
+  const take = (answer: QueryAnswer): void => {
     counts[answer.kind] += 1;
     terminal.out(answerLine(answer));
-  });
+  };
+  await sendQuery(agent, inquiry, take, begin);
   if (inquiry.requestAck) terminal.out(`Total Acks: ${counts.ack}\n`);
   terminal.out(`Total Responses: ${counts.response}\n`);
 }
@@ -100,11 +97,10 @@ function answerLine(answer: QueryAnswer): string | Buffer {
 async function askForJson(agent: RpcClient, inquiry: Inquiry, terminal: Terminal): Promise<void> {
   const acks: string[] = [];
   const responses = new Map<string, string>();
-  const take = (answer: QueryAnswer): void => {
+  await sendQuery(agent, inquiry, (answer) => {
     if (answer.kind === "ack") acks.push(answer.from);
     else responses.set(answer.from, Buffer.from(answer.payload).toString());
-  };
-  await sendQuery(agent, inquiry, () => {}, take);
+  });
   const answers = { Acks: acks.length === 0 ? null : acks, Responses: toObject(responses) };
   terminal.out(`${toJson(answers)}\n`);
 }

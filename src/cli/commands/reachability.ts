@@ -1,5 +1,6 @@
 import { compareTexts } from "../../base/compare-texts.js";
 import { introduce } from "../../base/errors.js";
+import type { QueryAnswer } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { aliveNames, sendQuery } from "../asking.js";
 import { type Arguments, type Command, flags, type Terminal } from "../command.js";
@@ -51,15 +52,16 @@ async function examine(agent: RpcClient, args: Arguments, terminal: Terminal): P
     terminal.out("Starting reachability test...\n");
     begunAt = performance.now();
   };
-  // Serf's own query, which every member acknowledges and none answers.
-  const ping = { name: "_serf_ping", awaited: args.isOn("early") ? live : undefined };
-  await sendQuery(agent, ping, begin, ({ from }) => {
+  const take = ({ from }: QueryAnswer): void => {
     if (args.isOn("verbose")) terminal.out(`\tAck from '${escapeControls(from)}'\n`);
     if (acked.has(from)) terminal.out(`Duplicate response from '${escapeControls(from)}'\n`);
     acked.add(from);
     count += 1;
     lastAckAt = performance.now();
-  });
+  };
+  // Serf's own query, which every member acknowledges and none answers.
+  const ping = { name: "_serf_ping", awaited: args.isOn("early") ? live : undefined };
+  await sendQuery(agent, ping, take, begin);
   if (args.isOn("verbose")) {
     const ends = [performance.now(), lastAckAt ?? begunAt];
     const [total, last] = ends.map((at) => ((at - begunAt) / 1_000).toFixed(2));

@@ -1,3 +1,4 @@
+import { deferred } from "../../base/deferred.js";
 import { formatDuration } from "../../base/duration.js";
 import { type Millis, seconds } from "../../base/units.js";
 import type { RpcClient } from "../../rpc/client.js";
@@ -104,15 +105,12 @@ async function waitFor(conditions: readonly Condition[], args: Arguments, termin
   let last: ConditionState = { holds: false, words: "the agent was not reached" };
   /** What helps if there was no agent the last time. */
   let advice = "";
-  let end = (): void => {};
-  const ended = new Promise<void>((resolve) => {
-    end = resolve;
-  });
+  const ended = deferred();
   const ticks = setInterval(showProgress, seconds(1));
-  const cancel = timeout > 0 ? schedule(timeout, end) : undefined;
+  const cancel = timeout > 0 ? schedule(timeout, ended.resolve) : undefined;
   try {
     const read = (agent: RpcClient) => lookAt(conditions, agent);
-    const exitCode = unlessInterrupted(terminal, () => ended.then(conclude));
+    const exitCode = unlessInterrupted(terminal, () => ended.promise.then(conclude));
     return await followAgent({ connect, read, interval, isPatient: true, onState }, exitCode);
   } catch (thrown) {
     progress.clear();
@@ -140,7 +138,7 @@ async function waitFor(conditions: readonly Condition[], args: Arguments, termin
   function onState(state: FeedState<ConditionState>): void {
     last = state.kind === "here" ? state.value : { holds: false, words: state.reason };
     showProgress();
-    if (last.holds || timeout <= 0) end();
+    if (last.holds || timeout <= 0) ended.resolve();
   }
 
   function showProgress(): void {

@@ -35,9 +35,9 @@ class Table {
 test("what stayed as it was is neither sorted nor described again", () => {
   const table = new Table("c", "a", "b");
   const list = memberList(table);
-  const before = list.all();
+  const before = list.members();
   table.held.set("b", member("b", "failed"));
-  const after = list.all();
+  const after = list.members();
   expect(after.map(({ name, status }) => `${name} ${status}`)).toEqual([
     "a alive",
     "b failed",
@@ -50,12 +50,13 @@ test("what stayed as it was is neither sorted nor described again", () => {
 test("one that was forgotten and one that came instead are noticed, also if it are as many", () => {
   const table = new Table("a", "b");
   const list = memberList(table);
-  list.all();
+  list.members();
   table.held.delete("b");
   table.held.set("0", member("0"));
-  expect(list.all().map(({ name }) => name)).toEqual(["0", "a"]);
+  expect(list.members().map(({ name }) => name)).toEqual(["0", "a"]);
   table.held.delete("a");
-  expect(list.all().map(({ name }) => name)).toEqual(["0"]);
+  expect(list.members().map(({ name }) => name)).toEqual(["0"]);
   table.held.set("z", member("z"));
-  expect(list.matching(({ name }) => name === "z").map(({ name }) => name)).toEqual(["z"]);
+  const filter = { name: "z", status: "", tags: new Map() };
+  expect(list.membersFiltered(filter).map(({ name }) => name)).toEqual(["z"]);
 });
