@@ -1,4 +1,5 @@
-import { flattened, type OptionSpec, outlineOf, type Subcommand } from "./command.js";
+import type { OptionSpec, Subcommand } from "./command.js";
+import { flattened, outlineOf } from "./completion/outline.js";
 import { registry } from "./registry.js";
 
 /** The manual page gossipd(1), in the language of man(7): what `-h` says of each command, in one place. */

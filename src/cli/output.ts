@@ -14,9 +14,14 @@ export const formatOption: OptionSpec = {
 
 /** The output format that was asked for. Throws OperatorError if there is no such format. */
 export function outputFormat(args: Arguments): "text" | "json" {
-  const format = args.text("format") ?? "text";
-  if (format === "text" || format === "json") return format;
-  throw new OperatorError(`Encoding error: Invalid output format ${JSON.stringify(format)}`);
+  return formatAmong(["text", "json"], args.text("format") ?? "text");
+}
+
+/** Throws OperatorError if `given` is none of `formats`. */
+export function formatAmong<Format extends string>(formats: readonly Format[], given: string) {
+  const format = formats.find((one) => one === given);
+  if (format !== undefined) return format;
+  throw new OperatorError(`Encoding error: Invalid output format ${JSON.stringify(given)}`);
 }
 
 /**

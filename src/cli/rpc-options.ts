@@ -1,12 +1,14 @@
 import { formatHostPort } from "../base/address.js";
-import { asFault, introduce, OperatorError } from "../base/errors.js";
+import { introduce, OperatorError, prefixed, withPrefix } from "../base/errors.js";
 import { unquoted } from "../base/shell-words.js";
 import { portNumber } from "../files/port-number.js";
 import { RpcClient } from "../rpc/client.js";
 import type { RpcTimeouts } from "../rpc/connection.js";
-import { type Arguments, flags, type Terminal } from "./command.js";
+import { type Arguments, flags, type OptionSpec, type Terminal } from "./command.js";
 
 const defaultAddress = "127.0.0.1:7373";
+
+const connectFailure = "Error connecting to Serf agent";
 
 /** The flags of every command that talks to an agent. */
 export const rpcOptions = flags({
@@ -14,6 +16,11 @@ export const rpcOptions = flags({
   "-rpc-auth TOKEN":
     "The token that the agent asks for. Otherwise SERF_RPC_AUTH counts, then GOSSIPD_RPC_AUTH.",
 });
+
+/** As {@link flags}, for a command that talks to an agent: {@link rpcOptions} follow its own. */
+export function clientFlags(table: Parameters<typeof flags>[0]): readonly OptionSpec[] {
+  return [...flags(table), ...rpcOptions];
+}
 
 /** Nothing listens at the agent's address. The message is Serf's; {@link advice} is for people, on stderr. */
 class NoAgentError extends OperatorError {
@@ -55,18 +62,16 @@ export async function connectAgent(
   { env, program }: Terminal,
   timeouts: Partial<RpcTimeouts> = {},
 ): Promise<RpcClient> {
-  return await introduce("Error connecting to Serf agent", async () => {
-    // An empty variable counts as unset, an empty flag does not.
-    const authKey = args.text("rpc-auth") ?? (env.SERF_RPC_AUTH || env.GOSSIPD_RPC_AUTH || "");
-    const { host, port } = agentAddress(args, env);
-    try {
-      return await RpcClient.connect({ host, port, authKey, timeouts });
-    } catch (thrown) {
-      const { message } = asFault(thrown);
-      if (!message.endsWith("connection refused")) throw thrown;
-      throw new NoAgentError(message, formatHostPort(host, port), program);
-    }
-  });
+  // An empty variable counts as unset, an empty flag does not.
+  const authKey = args.text("rpc-auth") ?? (env.SERF_RPC_AUTH || env.GOSSIPD_RPC_AUTH || "");
+  const { host, port } = withPrefix(connectFailure, () => agentAddress(args, env));
+  try {
+    return await RpcClient.connect({ host, port, authKey, timeouts });
+  } catch (thrown) {
+    const fault = prefixed(connectFailure, thrown);
+    if (!fault.message.endsWith("connection refused")) throw fault;
+    throw new NoAgentError(fault.message, formatHostPort(host, port), program);
+  }
 }
 
 /** Asks the agent one thing; if that fails, `failure` stands before the reason. */

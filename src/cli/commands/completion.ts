@@ -1,8 +1,9 @@
 import { OperatorError } from "../../base/errors.js";
 import { UsageError } from "../argv.js";
-import { type Command, type CommandEntry, outlineOf } from "../command.js";
+import type { Command, CommandEntry } from "../command.js";
 import { bashScript } from "../completion/bash.js";
 import { fishScript } from "../completion/fish.js";
+import { outlineOf } from "../completion/outline.js";
 import { zshScript } from "../completion/zsh.js";
 
 const scripts = new Map(Object.entries({ bash: bashScript, zsh: zshScript, fish: fishScript }));

@@ -1,20 +1,17 @@
 import type { Bytes } from "../../base/units.js";
 import { UsageError } from "../argv.js";
-import { type Arguments, type Command, flags, type Terminal } from "../command.js";
-import { askAgent, rpcOptions } from "../rpc-options.js";
+import type { Arguments, Command, Terminal } from "../command.js";
+import { askAgent, clientFlags } from "../rpc-options.js";
 
 export const eventCommand: Command = {
   name: "event",
   usage: "[options] NAME [PAYLOAD]",
   about:
     "Sends a user event to all members. Their handlers and streams get it as user:NAME, the payload on standard input. Nobody answers.",
-  options: [
-    ...flags({
-      "-coalesce":
-        "Members that get several events of this name within a short time may deliver the last one alone. That is the default; -coalesce=false has each delivered.",
-    }),
-    ...rpcOptions,
-  ],
+  options: clientFlags({
+    "-coalesce":
+      "Members that get several events of this name within a short time may deliver the last one alone. That is the default; -coalesce=false has each delivered.",
+  }),
   tail: "payload",
   run: async (args, terminal) => {
     const { name, payload } = await nameAndPayload(eventCommand, args, terminal);

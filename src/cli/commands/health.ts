@@ -4,8 +4,8 @@ import { type Millis, seconds } from "../../base/units.js";
 import { type HealthFacts, verdictOn } from "../../observe/health.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { UsageError } from "../argv.js";
-import { type Command, flags } from "../command.js";
-import { rpcOptions, withAgent } from "../rpc-options.js";
+import type { Command } from "../command.js";
+import { clientFlags, withAgent } from "../rpc-options.js";
 
 /** Docker and Kubernetes kill a check that takes longer, and what it would have said is lost. */
 const defaultTimeout: Millis = seconds(3);
@@ -15,14 +15,11 @@ export const healthCommand: Command = {
   usage: "[options]",
   about:
     "Says in one line whether the local agent is well, for a container's HEALTHCHECK and for probes: it answers, it has joined a member if it was told whom to join, and its tag state is not 'starting', so that the application which it runs has passed its checks. The exit code is 0 if so, otherwise 1. That members fail or that nobody is heard any more is no fault of this one: it stays healthy.",
-  options: [
-    ...flags({
-      "-ready":
-        "Not while it is 'draining' or in 'maint' either: for a readiness probe, which decides about traffic.",
-      "-timeout DURATION": `How long the agent may take for an answer. Default ${formatDuration(defaultTimeout)}.`,
-    }),
-    ...rpcOptions,
-  ],
+  options: clientFlags({
+    "-ready":
+      "Not while it is 'draining' or in 'maint' either: for a readiness probe, which decides about traffic.",
+    "-timeout DURATION": `How long the agent may take for an answer. Default ${formatDuration(defaultTimeout)}.`,
+  }),
   run: async (args, terminal) => {
     if (args.positionals.length > 0) throw new UsageError("Only the local agent can be asked.");
     const patience = args.duration("timeout") ?? defaultTimeout;

@@ -2,10 +2,10 @@ import { sortedByKey } from "../../base/compare-texts.js";
 import { introduce } from "../../base/errors.js";
 import type { Stats } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
-import { type Command, flags, type Terminal } from "../command.js";
+import type { Command, Terminal } from "../command.js";
 import { eventInfo } from "../go-syntax.js";
 import { escapeControls, formatOption, outputFormat, toJson, toObject } from "../output.js";
-import { askAgent, interrupted, rpcOptions, withAgent } from "../rpc-options.js";
+import { askAgent, clientFlags, interrupted, rpcOptions, withAgent } from "../rpc-options.js";
 
 export const infoCommand: Command = {
   name: "info",
@@ -45,15 +45,12 @@ export const monitorCommand: Command = {
   usage: "[options]",
   about:
     "Prints the latest log lines of the agent, then follows its log and its events until it is interrupted. Lines below the level of the agent's own log can be seen as well.",
-  options: [
-    ...flags({
-      "-log-level LEVEL": {
-        value: ["trace", "debug", "info", "warn", "err"],
-        help: "The least level to show: trace, debug, info (the default), warn or err.",
-      },
-    }),
-    ...rpcOptions,
-  ],
+  options: clientFlags({
+    "-log-level LEVEL": {
+      value: ["trace", "debug", "info", "warn", "err"],
+      help: "The least level to show: trace, debug, info (the default), warn or err.",
+    },
+  }),
   run: async (args, terminal) => {
     const level = args.text("log-level") ?? "INFO";
     return await withAgent(args, terminal, (agent) => follow(agent, level, terminal));

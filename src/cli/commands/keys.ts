@@ -2,9 +2,9 @@ import { sortedByKey } from "../../base/compare-texts.js";
 import { asFault, OperatorError } from "../../base/errors.js";
 import { type KeyOperation, refusedKeys } from "../../rpc/api.js";
 import { UsageError } from "../argv.js";
-import { type Arguments, type Command, flags, type Terminal } from "../command.js";
+import type { Arguments, Command, Terminal } from "../command.js";
 import { escapeControls, escapeWord, layOut } from "../output.js";
-import { rpcOptions, withAgent } from "../rpc-options.js";
+import { clientFlags, withAgent } from "../rpc-options.js";
 
 /** What the command says about each operation. */
 const words = {
@@ -35,16 +35,13 @@ export const keysCommand: Command = {
   usage: "[options]",
   about:
     "Changes the encryption keys on all members, or lists them. To replace a key, install the new one, use it, then remove the old one; each step can be repeated. If a member reports a failure, or does not answer, the exit code is 1.",
-  options: [
-    ...flags({
-      "-install KEY":
-        "Add a key, in base64, to the keyring of every member. It is understood from then on, but not used yet.",
-      "-use KEY": "Encrypt with this key, which every member must have.",
-      "-remove KEY": "Take a key out of the keyring of every member. It may not be the one in use.",
-      "-list": "Show each key, and how many members have it.",
-    }),
-    ...rpcOptions,
-  ],
+  options: clientFlags({
+    "-install KEY":
+      "Add a key, in base64, to the keyring of every member. It is understood from then on, but not used yet.",
+    "-use KEY": "Encrypt with this key, which every member must have.",
+    "-remove KEY": "Take a key out of the keyring of every member. It may not be the one in use.",
+    "-list": "Show each key, and how many members have it.",
+  }),
   run: async (args, terminal) => {
     const operation = chosen(args);
     const { begins, fails, succeeds } = words[operation];

@@ -1,8 +1,11 @@
 import type { MemberFilter } from "../../rpc/api.js";
 import { parseTagPairs, UsageError } from "../argv.js";
-import { type Arguments, type Command, flags } from "../command.js";
-import { listMembers, memberFormat, memberFormats } from "../members/list.js";
-import { rpcOptions } from "../rpc-options.js";
+import { type Arguments, type Command, flags, type Terminal } from "../command.js";
+import { membersJson, membersText, readListing } from "../members/list.js";
+import { formatAmong } from "../output.js";
+import { clientFlags, connectAgent } from "../rpc-options.js";
+
+const formats = ["text", "json", "csv", "hosts", "env", "template"] as const;
 
 const roleWarning = "Deprecation warning: 'Role' has been replaced with 'Tags'\n";
 
@@ -46,7 +49,7 @@ export const membersCommand: Command = {
     ...flags({
       "-detailed": "Add the protocol versions to the rows of the text format.",
       "-format FORMAT": {
-        value: memberFormats,
+        value: formats,
         help: "text (the default), json, csv, hosts, env or template; see below.",
       },
       "-template TEXT|@FILE": "The template of the format template, or the file that it is in.",
@@ -54,14 +57,13 @@ export const membersCommand: Command = {
         "With the format hosts: also names with a dot, if they lie under this domain. Without it only names without a dot, as members choose their names themselves.",
     }),
     ...filterOptions,
-    ...flags({
+    ...clientFlags({
       "-role REGEXP": "The old form of -tag role=REGEXP.",
       "-agree":
         "Ask all members what they see instead, and name those that see something else, and what. Agents of Serf do not answer. Formats: text and json.",
       "-watch":
         "Go on and show changes as they happen: on a terminal in place until q or ctrl-c, otherwise a line for each change. Formats: text and json (a line of it for each change).",
     }),
-    ...rpcOptions,
   ],
   epilogue,
   run: async (args, terminal) => {
@@ -76,7 +78,7 @@ export const membersCommand: Command = {
     // Serf prints the warning in front of the JSON as well, where it breaks every parser.
     if (args.text("role")) terminal[format === "text" ? "out" : "err"](roleWarning);
     const filter = filterOf(args);
-    if (args.text("domain") !== undefined && memberFormat(format) !== "hosts") {
+    if (args.text("domain") !== undefined && formatAmong(formats, format) !== "hosts") {
       throw new UsageError("-domain goes with -format hosts.");
     }
     if (!args.isOn("watch")) return await listMembers(filter, format, args, terminal);
@@ -94,8 +96,33 @@ export function filterOf(args: Arguments): MemberFilter {
   return { name: args.text("name") ?? "", status: args.text("status") ?? "", tags };
 }
 
+/** Asks the agent once and prints its members. A wrong format is told only after the agent has answered. */
+async function listMembers(
+  filter: MemberFilter,
+  given: string,
+  args: Arguments,
+  terminal: Terminal,
+): Promise<number> {
+  // A member that is gone has no place in a table of hosts, unless asked for.
+  const status = given === "hosts" && filter.status === "" ? "alive" : filter.status;
+  const showsHolds = given === "text" || given === "json";
+  const agent = await connectAgent(args, terminal);
+  const reading = readListing(agent, { ...filter, status }, showsHolds);
+  const listing = await reading.finally(() => agent.close());
+  const format = formatAmong(formats, given);
+  if (format === "text") terminal.out(membersText(listing, args.isOn("detailed")));
+  else if (format === "json") terminal.out(membersJson(listing));
+  else {
+    const { formatted } = await import("../members/formats.js");
+    const { text, warnings } = await formatted(listing.members, format, args);
+    for (const warning of warnings) terminal.err(`Warning: ${warning}\n`);
+    terminal.out(text);
+  }
+  return 0;
+}
+
 function textOrJson(given: string, flag: string): "text" | "json" {
-  const format = memberFormat(given);
+  const format = formatAmong(formats, given);
   if (format === "text" || format === "json") return format;
   throw new UsageError(`${flag} goes with -format text and json.`);
 }

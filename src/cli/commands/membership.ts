@@ -1,18 +1,15 @@
 import { parseTagPairs, UsageError } from "../argv.js";
-import { type Command, flags } from "../command.js";
-import { askAgent, rpcOptions } from "../rpc-options.js";
+import type { Command } from "../command.js";
+import { askAgent, clientFlags, rpcOptions } from "../rpc-options.js";
 
 export const joinCommand: Command = {
   name: "join",
   usage: "[options] ADDRESS...",
   about:
     "Makes the agent join the cluster of which the addresses are members. One that answers is enough.",
-  options: [
-    ...flags({
-      "-replay": "Deliver user events that happened before the join to this agent as well.",
-    }),
-    ...rpcOptions,
-  ],
+  options: clientFlags({
+    "-replay": "Deliver user events that happened before the join to this agent as well.",
+  }),
   run: async (args, terminal) => {
     if (args.positionals.length === 0) {
       throw new UsageError("At least one address to join must be specified.");
@@ -44,12 +41,9 @@ export const forceLeaveCommand: Command = {
   usage: "[options] NAME",
   about:
     "Declares a member that failed, and will not come back, as left, so that nobody tries to reach it any more. A member that is alive comes back by itself. Naming an unknown member is no error.",
-  options: [
-    ...flags({
-      "-prune": "Forget the member at once instead of keeping it in the list as left.",
-    }),
-    ...rpcOptions,
-  ],
+  options: clientFlags({
+    "-prune": "Forget the member at once instead of keeping it in the list as left.",
+  }),
   positionals: "member",
   run: async (args, terminal) => {
     const [node] = args.positionals;
@@ -67,13 +61,10 @@ export const tagsCommand: Command = {
   usage: "[options]",
   about:
     "Changes the tags of the running agent. All members learn of it; each of them gets a member-update event. Tags are deleted first, then set.",
-  options: [
-    ...flags({
-      "-set KEY=VALUE...": "Add a tag or replace its value.",
-      "-delete KEY...": "Remove a tag, if it is there.",
-    }),
-    ...rpcOptions,
-  ],
+  options: clientFlags({
+    "-set KEY=VALUE...": "Add a tag or replace its value.",
+    "-delete KEY...": "Remove a tag, if it is there.",
+  }),
   run: async (args, terminal) => {
     const remove = args.texts("delete");
     if (args.texts("set").length === 0 && remove.length === 0)

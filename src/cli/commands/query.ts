@@ -5,9 +5,9 @@ import type { RpcClient } from "../../rpc/client.js";
 import { checkRelayFactor } from "../../rpc/messages.js";
 import { parseTagPairs } from "../argv.js";
 import { aliveNames, membersOf, sendQuery } from "../asking.js";
-import { type Command, flags, type Terminal } from "../command.js";
+import type { Command, Terminal } from "../command.js";
 import { escapeControls, formatOption, toJson, toObject } from "../output.js";
-import { rpcOptions, unlessInterrupted, withAgent } from "../rpc-options.js";
+import { clientFlags, unlessInterrupted, withAgent } from "../rpc-options.js";
 import { nameAndPayload } from "./event.js";
 
 const newline = "\n".charCodeAt(0);
@@ -19,7 +19,7 @@ export const queryCommand: Command = {
     "Asks the members a question and shows what their handlers of query:NAME answer, until the time is over. That nobody answers is no error.",
   options: [
     formatOption,
-    ...flags({
+    ...clientFlags({
       "-node NAME...": { value: "member", help: "Ask only members of this name." },
       "-tag KEY=REGEXP...":
         "Ask only members with a tag KEY that matches. Unlike that of members, the pattern may match a part of the text.",
@@ -31,7 +31,6 @@ export const queryCommand: Command = {
       "-early":
         "End as soon as every live member that was asked has responded. Members without a handler for the query never do. Not in Serf.",
     }),
-    ...rpcOptions,
   ],
   tail: "payload",
   run: async (args, terminal) => {

@@ -3,9 +3,9 @@ import { introduce } from "../../base/errors.js";
 import type { QueryAnswer } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { aliveNames, sendQuery } from "../asking.js";
-import { type Arguments, type Command, flags, type Terminal } from "../command.js";
+import type { Arguments, Command, Terminal } from "../command.js";
 import { escapeControls } from "../output.js";
-import { interrupted, rpcOptions, withAgent } from "../rpc-options.js";
+import { clientFlags, interrupted, withAgent } from "../rpc-options.js";
 
 const advice = `
 What to look at:
@@ -21,14 +21,11 @@ export const reachabilityCommand: Command = {
   usage: "[options]",
   about:
     "Sends a ping through the cluster and compares who confirms it with who is thought to be alive. If they are not the same, the exit code is 1.",
-  options: [
-    ...flags({
-      "-verbose": "Show each confirmation, and how long they took.",
-      "-early":
-        "End as soon as all live members have confirmed, instead of waiting for those who should not. Not in Serf.",
-    }),
-    ...rpcOptions,
-  ],
+  options: clientFlags({
+    "-verbose": "Show each confirmation, and how long they took.",
+    "-early":
+      "End as soon as all live members have confirmed, instead of waiting for those who should not. Not in Serf.",
+  }),
   run: async (args, terminal) => {
     return await withAgent(args, terminal, async (agent) => {
       const stopped = interrupted(terminal).then(() => {

@@ -7,7 +7,7 @@ import { UsageError } from "../argv.js";
 import { type Arguments, type Command, flags, type Terminal } from "../command.js";
 import { type FeedState, followAgent } from "../live/agent-feed.js";
 import { escapeControls } from "../output.js";
-import { adviceFor, connectAgent, rpcOptions, unlessInterrupted } from "../rpc-options.js";
+import { adviceFor, clientFlags, connectAgent, unlessInterrupted } from "../rpc-options.js";
 import { StatusLine } from "../status-line.js";
 import {
   allAgree,
@@ -49,7 +49,7 @@ export const waitCommand: Command = {
         ? { ...option, help: "Members whose status matches. Default alive." }
         : { ...option, help: option.help.replace("Only members", "Members") },
     ),
-    ...flags({
+    ...clientFlags({
       "-settled":
         "The agent has joined, suspects nobody, and for 2s nothing has changed of the members. Of an agent of Serf only the latter is known.",
       "-agree":
@@ -58,7 +58,6 @@ export const waitCommand: Command = {
         "All load balancers of the cluster serve what they should, by the members as the agent sees them.",
       "-timeout DURATION": `How long is waited. Default ${formatDuration(defaultTimeout)}; 0 looks once.`,
     }),
-    ...rpcOptions,
   ],
   run: async (args, terminal) => {
     if (args.positionals.length > 0) throw new UsageError("Everything is said by flags.");

@@ -1,6 +1,7 @@
 import { shellQuoted } from "../../base/shell-words.js";
 import type { ValueHint } from "../../base/value-hint.js";
-import { type Command, flattened, type OptionSpec, type Outline } from "../command.js";
+import type { Command, OptionSpec } from "../command.js";
+import { flattened, type Outline } from "./outline.js";
 
 /**
  * The script for bash, from 3.2 on and without the bash-completion package.

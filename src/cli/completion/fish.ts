@@ -1,11 +1,6 @@
 import type { ValueHint } from "../../base/value-hint.js";
-import {
-  type Command,
-  firstSentence,
-  flattened,
-  type OptionSpec,
-  type Outline,
-} from "../command.js";
+import type { Command, OptionSpec } from "../command.js";
+import { firstSentence, flattened, type Outline } from "./outline.js";
 
 /** The script for fish: to be sourced, or to be kept in a folder of `fish_complete_path`. */
 export function fishScript(program: string, outline: Outline): string {

@@ -1,12 +1,7 @@
 import { shellQuoted } from "../../base/shell-words.js";
 import type { ValueHint } from "../../base/value-hint.js";
-import {
-  type Command,
-  firstSentence,
-  flattened,
-  type OptionSpec,
-  type Outline,
-} from "../command.js";
+import type { Command, OptionSpec } from "../command.js";
+import { firstSentence, flattened, type Outline } from "./outline.js";
 
 /** The script for zsh: to be sourced, or to be kept as `_PROGRAM` in a folder of `fpath`. */
 export function zshScript(program: string, outline: Outline): string {

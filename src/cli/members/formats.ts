@@ -1,12 +1,13 @@
 import type { LiquidError } from "liquidjs";
-import { formatAddress, formatIp } from "../../base/address.js";
+import { formatIp } from "../../base/address.js";
 import { sortedByKey } from "../../base/compare-texts.js";
 import { OperatorError, reasonOf } from "../../base/errors.js";
 import { shellQuoted } from "../../base/shell-words.js";
 import { readTextFile } from "../../files/read-text.js";
 import type { RpcMember } from "../../rpc/api.js";
 import type { Arguments } from "../command.js";
-import { escapeControls, jsonEscape, toObject } from "../output.js";
+import { escapeControls, jsonEscape, occurrences, toObject } from "../output.js";
+import { gossipAddress } from "./list.js";
 
 export interface Formatted {
   readonly text: string;
@@ -68,12 +69,11 @@ const hostName =
  */
 export function membersHosts(members: readonly RpcMember[], domain?: string): Formatted {
   const suffix = domain === undefined ? undefined : domainSuffix(domain);
-  const names = members.map(({ name }) => name.toLowerCase());
-  const shared = new Set(names.filter((name, index) => names.indexOf(name) < index));
+  const counts = occurrences(members.map(({ name }) => name.toLowerCase()));
   const warnings: string[] = [];
   const lines: string[] = [];
   for (const { name, addr } of members) {
-    const fault = faultOf(name, suffix, shared);
+    const fault = faultOf(name, suffix, counts);
     if (fault === undefined) lines.push(`${formatIp(addr)}\t${name}\n`);
     else warnings.push(`${JSON.stringify(escapeControls(name))} is left out: ${fault}`);
   }
@@ -92,7 +92,7 @@ function domainSuffix(text: string): string {
 function faultOf(
   name: string,
   domain: string | undefined,
-  shared: ReadonlySet<string>,
+  counts: ReadonlyMap<string, number>,
 ): string | undefined {
   const lower = name.toLowerCase();
   // Resolvers read 10.1 and 0x7f000001 as addresses.
@@ -102,9 +102,8 @@ function faultOf(
     if (domain === undefined) return "it has a dot; -domain says under which such names may lie";
     if (!lower.endsWith(`.${domain}`)) return `it does not lie under ${domain}`;
   }
-  return name !== lower && shared.has(lower)
-    ? "another member has the same name, but for its case"
-    : undefined;
+  if (name === lower || counts.get(lower) === 1) return undefined;
+  return "another member has the same name, but for its case";
 }
 
 /**
@@ -114,10 +113,9 @@ function faultOf(
  */
 export function membersEnv(members: readonly RpcMember[]): Formatted {
   const warnings: string[] = [];
-  const addresses = members.map(({ addr, port }) => formatAddress({ ip: addr, port }));
   const lines = [
     assignment("GOSSIPD_MEMBERS", String(members.length)),
-    assignment("GOSSIPD_ADDRESSES", addresses.join(" ")),
+    assignment("GOSSIPD_ADDRESSES", members.map(gossipAddress).join(" ")),
   ];
   for (const [index, { name, addr, port, status, tags }] of members.entries()) {
     const prefix = `GOSSIPD_MEMBER_${index + 1}_`;
@@ -191,8 +189,9 @@ export async function renderMembers(
   }
 }
 
-function modelOf({ name, addr, port, status, tags }: RpcMember): object {
-  const address = formatAddress({ ip: addr, port });
+function modelOf(member: RpcMember): object {
+  const { name, addr, port, status, tags } = member;
+  const address = gossipAddress(member);
   return { name, address, ip: formatIp(addr), port, status, tags: toObject(tags) };
 }
 

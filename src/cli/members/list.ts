@@ -1,14 +1,11 @@
 import { formatAddress } from "../../base/address.js";
 import { byName, sortedByKey } from "../../base/compare-texts.js";
-import { ignoreFault, OperatorError } from "../../base/errors.js";
+import { ignoreFault } from "../../base/errors.js";
 import { statusOf } from "../../lb/report/read-status.js";
 import type { MemberFilter, RpcMember } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
-import type { Arguments, Terminal } from "../command.js";
+import { membersOf } from "../asking.js";
 import { clockText, escapeControls, escapeWord, layOut, toJson, toObject } from "../output.js";
-import { askAgent } from "../rpc-options.js";
-
-export const memberFormats = ["text", "json", "csv", "hosts", "env", "template"] as const;
 
 /** A balancer that gives a member no requests, since it came and went too often. */
 interface HeldOut {
@@ -18,43 +15,11 @@ interface HeldOut {
   readonly until: string;
 }
 
-/** Members as an agent knows them, and who of them is held out of load balancers. */
+/** Members as an agent knows them, and which of them are held out of load balancers. */
 export interface MemberListing {
   /** Sorted by name. */
   readonly members: readonly RpcMember[];
   readonly held: ReadonlyMap<string, readonly HeldOut[]>;
-}
-
-/** Throws OperatorError if there is no such format. */
-export function memberFormat(given: string): (typeof memberFormats)[number] {
-  const format = memberFormats.find((one) => one === given);
-  if (format !== undefined) return format;
-  throw new OperatorError(`Encoding error: Invalid output format ${JSON.stringify(given)}`);
-}
-
-/** Asks the agent once and prints its members. A wrong format is told only after the agent has answered. */
-export async function listMembers(
-  filter: MemberFilter,
-  givenFormat: string,
-  args: Arguments,
-  terminal: Terminal,
-): Promise<number> {
-  // A member that is gone has no place in a table of hosts, unless asked for.
-  const status = givenFormat === "hosts" && filter.status === "" ? "alive" : filter.status;
-  const showsHolds = givenFormat === "text" || givenFormat === "json";
-  const listing = await askAgent(args, terminal, "Error retrieving members", (agent) =>
-    readListing(agent, { ...filter, status }, showsHolds),
-  );
-  const format = memberFormat(givenFormat);
-  if (format === "text") terminal.out(membersText(listing, args.isOn("detailed")));
-  else if (format === "json") terminal.out(membersJson(listing));
-  else {
-    const { formatted } = await import("./formats.js");
-    const { text, warnings } = await formatted(listing.members, format, args);
-    for (const warning of warnings) terminal.err(`Warning: ${warning}\n`);
-    terminal.out(text);
-  }
-  return 0;
 }
 
 /** `withHolds` costs another request and the reading of a file. */
@@ -63,7 +28,7 @@ export async function readListing(
   filter: MemberFilter,
   withHolds = true,
 ): Promise<MemberListing> {
-  const members = (await agent.membersFiltered(filter)).toSorted(byName);
+  const members = (await membersOf(agent, filter)).toSorted(byName);
   return { members, held: withHolds ? await heldOut(agent) : new Map() };
 }
 
@@ -96,7 +61,7 @@ export function memberRow(member: RpcMember): string[] {
 }
 
 /** In Serf's form. */
-function membersJson(listing: MemberListing): string {
+export function membersJson(listing: MemberListing): string {
   const list = listing.members.map((member) => memberObject(member, listing));
   return `${toJson({ members: list.length === 0 ? null : list })}\n`;
 }

@@ -1,4 +1,3 @@
-import { introduce } from "../../base/errors.js";
 import { type Millis, seconds } from "../../base/units.js";
 import type { MemberFilter, RpcMember } from "../../rpc/api.js";
 import type { Arguments, Screen, Terminal } from "../command.js";
@@ -39,7 +38,7 @@ export async function watchMembers(
   const screen = format === "text" ? await terminal.screen() : undefined;
   const feed: MemberFeed = {
     connect: () => connectAgent(args, terminal),
-    read: (agent) => introduce("Error retrieving members", () => readListing(agent, filter)),
+    read: (agent) => readListing(agent, filter),
     interval,
   };
   if (screen === undefined) {
