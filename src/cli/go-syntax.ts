@@ -1,3 +1,4 @@
+import { sortedByKey } from "../base/compare-texts.js";
 import type { RpcEvent, RpcMember } from "../rpc/api.js";
 
 type GoField = readonly [name: string, value: GoValue];
@@ -40,7 +41,7 @@ function literal(value: GoValue): string {
 }
 
 function memberLiteral(member: RpcMember): string {
-  const tags = [...member.tags].sort().map(([key, value]) => `${quote(key)}:${quote(value)}`);
+  const tags = sortedByKey(member.tags).map(([key, value]) => `${quote(key)}:${quote(value)}`);
   const fields: readonly GoField[] = [
     ["Addr", member.addr],
     ["DelegateCur", member.delegateCur],

@@ -13,6 +13,12 @@ test("a member event is shown as Serf's monitor shows it", () => {
   );
 });
 
+test("tags are in the order of their keys, also where one key begins with another", () => {
+  const one = member("a1", { tags: { "c++": "17", c: "99" } });
+  const text = eventInfo({ kind: "member", event: "member-join", members: [one] });
+  expect(text).toContain('{"c":"99", "c++":"17"}');
+});
+
 test("a user event has its payload in Go's syntax, and nil if it is empty", () => {
   const event = { kind: "user", ltime: 1, name: "deploy", coalesce: true } as const;
   expect(eventInfo({ ...event, payload: Buffer.from("hello") })).toBe(
