@@ -8,7 +8,7 @@ import { OperatorError } from "../base/errors.js";
 import { isCount, isObject } from "../base/json-object.js";
 import { suggest } from "../base/suggest.js";
 import type { AgentOptions } from "./agent-options.js";
-import { bytesOf, isTextRecord, isTexts, type Payload } from "./arguments.js";
+import { isTextRecord, isTexts } from "./arguments.js";
 import type { ClusterEvent } from "./events.js";
 import type { Life } from "./life.js";
 import { clusterEvent } from "./translation.js";
@@ -67,9 +67,9 @@ export async function startEmbedded(
   const agent = await Agent.start({ plan, files, logs, title: "Gossipd", exit, ...rpc });
   try {
     life.begin(() => agent.stop());
-    const answer = async (id: number, payload: Payload): Promise<void> => {
+    const answer = async (id: number, payload: Uint8Array): Promise<void> => {
       life.check();
-      agent.api.respond(id, bytesOf(payload));
+      agent.api.respond(id, payload);
     };
     agent.api.subscribe("*", (record) => {
       const event = clusterEvent(record, answer);

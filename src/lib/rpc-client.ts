@@ -4,7 +4,6 @@ import type { Resolution } from "../observe/resolution.js";
 import type { RpcClient as Connection } from "../rpc/client.js";
 import type { RpcTarget } from "../rpc/connection.js";
 import {
-  bytesOf,
   checkFunction,
   flagOf,
   type Payload,
@@ -113,11 +112,9 @@ export class RpcClient {
   ): Promise<() => Promise<void>> {
     checkListener(name, listener);
     const connection = this.#connection;
-    const answer = (id: number, payload: Payload): Promise<void> =>
-      connection.respond(id, bytesOf(payload));
     return await this.#follow(name, listener, (tell) =>
       connection.stream(streamFilter(name), (record) => {
-        const event = clusterEvent(record, answer);
+        const event = clusterEvent(record, (id, payload) => connection.respond(id, payload));
         if (event !== undefined && isWanted(name, event)) tell(event as EventOf<Name>);
       }),
     );

@@ -32,7 +32,7 @@ export function publicStats(sections: rpc.Stats): Stats {
 /** `answer` is for queries. Undefined if `event` is of a kind that this version does not know. */
 export function clusterEvent(
   event: rpc.RpcEvent,
-  answer: (id: number, payload: Payload) => Promise<void>,
+  answer: (id: number, payload: Uint8Array) => Promise<void>,
 ): ClusterEvent | undefined {
   switch (event.kind) {
     case "member": {
@@ -45,8 +45,9 @@ export function clusterEvent(
     }
     case "query": {
       const { id, name, payload, ltime } = event;
+      const send = async (response: Payload) => await answer(id, bytesOf(response));
       const respond = (response: Payload): Promise<void> => {
-        const answered = answer(id, response);
+        const answered = send(response);
         // A program that waits for the answer hears of a failure all the same.
         answered.catch(() => {});
         return answered;

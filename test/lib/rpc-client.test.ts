@@ -1,7 +1,13 @@
 import { expect, onTestFinished, test } from "vitest";
 import { freshIp } from "../../src/kit/loopback.js";
 import { until } from "../../src/kit/waiting.js";
-import { type Member, OperatorError, RpcClient, type UserEvent } from "../../src/lib/index.js";
+import {
+  type Member,
+  OperatorError,
+  type QueryEvent,
+  RpcClient,
+  type UserEvent,
+} from "../../src/lib/index.js";
 import { Bench } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
 import { embed, gossipOf } from "./embedding.js";
@@ -23,6 +29,17 @@ test("members come as the embedded agent gives them", async () => {
   expect(a).toMatchObject({ name: "a", address: "127.0.0.1", tags: { role: "web" } });
   expect(b).toMatchObject({ address: "fd00::1", status: "none", tags: {} });
   expect(await client.members({ name: "a" })).toEqual([a]);
+});
+
+test("an answer that is no payload rejects, as with the embedded agent", async () => {
+  const bench = await Bench.start();
+  const client = await connect(bench.port);
+  const told: QueryEvent[] = [];
+  await client.on("query", (event) => told.push(event));
+  const payload = Uint8Array.of();
+  bench.api.emit({ kind: "query", id: 1, ltime: 1, name: "load", payload, expiresIn: 60_000 });
+  await until("the query is told", () => told.length > 0);
+  await expect(told[0]?.respond(7 as never)).rejects.toThrow(/^"payload" must be a string or/);
 });
 
 test("what it is told reaches the agent", async () => {
