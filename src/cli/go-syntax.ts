@@ -1,70 +1,39 @@
-import { sortedByKey } from "../base/compare-texts.js";
-import type { RpcEvent, RpcMember } from "../rpc/api.js";
+import type { RpcEvent } from "../rpc/api.js";
+import { eventRecord } from "../rpc/messages.js";
 
-type GoField = readonly [name: string, value: GoValue];
-type GoValue = string | number | boolean | Uint8Array | readonly RpcMember[];
-
-/** An event as Serf's monitor prints it: one field per line, the values in Go's syntax. */
+/**
+ * An event as Serf's monitor prints it: one line for each field of the record, the values in Go's syntax.
+ * The fields are sorted by name, as on the wire; Serf's order is random.
+ */
 export function eventInfo(event: RpcEvent): string {
-  const lines = fieldsOf(event).map(([name, value]) => `\t${name}: ${topLevel(value)}\n`);
+  const fields = Object.entries(eventRecord.encode(event) as object);
+  const lines = fields.map(([name, value]) => `\t${name}: ${topLevel(value)}\n`);
   return `Event Info:\n${lines.join("")}`;
 }
 
-/** Sorted by name; Serf's order is random. */
-function fieldsOf(event: RpcEvent): readonly GoField[] {
-  if (event.kind === "member") {
-    return [
-      ["Event", event.event],
-      ["Members", event.members],
-    ];
-  }
-  const common: readonly GoField[] = [
-    ["LTime", event.ltime],
-    ["Name", event.name],
-    ["Payload", event.payload],
-  ];
-  if (event.kind === "query") return [["Event", "query"], ["ID", event.id], ...common];
-  return [["Coalesce", event.coalesce], ["Event", "user"], ...common];
+function topLevel(value: unknown): string {
+  if (value === null) return "<nil>";
+  return value instanceof Uint8Array ? `[]byte{${goBytes(value)}}` : literal(value);
 }
 
-function topLevel(value: GoValue): string {
-  if (!(value instanceof Uint8Array)) return literal(value);
-  return value.length === 0 ? "<nil>" : `[]byte{${goBytes(value)}}`;
-}
-
-function literal(value: GoValue): string {
+/** `value` is what the codecs encode; of these only empty bytes are nil. */
+function literal(value: unknown): string {
   if (typeof value === "string") return quote(value);
-  if (typeof value === "number") return integer(value);
-  if (typeof value === "boolean") return String(value);
-  if (value instanceof Uint8Array) return `[]uint8{${goBytes(value)}}`;
-  return `[]interface {}{${value.map(memberLiteral).join(", ")}}`;
-}
-
-function memberLiteral(member: RpcMember): string {
-  const tags = sortedByKey(member.tags).map(([key, value]) => `${quote(key)}:${quote(value)}`);
-  const fields: readonly GoField[] = [
-    ["Addr", member.addr],
-    ["DelegateCur", member.delegateCur],
-    ["DelegateMax", member.delegateMax],
-    ["DelegateMin", member.delegateMin],
-    ["Name", member.name],
-    ["Port", member.port],
-    ["ProtocolCur", member.protocolCur],
-    ["ProtocolMax", member.protocolMax],
-    ["ProtocolMin", member.protocolMin],
-    ["Status", member.status],
-  ];
-  const texts = fields.map(([name, value]) => `"${name}":${literal(value)}`);
-  const map = "map[interface {}]interface {}";
-  return `${map}{${texts.join(", ")}, "Tags":${map}{${tags.join(", ")}}}`;
+  if (typeof value === "number" || typeof value === "bigint") return integer(value);
+  if (typeof value !== "object") return String(value);
+  if (value === null || value instanceof Uint8Array) return `[]uint8{${goBytes(value ?? [])}}`;
+  if (Array.isArray(value)) return `[]interface {}{${value.map(literal).join(", ")}}`;
+  const entries = value instanceof Map ? [...value] : Object.entries(value);
+  const pairs = entries.map(([key, one]) => `${literal(key)}:${literal(one)}`);
+  return `map[interface {}]interface {}{${pairs.join(", ")}}`;
 }
 
 /** Integers beyond one byte's positive half come as unsigned ones, which Go prints in hex here. */
-function integer(value: number): string {
+function integer(value: number | bigint): string {
   return value <= 127 ? String(value) : `0x${value.toString(16)}`;
 }
 
-function goBytes(bytes: Uint8Array): string {
+function goBytes(bytes: Iterable<number>): string {
   return Array.from(bytes, (byte) => `0x${byte.toString(16)}`).join(", ");
 }
 
