@@ -22,20 +22,15 @@ export function parseDuration(text: string): Millis {
   const sign = /^[+-]/.exec(text)?.[0] ?? "";
   let rest = text.slice(sign.length);
   if (rest === "0") return 0;
-  if (rest === "") throw new OperatorError(`time: invalid duration ${JSON.stringify(text)}`);
+  const wrong = (what: string) => new OperatorError(`time: ${what} ${JSON.stringify(text)}`);
+  if (rest === "") throw wrong("invalid duration");
   let total = 0;
   while (rest !== "") {
-    const part = /^(\d+(?:\.\d*)?|\.\d+)([^\d.]*)/.exec(rest);
-    if (part === null) throw new OperatorError(`time: invalid duration ${JSON.stringify(text)}`);
-    const [whole, count, unit] = part as unknown as [string, string, string];
-    if (unit === "") {
-      throw new OperatorError(`time: missing unit in duration ${JSON.stringify(text)}`);
-    }
+    const [whole, count, unit = ""] = /^(\d+(?:\.\d*)?|\.\d+)([^\d.]*)/.exec(rest) ?? [];
+    if (whole === undefined) throw wrong("invalid duration");
+    if (unit === "") throw wrong("missing unit in duration");
     const millis = Object.hasOwn(unitMillis, unit) ? unitMillis[unit] : undefined;
-    if (millis === undefined) {
-      const [found, given] = [JSON.stringify(unit), JSON.stringify(text)];
-      throw new OperatorError(`time: unknown unit ${found} in duration ${given}`);
-    }
+    if (millis === undefined) throw wrong(`unknown unit ${JSON.stringify(unit)} in duration`);
     total += Number(count) * millis;
     rest = rest.slice(whole.length);
   }
