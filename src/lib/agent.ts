@@ -1,6 +1,5 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 import type { Agent as Embedded } from "../agent/agent.js";
-import { OperatorError } from "../base/errors.js";
 import type { Resolution } from "../observe/resolution.js";
 import type { KeyOperation, RpcApi } from "../rpc/api.js";
 import { queryWithin } from "../rpc/ask-members.js";
@@ -19,7 +18,7 @@ import {
 } from "./members.js";
 import type { KeyReport, QueryOptions, QueryReply } from "./queries.js";
 import {
-  joinFailure,
+  failJoin,
   keyReportOf,
   patternsOf,
   publicMember,
@@ -132,11 +131,9 @@ export class Agent {
     addresses: readonly string[],
     { replay = false }: { readonly replay?: boolean | undefined } = {},
   ): Promise<number> {
-    const { contacted, error } = await this.#ask((api) =>
-      api.join(textsOf("addresses", addresses), flagOf("replay", replay)),
+    return await this.#ask((api) =>
+      api.join(textsOf("addresses", addresses), flagOf("replay", replay)).catch(failJoin),
     );
-    if (error !== "") throw new OperatorError(joinFailure(error));
-    return contacted;
   }
 
   /**

@@ -25,7 +25,7 @@ import {
 import type { KeyReport, QueryOptions, QueryReply } from "./queries.js";
 import {
   clusterEvent,
-  joinFailure,
+  failJoin,
   keyReportOf,
   patternsOf,
   publicMember,
@@ -144,12 +144,8 @@ export class RpcClient {
     addresses: readonly string[],
     { replay = false }: { readonly replay?: boolean | undefined } = {},
   ): Promise<number> {
-    try {
-      return await this.#connection.join(textsOf("addresses", addresses), flagOf("replay", replay));
-    } catch (error) {
-      if (!(error instanceof OperatorError)) throw error;
-      throw new OperatorError(joinFailure(error.message), { cause: error });
-    }
+    const joined = this.#connection.join(textsOf("addresses", addresses), flagOf("replay", replay));
+    return await joined.catch(failJoin);
   }
 
   /** Makes the agent leave the cluster gracefully and end; resolves when it has left. */

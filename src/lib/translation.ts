@@ -1,6 +1,6 @@
 import { EventEmitter, on } from "node:events";
 import { formatIp } from "../base/address.js";
-import { OperatorError } from "../base/errors.js";
+import { asFault, OperatorError } from "../base/errors.js";
 import type * as rpc from "../rpc/api.js";
 import type { RemoteQuery } from "../rpc/client.js";
 import { longestQuery, maxRelays } from "../rpc/messages.js";
@@ -113,10 +113,11 @@ export function keyReportOf({ messages, keys, error, ...counts }: rpc.KeyReport)
   return report;
 }
 
-/** The failures of a join in one line; Serf lists them in several. */
-export function joinFailure(error: string): string {
-  const failures = Array.from(error.matchAll(/^\t\* (.*)$/gm), ([, failure]) => failure);
-  return failures.length === 0 ? error.trim() : failures.join("; ");
+/** For `catch`: throws the failures of a join again, in one line. Serf lists them in several. */
+export function failJoin(cause: unknown): never {
+  const { message } = asFault(cause);
+  const failures = Array.from(message.matchAll(/^\t\* (.*)$/gm), ([, failure]) => failure);
+  throw new OperatorError(failures.length === 0 ? message.trim() : failures.join("; "), { cause });
 }
 
 /**

@@ -117,8 +117,8 @@ export interface RpcApi {
   members(): readonly RpcMember[];
   /** Throws OperatorError on a pattern that does not compile. */
   membersFiltered(filter: MemberFilter): readonly RpcMember[];
-  /** `contacted` counts the addresses that answered; `error` is empty if at least one did. */
-  join(existing: readonly string[], replay: boolean): Promise<{ contacted: number; error: string }>;
+  /** Resolves with the number of addresses that answered; rejects with the failures if none did. */
+  join(existing: readonly string[], replay: boolean): Promise<number>;
   /** Resolves when the leave is done; the agent exits after the answer was flushed. */
   leave(): Promise<void>;
   forceLeave(node: string, prune: boolean): Promise<void>;

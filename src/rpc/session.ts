@@ -211,10 +211,7 @@ export class Session {
         if (asked === undefined) return { error: "the body of an ask has to be an object of JSON" };
         return { body: JSON.stringify(await api.ask(topic, asked)) };
       },
-      join: async ({ existing, replay }) => {
-        const { contacted, error } = await api.join(existing, replay);
-        return { error, body: contacted };
-      },
+      join: async ({ existing, replay }) => ({ body: await api.join(existing, replay) }),
       leave: async () => {
         await api.leave();
         return { after: () => void this.#outlet.flushed(limits.flushTimeout).then(onLeft) };

@@ -67,9 +67,10 @@ export class ScriptedApi implements RpcApi {
     );
   }
 
-  async join(existing: readonly string[], replay: boolean): Promise<typeof this.joined> {
+  async join(existing: readonly string[], replay: boolean): Promise<number> {
     this.#note("join", ...existing, String(replay));
-    return this.joined;
+    if (this.joined.error !== "") throw new OperatorError(this.joined.error);
+    return this.joined.contacted;
   }
 
   async leave(): Promise<void> {

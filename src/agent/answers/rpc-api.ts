@@ -1,5 +1,5 @@
 import { arch, availableParallelism } from "node:os";
-import { asFault } from "../../base/errors.js";
+import { asFault, OperatorError } from "../../base/errors.js";
 import {
   type KeyOperation,
   type RpcApi,
@@ -34,10 +34,8 @@ export function agentApi(context: ApiContext, leave: () => Promise<unknown>): Rp
 
     async join(existing, replay) {
       const { contacted, failures } = await join(existing, replay);
-      return {
-        contacted,
-        error: contacted > 0 || failures.length === 0 ? "" : failureList(failures),
-      };
+      if (contacted === 0 && failures.length > 0) throw new OperatorError(failureList(failures));
+      return contacted;
     },
 
     async leave() {

@@ -10,6 +10,7 @@ import { Logs } from "../../../src/agent/log/logs.js";
 import { now } from "../../../src/agent/net/driver.js";
 import { joiner } from "../../../src/agent/net/join-targets.js";
 import { TagKeeper } from "../../../src/agent/tag-keeper.js";
+import { OperatorError } from "../../../src/base/errors.js";
 import { until } from "../../../src/kit/waiting.js";
 import type { QueryRecord, RpcApi, RpcQuestion, StreamRecord } from "../../../src/rpc/api.js";
 import { memberOf } from "../../support/members.js";
@@ -276,21 +277,21 @@ describe("joins", () => {
     const { api, member } = await startApi();
     const other = await startMember("b", "127.0.0.2");
     const addresses = ["127.0.0.1", `b/127.0.0.2:${other.address.port}`, "127.0.0.77"];
-    expect(await api.join(addresses, false)).toEqual({ contacted: 2, error: "" });
+    expect(await api.join(addresses, false)).toBe(2);
     expect(member.statuses()).toEqual({ a: "alive", b: "alive" });
   });
 
   test("fail only if nobody answered, with Serf's list", async () => {
     const { api, member } = await startApi();
     const { port } = member.address;
-    expect(await api.join(["127.0.0.77", "n/127.0.0.78:1", "/x"], false)).toEqual({
-      contacted: 0,
-      error:
+    await expect(api.join(["127.0.0.77", "n/127.0.0.78:1", "/x"], false)).rejects.toThrow(
+      new OperatorError(
         "3 errors occurred:\n" +
-        "\t* Failed to resolve /x: empty node name provided\n" +
-        `\t* Failed to join 127.0.0.77: dial tcp 127.0.0.77:${port}: connect: connection refused\n` +
-        "\t* Failed to join 127.0.0.78: dial tcp 127.0.0.78:1: connect: connection refused\n\n",
-    });
+          "\t* Failed to resolve /x: empty node name provided\n" +
+          `\t* Failed to join 127.0.0.77: dial tcp 127.0.0.77:${port}: connect: connection refused\n` +
+          "\t* Failed to join 127.0.0.78: dial tcp 127.0.0.78:1: connect: connection refused\n\n",
+      ),
+    );
   });
 });
 
