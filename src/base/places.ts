@@ -10,8 +10,8 @@ export interface PlacesParts<Guest> {
 }
 
 /**
- * The guests that are connected, at most as many as there are places. When these are taken, the one that was silent longest
- * of those that may go gives up its own: strangers, however many come, cannot keep out guests that belong here.
+ * The guests that are connected, at most as many as there are places. When all are taken, a new guest gets the place of the
+ * one that may go and was silent longest: strangers, however many come, cannot keep out guests that belong here.
  */
 export class Places<Guest> {
   readonly #parts: PlacesParts<Guest>;

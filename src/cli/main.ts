@@ -73,7 +73,7 @@ export async function givenArguments(
   return known;
 }
 
-/** Those of Node.js itself stand before them; each ends with a NUL. */
+/** The last `count` arguments of the process: those of Node.js stand before ours. Each ends with a NUL. */
 function lastArguments(count: number, readCommandLine: () => Buffer): Buffer[] | undefined {
   try {
     const texts = readCommandLine().toString("latin1").split("\0").slice(0, -1);
@@ -170,7 +170,7 @@ async function runCommand(
   }
 }
 
-/** What is wrong, in Serf's places: errors go to stdout, where scripts look for them, but for wrong flags. */
+/** Prints what is wrong where Serf does: wrong flags go to stderr, all else to stdout, where scripts look. */
 async function explain(thrown: unknown, command: Command, terminal: Terminal): Promise<number> {
   if (thrown instanceof FlagError) {
     terminal.err(`${thrown.message}\n`);

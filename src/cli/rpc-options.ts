@@ -1,5 +1,5 @@
 import { formatHostPort } from "../base/address.js";
-import { introduce, OperatorError, prefixed, withPrefix } from "../base/errors.js";
+import { introduce, OperatorError, prefixed } from "../base/errors.js";
 import { unquoted } from "../base/shell-words.js";
 import { portNumber } from "../files/port-number.js";
 import { RpcClient } from "../rpc/client.js";
@@ -64,7 +64,7 @@ export async function connectAgent(
 ): Promise<RpcClient> {
   // An empty variable counts as unset, an empty flag does not.
   const authKey = args.text("rpc-auth") ?? (env.SERF_RPC_AUTH || env.GOSSIPD_RPC_AUTH || "");
-  const { host, port } = withPrefix(connectFailure, () => agentAddress(args, env));
+  const { host, port } = agentAddress(args, env);
   try {
     return await RpcClient.connect({ host, port, authKey, timeouts });
   } catch (thrown) {
@@ -105,9 +105,9 @@ function agentAddress(args: Arguments, env: Terminal["env"]): { host: string; po
 
 const loopbackOf: Readonly<Record<string, string>> = { "0.0.0.0": "127.0.0.1", "::": "::1" };
 
-/** `host:port` or `[host]:port`; without a host it is this one. Throws OperatorError. */
+/** Reads `host:port` or `[host]:port`; without a host this machine is meant. Throws OperatorError. */
 function parseHostPort(address: string): { host: string; port: number } {
-  const wrong = (what: string): OperatorError => new OperatorError(`dial tcp: ${what}`);
+  const wrong = (what: string) => new OperatorError(`${connectFailure}: dial tcp: ${what}`);
   if (address === "") throw wrong("missing address");
   const [, bracketed, plain, port] = /^(?:\[([^\]]*)\]|([^:[\]]*)):([^:]*)$/.exec(address) ?? [];
   if (port === undefined) {

@@ -26,7 +26,7 @@ export class StatusLine {
   }
 }
 
-/** What is over sooner needs no bar, in milliseconds of real time. */
+/** A run that ends within so many milliseconds of real time gets no bar. */
 const usualPatience = 700;
 
 const barWidth = 24;

@@ -51,7 +51,7 @@ export function hasSettled(now: () => number): Condition {
   return async (agent) => {
     if (knowsItself) {
       const self = await introduce("Error querying agent", () => agent.askIfKnown("self", {}));
-      if (self !== undefined) return findingOf(self);
+      if (self !== undefined) return settledStateOf(self);
       knowsItself = false;
     }
     const members = await membersOf(agent);
@@ -62,7 +62,7 @@ export function hasSettled(now: () => number): Condition {
   };
 }
 
-function findingOf({ isolated, joined, members, settled }: SelfInfo): ConditionState {
+function settledStateOf({ isolated, joined, members, settled }: SelfInfo): ConditionState {
   if (settled) return { holds: true, words: "settled" };
   let why = "the members have just changed";
   if (!joined) why = "it has not joined yet";
@@ -122,7 +122,7 @@ export async function balancersApplied(agent: RpcClient): Promise<ConditionState
   const waiting = balancers.filter(({ answer }) => !isApplied(answer));
   const [first] = waiting;
   if (first !== undefined) {
-    const words = `${first.answer.balancer} on ${first.member}: ${reasonOf(first.answer)}`;
+    const words = `${first.answer.balancer} on ${first.member}: ${whyNotApplied(first.answer)}`;
     const more = waiting.length === 1 ? "" : ` and ${waiting.length - 1} more`;
     return { holds: false, words: escapeControls(words + more) };
   }
@@ -134,7 +134,7 @@ function isApplied({ applied, holds, ok, version }: StatusAnswer): boolean {
   return ok && holds === 0 && version !== null && applied === version;
 }
 
-function reasonOf({ holds, ok, reason, version }: StatusAnswer): string {
+function whyNotApplied({ holds, ok, reason, version }: StatusAnswer): string {
   if (!ok) return reason ?? "failed";
   if (holds > 0) return `${holds} held`;
   return version === null ? "it does not know the members yet" : "not applied yet";

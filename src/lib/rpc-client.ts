@@ -1,7 +1,7 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 import { OperatorError } from "../base/errors.js";
 import type { Resolution } from "../observe/resolution.js";
-import type { RpcClient as Connection } from "../rpc/client.js";
+import type { RpcClient as WireClient } from "../rpc/client.js";
 import type { RpcTarget } from "../rpc/connection.js";
 import {
   checkFunction,
@@ -59,7 +59,7 @@ export interface RpcAddress {
 export class RpcClient {
   /** Resolves when the connection is over, with the reason. */
   readonly closed: Promise<string>;
-  readonly #connection: Connection;
+  readonly #connection: WireClient;
 
   /**
    * Connects, and authenticates if there is a key; without one that is wanted, every method rejects.
@@ -67,11 +67,11 @@ export class RpcClient {
    */
   static async connect(to: RpcAddress = {}): Promise<RpcClient> {
     const target = rpcTarget(to);
-    const { RpcClient: Connections } = await import("../rpc/client.js");
-    return new RpcClient(await Connections.connect(target));
+    const wire = await import("../rpc/client.js");
+    return new RpcClient(await wire.RpcClient.connect(target));
   }
 
-  private constructor(connection: Connection) {
+  private constructor(connection: WireClient) {
     this.#connection = connection;
     this.closed = connection.closed;
   }

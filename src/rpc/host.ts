@@ -10,7 +10,7 @@ export interface RpcHost {
   /** Undefined if any client may send commands. */
   readonly isToken: ((text: string) => boolean) | undefined;
   readonly counters: RpcCounters;
-  /** A leave was answered, and the client has the answer unless it did not want it. */
+  /** Called when the answer to a leave is flushed, or the client did not take it in time. */
   readonly onLeft: () => void;
 }
 

@@ -15,7 +15,7 @@ export class Outlet {
   readonly #socket: Socket;
   /** The feeds that are open. */
   readonly feeds = new Set<OutletFeed>();
-  /** Records are held back until what is being done now is done. */
+  /** The socket is corked: it holds records back until the current tick ends. */
   #holds = false;
   /** Wakes the session from {@link ready}; it does one thing at a time. */
   #wake: () => void = () => {};
@@ -102,8 +102,8 @@ export class OutletFeed {
   #concluded = false;
 
   /**
-   * `onDropped` is told of the first record of a row that is dropped, and at the end of the row
-   * (`over`) how many there were.
+   * `onDropped` is called when the feed begins to drop records, and with their number when the
+   * client has caught up (`over`).
    */
   constructor(outlet: Outlet, capacity: number, onDropped: (count: number, over: boolean) => void) {
     this.#outlet = outlet;
@@ -111,7 +111,7 @@ export class OutletFeed {
     this.#onDropped = onDropped;
   }
 
-  /** Lets the records through, those that waited first. Before, the client has no answer yet. */
+  /** Lets the records through, the waiting ones first. The session calls it once it has sent the answer. */
   open(): void {
     this.#outlet.feeds.add(this);
     this.#outlet.pump();

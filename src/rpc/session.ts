@@ -157,7 +157,7 @@ export class Session {
     return true;
   }
 
-  /** Before, no request gives a client more time: strangers could hold all connections. */
+  /** Until a client is admitted, its requests earn it no more time: strangers could hold all connections. */
   get isAdmitted(): boolean {
     return this.#shookHands && this.#authenticated;
   }

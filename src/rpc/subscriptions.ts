@@ -133,7 +133,7 @@ export class Subscriptions {
   }
 }
 
-/** Ends those that began with `only`, or all, without a further record. */
+/** Ends the subscriptions whose Seq is `only`, or all of them, without a further record. */
 function cutOff(running: Running, only?: Sequence): void {
   for (const [feed, { end, seq }] of running) {
     if (only !== undefined && seq !== only) continue;

@@ -25,12 +25,12 @@ export const resolveCommand: Command = {
     const resolution = await askAgent(args, terminal, "Error resolving", (agent) =>
       agent.ask("resolve", { name }),
     );
-    terminal.out(format === "json" ? `${toJson(resolution)}\n` : textOf(resolution));
+    terminal.out(format === "json" ? `${toJson(resolution)}\n` : resolutionText(resolution));
     return resolution.result === "found" ? 0 : 1;
   },
 };
 
-function textOf({ members, name, places, result, servers, some }: Resolution): string {
+function resolutionText({ members, name, places, result, servers, some }: Resolution): string {
   const rows = members.length === 0 ? places.map((place) => cellsOf(place, place.target)) : [];
   const leftOut: string[][] = [];
   for (const { name: node, place, reason } of members) {
