@@ -12,17 +12,7 @@ import type { ScriptTrial } from "./trial.js";
 
 /** Something that an author of handlers should know. */
 export interface Warning {
-  readonly id:
-    | "value-executed"
-    | "value-globbed"
-    | "value-split"
-    | "failed"
-    | "output-held"
-    | "child-left"
-    | "stdin-unread"
-    | "hostile-failed"
-    | "slow"
-    | "wrote-outside";
+  readonly id: keyof ReturnType<typeof warningTexts>;
   readonly text: string;
 }
 
@@ -30,7 +20,15 @@ export interface Warning {
 const longHeld: Millis = 250;
 
 /** What is wrong with a script, the worst first. */
-export function warningsOf({ hostile, outside, trial }: BenchReport): readonly Warning[] {
+export function warningsOf(report: BenchReport): readonly Warning[] {
+  return Object.entries(warningTexts(report)).flatMap(([id, found]) => {
+    const texts = found === false ? [] : [found].flat();
+    return texts.map((text) => ({ id: id as Warning["id"], text }));
+  });
+}
+
+/** Each warning by its id: its text, or one for each case of it; false if it does not apply. */
+function warningTexts({ hostile, outside, trial }: BenchReport) {
   const { executed = false, globbed = false, split = false } = hostile?.mishandling ?? {};
   const succeeded = trial.failure === null;
   // The script itself ended well, and yet its run had to be ended.
@@ -40,48 +38,35 @@ export function warningsOf({ hostile, outside, trial }: BenchReport): readonly W
   const failedHostile = succeeded && hostile !== undefined && hostile.trial.failure !== null;
   const took = trial.tookMillis - trial.heldMillis;
   const isSlow = succeeded && took > slowAfter;
-  const warnings: (Warning | false)[] = [
-    executed && {
-      id: "value-executed",
-      text: "runs a part of a tag's value as a command: any member could have it do anything. It evaluates the value (eval, sh -c, a template of commands); pass it on as an argument instead.",
-    },
-    globbed && {
-      id: "value-globbed",
-      text: 'replaces a pattern in a tag\'s value by file names: put the variable into double quotes ("$TAGS").',
-    },
-    split && {
-      id: "value-split",
-      text: `splits a tag's value at blanks: put the variable into double quotes ("$TAGS"), and read lines with IFS="$(printf '\\t')" read -r NAME IP ROLE TAGS, as tabs stand between the columns.`,
-    },
-    failed && { id: "failed", text: `fails: ${trial.failure}${hint(trial)}` },
-    (isCutOff || trial.heldMillis >= longHeld) && {
-      id: "output-held",
-      text: `leaves something behind that holds its output open, for ${formatDuration(trial.heldMillis)} here: the agent waits for that, until handler_timeout. Redirect the output of what goes on in the background (>/dev/null 2>&1).`,
-    },
-    ...trial.leftBehind.map(
-      ({ name, pid }): Warning => ({
-        id: "child-left",
-        text: `leaves a process behind: ${name} (${pid}), which was ended now. The agent lets it live; with every event there may be one more.`,
-      }),
+  return {
+    "value-executed":
+      executed &&
+      "runs a part of a tag's value as a command: any member could have it do anything. It evaluates the value (eval, sh -c, a template of commands); pass it on as an argument instead.",
+    "value-globbed":
+      globbed &&
+      'replaces a pattern in a tag\'s value by file names: put the variable into double quotes ("$TAGS").',
+    "value-split":
+      split &&
+      `splits a tag's value at blanks: put the variable into double quotes ("$TAGS"), and read lines with IFS="$(printf '\\t')" read -r NAME IP ROLE TAGS, as tabs stand between the columns.`,
+    failed: failed && `fails: ${trial.failure}${hint(trial)}`,
+    "output-held":
+      (isCutOff || trial.heldMillis >= longHeld) &&
+      `leaves something behind that holds its output open, for ${formatDuration(trial.heldMillis)} here: the agent waits for that, until handler_timeout. Redirect the output of what goes on in the background (>/dev/null 2>&1).`,
+    "child-left": trial.leftBehind.map(
+      ({ name, pid }) =>
+        `leaves a process behind: ${name} (${pid}), which was ended now. The agent lets it live; with every event there may be one more.`,
     ),
-    leftInput && {
-      id: "stdin-unread",
-      text: `leaves ${trial.unreadBytes} bytes of its standard input unread: members are told there, several in one run.`,
-    },
-    failedHostile && {
-      id: "hostile-failed",
-      text: `fails if one member has a strange tag (${hostile.trial.failure}), for all other members as well: skip what is not usable and go on.`,
-    },
-    isSlow && {
-      id: "slow",
-      text: `takes ${formatDuration(took)}: events wait and are merged meanwhile.`,
-    },
-    outside.length > 0 && {
-      id: "wrote-outside",
-      text: `writes outside of the folders that are watched: ${outside.join(", ")}. Name their folders with -watch-dir to see what.`,
-    },
-  ];
-  return warnings.filter((warning) => warning !== false);
+    "stdin-unread":
+      leftInput &&
+      `leaves ${trial.unreadBytes} bytes of its standard input unread: members are told there, several in one run.`,
+    "hostile-failed":
+      failedHostile &&
+      `fails if one member has a strange tag (${hostile.trial.failure}), for all other members as well: skip what is not usable and go on.`,
+    slow: isSlow && `takes ${formatDuration(took)}: events wait and are merged meanwhile.`,
+    "wrote-outside":
+      outside.length > 0 &&
+      `writes outside of the folders that are watched: ${outside.join(", ")}. Name their folders with -watch-dir to see what.`,
+  };
 }
 
 /** The report for people. */
