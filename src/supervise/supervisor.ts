@@ -60,12 +60,12 @@ export class Supervisor {
   #isReady = false;
   #startedAt: Instant = 0;
   #cancel: () => void = () => {};
-  /** Told last, so that it is not told again and again. */
+  /** What the checks found last; the log says it once, not at each check. */
   #complaint: string | undefined;
   #lives = 0;
   #isStopping = false;
   #lastEnding: Ending | undefined;
-  /** undefined unless it is waited for. */
+  /** When the application is started again; undefined unless it rests. */
   #nextStart: Instant | undefined;
   #status: number | undefined;
 

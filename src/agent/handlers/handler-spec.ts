@@ -2,6 +2,7 @@ import { OperatorError } from "../../base/errors.js";
 import { memberEvents } from "../../observe/deed.js";
 import type { HandlerState } from "../../observe/handler-run.js";
 import type { SerfEvent } from "../../serf/events.js";
+import type { JournalledHandler } from "../journal/run-record.js";
 
 /** Which events one filter lets pass. */
 export interface EventFilter {
@@ -142,11 +143,7 @@ export function handlerKey(spec: AnyHandlerSpec): string {
 }
 
 /** A script as it is configured, with all its filters. */
-export interface ConfiguredScript
-  extends Pick<HandlerState, "script" | "kind" | "filters" | "retries"> {
-  /** It hears of joins, leaves and failures. */
-  readonly hearsAll: boolean;
-}
+export type ConfiguredScript = JournalledHandler & Pick<HandlerState, "retries">;
 
 /** Each script once, in the order of the configuration; one that is told both events and lists is there twice. */
 export function configuredScripts(specs: readonly AnyHandlerSpec[]): readonly ConfiguredScript[] {

@@ -14,7 +14,7 @@ interface StateLane {
   readonly askers: ((run: number | undefined) => void)[];
   /** It need not run for this list: it has succeeded with it, or has failed with it and rests. */
   known?: readonly Member[] | undefined;
-  /** Since it succeeded: how often it has failed, with which list last, and how often in turn with that one. */
+  /** Since its last success: how often it has failed, the list of the last failure, and the tries with that list. */
   failed?: { times: number; list: readonly Member[]; tries: number } | undefined;
   rest?: (Resting & { readonly cancel: () => void }) | undefined;
   isWorking?: boolean;
@@ -120,7 +120,7 @@ export class StateHandlers {
     lane.isWorking = false;
   }
 
-  /** True if there was something to tell, so that there may be again. */
+  /** Runs the script once if it has to. True if it did: the list may have changed meanwhile. */
   async #step(lane: StateLane): Promise<boolean> {
     const { runner, slots } = this.#context;
     const { failed, spec } = lane;

@@ -13,7 +13,6 @@ import {
   type SeenMembers,
 } from "../../observe/handler-run.js";
 import type { Member } from "../../serf/events.js";
-import type { ConfiguredScript } from "../handlers/handler-spec.js";
 import { JournalFile, readJournal } from "./journal-file.js";
 import { begunLine, endedLine, type JournalLine, journalText } from "./journal-lines.js";
 import {
@@ -22,6 +21,7 @@ import {
   interruptedEnd,
   isLoss,
   isPresence,
+  type JournalledHandler,
   maxListed,
   maxLost,
   maxNames,
@@ -144,8 +144,8 @@ export class HandlerJournal {
     return this.#unfinished.splice(0);
   }
 
-  /** Numbers and members of other handlers are forgotten; their runs stay. */
-  setHandlers(handlers: readonly Omit<ConfiguredScript, "retries">[]): void {
+  /** The journal forgets the tallies and members of all other handlers; their runs stay. */
+  setHandlers(handlers: readonly JournalledHandler[]): void {
     const named = handlers.map((one) => ({ ...one, script: this.nameOf(one.script) }));
     this.#filters = new Map(named.map((one) => [keyOf(one), one.filters]));
     const watched = new Set(named.filter((one) => one.hearsAll).map(({ script }) => script));
@@ -207,13 +207,13 @@ export class HandlerJournal {
     return tally;
   }
 
-  /** Undefined if that is not on record. */
+  /** When a handler last succeeded; undefined if that is not on record. */
   lastSuccess(handler: HandlerName): WallTime | undefined {
     const known = this.tallyOf(handler).lastSuccess;
     return known ?? this.runsOf(handler).findLast(({ end }) => end?.result === "ok")?.startedAt;
   }
 
-  /** Which members a script knows. `members`: all that it should know by now; undefined if that is open. */
+  /** Which members a script knows. `members`: all that it should know by now; undefined while that cannot be said. */
   seen(script: string, members: readonly Member[] | undefined): SeenMembers | null {
     const present = this.#present.get(this.nameOf(script));
     if (present === undefined) return null;

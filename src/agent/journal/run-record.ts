@@ -24,6 +24,12 @@ export interface RunOrigin extends Pick<HandlerRun, "attempt" | "cause"> {
 /** A script that is told events and lists of members is two handlers, each with runs of its own. */
 export type HandlerName = Pick<HandlerState, "script" | "kind">;
 
+/** One script as it is configured. */
+export interface JournalledHandler extends Pick<HandlerState, "script" | "kind" | "filters"> {
+  /** It hears of joins, leaves and failures. */
+  readonly hearsAll: boolean;
+}
+
 /** What the journal knows of one run. */
 export interface RunRecord
   extends RunOrigin,
@@ -54,7 +60,7 @@ export const interruptedEnd: RunEnd = {
   output: "",
 };
 
-/** As others are told of it. */
+/** A run as clients are told of it. */
 export function handlerRun(record: RunRecord): HandlerRun {
   const { attempt, cause, count, end, event, filters, id, script } = record;
   return {
