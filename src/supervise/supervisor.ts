@@ -118,6 +118,7 @@ export class Supervisor {
   stop(signal: NodeJS.Signals, grace: Millis): void {
     if (this.#isStopping) return;
     this.#isStopping = true;
+    this.#nextStart = undefined;
     this.#cancel();
     if (this.#application !== undefined) this.#application.stop(signal, grace);
     else this.#conclude();

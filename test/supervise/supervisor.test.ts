@@ -150,6 +150,13 @@ test("what has ended for good is told to have ended", async () => {
   expect(scene.supervisor.condition).toMatchObject(ended);
 });
 
+test("an application that is stopped while it rests is not said to start again", async () => {
+  const scene = await new Scene("always").begin();
+  await scene.end(failed);
+  scene.supervisor.stop("SIGTERM", 1_000);
+  expect(scene.supervisor.condition).toMatchObject({ phase: "ended", nextStart: null });
+});
+
 test("without a check an application is ready once it runs, and what ends for good is over", async () => {
   const scene = await new Scene("no").begin();
   expect(scene.told).toEqual(["0 ready"]);
