@@ -205,7 +205,7 @@ class Haproxy implements Proxy {
     }
     const config = this.#parse(text);
     const stale = this.#staleness(config, observed);
-    const pools = this.#planned(config, desired);
+    const pools = this.#planned(config, config.places(this.#pools, this.#config.file), desired);
     if (this.#kindOf(config) === "named") return planReload(pools, observed, stale);
     const { drains, ...plan } = planSlots(now, pools, observed.servers, this.#drains);
     this.#drains = drains;
@@ -268,9 +268,9 @@ class Haproxy implements Proxy {
     return asks ? "slots" : "named";
   }
 
-  #planned(config: ConfigText, desired: Desired): readonly PlannedPool[] {
+  #planned(config: ConfigText, places: readonly PoolPlace[], desired: Desired): PlannedPool[] {
     const dynamic = this.#kindOf(config) === "dynamic";
-    return config.places(this.#pools, this.#config.file).flatMap((place) => {
+    return places.flatMap((place) => {
       const pool = desired.pools.find(({ name }) => name === place.pool);
       const settings = this.#config.pools.find(({ name }) => name === place.pool);
       if (pool === undefined || settings === undefined) return [];
@@ -348,7 +348,7 @@ class Haproxy implements Proxy {
   async #handStatesOver(path: string, next: ConfigText, desired: Desired): Promise<void> {
     try {
       const answers = await this.#running.stats(this.#disk)?.ask(["show servers state"]);
-      const targets = stateTargets(next, this.#placesIn(next), desired);
+      const targets = stateTargets(next, this.#planned(next, this.#placesIn(next), desired));
       await writeStates(path, filterStates(answers?.[0] ?? "", targets));
     } catch (error) {
       this.#deps.log.warn({ error: asFault(error).message }, "states of servers not handed over");

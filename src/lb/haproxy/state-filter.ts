@@ -1,11 +1,11 @@
 import { rm } from "node:fs/promises";
 import { canonicalIp } from "../../base/address.js";
 import { diskError, readBytes, realDisk, replaceOwn } from "../file/disk.js";
-import { type Admission, type Desired, serverKey } from "../model.js";
+import { type Admission, serverKey } from "../model.js";
 import { drainBits, maintenanceBits } from "./answers.js";
 import { type ConfigServer, serversOf } from "./config-servers.js";
-import type { ConfigText, PoolPlace } from "./config-text.js";
-import { ownedLines } from "./pool-text.js";
+import type { ConfigText } from "./config-text.js";
+import type { PlannedPool } from "./runtime-slot.js";
 
 /** A server of the new file, and what is known of what should become of it. */
 export interface StateTarget extends ConfigServer {
@@ -105,18 +105,12 @@ export async function discardStates(path: string): Promise<void> {
 }
 
 /** What should become of each server of the file, for the states that a new process takes over. */
-export function stateTargets(
-  config: ConfigText,
-  places: readonly PoolPlace[],
-  desired: Desired,
-): readonly StateTarget[] {
+export function stateTargets(config: ConfigText, pools: readonly PlannedPool[]): StateTarget[] {
   const admissions = new Map<string, Admission>();
-  for (const place of places) {
-    const pool = desired.pools.find(({ name }) => name === place.pool);
-    if (pool === undefined) continue;
-    const members = new Map(pool.servers.map((server) => [serverKey(server), server.admission]));
-    for (const line of ownedLines(place, pool)) {
-      admissions.set(`${place.section.name}/${line.name}`, members.get(serverKey(line)) ?? "out");
+  for (const { backend, desired, lines } of pools) {
+    const members = new Map(desired.servers.map((server) => [serverKey(server), server.admission]));
+    for (const line of lines) {
+      admissions.set(`${backend}/${line.name}`, members.get(serverKey(line)) ?? "out");
     }
   }
   return serversOf(config).map((server) => ({
