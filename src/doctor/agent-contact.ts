@@ -49,7 +49,7 @@ export function examineAgent(examination: Examination, reached: Contact | Operat
   const { self, setup, stats } = reached;
   const other = setup === undefined ? " (one of Serf's, or an older gossipd)" : "";
   findings.ok(`it runs, as member ${self}${other}`);
-  // A configuration that is given warns of this itself.
+  // If the operator gave a configuration, its check has warned of this already.
   if (!examination.plan.isGiven && setup?.isRpcOpen === true) {
     findings.about("commands to the agent").warn("other machines command it without a token", {
       cause: "rpc_addr is not on loopback, and there is no rpc_auth",

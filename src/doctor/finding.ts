@@ -61,7 +61,7 @@ export interface Details {
   readonly remedy?: string | readonly string[];
 }
 
-/** Makes findings of one check about one thing; each gives all that there are. */
+/** Collects the findings of one check about one thing. Each method that adds one returns all of them. */
 export class Findings {
   readonly all: Finding[] = [];
   readonly #check: CheckName;
@@ -101,7 +101,7 @@ export class Findings {
     return this.all;
   }
 
-  /** All of them, with what is well if nothing is to be done. */
+  /** All findings; if none is a fault, with one that says what is well. */
   orOk(found: string): Found {
     return this.hasFaults ? this.all : this.ok(found);
   }
@@ -140,7 +140,7 @@ export function notFlag(path: string): string {
 }
 
 /**
- * What a command is about, which stands behind its flags, for commands that let `--` end those, as ours do.
+ * An operand as a word behind the flags of a command that lets `--` end its flags, as ours do.
  * Members choose their names: one may be called `-prune`.
  */
 export function operand(text: string): string {

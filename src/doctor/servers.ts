@@ -20,7 +20,7 @@ export interface ServerPlace {
 type ServerOwner = Pick<RpcMember, "name" | "addr" | "port" | "status" | "tags">;
 
 export interface ServerDeps {
-  /** Those whose servers they may be; none without an agent. */
+  /** The members that servers may belong to; none without an agent. */
   readonly members: readonly ServerOwner[];
   readonly peers: Pick<Peers, "port"> | undefined;
   readonly applications: Applications;

@@ -25,8 +25,8 @@ interface LastLoad {
 }
 
 /**
- * Any program that reads a file: what it serves is what it was told to load last, as far as it does not
- * say otherwise when it is asked.
+ * Any program that reads a file. The driver takes it to serve what it was told to load last, unless its
+ * `confirm` command says otherwise.
  */
 export function openCommand(config: BalancerConfig, deps: ProxyDeps): Proxy {
   const { checkTimeout, file, proxy: command, reloadTimeout, template } = config;

@@ -6,7 +6,7 @@ import type { Chronicle, Entry, WallTime } from "../../observe/chronicle.js";
 import type { AgentPart } from "../part.js";
 import type { ProbedPath } from "./reach-probe.js";
 
-/** So many probes of a member in a row that TCP alone has answered: one may be a lost datagram. */
+/** The agent looks closer after so many probes in a row that TCP alone answered: one may be a lost datagram. */
 const enough = 2;
 
 /** Members in trouble that are counted at a time. */

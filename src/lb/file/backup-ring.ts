@@ -40,7 +40,7 @@ export class BackupRing {
     return this.#readOne(this.#names.at(-1));
   }
 
-  /** What to go back to: what came after what was found first was never confirmed. */
+  /** The content to go back to: the last good one, or else the first that was found, as no later one was confirmed. */
   async refuge(): Promise<Buffer | undefined> {
     return this.lastGood ?? (await this.#readOne(this.#names[0]));
   }

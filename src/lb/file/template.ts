@@ -22,7 +22,7 @@ export interface TemplateQuestion {
   readonly generation?: string;
 }
 
-/** Bounds of one rendering, as nothing else is done meanwhile: characters, milliseconds, pieces of output. */
+/** Bounds of one rendering, as the agent does nothing else meanwhile: characters, milliseconds, pieces of output. */
 const parseLimit = 1_048_576;
 const renderLimit = 1_000;
 const memoryLimit = 4_000_000;

@@ -121,8 +121,8 @@ export async function tryBinds(next: Binds, live: Binds, file: string): Promise<
 }
 
 /**
- * What would be HAProxy's fault as well. That we lack a right (to a port below 1024) says nothing: its
- * master may have it.
+ * The errors that HAProxy would meet as well. A lack of rights (to a port below 1024) is none of them: its
+ * master may have those rights.
  */
 const faultTexts: Readonly<Record<string, string>> = {
   EADDRINUSE: "another program has it",

@@ -334,8 +334,8 @@ class Haproxy implements Proxy {
   }
 
   /**
-   * What another program wrote was never checked, and the file that it changed is not what the process
-   * has loaded: that alone tells where HAProxy listens already.
+   * Checks a text that another program wrote. Its new `bind` lines are those that the process has not loaded: the
+   * file has changed, and does not tell where HAProxy listens.
    */
   async #reexamine(next: ConfigText): Promise<void> {
     const { file } = this.#config;

@@ -8,8 +8,8 @@ import { namedLines, parseServerLine, type ServerLine, shapeOfSlot } from "./ser
 import { assignSlots } from "./slots.js";
 
 /**
- * How members get into the file: into slots, or each with a line of its own, under a name of which it
- * is certain that a running process has it with the same options (`dynamic`) or not (`named`).
+ * How members get into the file: into slots, or each with a line of its own. The name on a `dynamic` line changes
+ * with its options, so a running process that has the name has the options too; that on a `named` line does not.
  */
 export type LineKind = "slots" | "dynamic" | "named";
 
@@ -79,7 +79,7 @@ export function optionsIn(
 function commonOptions(lines: readonly ServerLine[]): string {
   const options = new Set(lines.map((line) => line.options.replace(/(^| )cookie \S+/, "").trim()));
   const [first = ""] = options;
-  // What is quoted there would be taken for the comment with the member's name.
+  // A `#` in quotes would be taken for the comment with the member's name.
   return options.size === 1 && !first.includes("#") ? first : "";
 }
 

@@ -147,7 +147,7 @@ async function haveStopped(old: readonly number[], fresh: number): Promise<boole
 
 /**
  * A master from 2.5 to 3.0 starts itself anew to read a file, and once more to wait, whether that went well or not.
- * What it then tells itself of its processes, which is another text after each reload; undefined if it does not wait.
+ * Gives the list of processes that it handed to itself then, which differs after each reload; undefined if it does not wait.
  */
 async function waitingWith(master: number): Promise<string | undefined> {
   const { HAPROXY_MWORKER_WAIT_ONLY: waits, HAPROXY_PROCESSES: processes = "" } =
@@ -159,7 +159,7 @@ function refused({ file }: ReloadPaths, what: string): FileRefused {
   return new FileRefused(`HAProxy did not load ${file}: ${what}`);
 }
 
-/** It may still load the file, or have done so: that is no verdict on it. */
+/** HAProxy may still load the file, or have done so: this error is no verdict on the file. */
 function unseen({ file }: ReloadPaths, what: string): OperatorError {
   return new OperatorError(`HAProxy has not been seen to load ${file}: ${what}`);
 }

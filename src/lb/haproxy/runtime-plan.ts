@@ -94,7 +94,7 @@ function planPool(
 
 /**
  * Drains that must wait: with them the pool would have no server that gets requests, although it is
- * to have some. What is to be out is not kept in for that.
+ * to have some. A server that has to be out at once is never held back.
  */
 function heldBack(
   pool: PlannedPool,
@@ -108,9 +108,9 @@ function heldBack(
 }
 
 /**
- * Those that begin to serve before those that cease to, so that the pool is never empty in between; in
- * an exclusive pool the other way round, so that there are never two. What is urgent goes before the
- * file, and takes along what must not come after it.
+ * Admissions come before removals, so that the pool is never empty in between; in an exclusive pool
+ * removals come first, so that there are never two primaries. Urgent steps are done before the file is
+ * written, so those that must not come after them become urgent too.
  */
 function inOrder(
   pool: PlannedPool,

@@ -123,7 +123,7 @@ export function lineOf(
  * digits that stand for all that makes the server, so that another address is another server. With
  * ids if they are asked for: from a hash of the node's name, so that every balancer builds the same
  * ring. `taken` are names and ids that servers in service have, by identity.
- * With a `salt` servers have other names: those that cannot be changed have to be replaced. If the backend is
+ * Another `salt` gives all servers other names, so that HAProxy replaces them. If the backend is
  * `sticky`, each line has a cookie that is its member's for ever.
  */
 export function namedLines(

@@ -52,8 +52,8 @@ export function assignSlots(question: SlotQuestion): readonly ServerLine[] {
   const unused = slots.filter((slot) => !kept.has(slot.number));
   const free = unused.filter((slot) => slot.free).sort(bestFirst);
   if (sticky) free.sort((one, other) => Number(isAwaited(one)) - Number(isAwaited(other)));
-  // Without an answer of the process those of gone servers are better than ever more slots: the plan
-  // empties a slot before it gives it another address.
+  // If the process does not answer, the slots of gone servers count as free, or there would be ever more.
+  // That is safe: the plan empties a slot before it gives it another address.
   if (question.served === undefined) free.push(...unused.filter((slot) => !slot.free));
   const homeless = pool.servers.filter((server) => !homes.has(serverKey(server)));
   const numbers = new Set(slots.map((slot) => slot.number));

@@ -102,7 +102,7 @@ export class RuntimeSocket {
   }
 }
 
-/** Values are checked where they come in; this is the last line before what runs them. */
+/** Values are checked where they come in; this is the last guard before HAProxy runs them. */
 function checkCommand(command: string): void {
   assert(
     /^[\x20-\x7e]+$/.test(command) && !/[;\\#]|<</.test(command),

@@ -13,9 +13,9 @@ const defaultOptions = "max_fails=1 fail_timeout=2s";
 
 /**
  * The lines of a pool's `upstream` block, without indentation. Only servers that get requests have one.
- * nginx knows no drain, but a worker that a reload left behind finishes
- * what it began with servers that have none any more, and weight 0 is an error. They do not stay as
- * `down`, as each change of a line is a reload, and a member that drains is about to leave.
+ * nginx knows no drain and refuses weight 0, but a worker that a reload left behind finishes its requests,
+ * also to servers whose lines are gone. Those servers do not stay as `down`: each change of a line is a
+ * reload, and a member that drains is about to leave.
  */
 export function poolLines(pool: Pool, options: string): readonly string[] {
   const lines = pool.servers

@@ -40,8 +40,8 @@ export class LoadedByWorkers {
   }
 
   /**
-   * What was noted for workers that serve: a reload replaces all of them, so one that is still there
-   * is enough, and others that were started since (in place of one that crashed) have the same.
+   * What the serving workers have loaded, if that was noted. A reload replaces all workers, so one known worker
+   * is enough: those that took the place of a crashed one have loaded the same.
    */
   of(workers: readonly Worker[]): Loaded | undefined {
     const isNoted = serving(workers).some(({ id }) => this.last?.workers.includes(id));
@@ -58,7 +58,7 @@ export class LoadedByWorkers {
   }
 
   /**
-   * The servers that only workers have that finish: each may still have something under way there.
+   * The servers that only the finishing workers have: each worker may still have something under way there.
    * nginx does not tell how much, so they count as one for each worker.
    */
   lingering(workers: readonly Worker[], served: readonly ServedServer[]): readonly ServedServer[] {
