@@ -1,3 +1,4 @@
+import { deferred } from "../base/deferred.js";
 import { type Millis, seconds } from "../base/units.js";
 import { ProcessApplication } from "../supervise/application.js";
 import { askAll } from "../supervise/ask.js";
@@ -28,10 +29,7 @@ function supervised(settings: Settings, program: string, args: readonly string[]
   const { checkInterval: interval, checkRise: rise, checkFall: fall } = settings;
   const rule = { restart, isChecked: checks.length > 0, interval, rise, fall };
   let supervisor: Supervisor | undefined;
-  let conclude = (): void => {};
-  const over = new Promise<void>((resolve) => {
-    conclude = resolve;
-  });
+  const over = deferred();
   const kill = (): void => supervisor?.kill();
   return {
     stopSignal,
@@ -66,7 +64,7 @@ function supervised(settings: Settings, program: string, args: readonly string[]
         over: () => {
           process.off("exit", kill);
           guard.end();
-          conclude();
+          over.resolve();
           ended();
         },
       });
@@ -76,9 +74,9 @@ function supervised(settings: Settings, program: string, args: readonly string[]
     async end(spent) {
       if (supervisor === undefined) return;
       const rest = spent === undefined ? 0 : Math.max(0, settings.stopDelay - spent);
-      if (rest > 0) await within(rest, over);
+      if (rest > 0) await within(rest, over.promise);
       supervisor.stop(stopSignal, stopTime(settings, (spent ?? 0) + rest));
-      await over;
+      await over.promise;
     },
   };
 }

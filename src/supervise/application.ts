@@ -1,6 +1,7 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { existsSync } from "node:fs";
 import { isatty } from "node:tty";
+import { deferred } from "../base/deferred.js";
 import { systemFault } from "../base/system-texts.js";
 import { longestTimer, type Millis, seconds } from "../base/units.js";
 import { findInPath, kindOfPath, placesOf } from "../system/paths.js";
@@ -60,34 +61,25 @@ const interruptedStatus = 130;
  * elsewhere its session is its own as well.
  */
 export class ProcessApplication {
+  readonly #started = deferred();
+  readonly #outlived = deferred();
+  readonly #ended = deferred<Ending>();
   /** Resolves once it runs; never if it cannot be started. */
-  readonly started: Promise<void>;
+  readonly started = this.#started.promise;
   /** Resolves if it has ended itself while others of its process group are left, which are being ended then. */
-  readonly outlived: Promise<void>;
+  readonly outlived = this.#outlived.promise;
   /** Resolves when it and all that stayed in its process group are gone. Never rejects. */
-  readonly ended: Promise<Ending>;
+  readonly ended = this.#ended.promise;
   readonly #guard: Guard;
   readonly #isAtTerminal: boolean;
   #limit: NodeJS.Timeout | undefined;
   /** Has the number of its first process; undefined until that is known, and when nothing is left of it. */
   #group: number | undefined;
-  #resolve: (ending: Ending) => void = () => {};
-  #tellStarted: () => void = () => {};
-  #tellOutlived: () => void = () => {};
   #isStopping = false;
   #killedAt = Number.POSITIVE_INFINITY;
 
   constructor(launch: Launch, guard: Guard) {
     this.#guard = guard;
-    this.ended = new Promise((resolve) => {
-      this.#resolve = resolve;
-    });
-    this.outlived = new Promise((resolve) => {
-      this.#tellOutlived = resolve;
-    });
-    this.started = new Promise((resolve) => {
-      this.#tellStarted = resolve;
-    });
     this.#isAtTerminal = isForTerminal(launch);
     this.#start(launch);
   }
@@ -157,7 +149,7 @@ export class ProcessApplication {
   #lead(group: number): void {
     this.#group = group;
     this.#guard.watch(group);
-    this.#tellStarted();
+    this.#started.resolve();
   }
 
   #endingOf(status: number | null, signal: NodeJS.Signals | null): Ending {
@@ -169,7 +161,7 @@ export class ProcessApplication {
   /** Workers that outlive their master hold ports that a restart needs. */
   #endRemnants(ending: Ending): void {
     if (this.#isLeft()) {
-      this.#tellOutlived();
+      this.#outlived.resolve();
       this.stop("SIGTERM", remnantGrace);
     }
     const look = (): void => {
@@ -189,7 +181,7 @@ export class ProcessApplication {
     clearTimeout(this.#limit);
     this.#group = undefined;
     this.#guard.watch(undefined);
-    this.#resolve(ending);
+    this.#ended.resolve(ending);
   }
 }
 
