@@ -14,7 +14,7 @@ import { openSinks } from "./metrics/metric-servers.js";
 import { Metrics } from "./metrics/metrics.js";
 import { now } from "./net/driver.js";
 import type { JoinOutcome } from "./net/join-targets.js";
-import { seedsOf } from "./net/seed-sources.js";
+import { seekSeeds } from "./net/seed-sources.js";
 import { closeSockets, openSockets } from "./net/sockets.js";
 import type { AgentPart } from "./part.js";
 import { partsOf } from "./part-list.js";
@@ -33,7 +33,7 @@ export class Agent {
   readonly #drain: Drain;
   readonly #parts: readonly AgentPart[];
   /** The parts that have not heard yet that the agent goes, the last first. */
-  readonly #staying: AgentPart[];
+  readonly #notWithdrawn: AgentPart[];
   #joining: Promise<unknown> = Promise.resolve();
   /** Set when the leave begins, and resolves when only the others are left to tell; undefined: the agent stays. */
   #readyToLeave: Promise<void> | undefined;
@@ -76,7 +76,7 @@ export class Agent {
     this.api = agentApi(this.context, () => this.leave());
     this.#drain = new Drain(this.context, this.api);
     this.#parts = partsOf(this.context, this.api, () => this.isLeaving);
-    this.#staying = this.#parts.toReversed();
+    this.#notWithdrawn = this.#parts.toReversed();
   }
 
   /** Whether the agent was told to leave, by a signal, a client or the end of its application. */
@@ -111,7 +111,7 @@ export class Agent {
     const joining = startJoin.length === 0 ? undefined : join(startJoin, replayOnJoin);
     this.#joining = Promise.resolve(joining);
     const outcome = await joining;
-    if (this.#stays && outcome?.contacted !== 0) this.#seek();
+    if (this.#stays && outcome?.contacted !== 0) seekSeeds(this.context);
     return outcome;
   }
 
@@ -129,16 +129,6 @@ export class Agent {
       onLeave();
     };
     companion?.begin({ log, environment: environment(), tell, ended });
-  }
-
-  #seek(): void {
-    const { address, driver, exit, live, log, network, noteContact, serf } = this.context;
-    const seeds = seedsOf(live.settings, address.bound.port, network.find, driver);
-    if (seeds === undefined) return;
-    const { replayOnJoin: replay, retryInterval: interval, retryMaxAttempts } = live.settings;
-    const onGiveUp = (): void => exit("failed", "none of the members to join could be reached");
-    const plan = { ...seeds, replay, interval, maxRetries: retryMaxAttempts, log };
-    driver.feed((at) => serf.joinSeeds(at, { ...plan, onContact: noteContact, onGiveUp }));
   }
 
   #noteChange(): void {
@@ -176,7 +166,7 @@ export class Agent {
   }
 
   #withdraw(): void {
-    for (const part of this.#staying.splice(0)) part.leaving?.();
+    for (const part of this.#notWithdrawn.splice(0)) part.leaving?.();
   }
 
   #tellOthers(): Promise<void> {

@@ -8,7 +8,7 @@ import type { Directory, DnsView } from "../dns/directory.js";
 import type { LbMember } from "../lb/model.js";
 import type { Resolution } from "../observe/resolution.js";
 import type { Serf } from "../serf/serf.js";
-import type { schedule } from "../system/timers.js";
+import type { Schedule } from "../system/timers.js";
 import { lbMembers } from "./answers/member-list.js";
 import { type DnsPlan, dnsPlanOf, namingOf } from "./config/dns-plan.js";
 import type { Settings } from "./config/settings.js";
@@ -20,7 +20,7 @@ export interface NamesParts {
   /** Of the component `agent.dns`. */
   readonly log: Log;
   readonly now: () => Instant;
-  readonly schedule: typeof schedule;
+  readonly schedule: Schedule;
   readonly serf: Pick<Serf, "health" | "local" | "members" | "suspects">;
   /** False while the agent may not know all members. */
   readonly isJoined: () => boolean;
@@ -95,9 +95,9 @@ export class Names implements AgentPart {
 
   /** What is answered of `name`, or would be if the agent answered DNS. Rejects with {@link OperatorError}. */
   async resolve(name: string, settings: Settings): Promise<Resolution> {
-    const { explain } = await lateModule(() => import("../dns/explain.js"));
+    const { resolutionOf } = await lateModule(() => import("../dns/explain.js"));
     const naming = this.#open?.plan ?? (await namingOf(settings));
-    return { ...explain(naming, this.#view(), name), servers: this.addresses };
+    return { ...resolutionOf(naming, this.#view(), name), servers: this.addresses };
   }
 
   async stop(): Promise<void> {

@@ -4,7 +4,11 @@ import { Directory, type DnsView, type Naming } from "./directory.js";
 import type { DnsPlace } from "./group.js";
 
 /** What a program is told of `name`, which may lack the domain, and why. */
-export function explain(naming: Naming, view: DnsView, name: string): Omit<Resolution, "servers"> {
+export function resolutionOf(
+  naming: Naming,
+  view: DnsView,
+  name: string,
+): Omit<Resolution, "servers"> {
   const directory = new Directory(naming, view);
   const bare = name.replace(/\.$/, "") || naming.domain;
   const isWhole = directory.find(bare).kind !== "foreign";

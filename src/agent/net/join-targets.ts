@@ -22,6 +22,9 @@ export interface JoinOutcome {
   readonly failures: readonly string[];
 }
 
+/** Finds the members that are there now. Rejects with {@link OperatorError} if that is not known. */
+export type FindMembers = () => Promise<readonly JoinTarget[]>;
+
 export interface JoinerParts {
   /** Of the component `agent`. */
   readonly log: Log;

@@ -4,8 +4,8 @@ import { reasonOf } from "../../base/errors.js";
 import type { Settings } from "../config/settings.js";
 import type { Logs } from "../log/logs.js";
 import type { AgentPart } from "../part.js";
+import type { FindMembers } from "./join-targets.js";
 import type { Discovery } from "./mdns.js";
-import type { FindMembers } from "./seed-sources.js";
 
 export interface LocalNetworkParts {
   readonly logs: Pick<Logs, "of">;

@@ -12,8 +12,8 @@ import type { DnsRecord } from "../../dns/records.js";
 import { nothingAsked, question, writeMessage } from "../../dns/write-message.js";
 import type { JoinTarget } from "../../swim/join.js";
 import { systemReason } from "../disk/system-errors.js";
+import type { FindMembers } from "./join-targets.js";
 import { type Announcement, answersOf, peersIn, serviceName } from "./mdns-records.js";
-import type { FindMembers } from "./seed-sources.js";
 
 /** How long answers are waited for; those that come later count the next time. */
 const answerTime: Millis = 200;

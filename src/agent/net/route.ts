@@ -2,7 +2,7 @@ import { createSocket } from "node:dgram";
 import { connect } from "node:net";
 import { type Address, formatIp, parseIp, sameIp, unmapped } from "../../base/address.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
-import { within } from "../../system/timers.js";
+import { inTime } from "../../system/timers.js";
 import { usualPort } from "./addresses.js";
 import { ownAddresses } from "./interfaces.js";
 import { isRouted } from "./ip-ranges.js";
@@ -92,8 +92,8 @@ export const systemRoutes = {
   own: ownAddresses,
   /** The addresses behind the seeds as they are known now. */
   lookUp: async (seeds: readonly string[], time: Millis): Promise<readonly Address[]> => {
-    const found = resolveTargets(seeds, usualPort);
-    return (await within(time, found)) ? (await found).targets.map(({ address }) => address) : [];
+    const found = await inTime(time, resolveTargets(seeds, usualPort));
+    return found?.targets.map(({ address }) => address) ?? [];
   },
   /** This host's address on the way there; undefined if there is no way. */
   sourceFor: (to: Address): Promise<Bytes | undefined> =>

@@ -2,17 +2,13 @@ import { asFault, OperatorError } from "../../base/errors.js";
 import { OutputTail } from "../../base/output-tail.js";
 import { type Millis, seconds } from "../../base/units.js";
 import { inheritedEnvironment } from "../../handler/handler-input.js";
-import type { SeedPlan, SeedSource } from "../../serf/seeds.js";
+import type { SeedSource } from "../../serf/seeds.js";
 import type { JoinTarget } from "../../swim/join.js";
 import { Child } from "../../system/child.js";
 import { within } from "../../system/timers.js";
-import type { Settings } from "../config/settings.js";
+import type { AgentContext } from "../context.js";
 import { systemReason } from "../disk/system-errors.js";
-import type { Driver } from "./driver.js";
-import { resolveTarget, resolveTargets, seedCommand } from "./join-targets.js";
-
-/** Finds the members that are there now. Rejects with {@link OperatorError} if that is not known. */
-export type FindMembers = () => Promise<readonly JoinTarget[]>;
+import { type FindMembers, resolveTarget, resolveTargets, seedCommand } from "./join-targets.js";
 
 const commandTimeout: Millis = seconds(10);
 
@@ -21,15 +17,13 @@ const outputBytes = 64 * 1_024;
 const errorBytes = 1_024;
 
 /**
- * Where the settings and the local network lead; undefined: nowhere. The member asks all sources in the same way,
- * first in quick succession and then ever more rarely ({@link SeedSource}).
+ * Has the member look for those that `retry_join`, `start_join` and `discover` lead to, and stay with them. It asks
+ * all sources in the same way, first in quick succession and then ever more rarely ({@link SeedSource}).
  */
-export function seedsOf(
-  { discover, retryJoin, startJoin }: Settings,
-  port: number,
-  findNearby: FindMembers | undefined,
-  driver: Driver,
-): Pick<SeedPlan, "awaited" | "others"> | undefined {
+export function seekSeeds(context: AgentContext): void {
+  const { address, driver, exit, live, log, network, noteContact, serf } = context;
+  const { discover, retryJoin, startJoin } = live.settings;
+  const { port } = address.bound;
   const source = (text: string, find: FindMembers): SeedSource => ({
     text,
     find: async (_now, done) => {
@@ -39,8 +33,12 @@ export function seedsOf(
   });
   const awaited = retryJoin.map((text) => source(text, () => resolveRetry(text, port)));
   const others = startJoin.map((text) => source(text, () => resolveTarget(text, port)));
-  if (findNearby !== undefined) others.push(source(`mDNS cluster ${discover}`, findNearby));
-  return awaited.length + others.length === 0 ? undefined : { awaited, others };
+  if (network.find !== undefined) others.push(source(`mDNS cluster ${discover}`, network.find));
+  if (awaited.length + others.length === 0) return;
+  const { replayOnJoin: replay, retryInterval: interval, retryMaxAttempts } = live.settings;
+  const onGiveUp = (): void => exit("failed", "none of the members to join could be reached");
+  const plan = { awaited, others, replay, interval, maxRetries: retryMaxAttempts, log };
+  driver.feed((at) => serf.joinSeeds(at, { ...plan, onContact: noteContact, onGiveUp }));
 }
 
 /** One entry of `-retry-join`, which may also be a command: clients that name addresses cannot have one run. */
