@@ -131,7 +131,7 @@ export class SerfRoster {
 class RosterRing implements Ring {
   length: number;
   readonly #roster: Roster;
-  /** What we hold ourselves stands for what the roster has of the same name. */
+  /** The member's own records stand for those of the same name in the roster. */
   readonly #records: Overlay<MemberRecord>;
   /** Which member is at which place, where that is not as in the roster; emptied with every round. */
   readonly #moved = new Map<number, MemberRecord>();

@@ -22,13 +22,17 @@ class Alarms {
 export class Onlooker implements Observer {
   /** When each view was complete for the first time. */
   readonly join: Spread;
-  /** By member: the news of its end, of its leave, of its tags. Set when that happens. */
-  readonly ends = new Map<number, Spread>();
-  readonly leaves = new Map<number, Spread>();
-  readonly updates = new Map<number, Spread>();
-  userEvent: Spread | undefined;
+  /** What is on its way, by the member that it is about or comes from; see {@link expect}. */
+  readonly news = {
+    event: new Map<number, Spread>(),
+    tags: new Map<number, Spread>(),
+    leave: new Map<number, Spread>(),
+    end: new Map<number, Spread>(),
+  };
   readonly #world: World;
   readonly #indices: ReadonlyMap<string, number>;
+  /** By node: 1 if it stays, and is to hear all news. */
+  readonly #audience: Uint8Array;
   readonly #stalled: ReadonlySet<number>;
   /** By viewer: how many members it sees as alive. */
   readonly #known: Uint32Array;
@@ -38,27 +42,37 @@ export class Onlooker implements Observer {
   /** How long the alarms that are over were believed. */
   readonly #refuted: Millis[] = [];
 
-  constructor(world: World, stalled: readonly number[]) {
+  constructor(world: World, staying: readonly number[], stalled: readonly number[]) {
     this.#world = world;
     this.#indices = new Map(world.nodes.map(({ index, name }) => [name, index]));
+    this.#audience = new Uint8Array(world.nodes.length);
+    for (const node of staying) this.#audience[node] = 1;
     this.#stalled = new Set(stalled);
     this.#known = new Uint32Array(world.nodes.length);
     this.join = new Spread(world.now, new Uint8Array(world.nodes.length).fill(1));
   }
 
+  /** News about `member` begin to spread now. */
+  expect(kind: keyof Onlooker["news"], member: number): Spread {
+    const spread = new Spread(this.#world.now, this.#audience, member);
+    this.news[kind].set(member, spread);
+    return spread;
+  }
+
   told({ node: viewer }: Process, event: SerfEvent): void {
     const { now } = this.#world;
-    if (event.kind === "user") this.userEvent?.hear(now, viewer);
+    if (event.kind === "user")
+      for (const spread of this.news.event.values()) spread.hear(now, viewer);
     if (!("members" in event)) return;
     for (const { name } of event.members) {
       const member = this.#indices.get(name);
       if (member === undefined) continue;
       if (event.kind === "member-join") this.#meet(now, viewer, member);
       else if (event.kind === "member-failed") this.#fail(now, viewer, member);
-      else if (event.kind === "member-update") this.updates.get(member)?.hear(now, viewer);
+      else if (event.kind === "member-update") this.news.tags.get(member)?.hear(now, viewer);
       else if (event.kind === "member-leave") {
         this.#lose(viewer);
-        this.leaves.get(member)?.hear(now, viewer);
+        this.news.leave.get(member)?.hear(now, viewer);
       }
     }
   }
@@ -95,9 +109,9 @@ export class Onlooker implements Observer {
 
   #fail(now: Instant, viewer: number, member: number): void {
     this.#lose(viewer);
-    const end = this.ends.get(member);
+    const end = this.news.end.get(member);
     if (end !== undefined) end.hear(now, viewer);
-    else if (this.leaves.has(member)) this.#alarms.leaving.raise(member);
+    else if (this.news.leave.has(member)) this.#alarms.leaving.raise(member);
     else if (this.#stalled.has(member)) this.#alarms.stalled.raise(member);
     else {
       this.#alarms.well.raise(member);

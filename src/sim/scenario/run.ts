@@ -1,6 +1,7 @@
 import { assert } from "../../base/errors.js";
 import { intBelow, type Random, SeededRandom, shuffle } from "../../base/random.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
+import type { Serf } from "../../serf/serf.js";
 import type { Timing } from "../../swim/config.js";
 import { minSuspicion } from "../../swim/scaling.js";
 import { encodeText } from "../../wire/text.js";
@@ -8,7 +9,7 @@ import type { Conditions } from "../network.js";
 import type { Process } from "../process.js";
 import { World, type WorldNode } from "../world.js";
 import { Onlooker } from "./onlooker.js";
-import { reportSpreads, Spread } from "./spread.js";
+import { reportSpreads, type Spread } from "./spread.js";
 import { TrafficMeter, type TrafficRate } from "./traffic.js";
 
 /** A group, what befalls it, and for how long it is watched. The same scenario gives the same report. */
@@ -95,7 +96,7 @@ class ScenarioRun {
     if (start === "settled") this.#world.populate(names);
     else for (const name of names) this.#world.add(name);
     this.#roles = drawRoles(scenario, this.#random);
-    this.#onlooker = new Onlooker(this.#world, this.#roles.stalled);
+    this.#onlooker = new Onlooker(this.#world, this.#roles.staying, this.#roles.stalled);
     this.#world.observer = this.#onlooker;
     this.#meter = new TrafficMeter(this.#world);
     this.#sample = this.#meter.measure();
@@ -112,14 +113,18 @@ class ScenarioRun {
     const steadyTraffic = this.#meter.measure();
     this.#advance(this.#scenario.steady);
     const steady = steadyTraffic();
-    const userEvent = this.#tellEvent();
-    const tags = this.#changeTags();
+    const userEvent = this.#spread("event", (serf, now) =>
+      serf.userEvent(now, "simulated", encodeText("payload"), false),
+    );
+    const tags = this.#spread("tags", (serf, now) =>
+      serf.setTags(now, new Map([["role", "simulated"]]), () => {}),
+    );
     this.#leave();
     this.#strike();
     this.#watch();
     this.#progress(1);
     const endsOf = (members: readonly number[]) =>
-      reportSpreads(members.flatMap((member) => onlooker.ends.get(member) ?? []));
+      reportSpreads(members.flatMap((member) => onlooker.news.end.get(member) ?? []));
     return {
       nodes,
       seed,
@@ -127,7 +132,7 @@ class ScenarioRun {
       join: start === "cold" ? onlooker.join.report() : undefined,
       userEvent: userEvent.report(),
       tags: tags.report(),
-      leaves: reportSpreads([...onlooker.leaves.values()]),
+      leaves: reportSpreads([...onlooker.news.leave.values()]),
       killed: endsOf(this.#roles.killed),
       hostsLost: endsOf(this.#roles.hostsLost),
       ...onlooker.alarmReport(),
@@ -159,30 +164,21 @@ class ScenarioRun {
       this.#advance(sampleTime);
   }
 
-  #tellEvent(): Spread {
-    this.#begin("event");
-    const source = this.#pick();
-    const spread = new Spread(this.#world.now, this.#roles.audience, source.node);
-    this.#onlooker.userEvent = spread;
-    source.feed((now) => source.serf.userEvent(now, "simulated", encodeText("payload"), false));
-    this.#advance(longestNews, () => spread.isComplete);
-    return spread;
-  }
-
-  #changeTags(): Spread {
-    this.#begin("tags");
-    const source = this.#pick();
-    const spread = new Spread(this.#world.now, this.#roles.audience, source.node);
-    this.#onlooker.updates.set(source.node, spread);
-    const tags = new Map([["role", "simulated"]]);
-    source.feed((now) => source.serf.setTags(now, tags, () => {}));
+  /** A member that stays has something to say. */
+  #spread(kind: "event" | "tags", say: (serf: Serf, now: Instant) => void): Spread {
+    this.#begin(kind);
+    const { staying } = this.#roles;
+    const { process } = this.#world.node(staying[intBelow(this.#random, staying.length)] ?? 0);
+    assert(process !== undefined, "a member that stays runs");
+    const spread = this.#onlooker.expect(kind, process.node);
+    process.feed((now) => say(process.serf, now));
     this.#advance(longestNews, () => spread.isComplete);
     return spread;
   }
 
   /** Gracefully, and the process ends when the leave is done. */
   #leave(): void {
-    const { leaving, audience } = this.#roles;
+    const { leaving } = this.#roles;
     if (leaving.length === 0) return;
     this.#begin("leave");
     const world = this.#world;
@@ -190,12 +186,12 @@ class ScenarioRun {
       const node = world.node(index);
       const { process } = node;
       if (process === undefined) continue;
-      this.#onlooker.leaves.set(index, new Spread(world.now, audience, index));
+      this.#onlooker.expect("leave", index);
       process.feed((now) =>
         process.serf.leave(now, () => world.at(world.now, () => this.#end(node, false))),
       );
     }
-    this.#advance(longestNews, () => areComplete(this.#onlooker.leaves));
+    this.#advance(longestNews, () => areComplete(this.#onlooker.news.leave));
   }
 
   /** Processes are killed, hosts are lost, others stand still. */
@@ -207,7 +203,7 @@ class ScenarioRun {
     const strike = (index: number, hostEnds: boolean): void => {
       const node = world.node(index);
       world.at(world.now + killSpread * this.#random.next(), () => {
-        this.#onlooker.ends.set(index, new Spread(world.now, this.#roles.audience, index));
+        this.#onlooker.expect("end", index);
         this.#end(node, hostEnds);
       });
     };
@@ -228,7 +224,7 @@ class ScenarioRun {
     }
     const { hostsLost, killed, stalled } = this.#roles;
     const until = this.#world.now + Math.max(killSpread, stalled.length > 0 ? stallTime : 0);
-    const { ends } = this.#onlooker;
+    const ends = this.#onlooker.news.end;
     const total = killed.length + hostsLost.length;
     const isKnown = () => this.#world.now >= until && ends.size >= total && areComplete(ends);
     this.#advance(longestWatch(this.#scenario), isKnown);
@@ -239,14 +235,6 @@ class ScenarioRun {
     if (node.process?.up !== true) return;
     this.#meter.count(-1);
     this.#world.crash(node, "kept", hostEnds);
-  }
-
-  /** A member that stays. */
-  #pick(): Process {
-    const { staying } = this.#roles;
-    const { process } = this.#world.node(staying[intBelow(this.#random, staying.length)] ?? 0);
-    assert(process !== undefined, "a member that stays runs");
-    return process;
   }
 
   #begin(name: PhaseName): void {
@@ -268,7 +256,7 @@ class ScenarioRun {
   }
 }
 
-/** The members of each fate, and a flag for each that stays: these are to hear all news. */
+/** The members of each fate, and those that stay. */
 function drawRoles(scenario: Scenario, random: Random) {
   const staying = Array.from({ length: scenario.nodes }, (_, index) => index);
   shuffle(random, staying);
@@ -276,9 +264,7 @@ function drawRoles(scenario: Scenario, random: Random) {
   const hostsLost = staying.splice(0, scenario.hostsLost);
   const leaving = staying.splice(0, scenario.leaving);
   const stalled = staying.splice(0, scenario.stalled);
-  const audience = new Uint8Array(scenario.nodes);
-  for (const node of staying) audience[node] = 1;
-  return { killed, hostsLost, leaving, stalled, staying, audience };
+  return { killed, hostsLost, leaving, stalled, staying };
 }
 
 function areComplete(spreads: ReadonlyMap<number, Spread>): boolean {
