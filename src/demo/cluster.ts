@@ -4,6 +4,7 @@ import type { Millis } from "../base/units.js";
 import { AgentProgram, type AgentProgramOptions } from "../kit/agent-program.js";
 import { freePort } from "../kit/loopback.js";
 import type { Program } from "../kit/program.js";
+import type { ClusterChange, DemoStep } from "./expectation.js";
 import type { DemoProxy } from "./load-balancer.js";
 import { tellNews } from "./news.js";
 import { tell } from "./screen.js";
@@ -54,23 +55,30 @@ export class Cluster {
     this.#seed = agent.gossip;
   }
 
-  /** Finds a new address for the web node `name`, which `start` starts there. */
-  async place(name: string): Promise<{ address: string; start: () => Promise<void> }> {
+  /** A node that starts gets a new address. */
+  async plan(step: DemoStep): Promise<ClusterChange> {
+    if (step.kind === "stop" || step.kind === "kill") return step;
     const ip = this.#takeIp();
-    const port = String(await freePort(ip));
-    const start = async () => {
-      // The server first: a member of the group can serve.
-      const server = await startServer(`web server ${name}`, ["web-server", name, ip, port]);
-      const tags = { role: "web", port };
-      const agent = await this.#startAgent({ name, ip, tags, join: [this.#seed] });
-      this.#running.set(name, { server, agent });
-      this.gone = this.gone.filter((other) => other !== name);
-    };
-    return { address: `${ip}:${port}`, start };
+    return { ...step, address: `${ip}:${await freePort(ip)}` };
+  }
+
+  carryOut({ address, kind, name }: ClusterChange): Promise<void> {
+    if (address !== undefined) return this.#start(name, address);
+    return kind === "kill" ? this.#kill(name) : this.#leave(name);
+  }
+
+  async #start(name: string, address: string): Promise<void> {
+    const [ip = "", port = ""] = address.split(":");
+    // The server first: a member of the group can serve.
+    const server = await startServer(`web server ${name}`, ["web-server", name, ip, port]);
+    const tags = { role: "web", port };
+    const agent = await this.#startAgent({ name, ip, tags, join: [this.#seed] });
+    this.#running.set(name, { server, agent });
+    this.gone = this.gone.filter((other) => other !== name);
   }
 
   /** As if the machine had lost its power. With Serf the name cannot return elsewhere soon. */
-  async kill(name: string): Promise<void> {
+  async #kill(name: string): Promise<void> {
     const node = this.#running.get(name);
     this.#running.delete(name);
     tell(name, "its agent and its web server get a SIGKILL");
@@ -78,7 +86,7 @@ export class Cluster {
     if (this.#workshop.hasOwnAgent) this.gone = [...this.gone, name];
   }
 
-  async leave(name: string): Promise<void> {
+  async #leave(name: string): Promise<void> {
     tell(name, "its agent leaves; its web server still answers");
     const signal = this.#workshop.hasOwnAgent ? "SIGTERM" : "SIGINT";
     await this.#running.get(name)?.agent.stop(agentEndBound, signal);

@@ -114,7 +114,7 @@ function statusLine(cluster: Cluster, stage: Stage, choice: Interactive | undefi
 }
 
 /**
- * What happens in a scripted run. A node that was killed returns as well if the agents are our own:
+ * What happens in a scripted run. A node that was killed returns as well if the agents are gossipd's:
  * Serf gives its name to another address only once it has forgotten the old one, a minute or so later.
  */
 export function scriptedSteps(killedReturn: boolean): readonly DemoStep[] {

@@ -2,13 +2,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { Instant, Millis } from "../base/units.js";
 import { holds } from "../kit/waiting.js";
 import type { Cluster } from "./cluster.js";
-import {
-  after,
-  type DemoStep,
-  ExpectationWatch,
-  type ExpectedServers,
-  settleBound,
-} from "./expectation.js";
+import { after, type DemoStep, ExpectationWatch, settleBound } from "./expectation.js";
 import { type RequestOutcome, RequestTally } from "./load.js";
 import type { DemoProxy } from "./load-balancer.js";
 import { formatSeconds, Phase, phaseOf } from "./report.js";
@@ -35,7 +29,6 @@ export class Stage {
   readonly #lastAnswer = new Map<string, Instant>();
   readonly #cluster: Cluster;
   readonly #proxy: DemoProxy;
-  #expected: ExpectedServers = new Map();
   #observing = true;
 
   constructor(cluster: Cluster, proxy: DemoProxy) {
@@ -45,19 +38,13 @@ export class Stage {
 
   /** Starts the first nodes, all at once, and looks at the balancer from then on. */
   async open(names: readonly string[]): Promise<void> {
-    const starts = await Promise.all(names.map((name) => this.#expect({ kind: "add", name })));
-    const phase = this.#beginPhase(`${names.length} nodes`, "add");
-    this.#observe();
-    await Promise.all(starts.map((start) => start()));
-    await this.#settle(phase);
+    const steps = names.map((name): DemoStep => ({ kind: "add", name }));
+    await this.#play(`${names.length} nodes`, "add", steps);
   }
 
   /** Carries out `step`; resolves when the balancer has followed, or had the time to. */
   async perform(step: DemoStep): Promise<Phase> {
-    const carryOut = await this.#expect(step);
-    const phase = this.#beginPhase(stepTitle(step), step.kind);
-    await carryOut();
-    await this.#settle(phase);
+    const phase = await this.#play(stepTitle(step), step.kind, [step]);
     if (step.kind === "stop") await this.#stopWhenQuiet(step.name);
     return phase;
   }
@@ -81,24 +68,21 @@ export class Stage {
     this.#observing = false;
   }
 
-  /** Expects the outcome of `step` from now on; returns what carries it out. */
-  async #expect(step: DemoStep): Promise<() => Promise<void>> {
-    const { kind, name } = step;
-    if (kind === "stop" || kind === "kill") {
-      this.#expected = after(this.#expected, step);
-      return () => (kind === "stop" ? this.#cluster.leave(name) : this.#cluster.kill(name));
-    }
-    const { address, start } = await this.#cluster.place(name);
-    this.#expected = after(this.#expected, { ...step, address });
-    return start;
-  }
-
-  #beginPhase(title: string, kind: DemoStep["kind"]): Phase {
+  /** One phase: the outcome of `steps` is expected from the moment at which they begin, all at once. */
+  async #play(title: string, kind: DemoStep["kind"], steps: readonly DemoStep[]): Promise<Phase> {
+    const changes = await Promise.all(steps.map((step) => this.#cluster.plan(step)));
     const before = this.phases.at(-1)?.watch.expected ?? new Map();
     const bound = settleBound(kind, this.#cluster.running.length + 1);
-    const watch = new ExpectationWatch(before, this.#expected, performance.now(), bound);
+    const expected = changes.reduce(after, before);
+    const watch = new ExpectationWatch(before, expected, performance.now(), bound);
     const phase = new Phase(title, kind !== "kill", watch);
     this.phases.push(phase);
+    if (this.phases.length === 1) this.#observe();
+    await Promise.all(changes.map((change) => this.#cluster.carryOut(change)));
+    if (await holds(() => watch.settledAt !== undefined, bound + 1_000)) {
+      const took = formatSeconds(watch.settledAfter);
+      tell("balancer", `serves what it should, ${took} after the change began`);
+    }
     return phase;
   }
 
@@ -112,14 +96,6 @@ export class Stage {
       for (const fault of phase.watch.faults.slice(known)) tell("WRONG", fault);
       await sleep(lookEvery);
     }
-  }
-
-  async #settle({ watch }: Phase): Promise<void> {
-    if (!(await holds(() => watch.settledAt !== undefined, watch.bound + 1_000))) return;
-    tell(
-      "balancer",
-      `serves what it should, ${formatSeconds(watch.settledAfter)} after the change began`,
-    );
   }
 
   #tellLoss(why: string): void {
