@@ -23,9 +23,8 @@ export class Hosts {
   /** By the address as a number, wherever a node ever was. */
   readonly #byAddress = new Map<number, WorldNode>();
 
-  add(name: string): WorldNode {
+  add(name: string, address = addressOf(this.nodes.length, 0)): WorldNode {
     const index = this.nodes.length;
-    const address = addressOf(index, 0);
     const disk = new VirtualDisk();
     const node = { index, name, disk, process: undefined, address, hostUp: true, lives: 0 };
     this.nodes.push(node);
@@ -33,9 +32,9 @@ export class Hosts {
     return node;
   }
 
-  /** Gives `node` an address for its next life. */
-  move(node: WorldNode): void {
-    node.address = addressOf(node.index, node.lives);
+  /** Gives `node` another address; by default one for its next life. */
+  move(node: WorldNode, address = addressOf(node.index, node.lives)): void {
+    node.address = address;
     this.#byAddress.set(addressNumber(node.address), node);
   }
 
@@ -57,8 +56,8 @@ function addressOf(index: number, life: number): Address {
   return { ip, port: 7946 };
 }
 
-/** Addresses of the world are IPv4 with one port. */
+/** Addresses of the world are IPv4, in 4 or 16 bytes, with one port. */
 export function addressNumber({ ip }: Address): number {
-  const [a = 0, b = 0, c = 0, d = 0] = ip;
+  const [a = 0, b = 0, c = 0, d = 0] = ip.length === 4 ? ip : ip.subarray(-4);
   return ((a << 24) | (b << 16) | (c << 8) | d) >>> 0;
 }

@@ -55,7 +55,7 @@ export class Process {
   /** The node that it is a life of. */
   readonly node: number;
   readonly name: string;
-  readonly address: Address;
+  address: Address;
   readonly serf: Serf;
   readonly startedAt: Instant;
   /** What its disk told it when it was started; undefined without a snapshot. */

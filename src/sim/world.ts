@@ -88,9 +88,15 @@ export class World {
     this.#streams = new SimulatedTcp(this, this.#hosts, this.#random);
   }
 
-  /** A node that was not started yet. */
-  add(name: string): WorldNode {
-    return this.#hosts.add(name);
+  /** A node that was not started yet; at `address` it takes the place of an earlier one. */
+  add(name: string, address?: Address): WorldNode {
+    return this.#hosts.add(name, address);
+  }
+
+  /** The host gets another address while its process runs, which is not told so. */
+  move(node: WorldNode, address: Address): void {
+    this.#hosts.move(node, address);
+    if (node.process !== undefined) node.process.address = address;
   }
 
   node(index: number): WorldNode {

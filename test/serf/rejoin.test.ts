@@ -10,6 +10,11 @@ function knowing(hosts: Readonly<Record<string, number>>): SnapshotState {
   return { ...emptySnapshot, alive };
 }
 
+/** These hosts are there, but run no agent: they refuse a connection at once. */
+function addEmptyHosts(cluster: SerfCluster, ...hosts: readonly number[]): void {
+  for (const host of hosts) cluster.kill(cluster.add("gone", { host }));
+}
+
 /** The names that were tried, in order. */
 function tried({ log }: ClusterNode, level: "info" | "debug" = "info"): string[] {
   return log
@@ -18,7 +23,7 @@ function tried({ log }: ClusterNode, level: "info" | "debug" = "info"): string[]
     .filter((name) => name !== undefined);
 }
 
-test("who restarts with a snapshot knows the others again at once, and says nothing of joining", () => {
+test("a member that restarts with a snapshot knows the others again at once, and says nothing of joining", () => {
   const cluster = new SerfCluster();
   const [, , third] = cluster.addGroup(["a", "b", "c"], { snapshot: emptySnapshot });
   if (third === undefined) throw new Error("three were started");
@@ -37,6 +42,7 @@ test("members are tried one by one in an order that chance decides, until one an
   const orders = [1, 2, 3, 4, 5, 6].map((seed) => {
     const cluster = new SerfCluster({ seed });
     cluster.add("up", { host: 7 });
+    addEmptyHosts(cluster, 4, 5, 6);
     const node = cluster.add("self", { host: 1, snapshot: knowing({ d: 4, up: 7, e: 5, f: 6 }) });
     cluster.run(seconds(5));
     const names = tried(node);
@@ -56,6 +62,7 @@ test("we are not among those we look for, under whatever name we were here", () 
 
 test("while nobody is there all are tried again after each reconnect interval", () => {
   const cluster = new SerfCluster();
+  addEmptyHosts(cluster, 8, 9);
   const node = cluster.add("self", { host: 1, snapshot: knowing({ x: 8, y: 9 }) });
   cluster.run(seconds(1));
   expect(tried(node)).toHaveLength(2);
@@ -68,7 +75,7 @@ test("while nobody is there all are tried again after each reconnect interval", 
   expect(node.view).toEqual({ self: "alive", y: "alive" });
 });
 
-test("who was forgotten by all is found again by who was left alone", () => {
+test("a member that all have forgotten is found again by one that was left alone", () => {
   const cluster = new SerfCluster();
   const snapshot = knowing({ b: 2 });
   const node = cluster.add("a", { host: 1, snapshot, reconnectTimeout: minutes(2) });

@@ -150,7 +150,8 @@ describe("leaving", () => {
     });
     cluster.settle(node);
     cluster.run(seconds(10));
-    expect(left).toBe(seconds(1));
+    // A driver's timer takes a millisecond, also if it is due at once.
+    expect(left).toBe(1 + seconds(1));
   });
 
   test("a leave that nobody hears is warned of and goes on", () => {
@@ -191,7 +192,8 @@ describe("leaving", () => {
     const targets = [a.address, nobody].map((address) => ({ address, name: "" }));
     c.serf.join(cluster.now, targets, false, () => {});
     cluster.settle(c);
-    cluster.run(2);
+    // To connect and to exchange lists: a round trip each.
+    cluster.run(4);
     expect(c.serf.stats()).toMatchObject({ members: 4, memberTime: 2 });
     c.serf.leave(cluster.now, () => {});
     cluster.settle(c);

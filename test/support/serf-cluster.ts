@@ -1,9 +1,7 @@
-import { type Address, formatAddress } from "../../src/base/address.js";
-import { noMeter } from "../../src/base/meter.js";
+import type { Address } from "../../src/base/address.js";
 import { SeededRandom } from "../../src/base/random.js";
-import { TimerQueue } from "../../src/base/timers.js";
 import type { Bytes, Instant, Millis } from "../../src/base/units.js";
-import { type SerfConfig, type SerfIdentity, serfDefaults } from "../../src/serf/config.js";
+import type { SerfConfig } from "../../src/serf/config.js";
 import type { MemberEvent, SerfEvent, SerfOutput } from "../../src/serf/events.js";
 import type { SerfHost } from "../../src/serf/ground.js";
 import { Serf } from "../../src/serf/serf.js";
@@ -14,12 +12,11 @@ import {
   type SnapshotRecord,
   type SnapshotState,
 } from "../../src/serf/snapshot.js";
-import { profiles } from "../../src/swim/config.js";
-import type { StreamId } from "../../src/swim/host.js";
+import { type NetworkFault, quietConditions } from "../../src/sim/network.js";
+import type { Process } from "../../src/sim/process.js";
+import { World, type WorldNode } from "../../src/sim/world.js";
 import type { RemoteState } from "../../src/wire/swim-messages.js";
 import { RecordedLog } from "./recorded-log.js";
-
-const packetDelay: Millis = 1;
 
 export interface ClusterOptions {
   readonly seed?: number;
@@ -27,12 +24,15 @@ export interface ClusterOptions {
   readonly loss?: number;
   /** The part of all datagrams that arrive twice. */
   readonly duplicates?: number;
-  /** Up to how much later than others a datagram arrives; so they overtake each other. */
+  /** Up to how much later than others a packet arrives; so datagrams overtake each other. */
   readonly jitter?: Millis;
 }
 
 export type NodeOptions = Partial<SerfConfig> &
   Pick<SerfHost, "meter" | "noteChange" | "observe" | "saveKeyring"> & { readonly host?: number };
+
+/** Whether packets get from one node to another. */
+type Link = (from: ClusterNode, to: ClusterNode) => boolean;
 
 /** A snapshot that is new. */
 export const emptySnapshot: SnapshotState = {
@@ -42,24 +42,13 @@ export const emptySnapshot: SnapshotState = {
   queryClock: 0,
 };
 
-/** One end of a connection. */
-interface StreamEnd {
-  readonly node: ClusterNode;
-  /** Undefined until the other side has accepted. */
-  id: StreamId | undefined;
-  open: boolean;
-  peer: StreamEnd;
-}
-
 function addressOf(host: number): Address {
   return { ip: Uint8Array.of(10, 0, 0, host), port: 7946 };
 }
 
-/** One Serf machine and what came out of it. */
+/** One life of a member in the simulator, and all that came out of it. */
 export class ClusterNode {
   readonly name: string;
-  readonly serf: Serf;
-  address: Address;
   readonly log = new RecordedLog();
   readonly swimLog = new RecordedLog();
   /** What handlers would have been told. */
@@ -70,41 +59,47 @@ export class ClusterNode {
   readonly sent: { readonly to: Address; readonly payload: Bytes }[] = [];
   /** What it had for its snapshot since its start. */
   readonly records: SnapshotRecord[] = [];
-  readonly streams = new Map<StreamId, StreamEnd>();
-  readonly #recovered: SnapshotState | undefined;
-  /** False once it crashed or had to stop. */
-  up = true;
-  /** What came while it was paused; undefined while it runs. */
-  waiting: (() => void)[] | undefined;
   /** Why it had to stop. */
   stopped: string | undefined;
+  readonly host: WorldNode;
+  readonly #options: NodeOptions;
 
-  constructor(name: string, seed: number, options: NodeOptions) {
-    const { host = 1, meter = noMeter, noteChange, observe, saveKeyring, ...overrides } = options;
-    this.name = name;
-    this.#recovered = options.snapshot;
-    this.address = addressOf(host);
-    const identity: Pick<SerfConfig, SerfIdentity> = {
-      name,
-      tags: new Map(),
-      advertise: this.address,
-      bindPort: 7946,
-      timing: profiles.lan,
-      keyring: undefined,
-    };
-    const random = new SeededRandom(seed, host);
-    this.serf = new Serf(
-      { ...serfDefaults, ...identity, ...overrides },
-      {
-        random,
-        logs: { serf: this.log, swim: this.swimLog },
-        saveKeyring: saveKeyring ?? (() => {}),
-        noteChange: noteChange ?? (() => {}),
-        observe: observe ?? (() => {}),
-        meter,
-        nonce: () => Uint8Array.from({ length: 12 }, () => Math.floor(random.next() * 256)),
-      },
-    );
+  constructor(host: WorldNode, options: NodeOptions) {
+    this.name = host.name;
+    this.host = host;
+    this.#options = options;
+  }
+
+  /** The simulator's member, with the test's settings, logs and listeners. */
+  newSerf(config: SerfConfig, host: SerfHost): Serf {
+    const logs = { serf: this.log, swim: this.swimLog };
+    return new Serf({ ...config, ...this.#options }, { ...host, ...this.#options, logs });
+  }
+
+  note(at: Instant, output: SerfOutput): void {
+    if (output.kind === "packet") this.sent.push(output);
+    if (output.kind === "record") this.records.push(output.record);
+    if (output.kind === "stop") this.stopped = output.reason;
+    if (output.kind !== "event") return;
+    this.events.push(output.event);
+    this.history.push({ at, event: output.event });
+  }
+
+  get process(): Process {
+    return this.host.process as Process;
+  }
+
+  get serf(): Serf {
+    return this.process.serf;
+  }
+
+  get address(): Address {
+    return this.host.address;
+  }
+
+  /** False once it crashed or had to stop. */
+  get up(): boolean {
+    return this.process.up;
   }
 
   /** `member-join a b` and so on, of the member events so far. */
@@ -122,7 +117,7 @@ export class ClusterNode {
 
   /** What its next start would recover. */
   get snapshot(): SnapshotState {
-    const before = compactSnapshot(this.#recovered ?? emptySnapshot);
+    const before = compactSnapshot(this.#options.snapshot ?? emptySnapshot);
     return replaySnapshot(before + this.records.map(formatRecord).join(""), false);
   }
 
@@ -132,47 +127,54 @@ export class ClusterNode {
   }
 }
 
-/** Serf machines on a network in memory, in virtual time. The same seed gives the same history. */
+/** A world whose nodes keep what they put out, and in which datagrams get lost while connections are spared. */
+class RecordingWorld extends World {
+  /** By the index of their host. */
+  readonly recorded: ClusterNode[] = [];
+  isLost: () => boolean = () => false;
+
+  override carryOut(process: Process, output: SerfOutput): void {
+    this.recorded[process.node]?.note(this.now, output);
+    if (output.kind !== "packet" || !this.isLost()) super.carryOut(process, output);
+  }
+}
+
+/** A small group in the simulator, in the words of tests. A packet takes 1 ms; the same seed gives the same history. */
 export class SerfCluster {
-  now: Instant = 0;
-  readonly #network = new TimerQueue();
-  readonly #nodes = new Map<string, ClusterNode>();
-  readonly #random: SeededRandom;
-  readonly #duplicates: number;
-  readonly #jitter: Millis;
-  readonly #seed: number;
-  #hosts = 0;
   /** The part of all datagrams that get lost. */
   loss: number;
-  /** Packets pass only if this says so, and connections only if it does of both ways. */
-  link: (from: ClusterNode, to: ClusterNode) => boolean = () => true;
-  /** Packets pass only if this says so as well; connections do not care. */
-  udp: (from: ClusterNode, to: ClusterNode) => boolean = () => true;
-  /** Connections pass only if this says so as well; packets do not care. */
-  tcp: (from: ClusterNode, to: ClusterNode) => boolean = () => true;
-  /** Addresses at which nobody listens any more, though the host is there. */
-  readonly #refusing = new Set<string>();
-  /** Addresses whose packets get lost, both ways. */
-  readonly #silenced = new Set<string>();
-  /** On which side of a cut the nodes are; none of both reaches all. */
-  readonly #sides = new Map<string, number>();
+  readonly #world: RecordingWorld;
+  /** A packet passes if all rules for its protocol let it. */
+  readonly #rules: Partial<Record<"link" | "udp" | "tcp" | "cut", Link>> = {};
+  readonly #silenced = new Set<ClusterNode>();
+  /** What the rules mean for the nodes that there are. */
+  #faults: NetworkFault[] = [];
 
   constructor({ duplicates = 0, jitter = 0, loss = 0, seed = 1 }: ClusterOptions = {}) {
-    this.#seed = seed;
+    const conditions = { ...quietConditions, latency: 1, jitter, duplication: duplicates };
+    const random = new SeededRandom(seed, 0xffff);
     this.loss = loss;
-    this.#duplicates = duplicates;
-    this.#jitter = jitter;
-    this.#random = new SeededRandom(seed, 0xffff);
+    this.#world = new RecordingWorld({ seed, conditions });
+    this.#world.isLost = () => random.next() < this.loss;
+  }
+
+  get now(): Instant {
+    return this.#world.now;
+  }
+
+  /** The nodes that are up. */
+  get nodes(): readonly ClusterNode[] {
+    return this.#world.recorded.filter(({ up }) => up);
   }
 
   /** Starts a node at an address of its own; `host` in the options chooses one. */
   add(name: string, options: NodeOptions = {}): ClusterNode {
-    this.#hosts += 1;
-    const node = new ClusterNode(name, this.#seed, { host: this.#hosts, ...options });
-    this.#nodes.set(formatAddress(node.address), node);
-    this.#refusing.delete(formatAddress(node.address));
-    node.serf.start(this.now);
-    this.settle(node);
+    const { recorded } = this.#world;
+    const host = this.#world.add(name, addressOf(options.host ?? recorded.length + 1));
+    const node = new ClusterNode(host, options);
+    recorded.push(node);
+    this.#applyRules();
+    this.#world.start(host, { newSerf: (...parts) => node.newSerf(...parts) });
     return node;
   }
 
@@ -187,101 +189,124 @@ export class SerfCluster {
 
   /** Gives the host of a node another address, of which {@link Serf.move} tells the node. */
   readdress(node: ClusterNode, host: number): void {
-    this.#nodes.delete(formatAddress(node.address));
-    node.address = addressOf(host);
-    this.#nodes.set(formatAddress(node.address), node);
+    this.#world.move(node.host, addressOf(host));
   }
 
   join(node: ClusterNode, target: ClusterNode, replay = false): void {
-    node.serf.join(this.now, [{ address: target.address, name: "" }], replay, () => {});
-    this.settle(node);
+    node.process.join([target], replay);
   }
 
   /** Does something to the cluster at an instant to come. */
   at(when: Instant, run: () => void): void {
-    this.#network.at(when, run);
+    this.#world.at(when, run);
   }
 
-  /** Stops a node without a word. */
+  /** Stops a node with its host, without a word. */
   crash(node: ClusterNode): void {
-    node.up = false;
-    this.#nodes.delete(formatAddress(node.address));
-    for (const end of node.streams.values()) this.#close(end, "connection reset");
+    this.#world.crash(node.host, "kept", true);
   }
 
   /** As {@link crash}, but its host is still there and refuses connections. */
   kill(node: ClusterNode): void {
-    this.#refusing.add(formatAddress(node.address));
-    this.crash(node);
+    this.#world.crash(node.host);
   }
 
   /** Stops a node as SIGSTOP does: its sockets stay open and take what fits. */
   pause(node: ClusterNode): void {
-    node.waiting = [];
+    this.#world.pause(node.host);
   }
 
   resume(node: ClusterNode): void {
-    const waiting = node.waiting ?? [];
-    node.waiting = undefined;
-    for (const run of waiting) if (node.up) run();
+    this.#world.resume(node.host);
+  }
+
+  /** Packets pass only if this says so, and so connections only if it does of both ways. */
+  set link(passes: Link) {
+    this.#applyRules({ link: passes });
+  }
+
+  /** Datagrams pass only if this says so as well. */
+  set udp(passes: Link) {
+    this.#applyRules({ udp: passes });
+  }
+
+  /** The packets of connections pass only if this says so as well. */
+  set tcp(passes: Link) {
+    this.#applyRules({ tcp: passes });
   }
 
   /** Loses everything to and from a node that goes on. */
   silence(node: ClusterNode): void {
-    this.#silenced.add(formatAddress(node.address));
+    this.#silenced.add(node);
+    this.#applyRules();
   }
 
   heal(node: ClusterNode): void {
-    this.#silenced.delete(formatAddress(node.address));
+    this.#silenced.delete(node);
+    this.#applyRules();
   }
 
-  /** Cuts the network between each of `groups` and the others, until {@link mend}. */
+  /** Cuts the network between each of `groups` and the others, until {@link mend}. A node of none reaches all. */
   cut(...groups: readonly (readonly ClusterNode[])[]): void {
-    for (const [side, nodes] of groups.entries()) {
-      for (const { address } of nodes) this.#sides.set(formatAddress(address), side);
-    }
+    const sideOf = (node: ClusterNode) => groups.find((group) => group.includes(node));
+    this.#applyRules({
+      cut: (from, to) => !sideOf(from) || !sideOf(to) || sideOf(from) === sideOf(to),
+    });
   }
 
   mend(): void {
-    this.#sides.clear();
+    this.cut();
+  }
+
+  #applyRules(changed: Readonly<Record<string, Link>> = {}): void {
+    const { network, now, recorded } = this.#world;
+    const rules = Object.assign(this.#rules, changed);
+    const isHeard: Link = (from, to) => !this.#silenced.has(from) && !this.#silenced.has(to);
+    for (const fault of this.#faults) network.end(fault);
+    this.#faults = (["udp", "tcp"] as const).flatMap((protocol) =>
+      recorded.flatMap((source) => {
+        const links = [isHeard, rules.link, rules.cut, rules[protocol]];
+        const to = recorded
+          .filter((target) => links.some((passes) => passes?.(source, target) === false))
+          .map(({ host }) => host.index);
+        const from = [source.host.index];
+        return to.length === 0 ? [] : [{ kind: "filter", protocol, from, to, both: false }];
+      }),
+    );
+    for (const fault of this.#faults) network.begin(now, fault);
   }
 
   /** Carries out what a node wants done, after a command was given to it. */
   settle(node: ClusterNode): void {
-    this.perform(node, node.serf.drain());
+    if (node.up) node.process.feed(() => {});
   }
 
   perform(node: ClusterNode, outputs: readonly SerfOutput[]): void {
-    for (const output of outputs) this.#carryOut(node, output);
+    for (const output of outputs) this.#world.carryOut(node.process, output);
+    this.settle(node);
   }
 
   run(duration: Millis): void {
-    this.runUntil(() => false, duration);
+    // The test may have given commands to a member directly.
+    for (const node of this.nodes) if (node.process.runs) this.settle(node);
+    this.#world.run(duration);
   }
 
-  /** Runs until `reached`, asked after every instant at which something happens; true if it is in time. */
+  /** Runs until `reached`, asked after every millisecond in which something happens; true if it is in time. */
   runUntil(reached: () => boolean, limit: Millis): boolean {
-    const end = this.now + limit;
-    for (;;) {
-      const next = this.#next();
-      if (next === undefined || next > end) break;
-      this.now = Math.max(this.now, next);
-      this.#network.runDue(this.now);
-      for (const node of this.#nodes.values()) {
-        if (node.waiting !== undefined) continue;
-        if ((node.serf.deadline() ?? Number.POSITIVE_INFINITY) > this.now) continue;
-        node.serf.handleTimeout(this.now);
-        this.settle(node);
-      }
-      if (reached()) return true;
+    const world = this.#world;
+    const end = world.now + limit;
+    let isTouched = false;
+    world.observer = {
+      touched: () => {
+        isTouched = true;
+      },
+    };
+    for (this.run(0); world.now < end; isTouched = false) {
+      world.runUntil(Math.min(end, world.now + 1));
+      if (isTouched && reached()) return true;
     }
-    this.now = end;
     return false;
-  }
-
-  /** The nodes that are up. */
-  get nodes(): readonly ClusterNode[] {
-    return [...this.#nodes.values()];
   }
 
   /** How many of the others SWIM has see `name` in which state. */
@@ -303,145 +328,5 @@ export class SerfCluster {
       if (alive !== nodes.length || suspect > 0) return false;
       return nodes.every(({ name }) => node.stateOf(name) === "alive");
     });
-  }
-
-  #next(): Instant | undefined {
-    let next = this.#network.deadline();
-    for (const { serf, waiting } of this.#nodes.values()) {
-      if (waiting !== undefined) continue;
-      const deadline = serf.deadline();
-      if (deadline !== undefined && (next === undefined || deadline < next)) next = deadline;
-    }
-    return next;
-  }
-
-  #carryOut(node: ClusterNode, output: SerfOutput): void {
-    if (!node.up) return;
-    switch (output.kind) {
-      case "event":
-        node.events.push(output.event);
-        node.history.push({ at: this.now, event: output.event });
-        return;
-      case "record":
-        node.records.push(output.record);
-        return;
-      case "stop":
-        node.stopped = output.reason;
-        this.crash(node);
-        return;
-      case "packet":
-        this.#send(node, output.to, output.payload);
-        return;
-      case "dial":
-        this.#dial(node, output.stream, output.to);
-        return;
-      case "write": {
-        const end = node.streams.get(output.stream);
-        if (end !== undefined) this.#later(() => this.#receive(end.peer, output.bytes));
-        return;
-      }
-      case "close": {
-        const end = node.streams.get(output.stream);
-        if (end === undefined) return;
-        node.streams.delete(output.stream);
-        end.open = false;
-        this.#later(() => this.#close(end.peer, undefined));
-        return;
-      }
-    }
-  }
-
-  #send(node: ClusterNode, to: Address, payload: Bytes): void {
-    node.sent.push({ to, payload });
-    if (this.#random.next() < this.loss) return;
-    if (!this.#isReachable(node.address, to)) return;
-    const target = formatAddress(to);
-    const deliver = (): void => {
-      const receiver = this.#nodes.get(target);
-      if (receiver === undefined || !this.link(node, receiver)) return;
-      if (!this.udp(node, receiver)) return;
-      this.#whenAwake(receiver, () => {
-        receiver.serf.receivePacket(this.now, node.address, payload);
-        this.settle(receiver);
-      });
-    };
-    const copies = this.#duplicates > 0 && this.#random.next() < this.#duplicates ? 2 : 1;
-    for (let copy = 0; copy < copies; copy += 1) {
-      const delay = this.#jitter > 0 ? Math.floor(this.#random.next() * this.#jitter) : 0;
-      this.#network.at(this.now + packetDelay + delay, deliver);
-    }
-  }
-
-  /** What comes for a node that is paused waits in its sockets. */
-  #whenAwake(node: ClusterNode, run: () => void): void {
-    if (node.waiting === undefined) run();
-    else node.waiting.push(run);
-  }
-
-  #isReachable(from: Address, to: Address): boolean {
-    const ends = [formatAddress(from), formatAddress(to)] as const;
-    if (ends.some((end) => this.#silenced.has(end))) return false;
-    const [side, other] = ends.map((end) => this.#sides.get(end));
-    return side === undefined || other === undefined || side === other;
-  }
-
-  #dial(node: ClusterNode, stream: StreamId, to: Address): void {
-    const end = { node, id: stream, open: true } as StreamEnd;
-    node.streams.set(stream, end);
-    const target = this.#nodes.get(formatAddress(to));
-    const links =
-      target === undefined ||
-      (this.link(node, target) && this.link(target, node) && this.tcp(node, target));
-    const reachable = links && this.#isReachable(node.address, to);
-    const peer = { node: target ?? node, id: undefined, open: true, peer: end } as StreamEnd;
-    end.peer = peer;
-    const accept = (): void => {
-      const id =
-        target?.up && reachable ? target.serf.acceptStream(this.now, node.address) : undefined;
-      if (target === undefined || id === undefined) {
-        peer.open = false;
-        const refused = reachable && this.#refusing.has(formatAddress(to));
-        this.#close(end, "connection refused", refused);
-        return;
-      }
-      peer.id = id;
-      target.streams.set(id, peer);
-      this.settle(target);
-    };
-    this.#later(() => {
-      // The system takes the connection, whether the process looks or not.
-      if (target?.up && reachable) node.serf.streamStands(stream);
-      this.#whenAwake(peer.node, accept);
-    });
-  }
-
-  #receive(end: StreamEnd, bytes: Bytes): void {
-    if (end.node.waiting !== undefined) {
-      this.#whenAwake(end.node, () => this.#receive(end, bytes));
-      return;
-    }
-    if (!end.open || end.id === undefined || !end.node.up) return;
-    end.node.serf.receiveStream(this.now, end.id, Uint8Array.from(bytes));
-    this.settle(end.node);
-  }
-
-  #close(end: StreamEnd, reason: string | undefined, refused = false): void {
-    if (end.node.waiting !== undefined && end.node.up) {
-      this.#whenAwake(end.node, () => this.#close(end, reason, refused));
-      return;
-    }
-    if (!end.open || end.id === undefined) return;
-    end.open = false;
-    end.node.streams.delete(end.id);
-    if (!end.node.up) {
-      this.#later(() => this.#close(end.peer, reason));
-      return;
-    }
-    end.node.serf.streamClosed(this.now, end.id, reason, refused);
-    this.settle(end.node);
-  }
-
-  #later(run: () => void): void {
-    this.#network.at(this.now + packetDelay, run);
   }
 }
