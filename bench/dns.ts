@@ -42,7 +42,7 @@ export async function benchDns(): Promise<void> {
       rate,
     );
     const percent = (cpuOf(agent.pid) - before) / (10 * seconds);
-    const { p99 } = (await agent.rpc.ask("self", {})).loopDelayMillis;
+    const { p99 } = (await agent.client.ask("self", {})).loopDelayMillis;
     const cells = [type, rate, Math.round(answers / seconds), percent.toFixed(), p99];
     process.stdout.write(`| ${cells.join(" | ")} |\n`);
     crowd.close();

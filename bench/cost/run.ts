@@ -2,14 +2,14 @@ import { execFileSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
-import { gossipPort, rpcPort } from "#kit/agent-program.js";
+import { gossipPort, type Kind, rpcPort } from "#kit/agent-program.js";
 import { freshNet } from "#kit/loopback.js";
 import { exitAtSignals, Program } from "#kit/program.js";
 import { pause, until } from "#kit/waiting.js";
-import { BenchAgent, startAgent } from "../peers/bench-agent.js";
+import { BenchAgent } from "../peers/bench-agent.js";
 import { Crowd } from "../peers/crowd.js";
 import { Group } from "../peers/group.js";
-import { type Candidate, commands, type Kind, kinds } from "../peers/kinds.js";
+import { type Candidate, commandOf, kinds } from "../peers/kinds.js";
 import { cpuOf, memoryOf } from "../peers/proc.js";
 import { converge } from "../peers/scenarios/converge.js";
 import { median } from "../peers/statistics.js";
@@ -142,7 +142,8 @@ class CostRun {
     for (const kind of ["floor", ...kinds] as const) {
       const ip = freshNet()(1);
       const began = performance.now();
-      const child = kind === "floor" ? this.#startBare(ip) : startAgent({ kind, name: "n1", ip });
+      const child =
+        kind === "floor" ? this.#startBare(ip) : new BenchAgent({ kind, name: "n1", ip });
       await until(`${kind} listens`, () => isListening(ip), { timeout: 20_000, every: 1 });
       this.#note("start until RPC answers, ms", kind, performance.now() - began);
       this.#note("the same, processor ms", kind, cpuOf(child.pid));
@@ -158,7 +159,7 @@ class CostRun {
       this.#note("health check, processor ms", "gossipd", commandMillis(gossipd, "health"));
       this.#note("`members`, processor ms", "floor", commandMillis(node, "-e", bareClient));
       for (const kind of kinds) {
-        const value = commandMillis(...commands[kind], "members");
+        const value = commandMillis(...commandOf(kind), "members");
         this.#note("`members`, processor ms", kind, value);
       }
     } finally {
@@ -243,7 +244,7 @@ class CostRun {
 
   async #sees(agent: BenchAgent, count: number): Promise<void> {
     const members = async (): Promise<boolean> =>
-      (await agent.rpc.stats()).get("serf")?.get("members") === String(count);
+      (await agent.client.stats()).get("serf")?.get("members") === String(count);
     await until(`${agent.kind} ${agent.name} sees ${count}`, members, {
       timeout: 120_000,
       every: 50,

@@ -44,7 +44,7 @@ async function measure(servers: number, megabytes: number): Promise<number> {
     const isServed = async (): Promise<boolean> => (await stage.served()).length === servers;
     await until(`${servers} are served`, isServed, { timeout: 180_000, every: 500 });
     await pause(settleMillis);
-    const { pid } = stage.balancer.child;
+    const { pid } = stage.balancer;
     const shares: number[] = [];
     while (shares.length < 5) {
       const before = cpuOf(pid);

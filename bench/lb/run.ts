@@ -109,7 +109,7 @@ async function leave(stage: Stage, load: Load, name: string): Promise<number> {
   stage.nodes.delete(name);
   const began = performance.now();
   node.agent.askToLeave();
-  await node.agent.child.ended;
+  await node.agent.ended;
   await stage.inStep();
   await load.more(rate);
   const last = load.lastOn(name) ?? began;

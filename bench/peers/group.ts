@@ -1,8 +1,8 @@
+import type { Kind } from "#kit/agent-program.js";
 import { gossipPort } from "#kit/agent-program.js";
 import { freshNet } from "#kit/loopback.js";
 import { holds, pause } from "#kit/waiting.js";
 import { BenchAgent } from "./bench-agent.js";
-import type { Kind } from "./kinds.js";
 import { MemberWatch } from "./member-watch.js";
 
 /** So many are started at once: more would only wait for the processor. */
@@ -70,7 +70,7 @@ export class Group {
   /** All join one at the same time; resolves when each was answered. */
   async joinAll(): Promise<void> {
     const target = `${this.seed.ip}:${gossipPort}`;
-    await Promise.all(this.#agents.slice(1).map(({ rpc }) => rpc.join([target], false)));
+    await Promise.all(this.#agents.slice(1).map(({ client }) => client.join([target], false)));
   }
 
   /** Waits until all hold all for alive, and helps those who still lack a member after `patience` ms. */
@@ -94,10 +94,10 @@ export class Group {
 
   async #agrees(): Promise<boolean> {
     const lost = this.#agents.find((agent) => !agent.runs);
-    if (lost !== undefined) throw new Error(`${this.kind} ${lost.name} has ended: ${lost.errors}`);
+    if (lost !== undefined) throw new Error(`${this.kind} ${lost.name} has ended: ${lost.stderr}`);
     const wanted = new Set(this.names);
-    for (const { rpc } of this.#agents) {
-      const members = await rpc.members();
+    for (const { client } of this.#agents) {
+      const members = await client.members();
       const alive = members.filter(({ name, status }) => status === "alive" && wanted.has(name));
       if (alive.length < wanted.size) return false;
     }

@@ -35,7 +35,7 @@ export class MemberWatch {
   readonly #sinks = new Set<(change: SeenChange) => void>();
 
   async follow(agent: BenchAgent): Promise<void> {
-    await agent.rpc.monitor("INFO", (line) => {
+    await agent.client.monitor("INFO", (line) => {
       if (this.#sinks.size === 0) return;
       const change = parseChange(line);
       if (change === undefined) return;

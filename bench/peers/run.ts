@@ -1,10 +1,11 @@
 import { writeFileSync } from "node:fs";
 import { cpus } from "node:os";
+import type { Kind } from "#kit/agent-program.js";
 import { exitAtSignals } from "#kit/program.js";
 import { within } from "#kit/waiting.js";
 import type { Sample } from "./figures.js";
 import { Group } from "./group.js";
-import { type Kind, kinds, versionOf } from "./kinds.js";
+import { kinds, versionOf } from "./kinds.js";
 import { type PeersOptions, parsePeersOptions, peersUsage } from "./options.js";
 import type { GroupScenario, LoneScenario } from "./scenario.js";
 import { alone } from "./scenarios/alone.js";

@@ -1,5 +1,18 @@
+import { join } from "node:path";
+import { fileURLToPath } from "node:url";
 import type { Millis } from "../base/units.js";
 import { Program, type ProgramOptions } from "./program.js";
+
+/** Where this package is. */
+export const packageRoot = fileURLToPath(new URL("../..", import.meta.url));
+
+/** Our own program, as a user starts it. */
+export const gossipdBin = join(packageRoot, "bin", "gossipd.js");
+
+/** The programs that can stand behind an agent, each with what precedes its arguments. */
+export const commands = { serf: ["serf"], gossipd: [process.execPath, gossipdBin] } as const;
+
+export type Kind = keyof typeof commands;
 
 export const gossipPort = 7_946;
 export const rpcPort = 7_373;
@@ -25,7 +38,7 @@ export class AgentProgram extends Program {
 
   /** `command` is what precedes the flags, such as `serf agent`. */
   constructor(command: readonly string[], options: AgentProgramOptions) {
-    const { args = [], ip, join = [], name, tags = {} } = options;
+    const { args = [], ip, join: seeds = [], name, tags = {} } = options;
     const gossip = `${ip}:${options.port ?? gossipPort}`;
     const rpc = `${ip}:${options.rpcPort ?? rpcPort}`;
     const flags = [
@@ -33,7 +46,7 @@ export class AgentProgram extends Program {
       `-bind=${gossip}`,
       `-rpc-addr=${rpc}`,
       ...Object.entries(tags).map(([tag, value]) => `-tag=${tag}=${value}`),
-      ...join.map((address) => `-join=${address}`),
+      ...seeds.map((address) => `-join=${address}`),
     ];
     super(`agent ${name}`, [...command, ...flags, ...args], options);
     this.name = name;

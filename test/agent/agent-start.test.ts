@@ -2,9 +2,9 @@ import { spawn } from "node:child_process";
 import { symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
+import { gossipdBin } from "../../src/kit/agent-program.js";
 import { freshIp } from "../../src/kit/loopback.js";
 import { until } from "../../src/kit/waiting.js";
-import { gossipdBin } from "../support/programs.js";
 import { agentTest, linesOf, runAgent, untilPrinted } from "./agent-process.js";
 
 const test = agentTest.concurrent;

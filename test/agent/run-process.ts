@@ -2,11 +2,10 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "vitest";
-import { AgentProgram } from "../../src/kit/agent-program.js";
+import { AgentProgram, gossipdBin } from "../../src/kit/agent-program.js";
 import { freshIp } from "../../src/kit/loopback.js";
 import { until } from "../../src/kit/waiting.js";
 import { Agent, type AgentOptions, type CliResult, membersAt, runCli } from "../support/agents.js";
-import { gossipdBin } from "../support/programs.js";
 
 interface RunOptions {
   /** Flags of `gossipd run`. */

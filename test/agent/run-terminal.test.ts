@@ -1,8 +1,9 @@
 import { describe, expect, test } from "vitest";
+import { gossipdBin } from "../../src/kit/agent-program.js";
 import { freshIp } from "../../src/kit/loopback.js";
 import { until } from "../../src/kit/waiting.js";
 import { Pty } from "../cli/pty.js";
-import { gossipdBin, missingPrograms } from "../support/programs.js";
+import { missingPrograms } from "../support/programs.js";
 
 const interrupt = "\u0003";
 const suspend = "\u001a";

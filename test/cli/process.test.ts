@@ -5,11 +5,11 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
+import { gossipdBin } from "../../src/kit/agent-program.js";
 import { until } from "../../src/kit/waiting.js";
 import { Bench } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
 import { runCli } from "../support/agents.js";
-import { gossipdBin } from "../support/programs.js";
 
 /** Each client command, and what its line says when the agent wants a token. */
 const clients: readonly { args: string[]; error: string }[] = [

@@ -4,8 +4,8 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { onTestFinished } from "vitest";
+import { gossipdBin } from "../../src/kit/agent-program.js";
 import { until } from "../../src/kit/waiting.js";
-import { gossipdBin } from "../support/programs.js";
 
 /** The program on a terminal of its own, that script(1) makes; it ends with the test. */
 export class Pty {

@@ -2,9 +2,10 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
+import type { Kind } from "../../src/kit/agent-program.js";
 import { freshNet } from "../../src/kit/loopback.js";
 import { pause, until } from "../../src/kit/waiting.js";
-import { Agent, type Kind } from "../support/agents.js";
+import { Agent } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
 
 const firstKey = "MDEyMzQ1Njc4OWFiY2RlZg==";

@@ -4,9 +4,10 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { connect, type Done, type NodeSerf, type NodeSerfStream } from "node-serf";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import type { Kind } from "../../src/kit/agent-program.js";
 import { freshNet } from "../../src/kit/loopback.js";
 import { until } from "../../src/kit/waiting.js";
-import { Agent, type Kind } from "../support/agents.js";
+import { Agent } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
 
 const kinds: readonly Kind[] = ["serf", "gossipd"];

@@ -1,7 +1,8 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import type { Kind } from "../../src/kit/agent-program.js";
 import { freshNet } from "../../src/kit/loopback.js";
 import { until } from "../../src/kit/waiting.js";
-import { Agent, allShow, type Kind, runCli } from "../support/agents.js";
+import { Agent, allShow, runCli } from "../support/agents.js";
 import { Cells, comparable } from "../support/cells.js";
 import { missingPrograms } from "../support/programs.js";
 

@@ -1,9 +1,10 @@
 import { spawn } from "node:child_process";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { gossipdBin, type Kind } from "../../src/kit/agent-program.js";
 import { freshNet } from "../../src/kit/loopback.js";
 import { pause, until } from "../../src/kit/waiting.js";
-import { Agent, type CliResult, type Kind } from "../support/agents.js";
-import { gossipdBin, missingPrograms } from "../support/programs.js";
+import { Agent, type CliResult } from "../support/agents.js";
+import { missingPrograms } from "../support/programs.js";
 
 const kinds: readonly Kind[] = ["serf", "gossipd"];
 

@@ -4,10 +4,11 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { gossipdBin } from "../../src/kit/agent-program.js";
 import { freshNet } from "../../src/kit/loopback.js";
 import { until } from "../../src/kit/waiting.js";
 import { Agent, runCli } from "../support/agents.js";
-import { gossipdBin, missingPrograms } from "../support/programs.js";
+import { missingPrograms } from "../support/programs.js";
 
 const run = promisify(execFile);
 const support = join(import.meta.dirname, "../support");

@@ -4,8 +4,9 @@ import { mkdirSync, mkdtempSync, rmSync, symlinkSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
+import { gossipdBin } from "../../src/kit/agent-program.js";
 import { blocksOf, pages, root } from "../support/pages.js";
-import { gossipdBin, missingNamespaces, missingPrograms } from "../support/programs.js";
+import { missingNamespaces, missingPrograms } from "../support/programs.js";
 
 /** Other tests run these: test/install.sh, .ci/run, test/docker. */
 const elsewhere = /^(?:npm (?:install|run|test)|docker) .*\n/gm;

@@ -10,12 +10,13 @@ import {
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
+import { gossipdBin } from "../../src/kit/agent-program.js";
 import { freePort, freshNet } from "../../src/kit/loopback.js";
 import { Program } from "../../src/kit/program.js";
 import { until } from "../../src/kit/waiting.js";
 import { handlersDir } from "../handlers/sandbox.js";
 import { Agent, allShow } from "../support/agents.js";
-import { gossipdBin, missingPrograms } from "../support/programs.js";
+import { missingPrograms } from "../support/programs.js";
 import { defaultsSection, globalSection, Haproxy } from "../traffic/support/haproxy.js";
 import { diagnose, diagnosis, faultsOf, path, wordsOf } from "./doctor-cases.js";
 

@@ -1,6 +1,7 @@
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
+import type { Kind } from "../../src/kit/agent-program.js";
 import { until } from "../../src/kit/waiting.js";
-import { Agent, type AgentOptions, type Kind } from "../support/agents.js";
+import { Agent, type AgentOptions } from "../support/agents.js";
 import { missingNamespaces, missingPrograms } from "../support/programs.js";
 import { type Host, Network } from "../traffic/support/network.js";
 

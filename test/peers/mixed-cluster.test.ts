@@ -1,7 +1,8 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import type { Kind } from "../../src/kit/agent-program.js";
 import { freshNet } from "../../src/kit/loopback.js";
 import { until } from "../../src/kit/waiting.js";
-import { Agent, allShow, type Kind } from "../support/agents.js";
+import { Agent, allShow } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
 
 const key = "MDEyMzQ1Njc4OWFiY2RlZg==";

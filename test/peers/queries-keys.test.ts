@@ -2,10 +2,11 @@ import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import type { Kind } from "../../src/kit/agent-program.js";
 import { freshNet } from "../../src/kit/loopback.js";
 import { until } from "../../src/kit/waiting.js";
 import { RpcClient } from "../../src/rpc/client.js";
-import { Agent, type CliResult, type Kind } from "../support/agents.js";
+import { Agent, type CliResult } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
 
 const [oldKey, newKey, thirdKey] = [1, 2, 3].map((fill) =>

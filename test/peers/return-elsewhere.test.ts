@@ -2,9 +2,10 @@ import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import type { Kind } from "../../src/kit/agent-program.js";
 import { freshNet } from "../../src/kit/loopback.js";
 import { pause, until } from "../../src/kit/waiting.js";
-import { Agent, type CliMember, type Kind } from "../support/agents.js";
+import { Agent, type CliMember } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
 
 /** Whether the others have seen it fail when it returns. */

@@ -1,9 +1,10 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import type { Kind } from "../../src/kit/agent-program.js";
 import { freshNet } from "../../src/kit/loopback.js";
 import { pause, until } from "../../src/kit/waiting.js";
 import { compress } from "../../src/wire/lzw.js";
 import { encodeSerfMessage } from "../../src/wire/serf-codec.js";
-import { Agent, type Kind } from "../support/agents.js";
+import { Agent } from "../support/agents.js";
 import { Observer, type Seen } from "../support/observer.js";
 import { missingPrograms } from "../support/programs.js";
 

@@ -6,10 +6,11 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { expect, onTestFinished, test } from "vitest";
+import { gossipdBin } from "../../src/kit/agent-program.js";
 import { freshNet } from "../../src/kit/loopback.js";
 import { until } from "../../src/kit/waiting.js";
 import { Agent, allShow } from "../support/agents.js";
-import { gossipdBin, missingPrograms } from "../support/programs.js";
+import { missingPrograms } from "../support/programs.js";
 
 const skips = missingPrograms("unshare").length > 0 || process.getuid?.() !== 0;
 

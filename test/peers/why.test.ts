@@ -1,7 +1,8 @@
 import { isDeepStrictEqual } from "node:util";
 import { describe, expect, test as plain } from "vitest";
+import type { Kind } from "../../src/kit/agent-program.js";
 import { until } from "../../src/kit/waiting.js";
-import { Agent, type Kind } from "../support/agents.js";
+import { Agent } from "../support/agents.js";
 import { missingNamespaces, missingPrograms } from "../support/programs.js";
 import { Network } from "../traffic/support/network.js";
 

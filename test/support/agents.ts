@@ -1,12 +1,14 @@
 import { memberObject } from "../../src/cli/members/list.js";
-import { AgentProgram, type AgentProgramOptions } from "../../src/kit/agent-program.js";
+import {
+  AgentProgram,
+  type AgentProgramOptions,
+  commands,
+  type Kind,
+  rpcPort,
+} from "../../src/kit/agent-program.js";
 import { Program } from "../../src/kit/program.js";
 import { until } from "../../src/kit/waiting.js";
 import { RpcClient } from "../../src/rpc/client.js";
-import { gossipdBin } from "./programs.js";
-
-/** Which program stands behind a process of a test. */
-export type Kind = "serf" | "gossipd";
 
 export interface CliResult {
   readonly code: number | null;
@@ -24,10 +26,6 @@ export interface CliMember {
   readonly protocol: { readonly max: number; readonly min: number; readonly version: number };
 }
 
-function command(kind: Kind): string[] {
-  return kind === "serf" ? ["serf"] : [process.execPath, gossipdBin];
-}
-
 /** Runs one client command to its end; a command that hangs is ended after `timeout` ms. */
 export async function runCli(
   kind: Kind,
@@ -43,7 +41,7 @@ export async function runCli(
     within?: readonly string[];
   } = {},
 ): Promise<CliResult> {
-  const client = new Program(kind, [...command(kind), ...args], {
+  const client = new Program(kind, [...commands[kind], ...args], {
     cwd: process.cwd(),
     env,
     within,
@@ -56,7 +54,7 @@ export async function runCli(
 
 /** What `members -format=json` shows of the agent at `ip`, without a process for each time it is asked. */
 export async function membersAt(ip: string): Promise<CliMember[]> {
-  const client = await RpcClient.connect({ host: ip, port: 7_373, authKey: "" });
+  const client = await RpcClient.connect({ host: ip, port: rpcPort, authKey: "" });
   try {
     const members = await client.members();
     return members.map((member) => memberObject(member, { held: new Map() }) as CliMember);
@@ -75,7 +73,7 @@ export class Agent extends AgentProgram {
   readonly #within: readonly string[];
 
   private constructor(options: AgentOptions) {
-    super([...command(options.kind), "agent", "-log-level=debug"], options);
+    super([...commands[options.kind], "agent", "-log-level=debug"], options);
     this.kind = options.kind;
     this.#within = options.within ?? [];
     void this.exited.then(() => {

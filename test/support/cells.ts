@@ -1,4 +1,5 @@
-import type { Agent, CliResult, Kind } from "./agents.js";
+import type { Kind } from "../../src/kit/agent-program.js";
+import type { Agent, CliResult } from "./agents.js";
 
 const kinds: readonly Kind[] = ["serf", "gossipd"];
 

@@ -1,7 +1,8 @@
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import type { Kind } from "../../src/kit/agent-program.js";
 import { RpcClient } from "../../src/rpc/client.js";
-import { Agent, type CliResult, type Kind } from "./agents.js";
+import { Agent, type CliResult } from "./agents.js";
 import type { EventLedger, Life } from "./churn-ledger.js";
 
 export interface ChurnNodeOptions {

@@ -1,9 +1,5 @@
 import { spawnSync } from "node:child_process";
-import { fileURLToPath } from "node:url";
 import { findInPath } from "../../src/system/paths.js";
-
-/** Our own program, as a user starts it. */
-export const gossipdBin = fileURLToPath(new URL("../../bin/gossipd.js", import.meta.url));
 
 /** The path of a program, or undefined if the machine does not have it (also looked for in sbin). */
 export function findProgram(name: string): string | undefined {

@@ -84,14 +84,14 @@ describe.skipIf(missing.length > 0)("a web node is lost under load", () => {
     let leastReady = 4;
     try {
       await load.more(100);
-      for (const { agent } of frozen) agent.child.freeze();
+      for (const { agent } of frozen) agent.freeze();
       const began = performance.now();
       await waitUntil("two seconds are over", async () => {
         const served = await stage.served();
         leastReady = Math.min(leastReady, served.filter((text) => !text.includes(" ")).length);
         return performance.now() - began > 2_000;
       });
-      for (const { agent } of frozen) agent.child.thaw();
+      for (const { agent } of frozen) agent.thaw();
       await stage.inStep();
       await load.more(200);
     } finally {

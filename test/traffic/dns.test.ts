@@ -114,14 +114,14 @@ test("a flood of questions makes nobody suspect the agent that is asked", async 
       agents.push(await AgentProcess.start({ kind: "gossipd", name: `n${host}`, ip, args, join }));
     }
     const asked = question("A n1.node.gossipd").toString("hex");
-    const before = agents.map(({ child }) => child.said.length);
+    const before = agents.map((agent) => agent.said.length);
     const { stdout } = await promisify(execFile)(process.execPath, ["-e", flood, net(1), asked]);
     tell(`${Math.round(Number(stdout) / 3)} answers a second, of many more questions`);
-    const heard = agents.map(({ child }, index) => child.said.slice(before[index]));
+    const heard = agents.map((agent, index) => agent.said.slice(before[index]));
     expect(heard.join("").match(/.*suspect.*/gi)).toBeNull();
     expect(Number(stdout)).toBeGreaterThan(0);
   } finally {
-    await Promise.all(agents.map(({ child }) => child.kill()));
+    await Promise.all(agents.map((agent) => agent.kill()));
   }
 });
 

@@ -12,6 +12,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import type { Millis } from "../../src/base/units.js";
+import { packageRoot } from "../../src/kit/agent-program.js";
 import { Program } from "../../src/kit/program.js";
 import { waitUntil } from "../../src/kit/waiting.js";
 import { readLbConfig } from "../../src/lb/config/config-file.js";
@@ -23,7 +24,6 @@ import { RecordedLog } from "../support/recorded-log.js";
 import { print, running, webServer, withoutLoss } from "./haproxy-stage.js";
 import { type Haproxy, serves } from "./support/haproxy.js";
 import { Load } from "./support/load-client.js";
-import { packageRoot } from "./support/places.js";
 import { size } from "./support/size.js";
 import type { WebProcess } from "./support/web-process.js";
 

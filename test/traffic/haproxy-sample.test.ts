@@ -1,13 +1,13 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
+import { packageRoot } from "../../src/kit/agent-program.js";
 import { readLbConfig } from "../../src/lb/config/config-file.js";
 import { runProgram } from "../../src/lb/run-program.js";
 import { findProgram, missingPrograms } from "../support/programs.js";
 import { configFor, desiredOf, Rig } from "./haproxy-rig.js";
 import { memberOf, net, print, running, webServer, withoutLoss } from "./haproxy-stage.js";
 import type { HaproxyPlace } from "./support/haproxy.js";
-import { packageRoot } from "./support/places.js";
 
 const real = test.skipIf(missingPrograms("haproxy").length > 0);
 const folder = join(packageRoot, "handlers", "lb");

@@ -3,6 +3,7 @@ import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSyn
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { gossipdBin, packageRoot } from "../../src/kit/agent-program.js";
 import { freshNet } from "../../src/kit/loopback.js";
 import { Program } from "../../src/kit/program.js";
 import { waitUntil } from "../../src/kit/waiting.js";
@@ -15,7 +16,6 @@ import type { HostileOrder } from "./support/hostile-crowd.js";
 import { Load } from "./support/load-client.js";
 import { reportLine } from "./support/load-record.js";
 import { Nginx, type NginxPlace, recommendedNginx } from "./support/nginx.js";
-import { gossipd, packageRoot } from "./support/places.js";
 import { RecordingSocket } from "./support/recording-socket.js";
 import { size } from "./support/size.js";
 import { tell } from "./support/tell.js";
@@ -150,7 +150,7 @@ describe.skipIf(missingPrograms("haproxy", "nginx").length > 0)("members that sa
       ...{ kind: "gossipd", name, ip: net(host), tags, cwd },
       join: [edge.gossip],
     });
-    children.push(agent.child);
+    children.push(agent);
     return { web, agent };
   }
 
@@ -218,7 +218,7 @@ describe.skipIf(missingPrograms("haproxy", "nginx").length > 0)("members that sa
       ...{ kind: "gossipd", name: "edge", ip: net(1), tags: { role: "lb" }, cwd },
       args: [`-lb=${file}`],
     });
-    children.push(edge.child);
+    children.push(edge);
     const program = join(packageRoot, "dist", "traffic", "hostile-crowd.js");
     crowd = new Program("hostile crowd", [process.execPath, program, edge.gossip], {
       stdin: "pipe",
@@ -251,7 +251,7 @@ describe.skipIf(missingPrograms("haproxy", "nginx").length > 0)("members that sa
     await waitUntil(
       "both serve web1",
       async () => (await answers(haproxy.place.port)) && (await answers(nginx.place.port)),
-      { last: () => [status(), edge.child.said.slice(-2_000)] },
+      { last: () => [status(), edge.said.slice(-2_000)] },
     );
     const loads = [
       Load.start({
@@ -269,7 +269,7 @@ describe.skipIf(missingPrograms("haproxy", "nginx").length > 0)("members that sa
       await waitUntil(
         "both balancers refuse all of them",
         () => refusedBy("edge") === count && refusedBy("inner") === count,
-        { last: () => [status(), edge.child.said.slice(-2_000)] },
+        { last: () => [status(), edge.said.slice(-2_000)] },
       );
       tell(`${count} joined and refused in ${(performance.now() - began).toFixed(0)} ms`);
       // While a proper member joins, others change what they say.
@@ -288,8 +288,8 @@ describe.skipIf(missingPrograms("haproxy", "nginx").length > 0)("members that sa
       const second = await joining;
       for (const load of loads) await served(["web1", "web2"], load);
       // It has served, and becomes as bad as the others.
-      spawnSync(gossipd[0], [
-        ...[gossipd[1], "tags", `-rpc-addr=${second.agent.ip}:7373`],
+      spawnSync(process.execPath, [
+        ...[gossipdBin, "tags", `-rpc-addr=${second.agent.ip}:7373`],
         ...["-set", "port=80;\n    server evil 6.6.6.6:80 # canary9"],
       ]);
       for (const load of loads) await served(["web1"], load);
@@ -332,7 +332,7 @@ describe.skipIf(missingPrograms("haproxy", "nginx").length > 0)("members that sa
     }
 
     // The log.
-    const said = edge.child.said;
+    const said = edge.said;
     expect(said).not.toMatch(unprintable);
     const lines = said.split("\n").filter((line) => line.includes("member is refused"));
     for (let index = 0; index < count; index += 1) {
@@ -348,7 +348,7 @@ describe.skipIf(missingPrograms("haproxy", "nginx").length > 0)("members that sa
 
     // The status, for people and for programs.
     const args = ["lb", "status", `-rpc-addr=${edge.ip}:7373`];
-    const shown = spawnSync(gossipd[0], [gossipd[1], ...args], { encoding: "utf8" });
+    const shown = spawnSync(process.execPath, [gossipdBin, ...args], { encoding: "utf8" });
     expect(shown.stderr).toBe("");
     expect(shown.stdout).not.toMatch(unprintable);
     for (let index = 0; index < count; index += 1) {

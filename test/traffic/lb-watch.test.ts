@@ -1,6 +1,7 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
+import { commands } from "../../src/kit/agent-program.js";
 import { freshNet } from "../../src/kit/loopback.js";
 import { Program } from "../../src/kit/program.js";
 import { waitUntil } from "../../src/kit/waiting.js";
@@ -9,7 +10,6 @@ import { AgentProcess } from "./support/agent-process.js";
 import { Haproxy, serves } from "./support/haproxy.js";
 import { Load } from "./support/load-client.js";
 import { reportLine } from "./support/load-record.js";
-import { gossipd } from "./support/places.js";
 import { lbConfig } from "./support/stage.js";
 import { WebProcess } from "./support/web-process.js";
 
@@ -73,7 +73,7 @@ class Scene {
       tags,
       args: [profile, ...args],
     });
-    onTestFinished(() => agent.child.kill());
+    onTestFinished(() => agent.kill());
     return agent;
   }
 
@@ -91,7 +91,7 @@ class Scene {
 
   lb(word: string, ...args: readonly string[]): Program {
     const child = new Program(`lb ${word}`, [
-      ...gossipd,
+      ...commands.gossipd,
       "lb",
       word,
       `-lb=${this.config}`,
@@ -157,7 +157,7 @@ describe.skipIf(missing.length > 0)("gossipd lb watch beside a real agent of Ser
     await traffic.more(200);
     const planned = traffic.report();
     expect(planned.lost, reportLine(planned)).toEqual([]);
-    await Promise.all([web3.agent.child.kill(), web3.web.child.kill()]);
+    await Promise.all([web3.agent.kill(), web3.web.child.kill()]);
     // How long that takes is Serf's affair: 5 s, or 20 s if nobody confirms the suspicion.
     await waitUntil("Serf says that it failed", async () => {
       const members = await edge.members();
@@ -211,12 +211,13 @@ describe.skipIf(missing.length > 0)("gossipd lb watch beside a real agent of Ser
     expect(JSON.parse(await ask("lb-status"))).toMatchObject({ balancer: "edge", ok: true });
     await ask("lb-order", '{"kind":"pause"}');
     await web1.agent.setTags({}, ["state"]);
-    const all = [...gossipd, "lb"] as const;
+    const all = [...commands.gossipd, "lb"] as const;
     const rpc = `-rpc-addr=${web2.agent.ip}:7373`;
     await waitUntil(
       "it is paused",
       async () =>
-        (await run(...gossipd, "lb", "status", `-lb=${scene.config}`)).how === "exit status 1",
+        (await run(...commands.gossipd, "lb", "status", `-lb=${scene.config}`)).how ===
+        "exit status 1",
     );
     const resumed = await run(...all, "resume", rpc);
     expect(resumed.how, resumed.said).toBe("exit status 0");
@@ -241,11 +242,11 @@ describe.skipIf(missing.length > 0)("gossipd lb watch beside a real agent of Ser
     const sidecar = await scene.watch(edge);
     await scene.serves(web1, web2);
     const traffic = load(scene);
-    await edge.child.kill();
+    await edge.kill();
     await sidecar.becomes("sees it", () => sidecar.said.includes("agent out of reach"));
     // Nobody tells the balancer that it left.
     web2.agent.askToLeave();
-    await web2.agent.child.ended;
+    await web2.agent.ended;
     const again = await scene.edge();
     await sidecar.becomes("waits", () => sidecar.said.includes("agent knows nobody else"));
     await scene.serves(web1, web2);
@@ -266,11 +267,11 @@ describe.skipIf(missing.length > 0)("gossipd lb watch beside a real agent of Ser
     const web2 = await scene.node("web2", edge);
     const sidecar = await scene.watch(edge);
     await scene.serves(web1, web2);
-    edge.child.freeze();
+    edge.freeze();
     await sidecar.becomes("sees it", () => sidecar.said.includes("agent out of reach"));
     await scene.serves(web1, web2);
     const web3 = await scene.node("web3", web1.agent);
-    edge.child.thaw();
+    edge.thaw();
     await scene.serves(web1, web2, web3);
     expect(await sidecar.stop()).toBe("exit status 0");
   });
@@ -289,7 +290,7 @@ describe.skipIf(missing.length > 0)("gossipd lb watch beside a real agent of Ser
     await first.kill();
     expect(await status()).toBe("exit status 2");
     web2.agent.askToLeave();
-    await web2.agent.child.ended;
+    await web2.agent.ended;
     const second = await scene.watch(edge);
     await scene.serves(web1);
     await web2.web.child.stop();
@@ -317,7 +318,7 @@ describe.skipIf(missing.length > 0)("gossipd lb apply as an event handler of Ser
     await traffic.more(100);
     const planned = traffic.report();
     expect(planned.lost, reportLine(planned)).toEqual([]);
-    await Promise.all([web3.agent.child.kill(), web3.web.child.kill()]);
+    await Promise.all([web3.agent.kill(), web3.web.child.kill()]);
     await scene.serves(web1);
     const report = await traffic.stop();
     expect(report.lost.filter(({ client }) => client !== "post")).toEqual([]);
@@ -329,6 +330,6 @@ describe.skipIf(missing.length > 0)("gossipd lb apply as an event handler of Ser
 
 /** What the help of the command says, for this scene. */
 function handler(scene: Scene): string {
-  const [node, program] = gossipd;
+  const [node, program] = commands.gossipd;
   return `'${node}' '${program}' lb apply -q -lb '${scene.config}' -rpc-addr=${scene.edgeIp}:7373`;
 }

@@ -74,7 +74,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("the same name at a new a
     let old: WebNode | undefined;
     const { followed, report } = await underLoad("web3", async (node) => {
       old = node;
-      await node.agent.child.kill();
+      await node.agent.kill();
     });
     const before = await old?.web.arrivals();
     await stage.inStep();

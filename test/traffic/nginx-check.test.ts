@@ -2,10 +2,10 @@ import { chmodSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { describe, expect, test } from "vitest";
+import { packageRoot } from "../../src/kit/agent-program.js";
 import { checkNginx } from "../../src/lb/nginx/check.js";
 import { tempDir } from "../agent/temp-dir.js";
 import { missingPrograms } from "../support/programs.js";
-import { packageRoot } from "./support/places.js";
 
 const timeout = 20_000;
 

@@ -61,7 +61,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("at random", () => {
       }
       case "restart agent": {
         const node = stage.node(name);
-        await node.agent.child.kill();
+        await node.agent.kill();
         node.agent = await stage.startAgent(name, node.web.ip);
         break;
       }

@@ -1,13 +1,13 @@
 import { chmodSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
+import { commands } from "../../src/kit/agent-program.js";
 import { freshNet } from "../../src/kit/loopback.js";
 import { Program } from "../../src/kit/program.js";
 import { waitUntil } from "../../src/kit/waiting.js";
 import { findProgram, missingPrograms } from "../support/programs.js";
 import { AgentProcess } from "./support/agent-process.js";
 import { Haproxy, serves } from "./support/haproxy.js";
-import { gossipd } from "./support/places.js";
 import { lbConfig } from "./support/stage.js";
 import { WebProcess } from "./support/web-process.js";
 
@@ -35,7 +35,7 @@ async function edge(
   writeFileSync(config, JSON.stringify(lbConfig(place, { balancer })));
   const args = ["-profile=local", `-lb=${config}`];
   const agent = await AgentProcess.start({ kind: "gossipd", name, ip, join, args });
-  onTestFinished(() => agent.child.kill());
+  onTestFinished(() => agent.kill());
   return { haproxy, agent };
 }
 
@@ -75,7 +75,7 @@ test.skipIf(missingPrograms("haproxy").length > 0).for([
         const join = [first.agent.gossip];
         const args = ["-profile=local"];
         const agent = await AgentProcess.start({ kind: "gossipd", name, ip, tags, join, args });
-        onTestFinished(() => agent.child.kill());
+        onTestFinished(() => agent.kill());
         return { web, agent };
       }),
     );
@@ -83,7 +83,7 @@ test.skipIf(missingPrograms("haproxy").length > 0).for([
     await Promise.all([first, second].map(({ haproxy }) => serves(haproxy, addresses)));
     const agree = async (): Promise<boolean> => {
       const rpc = `-rpc-addr=${first.agent.ip}:7373`;
-      const status = new Program("lb status", [...gossipd, "lb", "status", "-all", rpc]);
+      const status = new Program("lb status", [...commands.gossipd, "lb", "status", "-all", rpc]);
       return (await status.ended) === "exit status 0" && /edge: agree, 2 of 2/.test(status.said);
     };
     await waitUntil("they agree", agree);

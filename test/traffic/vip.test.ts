@@ -2,6 +2,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
+import { packageRoot } from "../../src/kit/agent-program.js";
 import { Program } from "../../src/kit/program.js";
 import { waitUntil } from "../../src/kit/waiting.js";
 import { TrackFile, trackValues } from "../../src/lb/report/track-file.js";
@@ -17,7 +18,6 @@ import {
 import { Load } from "./support/load-client.js";
 import { type LoadReport, reportLine } from "./support/load-record.js";
 import { type Host, Network } from "./support/network.js";
-import { packageRoot } from "./support/places.js";
 import { WebProcess } from "./support/web-process.js";
 
 const samples = join(packageRoot, "handlers", "lb");

@@ -61,7 +61,7 @@ async function burstAt(
     const wanted = Math.min(total, Math.ceil((now * rate) / 1_000));
     for (; sent < wanted; sent += 1) {
       // An agent that is too busy to answer has lost it, if it has; the others wait for nothing.
-      void seed.rpc.userEvent(`burst${rate}-${sent}`, new Uint8Array(0), false).catch(() => {});
+      void seed.client.userEvent(`burst${rate}-${sent}`, new Uint8Array(0), false).catch(() => {});
     }
     await pause(5);
   }

@@ -31,7 +31,7 @@ export async function depart(
   try {
     const begin = performance.now();
     agent.signal(signal);
-    const gone = agent.ended().then(() => performance.now() - begin);
+    const gone = agent.ended.then(() => performance.now() - begin);
     const others = group.agents.length;
     if (!(await holds(() => seen.size >= others, limit))) {
       throw new Error(`${others - seen.size} of ${others} did not notice within ${limit} ms`);

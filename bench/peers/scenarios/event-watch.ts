@@ -11,14 +11,14 @@ export async function watchEvents(
 ): Promise<() => Promise<void>> {
   const start = `${prefix}-`;
   const streams = await Promise.all(
-    agents.map(({ name: viewer, rpc }) =>
-      rpc.stream("user", (event) => {
+    agents.map(({ name: viewer, client }) =>
+      client.stream("user", (event) => {
         if (event.kind !== "user" || !event.name.startsWith(start)) return;
         sink(viewer, Number(event.name.slice(start.length)), performance.now());
       }),
     ),
   );
   return async () => {
-    await Promise.all(agents.map(({ rpc }, index) => rpc.stop(streams[index] ?? 0)));
+    await Promise.all(agents.map(({ client }, index) => client.stop(streams[index] ?? 0)));
   };
 }

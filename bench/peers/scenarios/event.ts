@@ -26,7 +26,7 @@ export const event: GroupScenario = {
       const seen = new Map<string, number>();
       arrivals.set(number, seen);
       const begin = performance.now();
-      await sender.rpc.userEvent(`single-${number}`, new Uint8Array(0), false);
+      await sender.client.userEvent(`single-${number}`, new Uint8Array(0), false);
       const everywhere = await holds(() => seen.size === agents.length, eventLimit, 10);
       seen.delete(sender.name);
       const after = [...seen.values()].map((at) => at - begin);

@@ -37,8 +37,8 @@ export const handler: LoneScenario = {
           spawn(script, { stdio: "ignore" });
         });
         note("floor", [{ figure: "handler", value: floor }]);
-        for (const { kind, rpc } of agents) {
-          const value = await bell.after(() => rpc.userEvent("ring", new Uint8Array(0), false));
+        for (const { kind, client } of agents) {
+          const value = await bell.after(() => client.userEvent("ring", new Uint8Array(0), false));
           note(kind, [{ figure: "handler", value }]);
         }
       }

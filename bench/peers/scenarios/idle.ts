@@ -74,9 +74,9 @@ function rates(sent: readonly Traffic[], seconds: number): Sample[] {
 
 /** What each agent says that it sent in the window that began at `from`. */
 async function traffic({ agents }: Group, from: number): Promise<Traffic[]> {
-  const before = agents.map(({ errors }) => errors.length);
+  const before = agents.map(({ stderr }) => stderr.length);
   for (const agent of agents) agent.signal("SIGUSR1");
-  const dumps = (): string[] => agents.map(({ errors }, at) => errors.slice(before[at]));
+  const dumps = (): string[] => agents.map(({ stderr }, at) => stderr.slice(before[at]));
   await until(
     "all agents tell what they measured",
     () => dumps().every((dump) => dump.includes("memberlist.udp.sent")),

@@ -1,9 +1,10 @@
+import type { Kind } from "#kit/agent-program.js";
 import { freshNet } from "#kit/loopback.js";
 import { pause, until } from "#kit/waiting.js";
 import { BenchAgent } from "../bench-agent.js";
 import { Crowd } from "../crowd.js";
 import type { Sample } from "../figures.js";
-import { type Kind, kinds } from "../kinds.js";
+import { kinds } from "../kinds.js";
 import { MembersProbe } from "../members-probe.js";
 import { cpuOf, memoryOf } from "../proc.js";
 import type { LoneScenario } from "../scenario.js";
@@ -51,7 +52,7 @@ async function measure(kind: Kind, size: number): Promise<readonly Sample[]> {
     const begin = performance.now();
     await crowd.enter(agent.ip);
     const count = async (): Promise<string | undefined> =>
-      (await agent.rpc.stats()).get("serf")?.get("members");
+      (await agent.client.stats()).get("serf")?.get("members");
     await until("all are taken in", async () => (await count()) === String(size + 1), {
       timeout: 20_000,
       every: 1,

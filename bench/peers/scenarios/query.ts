@@ -28,7 +28,7 @@ export const query: GroupScenario = {
         timeout: timeoutMillis,
       };
       const begin = performance.now();
-      const running: RemoteQuery = await asker.rpc.query(question, (answer) => {
+      const running: RemoteQuery = await asker.client.query(question, (answer) => {
         if (answer.kind !== "ack" || acks.has(answer.from)) return;
         acks.add(answer.from);
         last = performance.now();

@@ -1,11 +1,11 @@
 import { spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { connect } from "node:net";
-import { rpcPort } from "#kit/agent-program.js";
+import { type Kind, rpcPort } from "#kit/agent-program.js";
 import { freshNet } from "#kit/loopback.js";
 import { until } from "#kit/waiting.js";
-import { BenchAgent, startAgent } from "../bench-agent.js";
-import { commands, type Kind, kinds } from "../kinds.js";
+import { BenchAgent } from "../bench-agent.js";
+import { commandOf, kinds } from "../kinds.js";
 import type { LoneScenario } from "../scenario.js";
 
 /** In each round, everybody's turn comes so often. */
@@ -38,7 +38,7 @@ export const cli: LoneScenario = {
       for (let run = 0; run < runs * rounds; run += 1) {
         note("floor", [{ figure: "cli", value: bareNode() }]);
         for (const kind of kinds) {
-          note(kind, [{ figure: "cli", value: runMillis([...commands[kind], ...args]) }]);
+          note(kind, [{ figure: "cli", value: runMillis([...commandOf(kind), ...args]) }]);
         }
       }
     } finally {
@@ -62,7 +62,7 @@ function runMillis([program, ...args]: readonly string[]): number {
 
 async function startMillis(kind: Kind, ip: string): Promise<number> {
   const begin = performance.now();
-  const child = startAgent({ kind, name: "n1", ip });
+  const child = new BenchAgent({ kind, name: "n1", ip });
   try {
     await until(`${kind} listens at ${ip}`, () => accepts(ip), { timeout: 20_000, every: 1 });
     return performance.now() - begin;

@@ -1,8 +1,8 @@
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
+import { gossipdBin } from "../../../src/kit/agent-program.js";
 import { until } from "../../../src/kit/waiting.js";
-import { gossipdBin } from "../../support/programs.js";
 import { agentTest as test } from "../agent-process.js";
 
 test("a handler that names no agent asks the one that runs it", async ({ directory, start }) => {

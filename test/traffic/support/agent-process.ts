@@ -1,13 +1,14 @@
-import { AgentProgram, type AgentProgramOptions } from "#kit/agent-program.js";
-import type { Program } from "#kit/program.js";
+import {
+  AgentProgram,
+  type AgentProgramOptions,
+  commands,
+  type Kind,
+  rpcPort,
+} from "#kit/agent-program.js";
 import { RpcClient } from "#rpc/client.js";
-import { gossipd } from "./places.js";
-
-/** Which program stands behind an agent. */
-export type AgentKind = "gossipd" | "serf";
 
 export interface AgentOptions extends AgentProgramOptions {
-  readonly kind: AgentKind;
+  readonly kind: Kind;
 }
 
 /** A member as an agent shows it. */
@@ -19,32 +20,17 @@ export interface SeenMember {
 }
 
 /** A real agent, gossipd's or Serf's, with its stock settings. */
-export class AgentProcess {
-  readonly kind: AgentKind;
-  readonly name: string;
-  readonly ip: string;
-  readonly child: Program;
+export class AgentProcess extends AgentProgram {
+  readonly kind: Kind;
 
-  private constructor({ kind, name, ip }: AgentOptions, child: Program) {
-    this.kind = kind;
-    this.name = name;
-    this.ip = ip;
-    this.child = child;
+  private constructor(options: AgentOptions) {
+    super([...commands[options.kind], "agent", "-log-level=debug"], options);
+    this.kind = options.kind;
   }
 
   /** Starts it and waits until its RPC answers. */
-  static async start(options: AgentOptions): Promise<AgentProcess> {
-    const command = [
-      ...(options.kind === "serf" ? ["serf"] : gossipd),
-      "agent",
-      "-log-level=debug",
-    ];
-    const child = await new AgentProgram(command, options).started();
-    return new AgentProcess(options, child);
-  }
-
-  get gossip(): string {
-    return `${this.ip}:7946`;
+  static start(options: AgentOptions): Promise<AgentProcess> {
+    return new AgentProcess(options).started();
   }
 
   /** The members that it shows, by name. */
@@ -68,7 +54,7 @@ export class AgentProcess {
   /** As a service manager asks it to end, in order. */
   askToLeave(): void {
     // Serf's agent leaves only at an interrupt.
-    this.child.signal(this.kind === "serf" ? "SIGINT" : "SIGTERM");
+    this.signal(this.kind === "serf" ? "SIGINT" : "SIGTERM");
   }
 
   /** Changes its tags while it runs. */
@@ -80,7 +66,7 @@ export class AgentProcess {
   }
 
   async #ask<T>(question: (client: RpcClient) => Promise<T>): Promise<T> {
-    const client = await RpcClient.connect({ host: this.ip, port: 7_373, authKey: "" });
+    const client = await RpcClient.connect({ host: this.ip, port: rpcPort, authKey: "" });
     try {
       return await question(client);
     } finally {

@@ -1,6 +1,6 @@
 import { join } from "node:path";
+import { packageRoot } from "#kit/agent-program.js";
 import { Program } from "#kit/program.js";
-import { packageRoot } from "./places.js";
 import { type Stage, webPort } from "./stage.js";
 
 /** Many web nodes in one process, on the addresses of a stage; see `crowd.ts`. */

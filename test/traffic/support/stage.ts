@@ -1,13 +1,14 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
+import type { Kind } from "#kit/agent-program.js";
+import { commands, packageRoot } from "#kit/agent-program.js";
 import { freshNet } from "#kit/loopback.js";
 import { Program } from "#kit/program.js";
 import { waitUntil } from "#kit/waiting.js";
-import { type AgentKind, AgentProcess } from "./agent-process.js";
+import { AgentProcess } from "./agent-process.js";
 import { Classic, classicConfig } from "./classic.js";
 import { Haproxy, type HaproxyPlace, inService, recommendedConfig } from "./haproxy.js";
 import type { Network } from "./network.js";
-import { gossipd, packageRoot } from "./places.js";
 import { WebProcess } from "./web-process.js";
 
 /**
@@ -74,24 +75,24 @@ export class WebNode {
   /** As a service manager stops them: the agent, which sees to it that nobody needs us, then the server. */
   async leave(): Promise<void> {
     this.agent.askToLeave();
-    await this.agent.child.ended;
+    await this.agent.ended;
     await this.web.child.stop();
   }
 
   /** `kill -9` to both, as if the machine had lost its power. */
   async kill(): Promise<void> {
-    await Promise.all([this.agent.child.kill(), this.web.child.kill()]);
+    await Promise.all([this.agent.kill(), this.web.child.kill()]);
   }
 
   /** Both stand still, and keep their connections. */
   freeze(): void {
-    this.agent.child.freeze();
+    this.agent.freeze();
     this.web.child.freeze();
   }
 
   thaw(): void {
     this.web.child.thaw();
-    this.agent.child.thaw();
+    this.agent.thaw();
   }
 }
 
@@ -184,14 +185,14 @@ export class Stage {
 
   /** The balancer's agent dies; the proxy goes on. */
   async killBalancer(): Promise<void> {
-    await this.balancer.child.kill();
+    await this.balancer.kill();
   }
 
   async #startSidecar(file: string): Promise<void> {
     const { ip } = this.balancer;
     const child = new Program(
       "gossipd lb watch",
-      [...gossipd, "lb", "watch", `-lb=${file}`, `-rpc-addr=${ip}:7373`],
+      [...commands.gossipd, "lb", "watch", `-lb=${file}`, `-rpc-addr=${ip}:7373`],
       { within: this.#within(ip) },
     );
     this.#children.push(child);
@@ -251,7 +252,7 @@ export class Stage {
       args: [`-profile=${this.#options.profile ?? "lan"}`],
       within: this.#within(ip),
     });
-    this.#children.push(agent.child);
+    this.#children.push(agent);
     return agent;
   }
 
@@ -299,18 +300,18 @@ export class Stage {
   async end(): Promise<void> {
     // SIGKILL ends also what is frozen.
     await Promise.all(this.#children.map((child) => child.kill()));
-    await this.balancer.child.kill();
+    await this.balancer.kill();
     await this.haproxy.end();
     this.#classic?.end();
   }
 }
 
-function kindOf(wiring: Wiring): AgentKind {
+function kindOf(wiring: Wiring): Kind {
   return wiring === "built-in" || wiring === "dns" ? "gossipd" : "serf";
 }
 
 function handlerEnvironment(place: HaproxyPlace): Record<string, string> {
-  const [node, program] = gossipd;
+  const [node, program] = commands.gossipd;
   const command = join(place.folder, "gossipd");
   writeFileSync(command, `#!/bin/sh\nexec '${node}' '${program}' "$@"\n`, { mode: 0o755 });
   return {

@@ -1,7 +1,7 @@
 import { join } from "node:path";
+import { packageRoot } from "#kit/agent-program.js";
 import { freePort } from "#kit/loopback.js";
 import { Program } from "#kit/program.js";
-import { packageRoot } from "./places.js";
 import type { Arrivals } from "./web-server.js";
 
 export interface WebOptions {
