@@ -42,7 +42,7 @@ function announceJoin({ broadcasts, clocks, config, membership }: SerfParts, now
 
 /**
  * First the intent, so that no member takes what follows for a failure; then SWIM's claim; then a while
- * in which we still answer, until all have heard it. What is not gossiped in time is only warned of,
+ * in which we still answer, until all have heard it. If gossip does not finish in time we only warn,
  * as the newest Serf does.
  */
 export function leaveGroup(parts: SerfParts, now: Instant, done: () => void): void {

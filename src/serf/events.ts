@@ -70,7 +70,7 @@ export type SerfOutput =
   /** Another member has the better right to our name: this one has to end, without a leave. */
   | { readonly kind: "stop"; readonly reason: string };
 
-/** What a handler knows of a member that hears only events. */
+/** What a handler knows of a member from the events alone. */
 export type Presence = "here" | "left" | "failed";
 
 /** The last that users were told of a member. */

@@ -65,7 +65,7 @@ export class InternalQueries {
   /**
    * A claimant that asks the members where they hold its name may be a stock agent that was killed and
    * has returned elsewhere: if they answer with what they hold, it ends itself. So we look before we
-   * answer. If nobody is left where we hold it, and the claimant answers by the name, it is right.
+   * answer. If no member answers where we hold it, and the claimant answers by the name, it is right.
    * Then `answer` is called with where it is; with undefined if what we hold stands.
    */
   look(now: Instant, query: QueryMessage, answer: (claimedAt: Address | undefined) => void): void {

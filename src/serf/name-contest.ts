@@ -44,7 +44,7 @@ const tieBreak: Millis = seconds(5);
 interface Contest {
   readonly rival: KnownRival;
   readonly claimants: Claimants;
-  /** Nobody answers at the other address any more: the name is ours alone. */
+  /** No member answers at the other address any more: the name is ours alone. */
   readonly won: (now: Instant) => void;
   isSecondVote: boolean;
 }

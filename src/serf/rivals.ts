@@ -20,7 +20,7 @@ export interface KnownRival {
   younger: boolean;
   /** Until then it is not asked for again. */
   quietUntil: Instant;
-  /** When nobody answered there last. */
+  /** When we last asked there and got no answer. */
   silentAt: Instant | undefined;
 }
 

@@ -31,7 +31,7 @@ import { checkUserEventLimit } from "./user-events.js";
 type CommandDone = (error: string | undefined) => void;
 
 export interface Health {
-  /** There should be others, and we hear nobody at all. */
+  /** There should be others, and we hear none of them. */
   readonly isolated: boolean;
   /** Lifeguard's local health: 0 is well; above, we are slow ourselves. */
   readonly awareness: number;

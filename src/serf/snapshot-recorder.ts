@@ -37,7 +37,7 @@ export class SnapshotRecorder {
 
   member(kind: MemberEventKind, member: Member): void {
     if (this.#leaving) return;
-    const record = recordOf(kind, member);
+    const record = snapshotRecordOf(kind, member);
     if (record !== undefined) this.#record(record);
     this.#recordClock();
   }
@@ -67,7 +67,10 @@ export class SnapshotRecorder {
 }
 
 /** What a change of a member adds to the file: only its coming and its going count. */
-export function recordOf(kind: MemberEventKind, member: Member): SnapshotRecord | undefined {
+export function snapshotRecordOf(
+  kind: MemberEventKind,
+  member: Member,
+): SnapshotRecord | undefined {
   const { address, name } = member;
   switch (kind) {
     case "member-join":

@@ -22,7 +22,7 @@ type DeadVerdict = "ignore" | "accept" | "refute";
 /** `confirm`: one more member suspects. */
 type SuspectVerdict = DeadVerdict | "confirm";
 
-/** `exchange`: a push/pull, which names no accuser. `isolation`: a probe of ours while we heard nobody. */
+/** `exchange`: a push/pull, which names no accuser. `isolation`: a probe of ours while we heard no member. */
 type SuspicionSource = "claim" | "exchange" | "isolation";
 
 /** memberlist state.go, suspectNode. */

@@ -84,7 +84,7 @@ export class BroadcastQueue {
       if (broadcast.transmits < limit) this.#insert(broadcast);
       else this.#forget(broadcast);
     }
-    // Only now: what is told of the end may add to this queue.
+    // Only now: a `finished` callback may add to this queue.
     for (const broadcast of taken) if (broadcast.transmits >= limit) broadcast.finished?.();
     return taken.map((broadcast) => broadcast.message);
   }

@@ -110,7 +110,7 @@ export interface SwimConfig {
    * {@link Refusals}. Off unless set; it is nothing that memberlist does.
    */
   readonly refusals?: boolean;
-  /** True: a member that hears nobody keeps its suspicions to itself, see {@link Isolation}. Off unless set. */
+  /** True: a member that hears no other keeps its suspicions to itself, see {@link Isolation}. Off unless set. */
   readonly isolation?: boolean;
   /** {@link wholeLifeguard} unless set; plain SWIM has none of it. */
   readonly lifeguard?: LifeguardParts;

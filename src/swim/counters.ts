@@ -49,7 +49,7 @@ export class SwimCounters {
   readonly faults = { ...noFaults };
 }
 
-/** So many, and how many bytes they had. */
+/** How many packets or messages there were, and how many bytes they had. */
 export interface Tally {
   count: number;
   bytes: number;

@@ -38,7 +38,7 @@ export class Gossiper {
   #turn = 0;
   /** True while first copies wait for the end of the input at hand. */
   #hurrying = false;
-  /** The last turn, or the start: what is asked for at an instant so long ago is due at once. */
+  /** The last turn, or the start. It lies in the past, so a timer for it is due at once. */
   #latest: Instant = 0;
 
   constructor(parts: Parts) {
@@ -62,7 +62,7 @@ export class Gossiper {
     this.#hurrySoon();
     if (!this.#asleep) return;
     this.#asleep = false;
-    // If that is over by now we learn the time, and which turn is the next.
+    // `due` may lie in the past: the timer then tells us the time, and from that follows the next turn.
     this.#parts.host.sendTimers.at(due, (now) => {
       const { gossipInterval } = this.#parts.config.timing;
       const turns = Math.ceil((now - due) / gossipInterval);

@@ -23,7 +23,7 @@ const maxPairs = 256;
 
 /** What becomes of a claim that was inquired into. */
 interface InquiryListener {
-  /** Nobody is left where `known` was held: the claim wins. */
+  /** No member answers where `known` was held: the claim wins. */
   handleMove(now: Instant, known: KnownMember, claim: Alive): void;
   /** Meanwhile the member was learned to be elsewhere, to have left, or was forgotten. */
   reconsider(now: Instant, claim: Alive): void;
@@ -130,7 +130,7 @@ export class Inquiries {
 
   #remember(now: Instant, { name }: KnownMember, address: Address, answered: boolean): void {
     const { gossipInterval, probeInterval } = this.#parts.config.timing;
-    // Each claim could be a forgery that makes us ask: once in a while must do.
+    // Each claim could be forged to make us ask, so we ask only once in a while.
     const until = now + (answered ? probeInterval : silentRounds * gossipInterval);
     setNewest(this.#findings, name, { address, answered, until }, maxFindings);
   }

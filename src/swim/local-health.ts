@@ -34,11 +34,10 @@ export class Awareness {
 }
 
 /**
- * Whether we are cut off ourselves: a member that hears nobody at all, neither those that it pings nor
- * those that it asks for help nor any other, can tell that of others from its own silence only by
- * waiting. So it tells no member whom it suspects then, takes that back as soon as it hears one, and
- * lets no suspicion run out before the longest time. That is all the time that Lifeguard takes when
- * nobody confirms, so the survivor of a group finds the others' failure as soon as it always did.
+ * Whether we are cut off ourselves. A member that hears no other member at all cannot tell whether they have
+ * failed or its own network has; it can only wait. So it keeps its suspicions to itself, takes them back as
+ * soon as it hears a member, and lets none run out before the longest time. Lifeguard takes that long anyway
+ * when no member confirms, so the last survivor of a group finds the others' failure no later for it.
  *
  * Nothing of the kind is in Serf. Lifeguard's own measure of our health sees the same silence, but it only
  * stretches the probes that follow.
@@ -46,19 +45,19 @@ export class Awareness {
 export class Isolation {
   readonly #enabled: boolean;
   #heardAt: Instant = Number.NEGATIVE_INFINITY;
-  /** The members that we suspect since we heard nobody; each member once at most. */
+  /** The members that we began to suspect while we heard no member; each once at most. */
   #suspects: string[] = [];
 
   constructor(enabled: boolean) {
     this.#enabled = enabled;
   }
 
-  /** True if we heard nobody since `instant`. */
+  /** True if isolation is enabled and we heard no member since `instant`. */
   since(instant: Instant): boolean {
     return this.#enabled && this.#heardAt < instant;
   }
 
-  /** As {@link since}, whether anything follows from it or not. */
+  /** As {@link since}, whether isolation is enabled or not. */
   silentSince(instant: Instant): boolean {
     return this.#heardAt < instant;
   }

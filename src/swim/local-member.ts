@@ -117,7 +117,7 @@ export class LocalMember {
     sender.spread(this.#claim(), local.name);
   }
 
-  /** Sends our claim straight to all members, or to as many as that is good for. */
+  /** Sends our claim straight to all members, or to {@link maxTold} of them. */
   announce(): void {
     const { local, members, sender } = this.#parts;
     if (this.leaving) return;

@@ -34,7 +34,7 @@ export interface Acked extends AboutMember {
  *
  * `late`: the ack of the direct ping came after the timeout, or only to the ping that we repeat after a
  * refusal. `helped`: only a helper got an answer.
- * `tcp`: only the ping over TCP was answered, so UDP is blocked on the way. `lost`: nobody got an answer;
+ * `tcp`: only the ping over TCP was answered, so UDP is blocked on the way. `lost`: no member got an answer;
  * the member is suspected for it.
  */
 export interface TroubledProbe extends AboutMember {
@@ -49,12 +49,12 @@ export interface TroubledProbe extends AboutMember {
   /**
    * What the ping over TCP came to. `silent`: the connection stood and nothing came, as with a process
    * that is stopped. `closed`: it stood and was ended without an answer, as by another program that listens
-   * there now, or by a process that ends. `refused`: nobody listens there. `unreachable`: the connection
+   * there now, or by a process that ends. `refused`: no process listens there. `unreachable`: the connection
    * did not come to be in time, or a router said no. `untried`: it was not begun, or nothing was known of
    * it at the end.
    */
   readonly tcp: "acked" | "silent" | "closed" | "refused" | "unreachable" | "untried";
-  /** True if we heard nobody at all since the ping was sent. */
+  /** True if we heard no member at all since the ping was sent. */
   readonly unheard: boolean;
   /** True if packets of the member itself came meanwhile: then only the way to it is blocked. */
   readonly heard?: true | undefined;
@@ -73,7 +73,7 @@ interface Suspected extends AboutMember {
    */
   readonly exchanged?: true | undefined;
   readonly incarnation: number;
-  /** True if we keep it to ourselves, because we hear nobody (see `Isolation`). */
+  /** True if we keep it to ourselves, because we hear no member (see `Isolation`). */
   readonly unheard: boolean;
 }
 
@@ -85,7 +85,7 @@ interface Confirmed extends AboutMember {
   readonly confirmations: number;
 }
 
-/** A suspicion is over and the member is here: it refuted, or we hear again that we heard nobody. */
+/** A suspicion is over and the member is here: it refuted, or we were cut off and hear members again. */
 interface Cleared extends AboutMember {
   readonly kind: "cleared";
   readonly why: "refuted" | "we were cut off";
@@ -103,7 +103,7 @@ export interface Gone extends AboutMember {
   /** `timeout`: the suspicion ran out here. `refused`: its host refuses connections. `told`: by others. */
   readonly why: "timeout" | "refused" | "told";
   readonly incarnation: number;
-  /** That agreed with the first accuser, as far as we heard. */
+  /** How many members agreed with the first accuser, as far as we heard. */
   readonly confirmations: number;
 }
 
@@ -138,7 +138,7 @@ interface Strayed extends AboutMember {
 /** Two agents have the name `node`: asked by it, both addresses answered. Of each pair once in a minute. */
 interface Contested extends AboutMember {
   readonly kind: "contested";
-  /** `ip:port` where it goes on to be for us, and where the other is. */
+  /** `ip:port` where we go on holding it, and where the other agent is. */
   readonly held: string;
   readonly claimed: string;
 }

@@ -23,8 +23,8 @@ export const userPartBytes = compoundPartBytes + 1;
 /**
  * Packs messages into datagrams.
  *
- * A checksum is put on what memberlist puts one on: gossip and the ping to a suspect, if the receiver
- * understands it. All else it sends to an address whose member it does not look up.
+ * We add a checksum where memberlist does: to gossip and to the ping to a suspect, if the receiver
+ * understands it. For all other packets memberlist does not look up the receiver, and so adds none.
  */
 export class Sender {
   readonly #parts: Ground;

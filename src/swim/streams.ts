@@ -48,12 +48,12 @@ interface OpenStream {
 
 /** The TCP connections: each carries one message, usually one in return, and has a deadline. */
 export class Streams {
-  /** Those of others within the limits above, and ours: a probe's, a push/pull's and the joins'. */
+  /** Inbound streams within the limits above, and ours: a probe's, a push/pull's and the joins'. */
   readonly #open = new Map<StreamId, OpenStream>();
   readonly #parts: Ground;
   #lastStream: StreamId = 0;
   #inbound = 0;
-  /** Those of others that have sent a part of their message; the one that was heard last stands last. */
+  /** Inbound streams that have sent a part of their message; the one that was heard last stands last. */
   readonly #halfRead = new Set<OpenStream>();
 
   constructor(parts: Ground) {
@@ -79,7 +79,7 @@ export class Streams {
     return open;
   }
 
-  /** One of ours stands; the core needs that only to tell how it failed. */
+  /** A connection of ours stands; the core needs that only to say later how it failed. */
   stands(stream: StreamId): void {
     const open = this.#open.get(stream);
     if (open !== undefined) open.stood = true;
@@ -120,7 +120,7 @@ export class Streams {
 
   /**
    * The peer closed (no `reason`), the connection broke, or it could not be made. `refused` is true only
-   * if the peer's host answered that nobody listens there: timeouts, resets of a connection that stood
+   * if the peer's host answered that no process listens there: timeouts, resets of a connection that stood
    * and what routers say (unreachable, prohibited) are no such answer.
    */
   closed(now: Instant, stream: StreamId, reason: string | undefined, refused = false): void {
@@ -180,7 +180,7 @@ export class Streams {
   }
 
   /**
-   * If those of others that are half read hold too much with it, the one that was silent longest is cut.
+   * If the half-read inbound streams hold too much, we cut the one that was silent longest.
    * memberlist cuts the newest: strangers who send one byte and wait would keep all others out.
    */
   #hold(open: OpenStream, chunkBytes: number): void {

@@ -29,8 +29,8 @@ interface RecentClaim {
 }
 
 /**
- * Alive claims and how they lie in bytes, as they were read last. A member that joins is told of to each
- * other one a dozen times in the same bytes: all but the first time they need not be taken apart again.
+ * Alive claims and how they lie in bytes, as they were read last. Each member hears of a newcomer a dozen
+ * times in the same bytes, and needs to take them apart only the first time.
  * By a hash of the frame, and for all members in the process: the simulator's thousands hear the same claims.
  */
 const recentClaims = new Map<number, RecentClaim>();

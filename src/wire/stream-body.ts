@@ -21,7 +21,7 @@ import { bool, ip, keptBytes, text, u16, u32, versions } from "./values.js";
  * How a message lies in the plaintext of a stream.
  */
 
-/** Gives what a push/pull need not be read for; undefined if there is nothing to find. */
+/** Gives the finder of the members that need not be read in a push/pull; undefined if all are read. */
 export type FindKnown = () => ListFinder | undefined;
 
 const error = new Struct({ kind: "error", error: ["Error", text] });
@@ -112,7 +112,7 @@ export function* readBody(
   }
 }
 
-/** Of `count` members those that are not `known`. */
+/** Reads `count` members, and leaves out those that are `known`. */
 function* readMembers(
   input: StreamInput,
   count: number,

@@ -11,12 +11,12 @@ export type Reading<Value> = Generator<undefined, Value, Bytes>;
 
 /** What came over a stream so far. Work is in proportion to the bytes, however small the chunks are. */
 export class StreamInput {
-  /** At most `maxStreamBytes`, at the beginning of at most twice as much {@link #room}. */
+  /** At most `maxStreamBytes`. A view of {@link #room}, which is at most twice as long. */
   bytes: Bytes;
   /** Where the value begins that is read next. */
   position = 0;
   #room: Bytes;
-  /** Finds the end of that value. */
+  /** Finds the end of the value at {@link position}. */
   #scanner = new Scanner(0);
 
   constructor(bytes: Bytes) {

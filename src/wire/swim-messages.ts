@@ -121,7 +121,7 @@ export const ack: Layout<Ack> = {
   },
 };
 
-export type Nack = ValueOf<typeof nack>;
+type Nack = ValueOf<typeof nack>;
 const nack = new Struct({ kind: "nack", seq: ["SeqNo", u32] });
 
 /** A claim that `node` is there, made by itself; the only one that carries its data. */

@@ -10,7 +10,7 @@ import {
   replaySnapshot,
   type SnapshotRecord,
 } from "../../src/serf/snapshot.js";
-import { recordOf } from "../../src/serf/snapshot-recorder.js";
+import { snapshotRecordOf } from "../../src/serf/snapshot-recorder.js";
 import { memberOf } from "../support/members.js";
 
 const recorded = JSON.parse(
@@ -108,7 +108,7 @@ test.for([
   { kind: "member-update", line: undefined },
   { kind: "member-reap", line: undefined },
 ] as const)("$kind writes $line", ({ kind, line }) => {
-  const record = recordOf(kind, memberOf("a"));
+  const record = snapshotRecordOf(kind, memberOf("a"));
   expect(record && formatRecord(record)).toBe(line);
 });
 
