@@ -4,8 +4,9 @@ import { isIPv4 } from "node:net";
 import { join } from "node:path";
 import { reasonOf } from "../base/errors.js";
 import type { Millis } from "../base/units.js";
+import { packageRoot } from "../kit/agent-program.js";
 import { askStatus, type DemoProxy, type Listen } from "./load-balancer.js";
-import { packageRoot, startServer, type Workshop } from "./workshop.js";
+import { startServer, type Workshop } from "./workshop.js";
 
 /** How long a backend may take to answer. */
 const answerTimeout: Millis = 5_000;

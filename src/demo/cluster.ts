@@ -1,14 +1,14 @@
 import { join } from "node:path";
 import { shellQuoted } from "../base/shell-words.js";
 import type { Millis } from "../base/units.js";
-import { AgentProgram, type AgentProgramOptions } from "../kit/agent-program.js";
+import { AgentProgram, type AgentProgramOptions, packageRoot } from "../kit/agent-program.js";
 import { freePort } from "../kit/loopback.js";
 import type { Program } from "../kit/program.js";
 import type { ClusterChange, DemoStep } from "./expectation.js";
 import type { DemoProxy } from "./load-balancer.js";
 import { tellNews } from "./news.js";
 import { tell } from "./screen.js";
-import { packageRoot, startServer, type Workshop } from "./workshop.js";
+import { startServer, type Workshop } from "./workshop.js";
 
 /** The balancer is host 10; every web node that starts gets the next address. */
 const balancerHost = 10;

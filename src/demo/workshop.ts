@@ -1,15 +1,12 @@
 import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { delimiter, join, resolve } from "node:path";
-import { fileURLToPath } from "node:url";
 import { OperatorError } from "../base/errors.js";
 import { shellQuoted } from "../base/shell-words.js";
 import type { Millis } from "../base/units.js";
+import { gossipdBin, packageRoot } from "../kit/agent-program.js";
 import { Program } from "../kit/program.js";
 import { findInPath } from "../system/paths.js";
-
-/** Where this package is, whose handlers and agent the demo runs. */
-export const packageRoot = fileURLToPath(new URL("../..", import.meta.url));
 
 /** How long a server or a proxy may take to start. */
 export const startBound: Millis = 10_000;
@@ -31,7 +28,6 @@ export class Workshop {
 
   /** `agent` replaces this package's own program. Throws OperatorError if there is none. */
   constructor(agent: string | undefined) {
-    const own = join(packageRoot, "bin", "gossipd.js");
     const searched = [...(process.env.PATH ?? "").split(delimiter), ...systemFolders]
       .filter((folder) => folder !== "")
       .join(delimiter);
@@ -39,14 +35,14 @@ export class Workshop {
     if (agent !== undefined && other === undefined) {
       throw new OperatorError(`--agent ${agent}: no such program`);
     }
-    if (agent === undefined && !existsSync(own)) {
-      throw new OperatorError(`${own}: not there; run npm run build first`);
+    if (agent === undefined && !existsSync(gossipdBin)) {
+      throw new OperatorError(`${gossipdBin}: not there; run npm run build first`);
     }
     this.hasOwnAgent = agent === undefined;
     this.folder = mkdtempSync(join(tmpdir(), "gossipd-demo-"));
     mkdirSync(join(this.folder, "bin"));
     this.gossipd = join(this.folder, "bin", "gossipd");
-    const words = other === undefined ? [process.execPath, own] : [resolve(other)];
+    const words = other === undefined ? [process.execPath, gossipdBin] : [resolve(other)];
     const command = words.map(shellQuoted).join(" ");
     writeFileSync(this.gossipd, `#!/bin/sh\nexec ${command} "$@"\n`, { mode: 0o755 });
     this.path = `${join(this.folder, "bin")}${delimiter}${searched}`;
