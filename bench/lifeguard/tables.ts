@@ -3,7 +3,7 @@ import { type ConfigurationName, configurationNames, type JobResult } from "./jo
 import { paperFigures, paperRuns, paperTuning } from "./paper.js";
 
 const anomalyTitles: Readonly<Record<Anomaly, string>> = {
-  hang: "hang: blocked as in the paper, who sends gets stuck",
+  hang: "hang: blocked as in the paper, a task that sends gets stuck",
   block: "block: neither sends nor reads, but all timers go on",
   pause: "pause: all stands still, as a stalled event loop",
 };

@@ -38,7 +38,7 @@ export interface StormReport {
   readonly streamBytes: number;
 }
 
-/** Gossip has ended by then; whom it has missed waits for a push/pull. */
+/** Gossip has ended by then; a member that it has missed waits for a push/pull. */
 const lookAfter: Millis = seconds(4);
 
 /** By then all is said that a storm gives reason to say, but for regular push/pulls. */

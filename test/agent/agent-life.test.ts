@@ -153,7 +153,7 @@ test("an agent with an application starts, reloads, leaves and stops", async () 
   `);
 });
 
-test("who tells it to end while it starts has no application started", async () => {
+test("an agent that is told to end while it starts does not start its application", async () => {
   const { code } = await started(application(), {}, (text) => {
     if (text.includes("agent RPC...")) process.emit("SIGTERM");
   });

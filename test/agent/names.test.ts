@@ -47,7 +47,7 @@ async function startNames(more: Partial<Settings> = {}) {
   return { ask, group, log, names, settings };
 }
 
-test("whom an agent finds dead while it hears nobody stays, and goes when it hears others", async () => {
+test("a member that an agent finds dead while it hears no other stays, and goes when the agent hears others", async () => {
   const { ask, group, names } = await startNames();
   expect(await ask("A web.gossipd")).toEqual(["10.0.0.1", "10.0.0.2"]);
   group.isIsolated = true;

@@ -15,7 +15,7 @@ function places() {
   };
 }
 
-test("who was silent longest, and may go, makes way", () => {
+test("the client that was silent longest, and may go, makes way", () => {
   const { places: table, told } = places();
   for (const guest of ["a", "B", "c"]) expect(table.take(guest)).toBe(true);
   table.hear("a");

@@ -114,7 +114,7 @@ describe("members -agree", () => {
     expect(code).toBe(1);
   });
 
-  test("who only remembers a member that is gone does not contradict", async () => {
+  test("an agent that only remembers a member that is gone does not contradict", async () => {
     const gone = [...all, member("old", { status: "left" })];
     const bench = await cluster({ a: all, b: gone, c: all, d: all });
     const { code, stdout } = await run(bench, "members", "-agree");

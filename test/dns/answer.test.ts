@@ -100,7 +100,7 @@ test("the question comes back with the same letters, and answers bear its name",
   expect(answered.bytes.includes("gossipd")).toBe(false);
 });
 
-describe("who is in an answer", () => {
+describe("the members in an answer", () => {
   const having = (...members: LbMember[]) => hear("A web.gossipd", { members });
 
   test.for([
@@ -120,7 +120,7 @@ describe("who is in an answer", () => {
     expect(having(other)).toMatchObject({ answers: [], rcode: "NOERROR" });
   });
 
-  test("who is suspected comes last", () => {
+  test("a suspected member comes last", () => {
     for (let round = 0; round < 20; round += 1) {
       expect(having(web1, { ...web2, suspected: true }).answers).toEqual(both);
     }
@@ -137,7 +137,7 @@ describe("who is in an answer", () => {
     expect(hear("SRV _web._tcp.gossipd", how).answers).toEqual(["1 25600 8080 twin.node.gossipd"]);
   });
 
-  test("who serves elsewhere has that address, by a name that leads there", () => {
+  test("a member that serves elsewhere has that address, by a name that leads there", () => {
     const elsewhere = member("web3", 7, { role: "web", port: "80", lb_addr: "fd00::7" });
     const how = { members: [elsewhere] };
     const target = "fd000000000000000000000000000007.addr.gossipd";
@@ -149,7 +149,7 @@ describe("who is in an answer", () => {
     expect(hear("A web.gossipd", how).answers).toEqual([]);
   });
 
-  test("who has no port has an address and no SRV record", () => {
+  test("a member without a port has an address and no SRV record", () => {
     const how = { members: [member("job", 7, { role: "job" })] };
     expect(hear("A job.gossipd", how).answers).toEqual(["10.0.0.7"]);
     expect(hear("SRV job.gossipd", how)).toMatchObject({ answers: [], rcode: "NOERROR" });

@@ -138,7 +138,7 @@ test.for(nodes)("in the container of %s it names what that lacks", async (servic
   for (const word of mistakes[service] ?? []) expect(said).toContain(word);
 });
 
-test("who types the remedies has a stack that is well, by itself", async () => {
+test("an operator who types the remedies has a stack that is well, by itself", async () => {
   const { faults } = await diagnose(project, "balancer");
   const commands = commandsOf(faults);
   expect(new Set(commands.map(({ service }) => service))).toEqual(new Set(nodes));

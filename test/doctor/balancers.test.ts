@@ -54,6 +54,6 @@ test.for([
   expect(await examined(answers, isOurs)).toMatch(/^fail.*there is no program/m);
 });
 
-test("who keeps the balancers is told how, with the file that there is", async () => {
+test("the operator of the balancers is told how, with the file that there is", async () => {
   expect(await examined([], false)).toMatch(/gossipd agent -lb \/\S+\/lb\.json,/);
 });

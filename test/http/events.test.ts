@@ -222,7 +222,7 @@ test("what is kept of the past has a bound, and the last event is always kept", 
   expect(log.from(1_000, 1)).toBeUndefined();
 });
 
-test("who asks for more of the past than is kept is told that some is missing", () => {
+test("a client that asks for more of the past than is kept is told that some is missing", () => {
   const log = new EventLog(1_000);
   const told = (time: string) => log.append("query", time, { at: time, name: "x", ltime: 1 });
   told("2026-01-01T00:00:01.000Z");

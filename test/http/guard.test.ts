@@ -168,7 +168,7 @@ async function serveAt(path: string, host = new ScriptedHost()): Promise<HttpSer
   return server;
 }
 
-test("who may open the Unix socket may change things, by whatever name", async () => {
+test("a client that may open the Unix socket may change things, by whatever name", async () => {
   const host = new ScriptedHost();
   const socketPath = join(tempDir(), "http.sock");
   await serveAt(socketPath, host);

@@ -27,7 +27,7 @@ test("a server is a line with its weight, the pool's options, and whose it is", 
   expect(poolLines(servers, "max_conns=5")).toContain("server 10.0.0.1:80 max_conns=5; # web1");
 });
 
-test("who gets no requests has no line, and a pool of nobody has one that nginx takes", () => {
+test("a server that gets no requests has no line, and an empty pool has one that nginx takes", () => {
   const nobody = pool(
     server("web1", { admission: "drain" }),
     server("web2", { admission: "out" }),

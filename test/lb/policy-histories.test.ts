@@ -128,7 +128,7 @@ class History {
   #expectNotEmptied(decision: Decision, told: string): void {
     if (this.#before === undefined || ready(this.#before).length === 0) return;
     if (this.#since.some((kind) => plannedKinds.has(kind))) return;
-    // Who is back, or is at the address now, may say at once that it must not be served.
+    // A member that is back, or is at the address now, may say at once that it must not be served.
     const served = serversOf(this.#before).filter(({ admission }) => admission === "ready");
     const mine = new Set(served.flatMap(({ node, ip, port }) => [node, `${ip}:${port}`]));
     const out = this.group.members.filter(wantsOut);
@@ -142,7 +142,7 @@ class History {
     expect(ready(decision).length, `emptied by ${this.#since.join()}: ${told}`).toBeGreaterThan(0);
   }
 
-  /** Who should be served is, at once, unless there is a reason; who should not be is not, likewise. */
+  /** Unless there is a reason, exactly the members that should be served are served, at once. */
   #expectRightful(servers: readonly Server[], told: string): void {
     const allowed = new Set(eligible(this.group.members));
     const causes = new Map<string, string[]>();

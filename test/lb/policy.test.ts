@@ -332,7 +332,7 @@ describe("the guard against mass losses", () => {
 
   test.for<[string, (bench: Bench) => void, number]>([
     ["that left", (bench) => bench.see([...webs(5, { status: "left" }), ...members.slice(5)]), 3],
-    ["whom the group forgot", (bench) => bench.see(members.slice(5)), 3],
+    ["members that the group forgot", (bench) => bench.see(members.slice(5)), 3],
     ["whose loss the operator accepts", (bench) => bench.order({ kind: "accept" }), 3],
     ["that are back", (bench) => bench.see(members), 8],
   ])("lets go those %s", ([_, end, count]) => {
@@ -607,7 +607,7 @@ describe("a second opinion", () => {
     expect(told(bench.decide())).toContain("web9 ready alive");
   });
 
-  test("is wanted again of who was drained, who stays where it is meanwhile", () => {
+  test("is wanted again of a server that was drained, which stays where it is meanwhile", () => {
     const bench = proven();
     bench.see([...members.slice(1), member("web1", { tags: { state: "draining" } })]);
     answer(bench, "no", 1, 1);

@@ -14,7 +14,7 @@ test("a refusal is told once, however often it is decided", () => {
   expect(log.take(1_000_000, [refusal("a"), refusal("b")])).toEqual([refusal("b")]);
 });
 
-test("who changes its tags all the time has one line a minute", () => {
+test("a member that changes its tags all the time has one line a minute", () => {
   const log = new RefusalLog();
   let lines = 0;
   for (let now = 0; now < 600_000; now += 100) {

@@ -138,7 +138,7 @@ test("two that cannot reach each other, though all others can, move it ever more
   expect(group.history.length - early).toBeLessThan(2 * 8);
 });
 
-test("who cannot put the address on its interface leaves it to the next, and says why", async () => {
+test("a balancer that cannot put the address on its interface leaves it to the next, and says why", async () => {
   const group = await settled(3);
   group.machine("lb2").refuses = "Operation not permitted";
   group.crash("lb1");

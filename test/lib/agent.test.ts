@@ -42,7 +42,7 @@ test("a tag is found only if the member has it", async () => {
   expect(Object.entries(self.tags)).toEqual([["__proto__", "x"]]);
 });
 
-test("who leaves has left for the others, and is forgotten when they say so", async () => {
+test("a member that leaves has left for the others, and is forgotten when they say so", async () => {
   const watcher = await embed();
   const leaver = await embed({ name: "l", join: [gossipOf(watcher)] });
   await leaver.leave();

@@ -48,7 +48,7 @@ test("what came before the end is given before it, and nothing is stopped then",
   expect(query.stopped).toBe(0);
 });
 
-test("who leaves the loop stops the query", async () => {
+test("a program that leaves the loop stops the query", async () => {
   const query = new ScriptedQuery();
   const first = query.replies.next();
   query.answer(response);

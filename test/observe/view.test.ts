@@ -43,7 +43,7 @@ test.for([
   expect(new ViewDigest(others).present).not.toBe(new ViewDigest(three).present);
 });
 
-test("who is gone counts in the whole, and not in who is present", () => {
+test("a member that is gone counts in the whole, but not among those present", () => {
   const without = new ViewDigest(three.slice(0, 2));
   expect(without.digest).not.toBe(new ViewDigest(three).digest);
   expect(without.present).toBe(new ViewDigest(three).present);

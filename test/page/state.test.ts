@@ -39,7 +39,7 @@ const suspected = (by: string): Deed => ({
   unheard: false,
 });
 
-test("who is not among all is gone, and who is among some leaves the others as they were", () => {
+test("a member that a whole list lacks is gone, and a partial list leaves the others as they were", () => {
   const state = after(everybody(memberInfo("a"), memberInfo("b")), everybody(memberInfo("b")));
   expect([...state.members.keys()]).toEqual(["b"]);
   const more = withMembers(state, "some", [memberInfo("c")]);

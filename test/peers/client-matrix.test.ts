@@ -225,7 +225,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("each client asks each agent
     }
   });
 
-  describe("who leaves or dies", () => {
+  describe("a member that leaves or dies", () => {
     const leavers = new Map<string, Agent>();
     const victims = new Map<string, Agent>();
 

@@ -158,7 +158,7 @@ describe.skipIf(missingPrograms("serf").length > 0).each(variants)(
           `${agent.name} forgets s3`,
           async () => {
             if ((await agent.statuses()).s3 === undefined) return true;
-            // Only gossip tells of this, no full exchange: who got no copy needs to be told again.
+            // Only gossip tells of this, no full exchange: a member that got no copy needs to be told again.
             if (asked++ % 20 === 0) await named("g2").cli(["force-leave", "-prune", "s3"]);
             return false;
           },

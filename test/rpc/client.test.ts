@@ -380,7 +380,7 @@ test.for([
   await expect(client.members()).rejects.toThrow(error);
 });
 
-test("who waits for an answer when the client closes is told", async () => {
+test("a caller that waits for an answer when the client closes is told", async () => {
   const port = await fakeAgent(() => {});
   const client = await connect(port);
   const answer = client.members();

@@ -238,7 +238,7 @@ test("a connection without a handshake, and one with half a request, are given u
   expect(bench.warnings).toHaveLength(3);
 });
 
-test("who does not know the token is given up, however much is asked meanwhile", async () => {
+test("a client that does not know the token is given up, however much is asked meanwhile", async () => {
   const bench = await Bench.start({ authKey: "t", limits: { requestTimeout: 500 } });
   const stranger = await (await bench.client()).greet();
   const known = await (await bench.client()).greet();
@@ -261,7 +261,7 @@ test("who does not know the token is given up, however much is asked meanwhile",
   expect(await known.take(2)).toEqual([ok(3), { Members: [] }]);
 });
 
-test("who asks without the token and reads no answer is not read any more", async () => {
+test("a client that asks without the token and reads no answer is not read any more", async () => {
   const counters = { accepted: 0, refused: 0, requests: 0, droppedRecords: 0 };
   const socket = new Duplex({ read() {}, write() {} });
   onTestFinished(() => void socket.destroy());
@@ -304,7 +304,7 @@ test("clients beyond the limit are turned away, and the log says so once", async
   });
 });
 
-test("who has not shaken hands makes way for others", async () => {
+test("a client that has not shaken hands makes way for others", async () => {
   const bench = await Bench.start({ limits: { connections: 2 } });
   const strangers = [await bench.client(), await bench.client()];
   await until("both are there", () => bench.server.connections === 2);

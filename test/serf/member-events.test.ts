@@ -161,7 +161,7 @@ test("a return with other tags at the same address is an update", () => {
   ).toEqual(["member-update a@10.0.1.1:7946 role=db"]);
 });
 
-test("who joined and left within a window is told to join as a member that is here", () => {
+test("a member that joined and left within a window is told of as one that joins and is here", () => {
   const fixture = new Fixture();
   fixture.change("member-join", a);
   fixture.change("member-failed", memberOf("a", { status: "failed" }));
@@ -263,7 +263,7 @@ describe("whatever happens to members", () => {
     }
   }
 
-  /** Who goes has the tags that were told of it, and not those that it took on shortly before. */
+  /** A member that goes has the tags that were told of it, and not those that it took on shortly before. */
   function look({ presence, member }: Truth): string {
     const tag = presence === "here" ? ` ${member.tags.get("tag")}` : "";
     return `${presence} ${formatAddress(member.address)}${tag}`;
@@ -273,7 +273,7 @@ describe("whatever happens to members", () => {
     return Object.fromEntries([...truths].sort().map(([name, truth]) => [name, look(truth)]));
   }
 
-  test("who applies the events knows every member as it is, and is told nothing twice", () => {
+  test("a handler that applies the events knows every member as it is, and is told nothing twice", () => {
     fc.assert(
       fc.property(fc.array(step, { maxLength: 60 }), (steps) => {
         const fixture = new Fixture();

@@ -201,7 +201,7 @@ test("other tags are taken over and told", () => {
 test.for([
   { before: "alive", gone: "Failed" },
   { before: "leaving", gone: "Leave" },
-] as const)("who was $before and is elsewhere has gone there and joins here", (row) => {
+] as const)("a member that was $before and is elsewhere has gone there and joins here", (row) => {
   const fixture = new Fixture();
   fixture.bring(row.before);
   fixture.membership.handleUpdate(1, swimMember("x", { host: 7 }));

@@ -31,7 +31,7 @@ test("clocks at 0 are not witnessed", () => {
   expect(lone.serf.stats()).toMatchObject({ memberTime: 1, eventTime: 1, queryTime: 1 });
 });
 
-test("who left over there has left here, if SWIM doubts that it is alive, once it finds it gone", () => {
+test("a member that left over there has left here, if SWIM doubts that it is alive, once it finds it gone", () => {
   const lone = new LoneSerf();
   lone.meet("a", 2);
   lone.meet("b", 3);
@@ -47,7 +47,7 @@ test("who left over there has left here, if SWIM doubts that it is alive, once i
   expect(lone.node.view).toEqual({ self: "alive", a: "left", b: "failed" });
 });
 
-test("who left over there and is suspected here has come back if it refutes", () => {
+test("a member that left over there and is suspected here has come back if it refutes", () => {
   const lone = new LoneSerf();
   lone.meet("a", 2);
   lone.receive({ kind: "suspect", node: "a", incarnation: 1, from: "somebody" });
@@ -59,7 +59,7 @@ test("who left over there and is suspected here has come back if it refutes", ()
   expect(lone.node.view).toEqual({ self: "alive", a: "failed" });
 });
 
-test("who left over there and is alive here came back, unless it is about to leave", () => {
+test("a member that left over there and is alive here came back, unless it is about to leave", () => {
   const lone = new LoneSerf();
   lone.meet("a", 2);
   lone.meet("b", 3);
@@ -74,7 +74,7 @@ test("who left over there and is alive here came back, unless it is about to lea
   expect(lone.node.view).toEqual({ self: "alive", a: "alive", b: "left" });
 });
 
-test("who left over there and is met here only after its return is not about to leave", () => {
+test("a member that left over there and is met here only after its return is not about to leave", () => {
   const lone = new LoneSerf();
   lone.exchange(remoteState({ ltime: 6, statusLtimes: new Map([["a", 5]]), leftMembers: ["a"] }));
   lone.meet("a", 2);
@@ -84,7 +84,7 @@ test("who left over there and is met here only after its return is not about to 
   expect(lone.node.view).toEqual({ self: "alive", a: "alive" });
 });
 
-test("who was said to join over there at the time of its leave has left all the same", () => {
+test("a member that was said to join over there at the time of its leave has left all the same", () => {
   const lone = new LoneSerf();
   lone.meet("a", 2);
   const statusLtimes = new Map([["a", 4]]);
@@ -94,7 +94,7 @@ test("who was said to join over there at the time of its leave has left all the 
   expect(lone.node.view).toMatchObject({ a: "left" });
 });
 
-test("who failed here and left over there has left", () => {
+test("a member that failed here and left over there has left", () => {
   const lone = new LoneSerf();
   lone.meet("a", 2);
   lone.lose("a");
@@ -146,7 +146,7 @@ test.for([
   expect(lone.serf.stats()).toMatchObject({ intentQueue: contradicted });
 });
 
-test("who was pruned and is here all the same is met again", () => {
+test("a member that was pruned and is here all the same is met again", () => {
   const lone = new LoneSerf();
   lone.meet("a", 2);
   lone.hear({ kind: "leave", ltime: 4, node: "a", prune: true });

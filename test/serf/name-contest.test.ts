@@ -32,7 +32,7 @@ function intrude(cluster: SerfCluster, through: ClusterNode): ClusterNode {
   return intruder;
 }
 
-describe("who takes the name of a member that is there", () => {
+describe("an agent that takes the name of a member that is there", () => {
   test.for([0, 1, 2, 5, 12])("has to stop, and that one stays, with %i others", (count) => {
     const { cluster, elder, others } = groupWithElder({ others: count });
     const intruder = intrude(cluster, others[0] ?? elder);

@@ -66,7 +66,7 @@ test("failed members are tried every 30 s until they are forgotten after 24 h", 
   expect(membership.get("f0")).toBeUndefined();
 });
 
-test("who is about to leave and still here at the next look is told so, until it is not", () => {
+test("a member that is about to leave and still here at the next look is told so, until it is not", () => {
   const { membership, reminded, runUntil } = reaping({ here: 4 });
   const leave = (node: string, ltime: number): void => {
     membership.handleLeaveIntent(0, { kind: "leave", ltime, node, prune: false }, false);

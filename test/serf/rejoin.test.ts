@@ -123,7 +123,7 @@ test("halves that were cut while both were down find each other by their snapsho
   expect(after.map(({ view }) => view)).toEqual([all, all, all, all]);
 });
 
-test("who leaves looks for nobody any more", () => {
+test("a member that leaves stops looking for others", () => {
   const cluster = new SerfCluster();
   const node = cluster.add("self", { host: 1, snapshot: knowing({ x: 8 }) });
   cluster.run(seconds(1));

@@ -446,7 +446,7 @@ describe("user events in a group", () => {
   test.for([
     { replay: false, told: ["after"] },
     { replay: true, told: ["before", "after"] },
-  ])("who joins with replay $replay is told $told", ({ replay, told }) => {
+  ])("a member that joins with replay $replay is told $told", ({ replay, told }) => {
     const [cluster, a] = trio();
     a.serf.userEvent(cluster.now, "before", text("x"), false);
     cluster.settle(a);

@@ -99,7 +99,7 @@ test("what is lost is asked for again, which takes more packets", () => {
   expect(bad.steady.packets).toBeGreaterThan(1.2 * quiet.steady.packets);
 });
 
-test("who is declared failed and well is a false alarm, until it is refuted", () => {
+test("a member that is declared failed while it is well is a false alarm, until it is refuted", () => {
   const { falseAlarms } = run({ conditions: { ...quietConditions, loss: 0.5 }, seed: 3 });
   expect(falseAlarms.members).toBeGreaterThan(0);
   expect(falseAlarms.believedFor).toHaveLength(falseAlarms.views);

@@ -63,7 +63,7 @@ test.skipIf(SEED !== undefined)("chance has been everywhere in these groups", ()
 // None when this was written; 65 if no member refutes a suspicion, which breaks no other rule: it refutes
 // its death then.
 test.skipIf(SEED !== undefined)(
-  "who is in no trouble seldom takes another such one for failed",
+  "a healthy member seldom takes another healthy one for failed",
   () => {
     expect(happened.get("falseAlarms")).toBeLessThan(20);
   },
@@ -71,7 +71,7 @@ test.skipIf(SEED !== undefined)(
 
 // Plans of seeds that found something.
 test.for([
-  // Who came back at the Lamport time of its leave was treated as leaving by those who met it then.
+  // A member that came back at the Lamport time of its leave was treated as leaving by those that met it then.
   "at-the-time-of-its-leave",
   // So was one that came back, was suspected by those who met it, and refuted.
   "back-suspected-and-refuted",

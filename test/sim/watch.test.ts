@@ -103,7 +103,7 @@ test("views that are right agree", () => {
 
 test.for<{ what: string; spoil: (watched: Watched) => void; text: string }>([
   {
-    what: "who is here and seen as failed",
+    what: "a member that is here and seen as failed",
     spoil: ({ world }) => {
       world.pause(world.node(2));
       world.run(minutes(1));
@@ -112,14 +112,14 @@ test.for<{ what: string; spoil: (watched: Watched) => void; text: string }>([
     text: "n1 holds n3 for failed, and it is here",
   },
   {
-    what: "who is unknown to a member",
+    what: "a member that is unknown to another",
     spoil: ({ world }) => {
       world.start(world.add("n4"));
     },
     text: "n1 holds n4 for unknown, and it is here",
   },
   {
-    what: "who is gone and seen as alive",
+    what: "a member that is gone and seen as alive",
     spoil: ({ world }) => world.crash(world.node(2)),
     text: "n1 holds n3 for alive, and it is gone",
   },
@@ -175,7 +175,7 @@ test("two live processes of one name are no agreement", () => {
   expect(acquainted(here).map((group) => group.length)).toEqual([processes.length, 1]);
 });
 
-test("who is seen as failed for long although it and its viewer were spared is found", () => {
+test("a member that is seen as failed for long although it and its viewer were spared is found", () => {
   const { world, watch, disturbances } = watched(4);
   world.observer = undefined;
   world.crash(world.node(3));

@@ -63,7 +63,7 @@ test("members that join one of them know each other", () => {
   for (const node of nodes) expect(view(node)).toEqual(alive(4));
 });
 
-test("who crashes is found to have failed, and comes back at its place", () => {
+test("a member that crashes is found to have failed, and comes back at its place", () => {
   const { world, told, nodes } = group(4);
   const node = world.node(3);
   world.crash(node);
@@ -74,7 +74,7 @@ test("who crashes is found to have failed, and comes back at its place", () => {
   for (const one of nodes) expect(view(one)).toEqual(alive(4));
 });
 
-test("who comes back elsewhere is found there", () => {
+test("a member that comes back elsewhere is found there", () => {
   const { world, nodes } = group(4);
   const node = world.node(3);
   const before = node.address;

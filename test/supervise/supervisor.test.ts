@@ -294,7 +294,7 @@ test("one that rests when it is told to end is over, with the status of its last
   expect(scene.lives.length).toBe(1);
 });
 
-test("who is in a hurry kills it, also while it ends", async () => {
+test("an operator in a hurry kills it, also while it ends", async () => {
   const scene = await new Scene("no").begin();
   scene.supervisor.stop("SIGTERM", 2_000);
   scene.supervisor.kill();

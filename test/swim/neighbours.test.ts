@@ -54,7 +54,7 @@ class View {
   }
 }
 
-test("who has a neighbour is one of its neighbours", () => {
+test("a member is a neighbour of each of its neighbours", () => {
   const views = Array.from({ length: 40 }, (_, local) => new View(local, 40));
   for (const rank of [0, 1]) {
     for (const [local, view] of views.entries()) {

@@ -251,7 +251,7 @@ describe("of a probe is told", () => {
 describe("of a suspicion is told", () => {
   const held = (others: number): SwimBench => knowing(others, SwimBench.started({ timing: quiet }));
 
-  test("who began it, and each who agrees, once, however few are hoped for", () => {
+  test("the member that began it, and each that agrees, once, however few are hoped for", () => {
     const bench = held(2);
     bench.receive("10.0.0.3:7946", suspect("m2", "m3"), suspect("m2", "m3"), suspect("m2", "m4"));
     expect(told(bench)).toEqual([

@@ -24,7 +24,7 @@ function namesOf(message: unknown): string[] {
   return (message as PushPullMessage).members.map(({ node }) => node).sort();
 }
 
-describe("who is asked for an exchange", () => {
+describe("a member that is asked for an exchange", () => {
   test("21: answers with what it knew before and echoes Join", () => {
     for (const join of [true, false]) {
       const bench = SwimBench.started();

@@ -229,7 +229,7 @@ test.for([
   expect(watched.bench.swim.counters.suspicionsShortened).toBe(1);
 });
 
-describe("who hears of a suspicion", () => {
+describe("a member that hears of a suspicion", () => {
   const calm = new Set(names(3, 10));
 
   test("from the accuser looks for itself within a moment, tells the suspect, and confirms", () => {

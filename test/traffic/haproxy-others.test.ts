@@ -114,7 +114,7 @@ real("comments that are not in UTF-8 ask for no reload", async () => {
   expect(await rig.plan(desired, text)).toMatchObject({ steps: [], reload: undefined });
 });
 
-real("whom it serves is known also when a marker is gone from its file", async () => {
+real("its servers are known also when a marker is gone from its file", async () => {
   const web = await webServer("web1", 20);
   const haproxy = await running();
   const rig = new Rig(haproxy.place);

@@ -85,7 +85,7 @@ test("nobody who listens is a loss for every request", async () => {
   expect(answered).toBe(0);
 });
 
-test("who answered is read in a body in chunks too, and when", async () => {
+test("the server that answered, and when, is also read from a body in chunks", async () => {
   const chunked = "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n5\r\nweb2\n\r\n0\r\n\r\n";
   const began = performance.now();
   const { servers, latency } = await lossesOf("kept", (socket) => socket.write(chunked));

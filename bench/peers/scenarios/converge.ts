@@ -2,7 +2,7 @@ import { holds } from "#kit/waiting.js";
 import type { Sample } from "../figures.js";
 import type { Group } from "../group.js";
 
-/** Who does not know all by then waits for an exchange that comes by chance. */
+/** An agent that does not know all by then waits for an exchange that comes by chance. */
 export const convergeLimit = 45_000;
 
 /**

@@ -24,7 +24,7 @@ export async function depart(
   const taken = { leave: 0, failed: 0 };
   const stop = group.watch.listen(({ at, kind, member, viewer }) => {
     if (member !== agent.name || viewer === agent.name || kind === "join") return;
-    // Who takes it for failed first and corrects that later was wrong all the same.
+    // An agent that takes it for failed first and corrects that later was wrong all the same.
     taken[kind] += 1;
     if (!seen.has(viewer)) seen.set(viewer, at);
   });

@@ -5,7 +5,7 @@ import { watchEvents } from "./event-watch.js";
 
 const events = 10;
 
-/** Gossip needs half a second; who misses an event then has it from the next exchange of full states. */
+/** Gossip needs half a second; a member that misses an event then has it from the next exchange of full states. */
 const eventLimit = 4_000;
 
 /** Between one event and the next, to be alone with it. */

@@ -1,4 +1,4 @@
-# Debian's Prometheus. Whom it asks, the controller tells it: it is a member and knows who else is.
+# Debian's Prometheus. The controller tells it whom to ask, as the controller is a member and knows the others.
 FROM debian:bookworm-slim
 RUN apt-get update && apt-get install -y --no-install-recommends prometheus && rm -rf /var/lib/apt/lists/*
 COPY prometheus/prometheus.yml /etc/prometheus/prometheus.yml

@@ -49,7 +49,7 @@ test("a member confirms pings over TCP and over UDP, sealed or not", async () =>
   expect(await probe(sealed.address, key(1))).toMatchObject({ tcp: "answers", udp: "answers" });
 });
 
-test("who asks over TCP is told the address that it is seen at", async () => {
+test("an agent that asks over TCP is told the address that it is seen at", async () => {
   const member = await startMember("a", "127.0.0.1");
   const path = await probePath({ address: member.address, keyring: undefined, timeout: 400 });
   expect(path).toMatchObject({ reach: { tcp: "answers" }, seenAs: ipOf("127.0.0.1") });
@@ -196,7 +196,7 @@ test("a fault that is too long for an answer is told in fewer words", async () =
   expect(fault).toMatchObject({ found: "there is no such folder", remedy: [] });
 });
 
-test("who asks for many probes at once gets no more than a few", async () => {
+test("a member that asks for many probes at once gets no more than a few", async () => {
   const other = await startMember("b", "127.0.0.1");
   const { ask } = answersOf([other]);
   const answers = await Promise.all(Array.from({ length: 12 }, () => ask({ node: "b" })));

@@ -89,7 +89,7 @@ describe("a member is described", () => {
   });
 });
 
-describe("who is asked for", () => {
+describe("the members that are asked for", () => {
   const { infos } = group();
 
   test.for([

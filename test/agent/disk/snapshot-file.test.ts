@@ -234,7 +234,7 @@ test("what waits for a full disk is bounded: then the file is written anew", asy
   expect(snapshot.text?.endsWith("\nclock: 7\n")).toBe(true);
 });
 
-test("who leaves while lines were given up has left for the next start", async () => {
+test("a member that leaves while lines were given up has left for the next start", async () => {
   const snapshot = new Recording();
   snapshot.disk.free = 0;
   for (let index = 0; index < 12; index += 1)

@@ -204,7 +204,7 @@ const steps = fc.array(
   { maxLength: 60 },
 );
 
-/** Who comes is at `value`; an update changes a tag to it, and who goes is as it was. */
+/** A member that comes is at `value`; an update changes a tag to it, and one that goes is as it was. */
 function eventAfter(
   before: Member | undefined,
   kind: MemberEventKind,

@@ -341,7 +341,7 @@ test("5,000 events while a script is blocked: streams are told at once, nothing 
   expect(hub.counters.merged).toBeGreaterThan(4_000);
 });
 
-/** Who failed is told of as it was known to the script, which may never have heard of its last address. */
+/** A failed member is told of as it was known to the script, which may never have heard of its last address. */
 const look = (kind: string, address: string) => (kind === "member-failed" ? "failed" : address);
 
 /** What happens to a member again and again. */

@@ -206,7 +206,7 @@ test("what the chronicle had been told before the first scrape is counted as wel
   expect((await member.scrape()).get('gossipd_stalls_total{how="busy"}')).toBe(2);
 });
 
-test("who leaves on purpose has not failed", async () => {
+test("a member that leaves on purpose has not failed", async () => {
   const member = alone();
   const before = await member.scrape();
   const gone = { kind: "gone", node, by: node, why: "told", incarnation: 1 } as const;

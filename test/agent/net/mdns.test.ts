@@ -109,7 +109,7 @@ function foundOf(...ips: string[]) {
   return find();
 }
 
-test("who answers is found once, but for ourselves", async () => {
+test("an agent that answers is found once, but for ourselves", async () => {
   const found = await foundOf("10.77.0.1", "10.77.0.2", "10.77.0.3", "10.77.0.2");
   expect(found.map((one) => formatAddress(one.address))).toEqual([
     "10.77.0.2:7950",

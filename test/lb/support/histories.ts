@@ -79,7 +79,7 @@ export class Group {
     }
   }
 
-  /** Whatever was wrong is mended: who failed is back or declared left, and nobody is suspected. */
+  /** Whatever was wrong is mended: each failed member is back or declared left, and none is suspected. */
   heal(): void {
     this.isolated = false;
     for (const [index, one] of this.members.entries()) {

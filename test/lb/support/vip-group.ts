@@ -53,7 +53,7 @@ class Machine {
 export class VipGroup {
   readonly host = new VirtualHost();
   readonly #machines: Machine[];
-  /** Whose the address is for all who ask, by island: who announced it last. */
+  /** By island, the balancer that announced the address last: clients go there. */
   readonly #neighbours = new Map<number, Machine>();
   readonly #blind = new Set<Machine>();
   /** Each change of who has it: `lb1`, `lb1 lb2`, ``. */

@@ -122,7 +122,7 @@ process.stdin.setEncoding("utf8").on("data", (text: string) => {
     });
   }
 });
-// Who started us is gone.
+// Our parent process is gone.
 process.stdin.on("end", () => process.exit(0));
 for (const member of members) {
   await member.listen();

@@ -145,7 +145,7 @@ export class Haproxy {
     return readMaster(text);
   }
 
-  /** Who reloaded by `-sf` is nobody's child. */
+  /** A process that took over by `-sf` is not our child. */
   #endSuccessor(): void {
     const { config, pidFile } = this.place;
     for (const pid of readIfThere(pidFile)

@@ -28,7 +28,7 @@ async function carryOut({ name, bind, tags }: HostileOrder): Promise<void> {
   members.set(name, agent);
 }
 
-// Who started us is gone.
+// Our parent process is gone.
 const lines = createInterface({ input: process.stdin }).on("close", () => process.exit(0));
 for await (const line of lines) {
   await Promise.all((JSON.parse(line) as HostileOrder[]).map(carryOut));

@@ -40,7 +40,7 @@ const ownConfigs: Partial<Record<Wiring, (place: HaproxyPlace) => string>> = {
   classic: classicConfig,
   dns: (place) => {
     const text = recommendedConfig(place).replace(/ *# gossipd begin web\n.*\n/, "");
-    // Who is in no answer any more may finish what it has begun.
+    // A server that is in no answer any more may finish what it has begun.
     return `${text.replace("on-marked-down shutdown-sessions ", "")}
     server-template web 16 _web._tcp.gossipd resolvers gossipd init-addr none check
 
