@@ -1,9 +1,9 @@
 import { readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { uptime } from "node:os";
+import { systemCode } from "../base/system-texts.js";
 import { type Millis, seconds } from "../base/units.js";
 import { type HealthFacts, verdictOn } from "../observe/health.js";
 import { schedule } from "../system/timers.js";
-import { systemCode } from "./disk/system-errors.js";
 import type { AgentPart } from "./part.js";
 
 /** Names the file that health checks without flags may read in place of asking the agent; the image sets it. */

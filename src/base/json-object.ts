@@ -30,3 +30,7 @@ export function parseObject(text: string): Readonly<Record<string, unknown>> | u
 export function isCount(value: unknown): value is number {
   return Number.isSafeInteger(value) && (value as number) >= 0;
 }
+
+export function isTexts(value: unknown): value is string[] {
+  return Array.isArray(value) && value.every((item) => typeof item === "string");
+}

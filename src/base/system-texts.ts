@@ -35,8 +35,13 @@ export function systemText(code: string): string | undefined {
   return Object.hasOwn(goTexts, code) ? goTexts[code] : undefined;
 }
 
+/** `ENOENT` and the like; undefined if `thrown` is no error of the system. */
+export function systemCode(thrown: unknown): string | undefined {
+  const code = thrown instanceof Error && "code" in thrown ? thrown.code : undefined;
+  return typeof code === "string" ? code : undefined;
+}
+
 /** Why the system refused something, in Go's words if there are any; of other errors the message. */
 export function systemFault(thrown: unknown): string {
-  const code = thrown instanceof Error && "code" in thrown ? String(thrown.code) : "";
-  return systemText(code) ?? reasonOf(thrown);
+  return systemText(systemCode(thrown) ?? "") ?? reasonOf(thrown);
 }

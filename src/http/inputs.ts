@@ -1,5 +1,5 @@
 import { isUtf8 } from "node:buffer";
-import { isCount, isObject, parseJson, present } from "../base/json-object.js";
+import { isCount, isObject, isTexts, parseJson, present } from "../base/json-object.js";
 import { Refusal } from "./refusal.js";
 import type { RouteContext } from "./route.js";
 import {
@@ -126,7 +126,6 @@ function optional<Value>(
 
 const isText = (sent: unknown) => typeof sent === "string";
 const isFlag = (sent: unknown) => typeof sent === "boolean";
-const isTexts = (sent: unknown): sent is string[] => Array.isArray(sent) && sent.every(isText);
 const isPairs = (sent: unknown): sent is Record<string, string> =>
   isObject(sent) && isTexts(Object.values(sent));
 

@@ -1,9 +1,9 @@
 import { once } from "node:events";
 import type { IncomingMessage } from "node:http";
 import { connect, type Socket } from "node:net";
+import { systemCode } from "../base/system-texts.js";
 import type { Millis } from "../base/units.js";
 import { inTime } from "../system/timers.js";
-import { codeOf } from "./file/disk.js";
 import type { ProbeQuestion } from "./policy/decision.js";
 
 /** Between two tries of one probe. */
@@ -90,7 +90,7 @@ function markOf({ headers, statusCode = 500 }: IncomingMessage): TryResult {
 }
 
 function outcomeOf(error: Error): TryResult {
-  const code = codeOf(error);
+  const code = systemCode(error);
   // What was received is no HTTP; or it wants a certificate, as the proxy has one.
   if (code?.startsWith("HPE_") || /^ERR_SSL_.*ALERT/.test(code ?? "")) return { mark: "" };
   return code === "ECONNREFUSED" ? "refused" : "silent";

@@ -1,6 +1,6 @@
 import { basename } from "node:path";
 import { OutputTail } from "../base/output-tail.js";
-import { systemFault } from "../base/system-texts.js";
+import { systemCode, systemFault } from "../base/system-texts.js";
 import type { Bytes, Millis } from "../base/units.js";
 import { Child, type ChildEnd } from "../system/child.js";
 import { defaultPath } from "../system/paths.js";
@@ -54,7 +54,7 @@ export async function runProgram(
     signal: signal ?? undefined,
     timedOut: end === undefined,
     output: fault === undefined ? output.text() : systemFault(fault),
-    missing: fault instanceof Error && (fault as NodeJS.ErrnoException).code === "ENOENT",
+    missing: systemCode(fault) === "ENOENT",
   };
 }
 

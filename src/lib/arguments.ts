@@ -1,5 +1,5 @@
 import { OperatorError } from "../base/errors.js";
-import { isObject } from "../base/json-object.js";
+import { isObject, isTexts } from "../base/json-object.js";
 import type { StringRecord } from "./members.js";
 
 /*
@@ -32,13 +32,9 @@ export function checkFunction(name: string, value: unknown): void {
   if (typeof value !== "function") throw wrongType(name, "a function");
 }
 
-export function isTexts(value: unknown): value is readonly string[] {
-  return Array.isArray(value) && value.every((item) => typeof item === "string");
-}
-
 export function isTextRecord(value: unknown): value is Record<string, string> {
   if (!isObject(value)) return false;
-  return !(value instanceof Map) && Object.values(value).every((item) => typeof item === "string");
+  return !(value instanceof Map) && isTexts(Object.values(value));
 }
 
 /** The value is not shown: it may be a key. */

@@ -5,10 +5,10 @@ import { type Option, options, type Settings, type Values } from "../agent/confi
 import { readAgentFiles } from "../agent/disk/agent-files.js";
 import { Logs } from "../agent/log/logs.js";
 import { OperatorError } from "../base/errors.js";
-import { isCount, isObject } from "../base/json-object.js";
+import { isCount, isObject, isTexts } from "../base/json-object.js";
 import { suggest } from "../base/suggest.js";
 import type { AgentOptions } from "./agent-options.js";
-import { isTextRecord, isTexts } from "./arguments.js";
+import { isTextRecord } from "./arguments.js";
 import type { ClusterEvent } from "./events.js";
 import type { Life } from "./life.js";
 import { clusterEvent } from "./translation.js";

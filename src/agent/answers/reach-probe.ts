@@ -1,6 +1,7 @@
 import { createSocket } from "node:dgram";
 import { connect } from "node:net";
 import { type Address, formatAddress, formatIp, unmapped } from "../../base/address.js";
+import { systemCode } from "../../base/system-texts.js";
 import type { Bytes, Millis } from "../../base/units.js";
 import type { Reach, Reached } from "../../observe/reach.js";
 import { openPacket, sealPacket } from "../../wire/envelope.js";
@@ -9,7 +10,6 @@ import type { Keyring } from "../../wire/keyring.js";
 import { decodePacket, encodePacketMessage } from "../../wire/packet.js";
 import { StreamReader, sealStream } from "../../wire/stream.js";
 import type { Ping } from "../../wire/swim-messages.js";
-import { systemCode } from "../disk/system-errors.js";
 import { nonce } from "../net/entropy.js";
 
 export interface ReachProbe {

@@ -15,8 +15,8 @@ import {
   writeFileSync,
 } from "node:fs";
 import { dirname, resolve } from "node:path";
+import { systemCode } from "../../base/system-texts.js";
 import { isOnlyInPlace, rewriteFile } from "../../files/in-place.js";
-import { systemCode } from "./system-errors.js";
 
 /** Whose a replaced file is: the owner's alone, or whose it was before if there was one. */
 export type Permissions = "owner" | "as before";

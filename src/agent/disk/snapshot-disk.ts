@@ -18,9 +18,9 @@ import {
 } from "node:fs";
 import { promisify } from "node:util";
 import { OperatorError } from "../../base/errors.js";
+import { systemCode } from "../../base/system-texts.js";
 import type { Bytes } from "../../base/units.js";
 import { rewriteFile } from "../../files/in-place.js";
-import { systemCode } from "./system-errors.js";
 
 /** An open file, as a system calls it. */
 export type Handle = number;

@@ -1,5 +1,6 @@
 import type { Log } from "../../base/log.js";
 import type { Meter } from "../../base/meter.js";
+import { systemCode } from "../../base/system-texts.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
 import { isOnlyInPlace } from "../../files/in-place.js";
 import {
@@ -12,7 +13,7 @@ import {
 import type { Schedule } from "../../system/timers.js";
 import { encodeText } from "../../wire/text.js";
 import { type Handle, type SnapshotDisk, writeAll } from "./snapshot-disk.js";
-import { DiskTrouble, systemCode } from "./system-errors.js";
+import { DiskTrouble } from "./system-errors.js";
 
 /** Lines wait so long at most, so that many are written at once. */
 const flushInterval: Millis = 500;

@@ -1,6 +1,7 @@
 import { OperatorError } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 import type { Meter } from "../../base/meter.js";
+import { systemCode } from "../../base/system-texts.js";
 import type { Bytes } from "../../base/units.js";
 import { asideName } from "../../files/aside.js";
 import { withoutMark } from "../../files/file-text.js";
@@ -18,7 +19,7 @@ import type { Settings } from "../config/settings.js";
 import { now } from "../net/driver.js";
 import { hasSnapshot, type SnapshotDisk, systemDisk, writeAll } from "./snapshot-disk.js";
 import { compactPath, SnapshotFile, type SnapshotSurroundings } from "./snapshot-file.js";
-import { reasonOfRefusal, systemCode } from "./system-errors.js";
+import { reasonOfRefusal } from "./system-errors.js";
 
 /** Serf's: all users may read where members are. */
 const defaultMode = 0o644;

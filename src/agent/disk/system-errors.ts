@@ -1,20 +1,11 @@
-import { getSystemErrorName } from "node:util";
 import { OperatorError, reasonOf } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
-import { systemText } from "../../base/system-texts.js";
+import { systemCode, systemText } from "../../base/system-texts.js";
 
 /** The cause of a system error without the call and its arguments, in Go's words if known. */
 export function systemReason(thrown: unknown): string {
   const code = systemCode(thrown);
   return code === undefined ? reasonOf(thrown) : (systemText(code) ?? code);
-}
-
-/** `ENOENT` and the like, or undefined if `thrown` is no error of the system. */
-export function systemCode(thrown: unknown): string | undefined {
-  if (!(thrown instanceof Error)) return undefined;
-  const { code, errno } = thrown as { code?: unknown; errno?: unknown };
-  if (typeof code === "string") return code;
-  return typeof errno === "number" && errno < 0 ? getSystemErrorName(errno) : undefined;
 }
 
 /** Runs `step`, which calls the system. Throws {@link OperatorError} with `what` before the system's reason. */

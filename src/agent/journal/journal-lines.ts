@@ -1,5 +1,5 @@
 import { formatIp, parseIp } from "../../base/address.js";
-import { isCount, isObject, parseObject } from "../../base/json-object.js";
+import { isCount, isObject, isTexts, parseObject } from "../../base/json-object.js";
 import type { Fields } from "../../base/log.js";
 import type { RunCause } from "../../observe/handler-run.js";
 import type { Member } from "../../serf/events.js";
@@ -124,7 +124,3 @@ const noVersions = {
   protocol: { min: 0, max: 0, current: 0 },
   delegate: { min: 0, max: 0, current: 0 },
 };
-
-function isTexts(value: unknown): value is readonly string[] {
-  return Array.isArray(value) && value.every((one) => typeof one === "string");
-}

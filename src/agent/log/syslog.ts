@@ -3,8 +3,8 @@ import { statSync } from "node:fs";
 import { connect, type Socket } from "node:net";
 import { OperatorError, prefixed } from "../../base/errors.js";
 import { RecordOutlet } from "../../base/record-outlet.js";
+import { systemCode } from "../../base/system-texts.js";
 import { type Millis, seconds } from "../../base/units.js";
-import { systemCode } from "../disk/system-errors.js";
 import { facilityCode, type Level, priorityName, priorityOf } from "./log-levels.js";
 
 /** Where systems have the socket of their syslog daemon; the first one that is there is taken, as in Go. */

@@ -1,8 +1,8 @@
 import { PerformanceObserver } from "node:perf_hooks";
+import { systemCode } from "../../base/system-texts.js";
 import { seconds } from "../../base/units.js";
 import type { RpcCounters } from "../../rpc/host.js";
 import type { Serf } from "../../serf/serf.js";
-import { systemCode } from "../disk/system-errors.js";
 import type { AgentPart } from "../part.js";
 import type { Metrics } from "./metrics.js";
 

@@ -5,8 +5,8 @@ import type { LookupFunction } from "node:net";
 import { basename } from "node:path";
 import { formatIp, parseIp } from "../../base/address.js";
 import { OperatorError, reasonOf } from "../../base/errors.js";
+import { systemCode } from "../../base/system-texts.js";
 import { type Bytes, longestTimer, type Millis } from "../../base/units.js";
-import { systemCode } from "../disk/system-errors.js";
 
 /** Name servers that are silent for longer may be so for very long. */
 const answerTime: Millis = 300;

@@ -2,8 +2,9 @@ import { createSocket, type Socket, type SocketOptions } from "node:dgram";
 import { once } from "node:events";
 import type { Address } from "../../base/address.js";
 import type { Log } from "../../base/log.js";
+import { systemCode } from "../../base/system-texts.js";
 import type { Bytes } from "../../base/units.js";
-import { systemCode, systemReason } from "../disk/system-errors.js";
+import { systemReason } from "../disk/system-errors.js";
 import { IpTexts } from "./ip-text.js";
 import { type BoundTo, listenFailure, type TcpLimits, TcpStreams } from "./tcp.js";
 

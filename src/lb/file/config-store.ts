@@ -1,12 +1,12 @@
 import type { FileHandle } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import { assert, OperatorError } from "../../base/errors.js";
+import { systemCode } from "../../base/system-texts.js";
 import { decodeAnyText, type Encoding, encodeFileText } from "../../files/file-text.js";
 import { isOnlyInPlace, writesInPlace } from "../../files/in-place.js";
 import { BackupRing } from "./backup-ring.js";
 import {
   behindLinks,
-  codeOf,
   type Disk,
   diskError,
   ignoreMissing,
@@ -125,7 +125,7 @@ export class ConfigStore {
         this.#staged = { path, bytes, inPlace: !owned };
       } catch (error) {
         await this.#disk.rm(path, { force: true }).catch(() => {});
-        if (!folderIsNotOurs.has(codeOf(error) ?? "") || owner === undefined) throw error;
+        if (!folderIsNotOurs.has(systemCode(error) ?? "") || owner === undefined) throw error;
         await writeNew(this.#disk, this.#stagedAway, bytes, 0o600, undefined);
         this.#staged = { path: this.#stagedAway, bytes, inPlace: true };
       }
@@ -236,7 +236,7 @@ export class ConfigStore {
         await syncFolder(this.#disk, dirname(target));
         return;
       } catch (error) {
-        if (!isOnlyInPlace(codeOf(error)) || before === undefined) throw error;
+        if (!isOnlyInPlace(systemCode(error)) || before === undefined) throw error;
       }
     }
     await replaceOwn(this.#disk, this.#journal, staged.bytes);

@@ -2,7 +2,7 @@ import type { Stats } from "node:fs";
 import { mkdir, open, readdir, readlink, realpath, rename, rm, stat } from "node:fs/promises";
 import { basename, dirname, resolve } from "node:path";
 import { OperatorError } from "../../base/errors.js";
-import { systemFault } from "../../base/system-texts.js";
+import { systemCode, systemFault } from "../../base/system-texts.js";
 import { decodeAnyText } from "../../files/file-text.js";
 
 /**
@@ -16,16 +16,10 @@ export const realDisk = { mkdir, open, readdir, readlink, realpath, rename, rm, 
 /** No file that is read here is larger, however it came there. */
 const maxFileBytes = 16 * 1024 * 1024;
 
-/** `ENOENT` and the like; undefined if `thrown` is no error of the system. */
-export function codeOf(thrown: unknown): string | undefined {
-  const code = thrown instanceof Error ? (thrown as NodeJS.ErrnoException).code : undefined;
-  return typeof code === "string" ? code : undefined;
-}
-
 /** For `catch`: lets one error of the system pass as undefined, and throws all others again. */
 export function ignoreCode(code: string): (thrown: unknown) => undefined {
   return (thrown) => {
-    if (codeOf(thrown) !== code) throw thrown;
+    if (systemCode(thrown) !== code) throw thrown;
   };
 }
 
@@ -34,8 +28,7 @@ export const ignoreMissing = ignoreCode("ENOENT");
 /** An error of the disk in the operator's words: `cannot write FILE: no space left on device`. */
 export function diskError(what: string, thrown: unknown, more = ""): OperatorError {
   if (thrown instanceof OperatorError) return thrown;
-  const code = codeOf(thrown);
-  if (code === undefined) throw thrown;
+  if (systemCode(thrown) === undefined) throw thrown;
   return new OperatorError(`${what}: ${systemFault(thrown)}${more}`, { cause: thrown });
 }
 
@@ -87,7 +80,7 @@ export async function writeNew(
     const own = await file.stat();
     if (owner !== undefined && (owner.uid !== own.uid || owner.gid !== own.gid)) {
       await file.chown(owner.uid, owner.gid).catch((error) => {
-        if (codeOf(error) !== "EPERM") throw error;
+        if (systemCode(error) !== "EPERM") throw error;
         owned = false;
       });
     }
@@ -123,7 +116,7 @@ export async function syncFolder(disk: Disk, path: string): Promise<void> {
     const folder = await disk.open(path, "r");
     await folder.sync().finally(() => folder.close());
   } catch (error) {
-    if (codeOf(error) === undefined) throw error;
+    if (systemCode(error) === undefined) throw error;
   }
 }
 
@@ -162,7 +155,7 @@ export class KnownText {
     } catch (error) {
       this.#stamp = undefined;
       this.#seen = undefined;
-      if (codeOf(error) === "ENOENT") return undefined;
+      if (systemCode(error) === "ENOENT") return undefined;
       throw diskError(`cannot read ${this.path}`, error);
     }
   }
