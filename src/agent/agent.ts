@@ -39,6 +39,7 @@ export class Agent {
   #readyToLeave: Promise<void> | undefined;
   #othersTold: Promise<void> | undefined;
   #giveUpLeave: () => void = () => {};
+  #isStopping = false;
   #stopped: Promise<void> | undefined;
 
   /** Opens the gossip sockets and begins to be a member. Throws OperatorError; nothing is left open then. */
@@ -85,7 +86,7 @@ export class Agent {
   }
 
   get #stays(): boolean {
-    return !this.isLeaving && this.#stopped === undefined;
+    return !this.isLeaving && !this.#isStopping;
   }
 
   /** The agent's own member as RPC clients are told of it. */
@@ -181,6 +182,8 @@ export class Agent {
 
   /** Ends everything. Without a leave before, the others will see this member fail. Later calls wait for the first. */
   stop(): Promise<void> {
+    // First of all: an application that rests reports its end before `#end` has returned its promise.
+    this.#isStopping = true;
     this.#stopped ??= this.#end();
     return this.#stopped;
   }

@@ -208,6 +208,18 @@ test("what was missing is found when it is there", async ({ folder, run }) => {
   expect(await own.exited).toBe(143);
 });
 
+test("an agent that stops without a leave begins none while its application rests", async ({
+  script,
+}) => {
+  const env = { GOSSIPD_LEAVE_ON_TERMINATE: "false" };
+  const own = script("exit 9", { flags: ["-restart=always"], env });
+  await own.untilWritten("rest=800");
+  own.signal("SIGTERM");
+  await own.exited;
+  expect(own.stderr).toContain("Shutdown without a Leave");
+  expect(own.stderr).not.toContain("The application has ended, leaving");
+});
+
 test.for(["TERM", "leave"])(
   "%s: drained, acknowledged, stopped, left, in this order",
   async (how, { folder, peer, script }) => {
