@@ -104,9 +104,12 @@ test("nothing is collected in an agent that has ended", () => {
 });
 
 test("this Node.js gives back what nobody needs", () => {
-  const count = (): number => Array.from({ length: 300_000 }, (_, index) => ({ index })).length;
-  count();
+  // The objects are needed until they are measured, so that no collection of Node's own takes them first.
+  const needed = new Set<object>();
+  const fill = (): void => void needed.add(Array.from({ length: 1e6 }, (_, index) => ({ index })));
+  fill();
   const before = processMemory.heldBytes();
+  needed.clear();
   processMemory.collect();
   expect(processMemory.heldBytes()).toBeLessThan(before - 2 * megabyte);
 });
