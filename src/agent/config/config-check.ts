@@ -9,7 +9,6 @@ import { isRpcOpen } from "../answers/rpc-listener.js";
 import { readTagsFile, refuseTagsBesideFile } from "../disk/agent-files.js";
 import { loadKeyring } from "../disk/keyring-file.js";
 import { hasSnapshot, systemDisk } from "../disk/snapshot-disk.js";
-import { askingSystem } from "../disk/system-errors.js";
 import { facilityCode, parseLevel } from "../log/log-levels.js";
 import { metricServers } from "../metrics/metric-servers.js";
 import {
@@ -20,6 +19,7 @@ import {
   splitRpcAddress,
 } from "../net/addresses.js";
 import { parseTarget, seedCommand } from "../net/join-targets.js";
+import { askingSystem } from "../system-errors.js";
 import { type Config, type Given, loadConfig } from "./config.js";
 import { dnsPlanOf } from "./dns-plan.js";
 import { orRefuse } from "./faults.js";

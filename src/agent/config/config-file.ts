@@ -6,7 +6,7 @@ import { isObject } from "../../base/json-object.js";
 import { parseFirstJson } from "../../base/json-value.js";
 import { suggest } from "../../base/suggest.js";
 import { readTextFile } from "../../files/read-text.js";
-import { askingSystem } from "../disk/system-errors.js";
+import { askingSystem } from "../system-errors.js";
 import { orRefuse, type Refuse } from "./faults.js";
 import type { Layer } from "./merge.js";
 import { type Option, options, type Settings, type Values } from "./settings.js";

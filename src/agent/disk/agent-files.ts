@@ -4,9 +4,9 @@ import { parseFirstJson } from "../../base/json-value.js";
 import { readTextIfThere } from "../../files/read-text.js";
 import type { Keyring } from "../../wire/keyring.js";
 import type { Settings } from "../config/settings.js";
+import { askingSystem } from "../system-errors.js";
 import { loadKeyring } from "./keyring-file.js";
 import { replaceFile } from "./replace-file.js";
-import { askingSystem } from "./system-errors.js";
 
 /** What an agent starts with besides its settings. */
 export interface AgentFiles {

@@ -5,8 +5,8 @@ import type { Bytes } from "../../base/units.js";
 import { readTextFile } from "../../files/read-text.js";
 import { Keyring } from "../../wire/keyring.js";
 import type { Settings } from "../config/settings.js";
+import { askingSystem } from "../system-errors.js";
 import { replaceFile } from "./replace-file.js";
-import { askingSystem } from "./system-errors.js";
 
 /**
  * The keys that the settings ask for, undefined without encryption.

@@ -12,8 +12,8 @@ import {
 } from "../../serf/snapshot.js";
 import type { Schedule } from "../../system/timers.js";
 import { encodeText } from "../../wire/text.js";
+import { DiskTrouble } from "../system-errors.js";
 import { type Handle, type SnapshotDisk, writeAll } from "./snapshot-disk.js";
-import { DiskTrouble } from "./system-errors.js";
 
 /** Lines wait so long at most, so that many are written at once. */
 const flushInterval: Millis = 500;

@@ -17,9 +17,9 @@ import { schedule } from "../../system/timers.js";
 import { decodeText, encodeText } from "../../wire/text.js";
 import type { Settings } from "../config/settings.js";
 import { now } from "../net/driver.js";
+import { reasonOfRefusal } from "../system-errors.js";
 import { hasSnapshot, type SnapshotDisk, systemDisk, writeAll } from "./snapshot-disk.js";
 import { compactPath, SnapshotFile, type SnapshotSurroundings } from "./snapshot-file.js";
-import { reasonOfRefusal } from "./system-errors.js";
 
 /** Serf's: all users may read where members are. */
 const defaultMode = 0o644;

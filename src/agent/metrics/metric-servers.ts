@@ -7,9 +7,9 @@ import { RecordOutlet } from "../../base/record-outlet.js";
 import { type Millis, minutes, seconds } from "../../base/units.js";
 import { orRefuse, type Refuse, refuseAtOnce } from "../config/faults.js";
 import type { Settings } from "../config/settings.js";
-import { systemReason } from "../disk/system-errors.js";
 import { splitRpcAddress } from "../net/addresses.js";
 import { lookupOne, socketLookup } from "../net/lookup.js";
+import { systemReason } from "../system-errors.js";
 import type { MetricSink } from "./metrics.js";
 
 /** The servers that an operator named. */

@@ -9,7 +9,7 @@ import { systemCode } from "../../base/system-texts.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
 import { type Asker, answer, type DnsAnswer, type Zone } from "../../dns/answer.js";
 import type { Schedule } from "../../system/timers.js";
-import { systemReason } from "../disk/system-errors.js";
+import { systemReason } from "../system-errors.js";
 import { isLoopback } from "./ip-ranges.js";
 import { IpTexts } from "./ip-text.js";
 import { bindUdp } from "./sockets.js";

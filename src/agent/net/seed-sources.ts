@@ -7,7 +7,7 @@ import type { JoinTarget } from "../../swim/join.js";
 import { Child } from "../../system/child.js";
 import { within } from "../../system/timers.js";
 import type { AgentContext } from "../context.js";
-import { systemReason } from "../disk/system-errors.js";
+import { systemReason } from "../system-errors.js";
 import { type FindMembers, resolveTarget, resolveTargets, seedCommand } from "./join-targets.js";
 
 const commandTimeout: Millis = seconds(10);

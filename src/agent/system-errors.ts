@@ -1,6 +1,6 @@
-import { OperatorError, reasonOf } from "../../base/errors.js";
-import type { Log } from "../../base/log.js";
-import { systemCode, systemText } from "../../base/system-texts.js";
+import { OperatorError, reasonOf } from "../base/errors.js";
+import type { Log } from "../base/log.js";
+import { systemCode, systemText } from "../base/system-texts.js";
 
 /** The cause of a system error without the call and its arguments, in Go's words if known. */
 export function systemReason(thrown: unknown): string {
