@@ -1,4 +1,3 @@
-import { formatAddress } from "../base/address.js";
 import { encodeBase64 } from "../base/base64.js";
 import { stateTag } from "../base/member-state.js";
 import { inheritedEnvironment } from "../handler/handler-input.js";
@@ -65,30 +64,19 @@ export type AgentContext = Readonly<ReturnType<typeof contextOf>>;
  */
 export function contextOf(host: AgentHost, opened: Opened, noteChange: () => void) {
   const member = connect({ ...host, ...opened, ...makeMember(host, opened, noteChange) });
-  const { arrival, bound, chronicle, driver, hub, log, logs, plan, serf, tags } = member;
-  const live = new LiveSettings(plan.config.settings, { hub, log, logs, tags });
-  const network = new LocalNetwork({
-    logs,
-    settings: () => live.settings,
-    advertised: () => serf.local.address,
-  });
+  const { arrival, bound, driver, log, logs, plan, serf } = member;
+  const { settings } = plan.config;
+  const live = new LiveSettings(settings, member);
+  const network = new LocalNetwork({ live, logs, serf });
   const address = new OwnAddress({
-    log,
-    plan,
-    bound,
-    seeds: () => [...live.settings.startJoin, ...live.settings.retryJoin],
-    self: () => serf.local,
-    members: () => serf.members(),
+    ...member,
+    seeds: [...settings.startJoin, ...settings.retryJoin],
     move: (to) => {
       driver.feed((at) => serf.move(at, to));
       network.move();
     },
     listen: async (to) =>
       await driver.replaceSockets(await openSockets(to, plan.connections, logs.of("memberlist"))),
-    noteLoss: (from, to) => {
-      const [held, seen] = [formatAddress(from), formatAddress(to)];
-      chronicle.note({ kind: "strayed", node: serf.local.name, held, seen });
-    },
   });
   const noteContact = (): void => {
     if (arrival.noteContact()) noteChange();

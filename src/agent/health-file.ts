@@ -1,10 +1,10 @@
 import { readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { uptime } from "node:os";
-import { systemCode } from "../base/system-texts.js";
 import { type Millis, seconds } from "../base/units.js";
 import { type HealthFacts, verdictOn } from "../observe/health.js";
 import { schedule } from "../system/timers.js";
 import type { AgentPart } from "./part.js";
+import { unlessRefused } from "./system-errors.js";
 
 /** Names the file that health checks without flags may read in place of asking the agent; the image sets it. */
 export const healthFileVariable = "GOSSIPD_HEALTH_FILE";
@@ -17,11 +17,8 @@ const validity = 5;
 /** However many members come at once. */
 const leastRest: Millis = 100;
 
-export interface HealthFileParts {
-  /** Where clients on this host reach the agent. */
-  readonly address: () => string;
-  readonly standing: () => HealthFacts;
-}
+/** Where clients on this host reach the agent. */
+type Served = { readonly rpc: string };
 
 /**
  * What `health` and `health -ready` would say, in a file, so that a shell can answer: Docker asks every few seconds,
@@ -33,7 +30,7 @@ export interface HealthFileParts {
  *
  * undefined if `env` names no file.
  */
-export function healthFile(env: NodeJS.ProcessEnv, { address, standing }: HealthFileParts) {
+export function healthFile(env: NodeJS.ProcessEnv, served: Served, standing: () => HealthFacts) {
   const path = env[healthFileVariable];
   // Neither handlers nor applications are to write there.
   delete env[healthFileVariable];
@@ -59,6 +56,7 @@ export function healthFile(env: NodeJS.ProcessEnv, { address, standing }: Health
       `${Math.floor(uptime()) + validity} ${process.pid} ${stat[21]} ${stat[27]}`,
       ...verdicts.map(({ code, text }) => `${code} ${text}`),
     ];
+    // Where nothing can be written, or the file is another user's, checks ask the agent.
     unlessRefused(() => {
       rmSync(temporary, { force: true });
       writeFileSync(temporary, `${lines.join("\n")}\n`, { flag: "wx", mode: 0o600 });
@@ -68,7 +66,7 @@ export function healthFile(env: NodeJS.ProcessEnv, { address, standing }: Health
 
   return {
     serve() {
-      if (address() === askedAddress(process.env)) write();
+      if (served.rpc === askedAddress(process.env)) write();
     },
     changed() {
       if (cancel === undefined) return;
@@ -86,15 +84,6 @@ export function healthFile(env: NodeJS.ProcessEnv, { address, standing }: Health
       });
     },
   } satisfies AgentPart;
-}
-
-/** Where nothing can be written, or the file is another user's, checks ask the agent. */
-function unlessRefused(step: () => void): void {
-  try {
-    step();
-  } catch (error) {
-    if (systemCode(error) === undefined) throw error;
-  }
 }
 
 /** Where a client without flags looks for an agent, in the agent's own words. */

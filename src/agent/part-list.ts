@@ -1,5 +1,4 @@
 import { OperatorError } from "../base/errors.js";
-import { lateModule } from "../base/late-module.js";
 import { stateTag } from "../base/member-state.js";
 import { whyQuery } from "../observe/why/account.js";
 import type { RpcApi } from "../rpc/api.js";
@@ -15,7 +14,6 @@ import type { AgentContext } from "./context.js";
 import { answerAboutHandlers } from "./handlers/handler-topics.js";
 import { healthFile } from "./health-file.js";
 import { MetricPoll } from "./metrics/metric-poll.js";
-import { ownAddresses } from "./net/interfaces.js";
 import type { AgentPart } from "./part.js";
 
 /** The parts of an agent, in the order in which they begin. They stop in reverse. */
@@ -32,14 +30,11 @@ export function partsOf(
     onLeft: () => context.exit("left", "left the cluster as an RPC client asked"),
   });
   const standing = new Standing(context);
-  const handlerStates = answerAboutHandlers(context.topics, { hub, members: context.members });
+  const handlerStates = answerAboutHandlers(context.topics, context);
   offerAnswers(context, standing);
-  const health = healthFile(process.env, {
-    address: () => context.served.rpc,
-    standing: () => {
-      const { name, tags } = serf.local;
-      return { name, state: tags.get(stateTag) ?? "", self: standing.info() };
-    },
+  const health = healthFile(process.env, context.served, () => {
+    const { name, tags } = serf.local;
+    return { name, state: tags.get(stateTag) ?? "", self: standing.info() };
   });
   return [
     { stop: () => metrics.close() },
@@ -49,7 +44,7 @@ export function partsOf(
     { begin: () => balancing.open(plan.lb) },
     { begin: () => driver.start(), stop: () => driver.stop() },
     standing,
-    pathCheckOf(context),
+    pathCheck(context),
     context.arrival,
     ...(rpcServed === undefined ? [] : [rpcListener(context, rpc), { serve: rpcServed }]),
     httpService({ ...context, api, rpc, standing, handlerStates, isLeaving }),
@@ -89,20 +84,4 @@ function offerAnswers(context: AgentContext, standing: Standing): void {
   });
   const witness = { chronicle, wallClock: Date.now, self, responseLimit };
   peers.set(whyQuery, (payload, from) => answerWhy(witness, payload, from));
-}
-
-function pathCheckOf({ chronicle, files, log, serf }: AgentContext): AgentPart {
-  return pathCheck({
-    log,
-    advertised: () => serf.local.address,
-    chronicle,
-    own: ownAddresses,
-    addressOf: (member) => serf.member(member)?.address,
-    probe: async (address) => {
-      const { probePath, probeTimeout } = await lateModule(
-        () => import("./answers/reach-probe.js"),
-      );
-      return await probePath({ address, keyring: files.keyring, timeout: probeTimeout });
-    },
-  });
 }

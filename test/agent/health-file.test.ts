@@ -18,7 +18,7 @@ function agent(given: Partial<HealthFacts> = {}) {
   const address = `127.0.0.1:${randomInt(2 ** 40)}`;
   const path = `/dev/shm/gossipd-health-${address}`;
   const env: NodeJS.ProcessEnv = { GOSSIPD_HEALTH_FILE: path };
-  const file = healthFile(env, { address: () => "127.0.0.1:7373", standing: () => standing });
+  const file = healthFile(env, { rpc: "127.0.0.1:7373" }, () => standing);
   if (file === undefined) throw new Error("no file");
   onTestFinished(() => file.stop());
   file.serve();
@@ -104,7 +104,7 @@ test("the file goes with the agent, and handlers do not hear of it", () => {
 
 test("an agent that checks without flags would not find writes nothing", () => {
   const path = `/dev/shm/gossipd-health-${randomInt(2 ** 40)}`;
-  const parts = { address: () => "127.0.0.1:7374", standing: () => expect.fail("asked") };
-  healthFile({ GOSSIPD_HEALTH_FILE: path }, parts)?.serve();
+  const served = { rpc: "127.0.0.1:7374" };
+  healthFile({ GOSSIPD_HEALTH_FILE: path }, served, () => expect.fail("asked"))?.serve();
   expect(existsSync(path)).toBe(false);
 });

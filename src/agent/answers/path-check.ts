@@ -1,8 +1,12 @@
 import { type Address, formatAddress, formatIp, sameIp } from "../../base/address.js";
 import { reasonOf } from "../../base/errors.js";
-import type { Fields, Log } from "../../base/log.js";
+import { lateModule } from "../../base/late-module.js";
+import type { Fields } from "../../base/log.js";
 import type { Bytes } from "../../base/units.js";
-import type { Chronicle, Entry, WallTime } from "../../observe/chronicle.js";
+import type { Entry, WallTime } from "../../observe/chronicle.js";
+import type { Keyring } from "../../wire/keyring.js";
+import type { AgentContext } from "../context.js";
+import { ownAddresses } from "../net/interfaces.js";
 import type { AgentPart } from "../part.js";
 import type { ProbedPath } from "./reach-probe.js";
 
@@ -15,16 +19,9 @@ const maxCounted = 64;
 /** The agent gives up after so many members: a look at one may show nothing, and the next one the fault. */
 const maxLooks = 8;
 
-export interface PathCheckParts {
-  /** Of the component `agent`. */
-  readonly log: Log;
-  readonly advertised: () => Address;
-  readonly chronicle: Pick<Chronicle, "follow" | "lastRoundTrip">;
-  readonly own: () => readonly Bytes[];
-  /** Where a member is; undefined if it is not known any more. */
-  readonly addressOf: (member: string) => Address | undefined;
-  readonly probe: (address: Address) => Promise<ProbedPath>;
-}
+type PathContext = Pick<AgentContext, "chronicle" | "files" | "log"> & {
+  readonly serf: Pick<AgentContext["serf"], "local" | "member">;
+};
 
 /** Probes of a member that TCP alone has answered, with no other answer since the first of them. */
 interface Trouble {
@@ -41,8 +38,8 @@ interface Trouble {
  * The failure detector finds that out by itself: its pings say where the answer is to go, and a member that
  * then answers over TCP alone is looked at closer. So an agent that is well sends nothing for this.
  */
-export function pathCheck(parts: PathCheckParts): AgentPart {
-  const { addressOf, advertised, chronicle, log, own, probe } = parts;
+export function pathCheck(context: PathContext, probe = probeLate): AgentPart {
+  const { chronicle, files, log, serf } = context;
   /** By the member; at most {@link maxCounted}. */
   const troubles = new Map<string, Trouble>();
   let looks = 0;
@@ -73,12 +70,13 @@ export function pathCheck(parts: PathCheckParts): AgentPart {
   }
 
   async function look(member: string, heard: boolean): Promise<void> {
-    const address = addressOf(member);
+    const address = serf.member(member)?.address;
     if (address === undefined) return;
     isLooking = true;
     try {
-      const path = await probe(address);
-      const fault = pathFault({ ...path, member, advertised: advertised(), heard, own: own() });
+      const path = await probe(address, files.keyring);
+      const advertised = serf.local.address;
+      const fault = pathFault({ ...path, member, advertised, heard, own: ownAddresses() });
       if (fault === undefined) return;
       stop();
       log.warn(fault.fields, fault.message);
@@ -89,6 +87,11 @@ export function pathCheck(parts: PathCheckParts): AgentPart {
       isLooking = false;
     }
   }
+}
+
+async function probeLate(address: Address, keyring: Keyring | undefined): Promise<ProbedPath> {
+  const { probePath, probeTimeout } = await lateModule(() => import("./reach-probe.js"));
+  return await probePath({ address, keyring, timeout: probeTimeout });
 }
 
 /** What was found out about the way between the agent and a member that answers over TCP alone. */

@@ -12,7 +12,7 @@ import {
 } from "../../serf/snapshot.js";
 import type { Schedule } from "../../system/timers.js";
 import { encodeText } from "../../wire/text.js";
-import { DiskTrouble } from "../system-errors.js";
+import { DiskTrouble, unlessRefused } from "../system-errors.js";
 import { type Handle, type SnapshotDisk, writeAll } from "./snapshot-disk.js";
 
 /** Lines wait so long at most, so that many are written at once. */
@@ -183,7 +183,8 @@ export class SnapshotFile {
       writeAll(disk, this.#open.file, bytes);
     } catch (error) {
       this.#open.torn = true;
-      this.#tryCutOff();
+      // A disk that takes nothing may not give anything up either: before the next write then.
+      unlessRefused(() => this.#cutOff());
       throw error;
     }
     this.#open.length += bytes.length;
@@ -195,14 +196,6 @@ export class SnapshotFile {
     if (!this.#open.torn) return;
     this.#surroundings.disk.truncate(this.#open.file, this.#open.length);
     this.#open.torn = false;
-  }
-
-  #tryCutOff(): void {
-    try {
-      this.#cutOff();
-    } catch {
-      // A disk that takes nothing may not give anything up either: before the next write then.
-    }
   }
 
   #dropWaiting(): void {

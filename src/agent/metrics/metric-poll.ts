@@ -1,9 +1,9 @@
 import { PerformanceObserver } from "node:perf_hooks";
-import { systemCode } from "../../base/system-texts.js";
 import { seconds } from "../../base/units.js";
 import type { RpcCounters } from "../../rpc/host.js";
 import type { Serf } from "../../serf/serf.js";
 import type { AgentPart } from "../part.js";
+import { unlessRefused } from "../system-errors.js";
 import type { Metrics } from "./metrics.js";
 
 /** How often counters and the runtime are looked at if a server gets the metrics at once, as in go-metrics. */
@@ -93,14 +93,12 @@ export class MetricPoll implements AgentPart {
   #pollRuntime(): void {
     const { metrics } = this.#parts;
     metrics.gauge("runtime.num_goroutines", process.getActiveResourcesInfo().length);
-    try {
+    // It is read from a file, and there may be no descriptor left for one.
+    unlessRefused(() => {
       const { external, heapUsed, rss } = process.memoryUsage();
       metrics.gauge("runtime.alloc_bytes", heapUsed + external);
       metrics.gauge("runtime.sys_bytes", rss);
-    } catch (error) {
-      // It is read from a file, and there may be no descriptor left for one.
-      if (systemCode(error) === undefined) throw error;
-    }
+    });
     if (this.#collections === undefined) return;
     metrics.gauge("runtime.total_gc_pause_ns", Math.round(this.#collectedMillis * 1e6));
     metrics.gauge("runtime.total_gc_runs", this.#collected);

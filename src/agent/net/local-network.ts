@@ -1,7 +1,7 @@
 import { hostname } from "node:os";
 import type { Address } from "../../base/address.js";
 import { reasonOf } from "../../base/errors.js";
-import type { Settings } from "../config/settings.js";
+import type { LiveSettings } from "../config/live-settings.js";
 import type { Logs } from "../log/logs.js";
 import type { AgentPart } from "../part.js";
 import type { FindMembers } from "./join-targets.js";
@@ -9,9 +9,8 @@ import type { Discovery } from "./mdns.js";
 
 export interface LocalNetworkParts {
   readonly logs: Pick<Logs, "of">;
-  readonly settings: () => Settings;
-  /** Where the other members are told to reach the agent. */
-  readonly advertised: () => Address;
+  readonly live: Pick<LiveSettings, "settings">;
+  readonly serf: { readonly local: { readonly address: Address } };
 }
 
 /**
@@ -33,8 +32,8 @@ export class LocalNetwork implements AgentPart {
   }
 
   async serve(): Promise<void> {
-    const { advertised, logs, settings } = this.#parts;
-    const { discover: cluster, nodeName, ...other } = settings();
+    const { live, logs, serf } = this.#parts;
+    const { discover: cluster, nodeName, ...other } = live.settings;
     if (cluster === "") return;
     const { discover } = await import("./mdns.js");
     const name = other.mdnsInterface || other.interface;
@@ -44,7 +43,7 @@ export class LocalNetwork implements AgentPart {
       cluster,
       nodeName,
       hostName: hostname(),
-      advertised: advertised(),
+      advertised: serf.local.address,
       interface: name,
       ipv4: !other.mdnsDisableIpv4,
       ipv6: !other.mdnsDisableIpv6,

@@ -2,7 +2,9 @@ import { type Address, formatAddress, formatIp, mapped, sameIp } from "../../bas
 import { asFault, OperatorError } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 import { type Bytes, type Millis, seconds } from "../../base/units.js";
+import type { Chronicle } from "../../observe/chronicle.js";
 import type { Member } from "../../serf/events.js";
+import type { Serf } from "../../serf/serf.js";
 import { schedule } from "../../system/timers.js";
 import type { AgentPlan } from "../config/plan.js";
 import { addressToAdvertise, usableAddress } from "./interfaces.js";
@@ -22,16 +24,13 @@ export interface OwnAddressParts {
   readonly plan: Pick<AgentPlan, "boundTo" | "choosesAddress">;
   /** Where the agent listens at first. */
   readonly bound: Address;
-  readonly seeds: () => readonly string[];
-  /** The agent's own member. */
-  readonly self: () => Member;
-  readonly members: () => readonly Member[];
+  readonly serf: Pick<Serf, "local" | "members">;
+  readonly chronicle: Pick<Chronicle, "note">;
+  readonly seeds: readonly string[];
   /** Tells the cluster that the agent is reached there. */
   readonly move: (address: Address) => void;
   /** Listens there and nowhere else. Rejects with {@link OperatorError} if that is not possible. */
   readonly listen: (address: Address) => Promise<void>;
-  /** The host has the address `to` in place of `from`, which the agent still tells the others. */
-  readonly noteLoss: (from: Address, to: Address) => void;
   readonly routes?: RouteFinder;
   readonly schedule?: typeof schedule;
 }
@@ -64,7 +63,7 @@ export class OwnAddress {
 
   /** Where others are told to reach the agent. */
   get advertised(): Address {
-    return this.#parts.self().address;
+    return this.#parts.serf.local.address;
   }
 
   /** What the host has in place of an address that the operator gave; undefined while it has that. */
@@ -123,7 +122,7 @@ export class OwnAddress {
   }
 
   async #tellOfLoss(): Promise<void> {
-    const { log, noteLoss } = this.#parts;
+    const { chronicle, log, serf } = this.#parts;
     const { ip, port } = this.advertised;
     const isThere = this.#has(ip);
     const isLost = this.#wasThere && !isThere;
@@ -134,17 +133,17 @@ export class OwnAddress {
     this.#wasThere = isThere;
     if (other === undefined) return;
     this.#successor = { ip: other, port };
-    const [from, to] = [this.advertised, this.#successor].map(formatAddress);
+    const [held, seen] = [formatAddress(this.advertised), formatAddress(this.#successor)];
     log.warn(
-      { advertised: from, address: to },
+      { advertised: held, address: seen },
       "this host has another address than the one that -bind or -advertise says: others do not reach this agent; start it with the new one, or without, and it follows",
     );
-    noteLoss(this.advertised, this.#successor);
+    chronicle.note({ kind: "strayed", node: serf.local.name, held, seen });
   }
 
   /** On the way to the others; without members and seeds, any that others may reach. */
   async #choose(): Promise<Bytes | undefined> {
-    const seeds = this.#parts.seeds();
+    const { seeds } = this.#parts;
     const others = this.#others().map(({ address }) => address);
     if (others.length === 0 && seeds.length === 0) return addressToAdvertise(this.#routes.own());
     const targets = others.length > 0 ? others : await this.#routes.lookUp(seeds, lookUpTime);
@@ -152,16 +151,13 @@ export class OwnAddress {
   }
 
   #move(ip: Bytes): void {
-    const before = this.advertised;
-    const address = { ip, port: before.port };
     // It was stopped meanwhile.
     if (this.#cancel === undefined) return;
-    const [from, to] = [before, address].map(formatAddress);
-    this.#parts.log.info(
-      {},
-      `This host's address has changed: the others are told ${to}, not ${from}`,
-    );
-    this.#parts.move(address);
+    const { log, move } = this.#parts;
+    const address = { ip, port: this.advertised.port };
+    const [from, to] = [this.advertised, address].map(formatAddress);
+    log.info({}, `This host's address has changed: the others are told ${to}, not ${from}`);
+    move(address);
   }
 
   #has(ip: Bytes): boolean {
@@ -169,7 +165,7 @@ export class OwnAddress {
   }
 
   #others(): readonly Member[] {
-    const { name } = this.#parts.self();
-    return this.#parts.members().filter((one) => one.name !== name && one.status !== "left");
+    const { serf } = this.#parts;
+    return serf.members().filter((one) => one.name !== serf.local.name && one.status !== "left");
   }
 }

@@ -7,6 +7,7 @@ import type { Bytes } from "../../../src/base/units.js";
 import { Chronicle } from "../../../src/observe/chronicle.js";
 import type { Reached } from "../../../src/observe/reach.js";
 import type { TroubledProbe } from "../../../src/swim/observation.js";
+import { SerfCluster } from "../../support/serf-cluster.js";
 
 function ip(text: string): Bytes {
   const bytes = parseIp(text);
@@ -69,17 +70,14 @@ function check(probed: ProbedPath) {
     error: quiet,
     warn: (fields, message) => void warnings.push({ fields, message }),
   };
-  const { advertised, own } = findings(probed);
-  pathCheck({
-    log,
-    advertised: () => advertised,
-    chronicle,
-    own: () => own,
-    addressOf: (member) => (member === "gone" ? undefined : { ip: ip("10.0.0.2"), port: 7946 }),
-    probe: async () => {
-      probes.push(now);
-      return probed;
-    },
+  const { serf } = new SerfCluster().add("a");
+  const other = { ...serf.local, address: { ip: ip("10.0.0.2"), port: 7946 } };
+  const local = { ...serf.local, address: findings(probed).advertised };
+  const member = (name: string) => (name === "gone" ? undefined : other);
+  const files = { tags: new Map(), keyring: undefined };
+  pathCheck({ chronicle, files, log, serf: { local, member } }, async () => {
+    probes.push(now);
+    return probed;
   });
   const trouble = async (
     node: string,

@@ -13,8 +13,8 @@ test("an agent that goes asks the local network no more, which would open socket
   const { settings } = configOf({ discover: "web" });
   const network = new LocalNetwork({
     logs: { of: () => new RecordedLog() },
-    settings: () => settings,
-    advertised: () => address("127.0.0.1:7946"),
+    live: { settings },
+    serf: { local: { address: address("127.0.0.1:7946") } },
   });
   await network.serve();
   const { find } = network;

@@ -34,22 +34,31 @@ class Bench {
     const note = (list: string[], ...places: Address[]): void => {
       list.push(places.map(formatAddress).join(" "));
     };
+    const self = (): Member => this.#self;
     this.own = new OwnAddress({
       log: this.log,
       plan: { boundTo: undefined, choosesAddress: true, ...host.plan },
       bound: address("10.0.0.1:7946"),
-      seeds: () => this.host.seeds ?? [],
-      self: () => this.#self,
-      members: () => [
-        this.#self,
-        ...Object.entries(this.host.others ?? {}).map(([at, status]) => member(at, at, status)),
-      ],
+      seeds: host.seeds ?? [],
+      serf: {
+        get local() {
+          return self();
+        },
+        members: () => [
+          this.#self,
+          ...Object.entries(this.host.others ?? {}).map(([at, status]) => member(at, at, status)),
+        ],
+      },
       move: (to) => {
         note(this.told, to);
         this.#self = { ...this.#self, address: to };
       },
       listen: async (to) => note(this.listened, to),
-      noteLoss: (from, to) => note(this.lost, from, to),
+      chronicle: {
+        note: (deed) => {
+          if (deed.kind === "strayed") this.lost.push(`${deed.held} ${deed.seen}`);
+        },
+      },
       routes: {
         now: () => 0,
         wait: async () => {},
