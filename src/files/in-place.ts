@@ -1,13 +1,6 @@
-import {
-  closeSync,
-  constants,
-  fsyncSync,
-  ftruncateSync,
-  openSync,
-  readFileSync,
-  writeSync,
-} from "node:fs";
+import { constants, fsyncSync, ftruncateSync, openSync, readFileSync, writeSync } from "node:fs";
 import type { Bytes } from "../base/units.js";
+import { withFile } from "./read-text.js";
 
 /**
  * What the system says where no new file can take the place of an old one: the folder is read-only or not
@@ -37,8 +30,7 @@ export function writesInPlace(
 
 /** Replaces the content of a file, or makes one, see {@link writesInPlace}. Throws the error of the system. */
 export function rewriteFile(path: string, bytes: Bytes): void {
-  const file = openSync(path, constants.O_RDWR | constants.O_CREAT);
-  try {
+  withFile(openSync(path, constants.O_RDWR | constants.O_CREAT), (file) => {
     const before = readFileSync(file);
     try {
       overwrite(file, bytes, before.length);
@@ -46,9 +38,7 @@ export function rewriteFile(path: string, bytes: Bytes): void {
       overwrite(file, before, before.length);
       throw error;
     }
-  } finally {
-    closeSync(file);
-  }
+  });
 }
 
 function overwrite(file: number, bytes: Bytes, oldLength: number): void {

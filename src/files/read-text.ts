@@ -1,7 +1,7 @@
 import { closeSync, fstatSync, openSync, readSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { OperatorError } from "../base/errors.js";
-import { systemFault } from "../base/system-texts.js";
+import { systemCode, systemFault } from "../base/system-texts.js";
 import { decodeAnyText, decodeFileText } from "./file-text.js";
 
 /** Files that people write are a hundred times shorter, and what is longer would hold up the agent. */
@@ -24,8 +24,7 @@ export function readTextIfThere(path: string, maxBytes = usualLimit): string | u
   try {
     return readTextFile(path, maxBytes);
   } catch (error) {
-    const { cause } = error as OperatorError;
-    if (cause instanceof Error && "code" in cause && cause.code === "ENOENT") return undefined;
+    if (systemCode((error as OperatorError).cause) === "ENOENT") return undefined;
     throw error;
   }
 }
@@ -35,23 +34,27 @@ export async function readAnyText(path: string): Promise<string> {
   return decodeAnyText(await readFile(path)).text;
 }
 
+/** Closes an open file after `use`, however that ends. */
+export function withFile<T>(file: number, use: (file: number) => T): T {
+  try {
+    return use(file);
+  } finally {
+    closeSync(file);
+  }
+}
+
 function readLimited(path: string, maxBytes: number): Buffer {
   try {
-    const file = openSync(path, "r");
-    try {
-      if (fstatSync(file).size > maxBytes) throw tooLong(maxBytes);
-      return readToEnd(file, maxBytes);
-    } finally {
-      closeSync(file);
-    }
+    return withFile(openSync(path, "r"), (file) => readToEnd(file, maxBytes));
   } catch (error) {
     if (error instanceof OperatorError) throw error;
     throw new OperatorError(systemFault(error), { cause: error });
   }
 }
 
-/** A pipe or a device does not say how long it is. */
 function readToEnd(file: number, maxBytes: number): Buffer {
+  if (fstatSync(file).size > maxBytes) throw tooLong(maxBytes);
+  // A pipe or a device does not say how long it is.
   const chunks: Buffer[] = [];
   let total = 0;
   for (;;) {

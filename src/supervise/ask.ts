@@ -1,9 +1,9 @@
-import { connect } from "node:net";
 import { bareUrl } from "../base/address.js";
 import { OutputTail } from "../base/output-tail.js";
 import { systemFault } from "../base/system-texts.js";
 import { longestTimer, type Millis } from "../base/units.js";
 import { Child, type ChildEnd } from "../system/child.js";
+import { tryConnecting } from "../system/listeners.js";
 import type { Environment } from "../system/process-group.js";
 import { inTime } from "../system/timers.js";
 import type { ReadyCheck } from "./checks.js";
@@ -40,18 +40,9 @@ async function ask(check: ReadyCheck, limit: Millis, environment: Environment): 
   }
 }
 
-function askTcp(host: string, port: number, limit: Millis): Promise<Complaint> {
-  return new Promise((resolve) => {
-    const socket = connect({ host, port });
-    const end = (fault: Complaint): void => {
-      clearTimeout(timer);
-      socket.destroy();
-      resolve(fault === undefined ? undefined : `TCP ${host}:${port}: ${fault}`);
-    };
-    const timer = setTimeout(() => end(`no answer in ${limit} ms`), limit);
-    socket.once("connect", () => end(undefined));
-    socket.once("error", (error) => end(systemFault(error)));
-  });
+async function askTcp(host: string, port: number, limit: Millis): Promise<Complaint> {
+  const fault = await tryConnecting({ host, port }, limit);
+  return fault === undefined ? undefined : `TCP ${host}:${port}: ${systemFault(fault)}`;
 }
 
 /** A redirection counts as an answer, and is not followed. The certificate is not verified. */

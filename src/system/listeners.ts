@@ -1,7 +1,9 @@
 import { readdir, readlink } from "node:fs/promises";
-import { createServer, type ListenOptions } from "node:net";
+import { connect, createServer, type ListenOptions, type NetConnectOpts } from "node:net";
 import { formatIp } from "../base/address.js";
+import { longestTimer } from "../base/units.js";
 import { familyOf, procText } from "./processes.js";
+import { schedule } from "./timers.js";
 
 /** A TCP socket that waits for connections. */
 export interface ListeningSocket {
@@ -132,4 +134,14 @@ export function tryListening(address: ListenOptions): Promise<string | undefined
     server.once("error", ({ code }: NodeJS.ErrnoException) => resolve(code ?? "unknown"));
     server.listen({ ...address, exclusive: true }, () => server.close(() => resolve(undefined)));
   });
+}
+
+/** Connects for a moment, and sends nothing. Gives the error if that fails, or takes longer than `limit`. */
+export async function tryConnecting(to: NetConnectOpts, limit = longestTimer): Promise<unknown> {
+  const socket = connect(to);
+  const cancel = schedule(limit, () => socket.destroy(new Error(`no answer in ${limit} ms`)));
+  const fault = await new Promise((resolve) => socket.on("connect", resolve).on("error", resolve));
+  cancel();
+  socket.destroy();
+  return fault;
 }

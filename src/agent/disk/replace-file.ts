@@ -1,5 +1,4 @@
 import {
-  closeSync,
   fchmodSync,
   fchownSync,
   fstatSync,
@@ -17,6 +16,8 @@ import {
 import { dirname, resolve } from "node:path";
 import { systemCode } from "../../base/system-texts.js";
 import { isOnlyInPlace, rewriteFile } from "../../files/in-place.js";
+import { withFile } from "../../files/read-text.js";
+import { unlessRefused } from "../system-errors.js";
 
 /** Whose a replaced file is: the owner's alone, or whose it was before if there was one. */
 export type Permissions = "owner" | "as before";
@@ -32,7 +33,7 @@ export function replaceFile(path: string, text: string, permissions: Permissions
   const temporary = `${target}.${process.pid}.tmp`;
   try {
     rmSync(temporary, { force: true });
-    writeAll(temporary, text, mode, before);
+    withFile(openSync(temporary, "wx", 0o600), (file) => fill(file, text, mode, before));
     renameSync(temporary, target);
   } catch (error) {
     rmSync(temporary, { force: true });
@@ -40,7 +41,8 @@ export function replaceFile(path: string, text: string, permissions: Permissions
     rewriteFile(target, Buffer.from(text));
     return;
   }
-  syncFolder(dirname(target));
+  // So that the new name outlasts a crash; where folders cannot be opened or synced, it may not.
+  unlessRefused(() => withFile(openSync(dirname(target), "r"), fsyncSync));
 }
 
 /** The file behind a link, so that the link stays, even if that file is gone. */
@@ -54,31 +56,12 @@ function realPath(path: string): string {
   }
 }
 
-function writeAll(path: string, text: string, mode: number, owner: Stats | undefined): void {
-  const file = openSync(path, "wx", 0o600);
-  try {
-    writeFileSync(file, text);
-    const own = fstatSync(file);
-    if (owner !== undefined && (owner.uid !== own.uid || owner.gid !== own.gid)) {
-      fchownSync(file, owner.uid, owner.gid);
-    }
-    fchmodSync(file, mode);
-    fsyncSync(file);
-  } finally {
-    closeSync(file);
+function fill(file: number, text: string, mode: number, owner: Stats | undefined): void {
+  writeFileSync(file, text);
+  const own = fstatSync(file);
+  if (owner !== undefined && (owner.uid !== own.uid || owner.gid !== own.gid)) {
+    fchownSync(file, owner.uid, owner.gid);
   }
-}
-
-/** So that the new name outlasts a crash; where folders cannot be opened or synced, it may not. */
-function syncFolder(path: string): void {
-  try {
-    const folder = openSync(path, "r");
-    try {
-      fsyncSync(folder);
-    } finally {
-      closeSync(folder);
-    }
-  } catch (error) {
-    if (systemCode(error) === undefined) throw error;
-  }
+  fchmodSync(file, mode);
+  fsyncSync(file);
 }

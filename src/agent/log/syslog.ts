@@ -5,6 +5,7 @@ import { OperatorError, prefixed } from "../../base/errors.js";
 import { RecordOutlet } from "../../base/record-outlet.js";
 import { systemCode } from "../../base/system-texts.js";
 import { type Millis, seconds } from "../../base/units.js";
+import { tryConnecting } from "../../system/listeners.js";
 import { facilityCode, type Level, priorityName, priorityOf } from "./log-levels.js";
 
 /** Where systems have the socket of their syslog daemon; the first one that is there is taken, as in Go. */
@@ -93,27 +94,15 @@ export class Syslog {
  * for that sends them. An addon could as well, but would have to be compiled at each install.
  */
 async function findTransport(paths: readonly string[]): Promise<Transport> {
+  const tag = `${identity}[${process.pid}]`;
   for (const path of paths) {
     if (!statSync(path, { throwIfNoEntry: false })?.isSocket()) continue;
-    const streams = await takesStreams(path);
-    if (streams === undefined) continue;
-    const tag = `${identity}[${process.pid}]`;
-    return streams ? daemonStream(path, tag) : loggerProgram(path, tag);
+    const fault = await tryConnecting({ path });
+    if (fault === undefined) return daemonStream(path, tag);
+    // The socket takes datagrams. Any other fault means that no daemon listens.
+    if (systemCode(fault) === "EPROTOTYPE") return loggerProgram(path, tag);
   }
   throw new OperatorError(`Unix syslog delivery error: nobody listens at ${paths.join(", ")}`);
-}
-
-/** True if the socket at `path` takes connections, false if datagrams, undefined if no daemon listens. */
-function takesStreams(path: string): Promise<boolean | undefined> {
-  return new Promise((resolve) => {
-    const socket = connect(path, () => {
-      socket.destroy();
-      resolve(true);
-    });
-    socket.on("error", (error) => {
-      resolve(systemCode(error) === "EPROTOTYPE" ? false : undefined);
-    });
-  });
 }
 
 /** A daemon that takes connections, such as syslog-ng can be told to. */

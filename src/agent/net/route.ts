@@ -1,7 +1,7 @@
 import { createSocket } from "node:dgram";
-import { connect } from "node:net";
 import { type Address, formatIp, parseIp, sameIp, unmapped } from "../../base/address.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
+import { tryConnecting } from "../../system/listeners.js";
 import { inTime } from "../../system/timers.js";
 import { usualPort } from "./addresses.js";
 import { ownAddresses } from "./interfaces.js";
@@ -110,15 +110,6 @@ export const systemRoutes = {
       });
     }),
   /** Whether a connection to that address is accepted. */
-  answers: (to: Address, time: Millis): Promise<boolean> =>
-    new Promise((resolve) => {
-      const socket = connect({ host: formatIp(to.ip), port: to.port, timeout: time });
-      const end = (stood: boolean): void => {
-        socket.destroy();
-        resolve(stood);
-      };
-      socket.once("connect", () => end(true));
-      socket.once("timeout", () => end(false));
-      socket.once("error", () => end(false));
-    }),
+  answers: async ({ ip, port }: Address, time: Millis): Promise<boolean> =>
+    (await tryConnecting({ host: formatIp(ip), port }, time)) === undefined,
 };
