@@ -1,5 +1,5 @@
 import { parseIp } from "../base/address.js";
-import { OperatorError } from "../base/errors.js";
+import { asFault } from "../base/errors.js";
 import { lateModule } from "../base/late-module.js";
 import type { Log } from "../base/log.js";
 import type { Bytes, Instant } from "../base/units.js";
@@ -87,9 +87,8 @@ export class Names implements AgentPart {
       if (plan !== undefined) this.#open.plan = plan;
       this.changed();
     } catch (error) {
-      if (!(error instanceof OperatorError)) throw error;
-      const { log } = this.#parts;
-      log.error({ reason: error.message }, "dns configuration refused, the old one stays");
+      const reason = asFault(error).message;
+      this.#parts.log.error({ reason }, "dns configuration refused, the old one stays");
     }
   }
 

@@ -1,4 +1,5 @@
 import { formatAddress } from "../base/address.js";
+import { deferred } from "../base/deferred.js";
 import { asFault, introduce, withPrefix } from "../base/errors.js";
 import { type Millis, seconds } from "../base/units.js";
 import { Agent } from "./agent.js";
@@ -81,10 +82,7 @@ export async function runAgent(
 class AgentRun {
   readonly #given: Given;
   readonly #terminal: AgentTerminal;
-  #resolve: (outcome: AgentEnd) => void = () => {};
-  readonly #outcome = new Promise<AgentEnd>((resolve) => {
-    this.#resolve = resolve;
-  });
+  readonly #outcome = deferred<AgentEnd>();
   /** The outcome is known, and what is left is being ended. */
   #isOver = false;
   #interruptedAt = Number.NEGATIVE_INFINITY;
@@ -103,7 +101,7 @@ class AgentRun {
   /** Starts the agent, waits for the outcome, stops the agent, and resolves with the exit code. */
   async run(make: CompanionMaker | undefined): Promise<number> {
     this.#start(make).catch((thrown: unknown) => this.#refuseStart(asFault(thrown).message));
-    const outcome = await this.#outcome;
+    const outcome = await this.#outcome.promise;
     const agent = this.#agent;
     await agent?.stop();
     this.#syslog?.close();
@@ -255,7 +253,7 @@ class AgentRun {
 
   #end(outcome: AgentEnd): void {
     this.#isOver = true;
-    this.#resolve(outcome);
+    this.#outcome.resolve(outcome);
   }
 
   #say(text: string): void {

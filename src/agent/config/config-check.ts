@@ -20,20 +20,13 @@ import {
 } from "../net/addresses.js";
 import { parseTarget, seedCommand } from "../net/join-targets.js";
 import { askingSystem } from "../system-errors.js";
-import { type Config, type Given, loadConfig } from "./config.js";
+import { type Given, loadConfig } from "./config.js";
 import { dnsPlanOf } from "./dns-plan.js";
 import { orRefuse } from "./faults.js";
 import { lbConfigOf } from "./lb-config.js";
 import { describeSource, type Source, sourcesOf } from "./merge.js";
 import { checkNodeName, checkProtocol, timingOf } from "./plan.js";
 import type { Settings } from "./settings.js";
-
-/** What can be said of a configuration before an agent starts with it. */
-export interface ConfigReport {
-  readonly config: Config;
-  /** One line each, without repeats; if there is none, the agent would start and do all that it is to do. */
-  readonly faults: readonly string[];
-}
 
 /** One thing that an agent's start asks of its settings. */
 interface SettingCheck {
@@ -79,8 +72,10 @@ const checks: readonly SettingCheck[] = [
  * Checks all that a start would refuse, but what has to be opened or joined for that. Where a fault
  * came from is in its line. Host names of `bind` and `advertise` are looked up, those to join are not:
  * they may be absent until the agent needs them.
+ *
+ * The faults are a line each, without repeats. If there is none, the agent would start and do all that it is to do.
  */
-export async function checkConfig(given: Given): Promise<ConfigReport> {
+export async function checkConfig(given: Given) {
   const faults = new Map<string, string>();
   const refuse = ({ message }: OperatorError, from: readonly Source[] = []): void => {
     if (faults.has(message)) return;

@@ -1,7 +1,7 @@
 import { parseDuration } from "../../base/duration.js";
 import { OperatorError, reasonOf } from "../../base/errors.js";
 import { parseBoolean, parseInteger } from "../../base/go-values.js";
-import { parseJson, parseObject } from "../../base/json-object.js";
+import { isTexts, parseJson, parseObject } from "../../base/json-object.js";
 import { unquoted } from "../../base/shell-words.js";
 import { suggest } from "../../base/suggest.js";
 import type { Environment } from "../../system/process-group.js";
@@ -97,8 +97,9 @@ function readList(option: Option, text: string, fail: Fail): string[] {
   const isAddresses = option.value === "address";
   if (isAddresses ? /^\s*\[\s*["\]]/.test(text) : /^\s*\[/.test(text)) {
     const value = parseJson(text);
-    if (Array.isArray(value) && value.every((item) => typeof item === "string")) return value;
-    return fail("expected a JSON array of strings, since it begins with [");
+    return isTexts(value)
+      ? value
+      : fail("expected a JSON array of strings, since it begins with [");
   }
   return trimmed(text.split("\n").flatMap((line) => (isAddresses ? addressesIn(line) : line)));
 }

@@ -1,5 +1,6 @@
 import { encodeBase64 } from "../../base/base64.js";
 import { OperatorError, withPrefix } from "../../base/errors.js";
+import { isTexts } from "../../base/json-object.js";
 import { parseFirstJson } from "../../base/json-value.js";
 import type { Bytes } from "../../base/units.js";
 import { readTextFile } from "../../files/read-text.js";
@@ -51,7 +52,7 @@ function singleKey(text: string): Keyring {
 function readKeys(path: string): readonly string[] {
   const text = askingSystem(`open ${path}`, () => readTextFile(path));
   const value = withPrefix("Failed to decode keyring file", () => parseFirstJson(text));
-  if (Array.isArray(value) && value.every((key) => typeof key === "string")) return value;
+  if (isTexts(value)) return value;
   throw new OperatorError("Failed to decode keyring file: expected a list of strings");
 }
 
@@ -60,38 +61,22 @@ function readKeys(path: string): readonly string[] {
  * in the words of Go's decoder, down to the byte that it stops at.
  */
 export function decodeKey(text: string): Bytes {
-  const bytes = Buffer.from(text);
-  const fault = faultOf(bytes);
+  const fault = faultOf(Buffer.from(text).toString("latin1"));
   if (fault !== undefined) throw new OperatorError(`illegal base64 data at input byte ${fault}`);
   return new Uint8Array(Buffer.from(text, "base64"));
 }
 
-/** Where Go's decoder, which takes four digits at a time, finds the first fault. */
-function faultOf(bytes: Bytes): number | undefined {
-  const places = [...bytes.keys()].filter((place) => !isLineEnd(bytes[place] as number));
-  const ends = places.findIndex((place) => !isDigit(bytes[place] as number));
-  const digits = ends < 0 ? places.length : ends;
+/** Where Go's decoder, which takes four digits at a time, finds the first fault. `bytes` has a character for each. */
+function faultOf(bytes: string): number | undefined {
+  const places = Array.from(bytes.matchAll(/[^\r\n]/g), ({ index }) => index);
+  const text = bytes.replace(/[\r\n]/g, "");
+  const digits = text.search(/[^A-Za-z0-9+/]|$/);
   const inLast = digits % 4;
   // Go counts back from the end of the text, line ends included.
-  if (ends < 0) return inLast === 0 ? undefined : bytes.length - inLast;
-  const at = places[digits] as number;
-  if (bytes[at] !== padding || inLast < 2) return at;
-  let next = digits + 1;
-  if (inLast === 2) {
-    const second = places[next];
-    if (second === undefined) return bytes.length;
-    if (bytes[second] !== padding) return second - 1;
-    next += 1;
-  }
-  return places[next];
-}
-
-const padding = "=".charCodeAt(0);
-
-function isDigit(byte: number): boolean {
-  return /[A-Za-z0-9+/]/.test(String.fromCharCode(byte));
-}
-
-function isLineEnd(byte: number): boolean {
-  return byte === 10 || byte === 13;
+  if (digits === text.length) return inLast === 0 ? undefined : bytes.length - inLast;
+  if (text[digits] !== "=" || inLast < 2) return places[digits];
+  if (inLast === 3) return places[digits + 1];
+  const second = places[digits + 1];
+  if (second === undefined) return bytes.length;
+  return text[digits + 1] === "=" ? places[digits + 2] : second - 1;
 }

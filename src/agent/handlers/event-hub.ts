@@ -44,8 +44,7 @@ const parallelRuns = 16;
 export class EventHub {
   readonly journal: HandlerJournal;
   readonly stateHandlers: StateHandlers;
-  readonly #options: EventHubOptions;
-  readonly #context: LaneContext & { readonly runner: ScriptRunner };
+  readonly #context: EventHubOptions & LaneContext & { readonly runner: ScriptRunner };
   readonly #sinks = new Set<EventSink>();
   #specs: readonly AnyHandlerSpec[] = [];
   #lanes: HandlerLane[] = [];
@@ -60,7 +59,6 @@ export class EventHub {
     const { log, members, now } = options;
     this.journal = options.journal ?? new HandlerJournal({ log, now, wallClock: () => Date.now() });
     const host = { schedule, ...options, journal: this.journal };
-    this.#options = options;
     this.#context = { ...host, slots: new RunSlots(parallelRuns), runner: new ScriptRunner(host) };
     this.stateHandlers = new StateHandlers(this.#context, members);
   }
@@ -72,8 +70,8 @@ export class EventHub {
 
   /** Returns at once, however many handlers are busy. */
   handle(event: SerfEvent): void {
-    this.#options.log.info({}, `Received event: ${describeEvent(event)}`);
-    if (event.kind !== "user" && event.kind !== "query") this.#options.note?.(toldOf(event));
+    this.#context.log.info({}, `Received event: ${describeEvent(event)}`);
+    if (event.kind !== "user" && event.kind !== "query") this.#context.note?.(toldOf(event));
     for (const sink of this.#sinks) sink(event);
     if (!this.#isStopped) for (const lane of this.#lanes) lane.offer(event);
   }
@@ -81,7 +79,7 @@ export class EventHub {
   /** What is known of the members has changed; events may tell of it later. Returns at once. */
   noteChange(): void {
     this.stateHandlers.noteChange();
-    const members = this.#isRecovered ? undefined : this.#options.members();
+    const members = this.#isRecovered ? undefined : this.#context.members();
     if (members === undefined) return;
     this.#isRecovered = true;
     for (const record of this.journal.takeUnfinished()) void this.#recover(record, members);
@@ -162,7 +160,7 @@ export class EventHub {
     this.#isStopped = true;
     this.stateHandlers.stop();
     const waiting = [...this.#retired, ...this.#lanes].reduce((sum, lane) => sum + lane.stop(), 0);
-    if (waiting > 0) this.#options.log.warn({ waiting }, "stopping, waiting events were dropped");
+    if (waiting > 0) this.#context.log.warn({ waiting }, "stopping, waiting events were dropped");
     await this.#context.runner.stop();
     this.journal.close();
   }
@@ -172,7 +170,7 @@ export class EventHub {
    * this the handler would never hear of members that were lost while its script ran or rested.
    */
   async #recover(record: RunRecord, members: readonly Member[]): Promise<void> {
-    const { log } = this.#options;
+    const { log } = this.#context;
     const { event: kind, id, script: name } = record;
     const specs = this.#specs.filter(isEventSpec);
     const spec = specs.find(({ retry, script }) => retry && this.journal.nameOf(script) === name);

@@ -44,9 +44,8 @@ export class Logs {
   #severity: number;
   /** At most {@link maxGated}; undefined once the gate is open. */
   #gated: string[] | undefined = [];
-  /** A ring of the last {@link keptRecords}. */
+  /** The last {@link keptRecords}, the oldest first. */
   readonly #kept: LogRecord[] = [];
-  #next = 0;
   readonly #followers = new Set<LogMonitor>();
   #copy: TextSink | undefined;
 
@@ -90,8 +89,8 @@ export class Logs {
     const least = findLevel(level);
     if (least === undefined) throw new OperatorError(`Unknown log level: ${level.toUpperCase()}`);
     const follower = { severity: severityOf(least), sink };
-    const kept = [...this.#kept.slice(this.#next), ...this.#kept.slice(0, this.#next)];
-    for (const record of kept) {
+    // A copy: the sink may write to the log.
+    for (const record of [...this.#kept]) {
       if (severityOf(record.level) >= follower.severity) sink(formatLine(record));
     }
     this.#followers.add(follower);
@@ -99,8 +98,7 @@ export class Logs {
   }
 
   #take(record: LogRecord): void {
-    this.#kept[this.#next] = record;
-    this.#next = (this.#next + 1) % keptRecords;
+    if (this.#kept.push(record) > keptRecords) this.#kept.shift();
     const severity = severityOf(record.level);
     let line: string | undefined;
     if (severity >= this.#severity) {
@@ -147,18 +145,20 @@ let lastText = "";
 function formatTime(time: number): string {
   const second = Math.floor(time / 1_000);
   if (second !== lastSecond) {
-    const date = new Date(time);
-    const day = [date.getFullYear(), two(date.getMonth() + 1), two(date.getDate())].join("/");
-    const clock = [two(date.getHours()), two(date.getMinutes()), two(date.getSeconds())].join(":");
-    lastText = `${day} ${clock}`;
+    lastText = localTime(new Date(time), "/");
     lastSecond = second;
   }
   return lastText;
 }
 
-function two(value: number): string {
-  return String(value).padStart(2, "0");
+/** `2006/01/02 15:04:05` by this machine's clock, with `separator` between the parts of the day. */
+export function localTime(date: Date, separator: string): string {
+  const day = [date.getFullYear(), date.getMonth() + 1, date.getDate()].map(two);
+  const clock = [date.getHours(), date.getMinutes(), date.getSeconds()].map(two);
+  return `${day.join(separator)} ${clock.join(":")}`;
 }
+
+const two = (value: number): string => String(value).padStart(2, "0");
 
 function formatValue(value: unknown): string {
   if (value instanceof Error) return quoteIfNeeded(value.message);

@@ -46,9 +46,8 @@ const processClocks = {
 export class LoopWatch {
   readonly #onStall: StallSink;
   readonly #clocks: typeof processClocks;
-  /** In a ring. */
-  readonly #delays = new Float64Array(maxDelays);
-  #count = 0;
+  /** The last {@link maxDelays}. */
+  readonly #delays: Millis[] = [];
   #told: { readonly at: Instant; readonly took: Millis } | undefined;
   #cancel: () => void = () => {};
 
@@ -64,7 +63,7 @@ export class LoopWatch {
 
   /** Of the last minute; zeros before the first timer came. */
   delays(): LoopDelays {
-    const sorted = this.#delays.slice(0, Math.min(this.#count, maxDelays)).sort();
+    const sorted = this.#delays.toSorted((one, other) => one - other);
     const at = (share: number): Millis => {
       const delay = sorted[Math.ceil(share * sorted.length) - 1] ?? 0;
       return Math.round(delay * 10) / 10;
@@ -80,8 +79,7 @@ export class LoopWatch {
     const reading = this.#clocks.read();
     const elapsed = reading.at - before.at;
     const delay = Math.max(0, elapsed - period);
-    this.#delays[this.#count % maxDelays] = delay;
-    this.#count += 1;
+    if (this.#delays.push(delay) > maxDelays) this.#delays.shift();
     const jump = Math.abs(reading.wall - before.wall - elapsed);
     if (delay >= stallDelay) {
       const isBusy = reading.processor - before.processor >= delay / 2;

@@ -12,27 +12,21 @@ import { lookupOne, socketLookup } from "../net/lookup.js";
 import { systemReason } from "../system-errors.js";
 import type { MetricSink } from "./metrics.js";
 
-/** The servers that an operator named. */
-export interface MetricServers {
-  readonly statsd: ServerAddress | undefined;
-  readonly statsite: ServerAddress | undefined;
-}
-
 /**
- * Takes the addresses apart; to one that is refused nothing is sent. A name that is not known yet is no
+ * The servers that an operator named; to one that is refused nothing is sent. A name that is not known yet is no
  * error: it is looked up again later.
  */
 export function metricServers(
   settings: Pick<Settings, "statsdAddr" | "statsiteAddr">,
   refuse: Refuse = refuseAtOnce,
-): MetricServers {
+) {
   return {
     statsd: orRefuse(refuse, () => parseServer("statsd_addr", settings.statsdAddr)),
     statsite: orRefuse(refuse, () => parseServer("statsite_addr", settings.statsiteAddr)),
   };
 }
 
-export function openSinks({ statsd, statsite }: MetricServers, log: Log): MetricSink[] {
+export function openSinks({ statsd, statsite }: ReturnType<typeof metricServers>, log: Log) {
   const sinks = [statsite && openStatsite(statsite, log), statsd && openStatsd(statsd, log)];
   return sinks.filter((sink) => sink !== undefined);
 }

@@ -1,6 +1,7 @@
 import { sortedByKey } from "../../base/compare-texts.js";
 import type { Meter } from "../../base/meter.js";
 import { type Millis, seconds } from "../../base/units.js";
+import { localTime } from "../log/logs.js";
 
 /** Over how long values are put together, and for how long the result is kept. */
 const interval: Millis = seconds(10);
@@ -198,24 +199,16 @@ function formatAggregate(aggregate: Aggregate, startedAt: number): string {
 /** A time as Go prints it, `2006-01-02 15:04:05.999999999 -0700 MST`, in local time. */
 function goTime(time: number): string {
   const date = new Date(time);
-  const day = [date.getFullYear(), two(date.getMonth() + 1), two(date.getDate())].join("-");
-  const clock = [two(date.getHours()), two(date.getMinutes()), two(date.getSeconds())].join(":");
   const micros = Math.floor(time * 1_000) % 1_000_000;
   const fraction = micros === 0 ? "" : `.${String(micros).padStart(6, "0")}`.replace(/0+$/, "");
-  return `${day} ${clock}${fraction} ${zone(date)}`;
+  return `${localTime(date, "-")}${fraction} ${zone(date)}`;
 }
 
 /** Offset and name of the local zone; where the name is not known, Go repeats the offset. */
 function zone(date: Date): string {
-  const minutes = -date.getTimezoneOffset();
-  const [hours, rest] = [Math.trunc(Math.abs(minutes) / 60), Math.abs(minutes) % 60];
-  const sign = minutes < 0 ? "-" : "+";
+  // ECMAScript fixes this form for all locales: `15:04:05 GMT-0700`.
+  const offset = date.toTimeString().slice(12, 17);
   const parts = new Intl.DateTimeFormat("en-GB", { timeZoneName: "short" }).formatToParts(date);
   const name = parts.find(({ type }) => type === "timeZoneName")?.value ?? "";
-  const short = `${sign}${two(hours)}${rest === 0 ? "" : two(rest)}`;
-  return `${sign}${two(hours)}${two(rest)} ${/^[A-Z]{3,5}$/.test(name) ? name : short}`;
-}
-
-function two(value: number): string {
-  return String(value).padStart(2, "0");
+  return `${offset} ${/^[A-Z]{3,5}$/.test(name) ? name : offset.replace(/00$/, "")}`;
 }

@@ -80,7 +80,9 @@ export async function resolveTargets(addresses: readonly string[], defaultPort: 
       return [];
     }),
   );
-  return { targets: unique((await Promise.all(found)).flat()), failures };
+  const all = (await Promise.all(found)).flat();
+  const unique = new Map(all.map((one) => [`${one.name}/${formatAddress(one.address)}`, one]));
+  return { targets: [...unique.values()], failures };
 }
 
 /**
@@ -149,16 +151,6 @@ export function ownSeeds(seeds: readonly string[], { ip, port }: Address): strin
     return [
       `Warning: ${text} is this agent itself: without a port a seed is sought at its own, ${port}. Did you mean ${meant}?`,
     ];
-  });
-}
-
-function unique(targets: readonly JoinTarget[]): JoinTarget[] {
-  const seen = new Set<string>();
-  return targets.filter(({ address, name }) => {
-    const key = `${name}/${formatAddress(address)}`;
-    const isNew = !seen.has(key);
-    seen.add(key);
-    return isNew;
   });
 }
 

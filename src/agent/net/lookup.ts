@@ -4,6 +4,7 @@ import { lookup, Resolver } from "node:dns/promises";
 import type { LookupFunction } from "node:net";
 import { basename } from "node:path";
 import { formatIp, parseIp } from "../../base/address.js";
+import { deferred } from "../../base/deferred.js";
 import { OperatorError, reasonOf } from "../../base/errors.js";
 import { systemCode } from "../../base/system-texts.js";
 import { type Bytes, longestTimer, type Millis } from "../../base/units.js";
@@ -124,20 +125,18 @@ export function isNode(path: string): boolean {
  */
 export class LookupProcess {
   #process: ChildProcess | undefined;
-  readonly #waiting = new Map<string, ((found: FoundHost) => void)[]>();
+  /** By host: all that ask for one meanwhile get the same answer. */
+  readonly #waiting = new Map<string, ReturnType<typeof deferred<FoundHost>>>();
 
-  lookUp(host: string): Promise<FoundHost> {
-    return new Promise((resolve) => {
-      const others = this.#waiting.get(host);
-      if (others !== undefined) {
-        others.push(resolve);
-        return;
-      }
-      this.#waiting.set(host, [resolve]);
-      this.#process ??= this.#start();
-      // One that could not be started, for want of file descriptors, has no channel, and ends at once.
-      if (this.#process.connected) this.#process.send(host, () => {});
-    });
+  async lookUp(host: string): Promise<FoundHost> {
+    const known = this.#waiting.get(host);
+    if (known !== undefined) return await known.promise;
+    const answer = deferred<FoundHost>();
+    this.#waiting.set(host, answer);
+    this.#process ??= this.#start();
+    // One that could not be started, for want of file descriptors, has no channel, and ends at once.
+    if (this.#process.connected) this.#process.send(host, () => {});
+    return await answer.promise;
   }
 
   #start(): ChildProcess {
@@ -168,9 +167,8 @@ export class LookupProcess {
   }
 
   #settle(host: string, found: FoundHost): void {
-    const waiting = this.#waiting.get(host) ?? [];
+    this.#waiting.get(host)?.resolve(found);
     this.#waiting.delete(host);
-    for (const resolve of waiting) resolve(found);
   }
 }
 

@@ -76,19 +76,7 @@ export function each<Of, Thing extends { readonly name: string }>(
 /** The parts of the agent whose counters and states each scrape reads. */
 export interface MetricSource {
   readonly now: () => Instant;
-  readonly serf: Pick<
-    Serf,
-    | "coordinateCounters"
-    | "counters"
-    | "health"
-    | "holdings"
-    | "instances"
-    | "local"
-    | "members"
-    | "queuedClaims"
-    | "stats"
-    | "swimCounters"
-  >;
+  readonly serf: Serf;
   readonly arrival: { readonly isComplete: boolean; readonly isSettled: boolean };
   readonly chronicle: Pick<Chronicle, "follow" | "followRoundTrips" | "since">;
   readonly driver: { readonly sendErrors: number };

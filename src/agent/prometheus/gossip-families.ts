@@ -24,22 +24,16 @@ export const gossipFamilies: Families = {
       flap: of.flaps,
     }),
   },
-  gossipd_joined: {
-    help: "1 if the members that are seen are all there is, 0 while there is a seed to join",
-    read: ({ arrival }) => arrival.isComplete,
-  },
-  gossipd_settled: {
-    help: "1 if joined, nobody is suspected, and for two seconds nothing has changed of the members",
-    read: ({ arrival }) => arrival.isSettled,
-  },
-  gossipd_isolated: {
-    help: "1 if there should be others and nobody is heard",
-    read: ({ now, serf }) => serf.health(now()).isolated,
-  },
-  gossipd_health_score: {
-    help: "Lifeguard's score of our own health: 0 is well, 8 the worst",
-    read: ({ now, serf }) => serf.health(now()).awareness,
-  },
+  ...fieldFamilies(({ arrival }) => arrival, {
+    isComplete:
+      "gossipd_joined 1 if the members that are seen are all there is, 0 while there is a seed to join",
+    isSettled:
+      "gossipd_settled 1 if joined, nobody is suspected, and for two seconds nothing has changed of the members",
+  }),
+  ...fieldFamilies(({ now, serf }) => serf.health(now()), {
+    isolated: "gossipd_isolated 1 if there should be others and nobody is heard",
+    awareness: "gossipd_health_score Lifeguard's score of our own health: 0 is well, 8 the worst",
+  }),
   ...fieldFamilies(({ serf }) => serf.swimCounters, {
     conflicts: "gossipd_name_conflicts_total Claims that a name which is taken is somewhere else",
   }),
