@@ -124,14 +124,11 @@ export class EventStreams {
     const latest = performance.now() - this.#limits.stallTimeout;
     for (const stream of this.#streams) {
       if (stream.stalledSince === undefined) this.#send(stream, ":\n\n");
-      else if (stream.stalledSince < latest) this.#cutOff(stream);
+      else if (stream.stalledSince < latest && !stream.response.destroyed) {
+        this.cut += 1;
+        stream.response.destroy();
+      }
     }
-  }
-
-  #cutOff(stream: Stream): void {
-    if (stream.response.destroyed) return;
-    this.cut += 1;
-    stream.response.destroy();
   }
 
   #forget(stream: Stream): void {

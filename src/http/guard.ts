@@ -90,8 +90,7 @@ function isOfMachine(name: string): boolean {
   return isLocal || name === hostname().toLowerCase() || isLoopback(name);
 }
 
-function isLoopback(ip: string | undefined): boolean {
-  if (ip === undefined) return false;
+function isLoopback(ip = ""): boolean {
   return ip === "::1" || /^(?:::ffff:)?127(?:\.\d{1,3}){3}$/.test(ip);
 }
 

@@ -7,28 +7,23 @@ import {
   type Listener,
 } from "./events.js";
 
-interface ListenerEntry {
-  readonly name: EventName;
-  readonly listener: Listener<ClusterEvent>;
-}
-
 /** How many events wait at most for {@link Listeners.release}; the oldest go first. */
 const maxHeld = 1_024;
 
 /** The program's listeners, each with the events that it wants. */
 export class Listeners {
   /** As many as the program adds. */
-  readonly #entries = new Set<ListenerEntry>();
+  readonly #entries = new Set<(event: ClusterEvent) => void>();
   /** At most {@link maxHeld}; undefined once they are released. */
   #held: ClusterEvent[] | undefined = [];
 
   /** Returns what ends it; calling that twice is harmless. */
   add<Name extends EventName>(name: Name, listener: Listener<EventOf<Name>>): () => void {
-    const entry: ListenerEntry = { name, listener: listener as Listener<ClusterEvent> };
-    this.#entries.add(entry);
-    return () => {
-      this.#entries.delete(entry);
+    const entry = (event: ClusterEvent): void => {
+      if (isWanted(name, event)) call(name, listener, event as EventOf<Name>);
     };
+    this.#entries.add(entry);
+    return () => void this.#entries.delete(entry);
   }
 
   /** Tells what was held back, and all that follows at once. */
@@ -40,10 +35,7 @@ export class Listeners {
 
   tell(event: ClusterEvent): void {
     if (this.#held === undefined) {
-      for (const entry of [...this.#entries]) {
-        const { name, listener } = entry;
-        if (this.#entries.has(entry) && isWanted(name, event)) call(name, listener, event);
-      }
+      for (const entry of [...this.#entries]) if (this.#entries.has(entry)) entry(event);
     } else if (this.#held.push(event) > maxHeld) this.#held.shift();
   }
 }

@@ -1,9 +1,10 @@
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import { formatHostPort } from "../base/address.js";
+import { deferred } from "../base/deferred.js";
 import { OperatorError, reasonOf } from "../base/errors.js";
-import { systemFault } from "../base/system-texts.js";
-import { longestTimer, type Millis } from "../base/units.js";
+import { systemCode, systemFault } from "../base/system-texts.js";
+import { longestTimer, type Millis, seconds } from "../base/units.js";
 import { FramingError, ValueReader } from "./framing.js";
 import {
   commands,
@@ -19,20 +20,16 @@ import {
   socketOptions,
 } from "./messages.js";
 
-export interface RpcTimeouts {
-  readonly connect: Millis;
-  /** For an answer, counted from the request, and for the rest of a record that has begun. */
-  readonly answer: Millis;
-  /** For the answer of a command that waits for the cluster; a join adds as much per address. */
-  readonly cluster: Millis;
-}
-
 /** The connection limit is Serf's. Its clients wait for answers without end. */
-const rpcTimeouts: RpcTimeouts = {
-  connect: 10_000,
-  answer: 10_000,
-  cluster: 60_000,
+const rpcTimeouts = {
+  connect: seconds(10),
+  /** For an answer, counted from the request, and for the rest of a record that has begun. */
+  answer: seconds(10),
+  /** For the answer of a command that waits for the cluster; a join adds as much per address. */
+  cluster: seconds(60),
 };
+
+export type RpcTimeouts = Readonly<typeof rpcTimeouts>;
 
 export interface RpcTarget {
   readonly host: string;
@@ -63,7 +60,6 @@ interface RpcAnswer<C extends RpcCommand> {
 /** A request that was sent. There are as many as the caller makes at once. */
 interface Pending {
   readonly hasBody: boolean;
-  readonly timer: NodeJS.Timeout;
   /** Takes the answer. Throws FramingError if `body` is not that of the command. */
   readonly settle: (error: string, body?: unknown) => void;
   readonly reject: (error: Error) => void;
@@ -133,19 +129,15 @@ export class RpcConnection {
     const seq = this.#lastSeq;
     const { explains, request, response } = commands[command];
     this.#socket.write(packMessage(requestHeader.encode({ command, seq }), request.encode(body)));
-    return await new Promise((resolve, reject) => {
-      const timer = this.endAfter(
-        patience,
-        `no answer from the agent within ${patience / 1_000} s`,
-      );
-      const settle = (error: string, value?: unknown): void => {
-        const isRead = value !== undefined && (error === "" || explains);
-        resolve({ error, body: isRead ? response.decode(value) : undefined });
-        clearTimeout(timer);
-        this.#pending.delete(seq);
-      };
-      this.#pending.set(seq, { hasBody: response !== none, timer, settle, reject });
-    });
+    const { promise, reject, resolve } = deferred<RpcAnswer<C>>();
+    const settle = (error: string, value?: unknown): void => {
+      const isRead = value !== undefined && (error === "" || explains);
+      resolve({ error, body: isRead ? response.decode(value) : undefined });
+      this.#pending.delete(seq);
+    };
+    this.#pending.set(seq, { hasBody: response !== none, settle, reject });
+    const timer = this.endAfter(patience, `no answer from the agent within ${patience / 1_000} s`);
+    return await promise.finally(() => clearTimeout(timer));
   }
 
   /** A request whose answer is followed by records; resolves with its Seq when it was accepted. */
@@ -175,8 +167,7 @@ export class RpcConnection {
     this.#reason ??= reason;
     clearTimeout(this.#stalled);
     this.#socket.destroy();
-    for (const [seq, { timer, reject }] of this.#pending) {
-      clearTimeout(timer);
+    for (const [seq, { reject }] of this.#pending) {
       // An agent that closes the connection says why in a header that no body follows.
       const said = this.#header?.seq === seq ? this.#header.error : "";
       reject(new OperatorError(said || this.#reason));
@@ -246,7 +237,7 @@ async function dial(host: string, port: number, timeout: Millis): Promise<Socket
     if (thrown instanceof OperatorError) throw thrown;
     // With several addresses of a host, there is one error for each.
     const first: unknown = thrown instanceof AggregateError ? thrown.errors[0] : thrown;
-    const { code } = first as NodeJS.ErrnoException;
+    const code = systemCode(first);
     if (code === "ENOTFOUND" || code === "EAI_AGAIN") {
       throw new OperatorError(`dial tcp: lookup ${host}: no such host`);
     }

@@ -10,7 +10,10 @@ export interface RpcHost {
   /** Undefined if any client may send commands. */
   readonly isToken: ((text: string) => boolean) | undefined;
   readonly counters: RpcCounters;
-  /** Called when the answer to a leave is flushed, or the client did not take it in time. */
+  /**
+   * The agent should exit: the answer to a client's leave is flushed, or the client did not take it in time.
+   * Called again for every other client that asked to leave.
+   */
   readonly onLeft: () => void;
 }
 

@@ -1,7 +1,6 @@
 import { createServer, type Server, type Socket } from "node:net";
 import { formatHostPort } from "../base/address.js";
 import { reasonOf } from "../base/errors.js";
-import type { Log } from "../base/log.js";
 import { Places } from "../base/places.js";
 import type { Millis } from "../base/units.js";
 import type { RpcApi } from "./api.js";
@@ -14,15 +13,9 @@ import { Session } from "./session.js";
 const maxLogCredit = 20;
 const logInterval: Millis = 60_000;
 
-export interface RpcServerOptions {
+export interface RpcServerOptions extends Pick<RpcHost, "log" | "onLeft"> {
   /** The token that clients must send; empty: none is needed. */
   readonly authKey: string;
-  readonly log: Log;
-  /**
-   * Called when a client's `leave` was done and its answer is on the way: the agent should exit.
-   * Called again for every other client that asked to leave.
-   */
-  readonly onLeft: () => void;
   readonly limits?: Partial<RpcLimits>;
 }
 

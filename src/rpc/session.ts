@@ -69,9 +69,7 @@ export class Session {
   async run(): Promise<void> {
     this.#expect();
     try {
-      for await (const value of this.#values()) {
-        if (!(await this.#take(value))) break;
-      }
+      await this.#read();
     } catch (thrown) {
       if (thrown instanceof FramingError) {
         const facts = { client: this.#client, reason: thrown.message };
@@ -96,11 +94,11 @@ export class Session {
   }
 
   /** While a request is served, the session does not read the socket. */
-  async *#values(): AsyncGenerator<unknown> {
+  async #read(): Promise<void> {
     for await (const chunk of this.#socket.iterator({ destroyOnReturn: false })) {
       this.#reader.feed(chunk as Buffer);
       for (let item = this.#reader.next(); item !== undefined; item = this.#reader.next()) {
-        yield item.value;
+        if (!(await this.#take(item.value))) return;
       }
       if (this.#reader.partial || this.#header !== undefined) this.#expect();
     }

@@ -1,5 +1,5 @@
 import { parseIp } from "../../base/address.js";
-import { asFault, OperatorError } from "../../base/errors.js";
+import { asFault, ignoreFault, OperatorError } from "../../base/errors.js";
 import type { RpcServer } from "../../rpc/server.js";
 import type { Settings } from "../config/settings.js";
 import type { AgentContext } from "../context.js";
@@ -28,12 +28,8 @@ export function rpcListener({ live, log, served }: AgentContext, server: RpcServ
 
 /** Without a host all addresses are meant, of both families where the system has both. */
 async function listenEverywhere(server: RpcServer, port: number): Promise<number> {
-  try {
-    return await server.listen("::", port);
-  } catch (error) {
-    if (!(error instanceof OperatorError)) throw error;
-    return await server.listen("0.0.0.0", port);
-  }
+  const bound = await server.listen("::", port).catch(ignoreFault);
+  return bound ?? (await server.listen("0.0.0.0", port));
 }
 
 /** Whether other machines command the agent without a token. */
