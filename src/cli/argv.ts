@@ -76,7 +76,8 @@ function parseFlags(
       if (mixed) continue;
       break;
     }
-    const { flag, value } = splitFlag(argument);
+    const [, flag, value] = /^--?([^-=][^=]*)(?:=(.*))?$/s.exec(argument) ?? [];
+    if (flag === undefined) throw new FlagError(`bad flag syntax: ${argument}`);
     const option = options.find((candidate) => candidate.flag === flag);
     if (option !== undefined) given.push({ flag, value: takeValue(option, value, rest) });
     else if (flag === "h" || flag === "help") throw new HelpWanted();
@@ -130,16 +131,6 @@ function argumentsOf(given: Arguments["given"], positionals: readonly string[]):
     switched: (flag) => last(flag, readSwitch),
     isOn: (flag) => last(flag, readSwitch) ?? false,
   };
-}
-
-function splitFlag(argument: string): { flag: string; value: string | undefined } {
-  const body = argument.slice(argument.startsWith("--") ? 2 : 1);
-  if (body.startsWith("-") || body.startsWith("=")) {
-    throw new FlagError(`bad flag syntax: ${argument}`);
-  }
-  const equals = body.indexOf("=");
-  if (equals < 0) return { flag: body, value: undefined };
-  return { flag: body.slice(0, equals), value: body.slice(equals + 1) };
 }
 
 function readSwitch(flag: string, text: string): boolean {

@@ -1,5 +1,6 @@
 import { Command as HelpPage, Option } from "commander";
-import type { Command, OptionSpec, Subcommand } from "./command.js";
+import type { Command, OptionSpec } from "./command.js";
+import { layOut } from "./output.js";
 
 const width = 80;
 
@@ -16,7 +17,9 @@ export function commandHelp(program: string, command: Command): string {
     .configureHelp({ helpWidth: width, optionTerm });
   for (const option of command.options) page.addOption(declare(option));
   const { epilogue, subcommands = [] } = command;
-  const parts = [page.helpInformation().trimEnd(), ...commandList(subcommands)];
+  const parts = [page.helpInformation().trimEnd()];
+  const rows = subcommands.map(({ name, summary }) => ["", name, summary]);
+  if (rows.length > 0) parts.push(`Commands:\n${layOut(rows)}`);
   if (epilogue !== undefined) parts.push(epilogue.trimEnd());
   return `${parts.join("\n\n")}\n`;
 }
@@ -30,13 +33,6 @@ export function shortHelp(program: string, command: Command, mistake: string): s
     options: command.options.filter(({ flag }) => named.has(flag)),
     epilogue: `More: ${program} ${command.name} -h`,
   });
-}
-
-function commandList(subcommands: readonly Subcommand[]): readonly string[] {
-  if (subcommands.length === 0) return [];
-  const width = Math.max(...subcommands.map(({ name }) => name.length));
-  const rows = subcommands.map(({ name, summary }) => `  ${name.padEnd(width)}  ${summary}`);
-  return [["Commands:", ...rows].join("\n")];
 }
 
 function declare(option: OptionSpec): Option {

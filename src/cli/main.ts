@@ -1,6 +1,6 @@
 import { readFileSync } from "node:fs";
 import { OperatorError } from "../base/errors.js";
-import { systemFault } from "../base/system-texts.js";
+import { systemCode, systemFault } from "../base/system-texts.js";
 import type { Millis } from "../base/units.js";
 import {
   asksForHelp,
@@ -28,7 +28,7 @@ export async function start(): Promise<void> {
   const err = new StandardOutput(process.stderr, () => {});
   const out = new StandardOutput(process.stdout, (error) => {
     // The reader of our output may stop early (`members | head -1`); that needs no message.
-    if (!("code" in error && error.code === "EPIPE")) {
+    if (systemCode(error) !== "EPIPE") {
       err.write(`gossipd: cannot write to standard output: ${systemFault(error)}\n`);
     }
     process.exit(1);

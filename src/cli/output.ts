@@ -1,6 +1,6 @@
 import { sortedByKey } from "../base/compare-texts.js";
 import { OperatorError } from "../base/errors.js";
-import type { Arguments, OptionSpec } from "./command.js";
+import type { Arguments, OptionSpec, Terminal } from "./command.js";
 
 export { escapeControls, escapeWord } from "../base/escape-controls.js";
 
@@ -15,6 +15,13 @@ export const formatOption: OptionSpec = {
 /** The output format that was asked for. Throws OperatorError if there is no such format. */
 export function outputFormat(args: Arguments): "text" | "json" {
   return formatAmong(["text", "json"], args.text("format") ?? "text");
+}
+
+/** Gives what prints a result: `value` as JSON, or its `text`. Throws as {@link outputFormat}. */
+export function printer(args: Arguments, terminal: Terminal) {
+  const isJson = outputFormat(args) === "json";
+  return (value: unknown, text: () => string) =>
+    terminal.out(isJson ? `${toJson(value)}\n` : text());
 }
 
 /** Throws OperatorError if `given` is none of `formats`. */

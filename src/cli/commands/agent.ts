@@ -113,11 +113,5 @@ function keysAlone(): string {
 
 /** `text` in lines of at most 80 characters, indented; the first a little less than the rest. */
 function wrapped(text: string): string {
-  const lines = [""];
-  for (const word of text.split(" ")) {
-    const line = lines.at(-1) as string;
-    if (line !== "" && line.length + word.length > 72) lines.push(word);
-    else lines[lines.length - 1] = line === "" ? word : `${line} ${word}`;
-  }
-  return lines.map((line, index) => `    ${index === 0 ? "" : "  "}${line}`).join("\n");
+  return `    ${text.match(/\S.{0,72}(?= |$)|\S+/g)?.join("\n      ")}`;
 }

@@ -6,8 +6,8 @@ import { configuredScripts } from "../../agent/handlers/handler-spec.js";
 import { formatDuration } from "../../base/duration.js";
 import { defaultPath } from "../../system/paths.js";
 import { UsageError, unknownSubcommand } from "../argv.js";
-import type { Command, OptionSpec, Subcommand, Terminal } from "../command.js";
-import { escapeControls, formatOption, layOut, outputFormat, toJson } from "../output.js";
+import type { Command, OptionSpec, Terminal } from "../command.js";
+import { escapeControls, formatOption, layOut, printer } from "../output.js";
 import { agentOptions, applicationOptions, givenToAgent } from "./agent.js";
 
 /** Those of `run`, too. */
@@ -53,27 +53,24 @@ const showCommand: Command = {
     "Secrets are not shown. What is wrong is left out and listed on stderr as by check.",
   options: [...allOptions, formatOption],
   run: async (args, terminal) => {
-    const format = outputFormat(args);
+    const print = printer(args, terminal);
     const { config, faults } = await checkConfig(givenToAgent(args, terminal));
     for (const line of [...config.warnings, ...faults]) terminal.err(`${escapeControls(line)}\n`);
     const all = options.map((option) => listed(option, config));
-    if (format === "json") terminal.out(`${toJson(Object.fromEntries(all.map(asJson)))}\n`);
-    else terminal.out(`${layOut(all.flatMap(rowsOf))}\n`);
+    print(Object.fromEntries(all.map(asJson)), () => `${layOut(all.flatMap(rowsOf))}\n`);
     return faults.length === 0 ? 0 : 1;
   },
 };
-
-const subcommands: readonly Subcommand[] = [
-  { name: "check", summary: "Say what is wrong with a configuration", command: checkCommand },
-  { name: "show", summary: "Print each value and where it came from", command: showCommand },
-];
 
 export const configCommand: Command = {
   name: "config",
   usage: "check|show [agent options]",
   about: `Checks or shows the configuration of an agent. ${about}`,
   options: [],
-  subcommands,
+  subcommands: [
+    { name: "check", summary: "Say what is wrong with a configuration", command: checkCommand },
+    { name: "show", summary: "Print each value and where it came from", command: showCommand },
+  ],
   run: async ({ positionals: [given] }) => {
     if (given === undefined) throw new UsageError("Say check or show.");
     throw await unknownSubcommand(configCommand, given);

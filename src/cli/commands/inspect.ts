@@ -4,7 +4,7 @@ import type { Stats } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
 import type { Command, Terminal } from "../command.js";
 import { eventInfo } from "../go-syntax.js";
-import { escapeControls, formatOption, outputFormat, toJson, toObject } from "../output.js";
+import { escapeControls, formatOption, printer, toObject } from "../output.js";
 import { askAgent, clientFlags, interrupted, rpcOptions, withAgent } from "../rpc-options.js";
 
 export const infoCommand: Command = {
@@ -14,7 +14,9 @@ export const infoCommand: Command = {
   options: [formatOption, ...rpcOptions],
   run: async (args, terminal) => {
     const stats = await askAgent(args, terminal, "Error querying agent", (agent) => agent.stats());
-    terminal.out(outputFormat(args) === "json" ? statsJson(stats) : statsText(stats));
+    const sections = new Map([...stats].map(([name, pairs]) => [name, toObject(pairs)]));
+    const print = printer(args, terminal);
+    print(toObject(sections), () => statsText(stats));
     return 0;
   },
 };
@@ -28,11 +30,6 @@ function statsText(stats: Stats): string {
     }
   }
   return text;
-}
-
-function statsJson(stats: Stats): string {
-  const sections = [...stats].map(([name, pairs]) => [name, toObject(pairs)] as const);
-  return `${toJson(toObject(new Map(sections)))}\n`;
 }
 
 const ended = `

@@ -2,7 +2,7 @@ import { sortedByKey } from "../../base/compare-texts.js";
 import { asFault, OperatorError } from "../../base/errors.js";
 import { type KeyOperation, refusedKeys } from "../../rpc/api.js";
 import { UsageError } from "../argv.js";
-import type { Arguments, Command, Terminal } from "../command.js";
+import type { Arguments, Command } from "../command.js";
 import { escapeControls, escapeWord, layOut } from "../output.js";
 import { clientFlags, withAgent } from "../rpc-options.js";
 
@@ -52,11 +52,12 @@ export const keysCommand: Command = {
         .keys(operation, key)
         .catch((thrown: unknown) => refusedKeys(asFault(thrown).message));
       if (error !== undefined) {
-        tellFailure(terminal, messages);
+        terminal.out(failureText(messages));
         throw new OperatorError(`${fails}: ${error}`);
       }
       terminal.out(`==> ${succeeds}\n`);
-      if (operation === "list") terminal.out(`\n${keyRows(keys, numNodes)}\n`);
+      const rows = sortedByKey(keys).map(([one, count]) => [one, `[${count}/${numNodes}]`]);
+      if (operation === "list") terminal.out(`\n${layOut(rows)}\n`);
       return 0;
     });
   },
@@ -74,16 +75,11 @@ function chosen(args: Arguments): KeyOperation {
   return name;
 }
 
-function tellFailure(terminal: Terminal, messages: ReadonlyMap<string, string>): void {
+function failureText(messages: ReadonlyMap<string, string>): string {
   const rows = sortedByKey(messages).map(([node, message]) => [
     "failed:",
     escapeWord(node),
     escapeControls(message),
   ]);
-  if (rows.length > 0) terminal.out(`${layOut(rows)}\n`);
-  terminal.out("\n");
-}
-
-function keyRows(keys: ReadonlyMap<string, number>, numNodes: number): string {
-  return layOut(sortedByKey(keys).map(([key, count]) => [key, `[${count}/${numNodes}]`]));
+  return rows.length === 0 ? "\n" : `${layOut(rows)}\n\n`;
 }

@@ -9,7 +9,7 @@ const formats = ["text", "json", "csv", "hosts", "env", "template"] as const;
 
 const roleWarning = "Deprecation warning: 'Role' has been replaced with 'Tags'\n";
 
-const wholeMatch = "The pattern must match the whole text.";
+export const wholeMatch = "The pattern must match the whole text.";
 
 /** Which members are meant. */
 export const filterOptions = flags({

@@ -17,21 +17,18 @@ export const queryCommand: Command = {
   usage: "[options] NAME [PAYLOAD]",
   about:
     "Asks the members a question and shows what their handlers of query:NAME answer, until the time is over. That nobody answers is no error.",
-  options: [
-    formatOption,
-    ...clientFlags({
-      "-node NAME...": { value: "member", help: "Ask only members of this name." },
-      "-tag KEY=REGEXP...":
-        "Ask only members with a tag KEY that matches. Unlike that of members, the pattern may match a part of the text.",
-      "-timeout DURATION":
-        "How long answers are taken: 15s, 500ms. By default as long as a cluster of that size needs, 3.2s with up to 9 members.",
-      "-no-ack": "Do not have the members confirm that they were asked.",
-      "-relay-factor COUNT":
-        "Have each answer sent through so many other members as well, 0 to 255.",
-      "-early":
-        "End as soon as every live member that was asked has responded. Members without a handler for the query never do. Not in Serf.",
-    }),
-  ],
+  options: clientFlags({
+    "-format FORMAT": formatOption,
+    "-node NAME...": { value: "member", help: "Ask only members of this name." },
+    "-tag KEY=REGEXP...":
+      "Ask only members with a tag KEY that matches. Unlike that of members, the pattern may match a part of the text.",
+    "-timeout DURATION":
+      "How long answers are taken: 15s, 500ms. By default as long as a cluster of that size needs, 3.2s with up to 9 members.",
+    "-no-ack": "Do not have the members confirm that they were asked.",
+    "-relay-factor COUNT": "Have each answer sent through so many other members as well, 0 to 255.",
+    "-early":
+      "End as soon as every live member that was asked has responded. Members without a handler for the query never do. Not in Serf.",
+  }),
   tail: "payload",
   run: async (args, terminal) => {
     const filterTags = parseTagPairs(args.texts("tag"));

@@ -2,14 +2,7 @@ import { formatHostPort } from "../../base/address.js";
 import type { Resolution, ResolvedPlace } from "../../observe/resolution.js";
 import { UsageError } from "../argv.js";
 import type { Command } from "../command.js";
-import {
-  escapeControls,
-  escapeWord,
-  formatOption,
-  layOut,
-  outputFormat,
-  toJson,
-} from "../output.js";
+import { escapeControls, escapeWord, formatOption, layOut, printer } from "../output.js";
 import { askAgent, rpcOptions } from "../rpc-options.js";
 
 export const resolveCommand: Command = {
@@ -19,13 +12,13 @@ export const resolveCommand: Command = {
     "Shows what a program gets that looks up a name in DNS, and why each member is in it or not. A name may lack the domain: web is the members of role web, _web._tcp the same with ports, db1.node one member. If there is no address, the exit code is 1.",
   options: [formatOption, ...rpcOptions],
   run: async (args, terminal) => {
-    const format = outputFormat(args);
+    const print = printer(args, terminal);
     const [name, ...more] = args.positionals;
     if (name === undefined || more.length > 0) throw new UsageError("One name must be specified");
     const resolution = await askAgent(args, terminal, "Error resolving", (agent) =>
       agent.ask("resolve", { name }),
     );
-    terminal.out(format === "json" ? `${toJson(resolution)}\n` : resolutionText(resolution));
+    print(resolution, () => resolutionText(resolution));
     return resolution.result === "found" ? 0 : 1;
   },
 };

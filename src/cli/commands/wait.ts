@@ -4,7 +4,7 @@ import { type Millis, seconds } from "../../base/units.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { schedule } from "../../system/timers.js";
 import { UsageError } from "../argv.js";
-import { type Arguments, type Command, flags, type Terminal } from "../command.js";
+import type { Arguments, Command, Terminal } from "../command.js";
 import { type FeedState, followAgent } from "../live/agent-feed.js";
 import { escapeControls } from "../output.js";
 import { adviceFor, clientFlags, connectAgent, unlessInterrupted } from "../rpc-options.js";
@@ -17,7 +17,7 @@ import {
   enoughMembers,
   hasSettled,
 } from "../wait-conditions.js";
-import { filterOf, filterOptions } from "./members.js";
+import { filterOf, filterOptions, wholeMatch } from "./members.js";
 
 const defaultTimeout: Millis = seconds(60);
 
@@ -38,27 +38,20 @@ export const waitCommand: Command = {
   usage: "[options]",
   about:
     "Waits until all that is asked for holds at once, for scripts: a number of members, that the agent has settled, that all see the same, that the load balancers have applied it. An agent that is not there yet is waited for as well. The exit code is 0 when it holds, 2 when the time is over before, with what was missing last, and 1 for an error.",
-  options: [
-    ...flags({
-      "-members COUNT":
-        "At least so many members match -name, -status and -tag. Default 1 if one of these is given.",
-      "-exactly": "So many members, and not more.",
-    }),
-    ...filterOptions.map((option) =>
-      option.flag === "status"
-        ? { ...option, help: "Members whose status matches. Default alive." }
-        : { ...option, help: option.help.replace("Only members", "Members") },
-    ),
-    ...clientFlags({
-      "-settled":
-        "The agent has joined, suspects nobody, and for 2s nothing has changed of the members. Of an agent of Serf only the latter is known.",
-      "-agree":
-        "All members see the same members present as the agent; agents of Serf are left out.",
-      "-lb-applied":
-        "All load balancers of the cluster serve what they should, by the members as the agent sees them.",
-      "-timeout DURATION": `How long is waited. Default ${formatDuration(defaultTimeout)}; 0 looks once.`,
-    }),
-  ],
+  options: clientFlags({
+    "-members COUNT":
+      "At least so many members match -name, -status and -tag. Default 1 if one of these is given.",
+    "-exactly": "So many members, and not more.",
+    "-name REGEXP": `Members whose name matches. ${wholeMatch}`,
+    "-status REGEXP": "Members whose status matches. Default alive.",
+    "-tag KEY=REGEXP...": `Members with a tag KEY that matches. ${wholeMatch}`,
+    "-settled":
+      "The agent has joined, suspects nobody, and for 2s nothing has changed of the members. Of an agent of Serf only the latter is known.",
+    "-agree": "All members see the same members present as the agent; agents of Serf are left out.",
+    "-lb-applied":
+      "All load balancers of the cluster serve what they should, by the members as the agent sees them.",
+    "-timeout DURATION": `How long is waited. Default ${formatDuration(defaultTimeout)}; 0 looks once.`,
+  }),
   run: async (args, terminal) => {
     if (args.positionals.length > 0) throw new UsageError("Everything is said by flags.");
     return await waitFor(conditionsOf(args), args, terminal);

@@ -1,5 +1,4 @@
 import { shellQuoted } from "../../base/shell-words.js";
-import type { ValueHint } from "../../base/value-hint.js";
 import type { Command, OptionSpec } from "../command.js";
 import { flattened, type Outline } from "./outline.js";
 
@@ -146,14 +145,10 @@ function subcommandCase(name: string, command: Command): string | undefined {
 function valueCases(name: string, command: Command): string[] {
   const hints = command.options.map(({ flag, value }) => ({ after: `-${flag}`, value }));
   return [...hints, { after: "", value: command.positionals }].flatMap(({ after, value }) => {
-    const action = actionOf(name, value);
-    return action === undefined ? [] : caseLine(`${command.name}:${after}`, action);
+    if (value === undefined || value === "address") return [];
+    const pattern = `${command.name}:${after}`;
+    if (value === "path") return caseLine(pattern, `${name}_offer_paths`);
+    const words = value === "member" ? `${name}_members` : `printf '%s\\n' ${value.join(" ")}`;
+    return caseLine(pattern, `${name}_offer < <(${words})`);
   });
-}
-
-function actionOf(name: string, hint: ValueHint | undefined): string | undefined {
-  if (hint === undefined || hint === "address") return undefined;
-  if (hint === "path") return `${name}_offer_paths`;
-  if (hint === "member") return `${name}_offer < <(${name}_members)`;
-  return `${name}_offer < <(printf '%s\\n' ${hint.join(" ")})`;
 }

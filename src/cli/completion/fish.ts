@@ -1,5 +1,5 @@
 import type { ValueHint } from "../../base/value-hint.js";
-import type { Command, OptionSpec } from "../command.js";
+import type { Command } from "../command.js";
 import { firstSentence, flattened, type Outline } from "./outline.js";
 
 /** The script for fish: to be sourced, or to be kept in a folder of `fish_complete_path`. */
@@ -42,7 +42,11 @@ function linesOf(program: string, name: string, command: Command): string {
   const { name: path, subcommands = [] } = command;
   const where = `complete -c ${program} -n '${name}_in ${path}'`;
   const lines = [`${where} -s h -d 'show the help'`];
-  for (const option of command.options) lines.push(optionLine(where, name, option));
+  for (const { flag, help, kind, value } of command.options) {
+    // Flags are what fish calls old style: one dash before a whole word.
+    const line = `${where} -o ${flag} -d ${quoted(firstSentence(help))}`;
+    lines.push(kind === "switch" ? line : `${line} -r ${valuesOf(name, value) ?? "-f"}`);
+  }
   const values = valuesOf(name, command.positionals);
   if (values !== undefined) lines.push(`${where} ${values}`);
   const inner = commandLines(program, `${name}_after ${path}`, subcommands);
@@ -52,14 +56,6 @@ function linesOf(program: string, name: string, command: Command): string {
 function commandLines(program: string, condition: string, commands: Outline): string[] {
   const where = `complete -c ${program} -n '${condition}'`;
   return commands.map(({ name, summary }) => `${where} -a ${name} -d ${quoted(summary)}`);
-}
-
-/** Flags are what fish calls old style: one dash before a whole word. */
-function optionLine(where: string, name: string, option: OptionSpec): string {
-  const { flag, help, kind, value } = option;
-  const line = `${where} -o ${flag} -d ${quoted(firstSentence(help))}`;
-  if (kind === "switch") return line;
-  return `${line} -r ${valuesOf(name, value) ?? "-f"}`;
 }
 
 function valuesOf(name: string, hint: ValueHint | undefined): string | undefined {

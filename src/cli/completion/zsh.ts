@@ -44,11 +44,12 @@ fi
 function commandFunction(name: string, command: Command): string {
   const own = `${name}__${command.name.replace(" ", "__")}`;
   if (command.subcommands !== undefined) return dispatcher(own, command.subcommands);
-  const specs = [
-    "'(- *)-h[show the help]'",
-    ...command.options.map((option) => optionSpec(name, option)),
-    ...positionalSpec(name, command.positionals),
-  ];
+  const { options, positionals } = command;
+  const specs = ["'(- *)-h[show the help]'", ...options.map((option) => optionSpec(name, option))];
+  if (positionals !== undefined) {
+    const message = positionals === "member" ? "member" : "argument";
+    specs.push(shellQuoted(`*:${message}:${actionOf(name, positionals)}`));
+  }
   return `${own}() {
   _arguments ${command.tail !== undefined ? "-A '-*' " : ""}\\
     ${specs.join(" \\\n    ")}
@@ -89,12 +90,6 @@ function optionSpec(name: string, option: OptionSpec): string {
   if (kind === "switch") return shellQuoted(`${star}-${flag}[${text}]`);
   const message = placeholder.replaceAll(":", "\\:");
   return shellQuoted(`${star}-${flag}=[${text}]:${message}:${actionOf(name, value)}`);
-}
-
-function positionalSpec(name: string, hint: ValueHint | undefined): string[] {
-  if (hint === undefined) return [];
-  const message = hint === "member" ? "member" : "argument";
-  return [shellQuoted(`*:${message}:${actionOf(name, hint)}`)];
 }
 
 function actionOf(name: string, hint: ValueHint | undefined): string {

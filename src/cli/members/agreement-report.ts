@@ -28,7 +28,7 @@ export async function showAgreement(
   }
 }
 
-/** Who sees the same, who does not and in what, and who was not heard. */
+/** Names the members that see the same, those that differ and in what, and those that did not answer. */
 function agreementText(agreement: Agreement): string {
   const { agree, digest, members, node, others, same, silent } = agreement;
   const answered = same.length + others.reduce((sum, { nodes }) => sum + nodes.length, 0);

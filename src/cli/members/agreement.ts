@@ -148,7 +148,7 @@ async function askOne(agent: RpcClient, node: string, question: ViewQuestion): P
   return new TextDecoder().decode(answers.get(node));
 }
 
-/** Who sees what, the largest group first. */
+/** The names of the members by the digest of their view, the largest group first. */
 function groupsOf(digests: ReadonlyMap<string, string>): Map<string, string[]> {
   const groups = new Map<string, string[]>();
   for (const [name, digest] of sortedByKey(digests)) {

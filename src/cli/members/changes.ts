@@ -1,4 +1,4 @@
-import { compareTexts, sortedByKey } from "../../base/compare-texts.js";
+import { sortedByKey } from "../../base/compare-texts.js";
 import type { RpcMember } from "../../rpc/api.js";
 import { gossipAddress } from "./list.js";
 
@@ -17,23 +17,18 @@ export function memberChanges(
   after: readonly RpcMember[],
 ): ListedChange[] {
   const old = new Map(before.map((one) => [one.name, one]));
-  const present = new Set(after.map(({ name }) => name));
-  const changes: ListedChange[] = [];
-  for (const member of after) {
-    const known = old.get(member.name);
+  const present = new Map(after.map((one) => [one.name, one]));
+  return sortedByKey(new Map([...old, ...present])).flatMap(([name, member]) => {
+    const known = old.get(name);
     if (known === undefined) {
-      const words = `new, ${member.status} at ${gossipAddress(member)}`;
-      changes.push({ member, what: "new", words });
-      continue;
+      return { member, what: "new", words: `new, ${member.status} at ${gossipAddress(member)}` };
+    }
+    if (!present.has(name)) {
+      return { member, what: "gone", words: `gone from the list, was ${member.status}` };
     }
     const words = differences(known, member).join(", ");
-    if (words !== "") changes.push({ member, what: "changed", words });
-  }
-  for (const member of before) {
-    if (present.has(member.name)) continue;
-    changes.push({ member, what: "gone", words: `gone from the list, was ${member.status}` });
-  }
-  return changes.sort((one, other) => compareTexts(one.member.name, other.member.name));
+    return words === "" ? [] : { member, what: "changed", words };
+  });
 }
 
 function differences(before: RpcMember, after: RpcMember): string[] {

@@ -1,7 +1,7 @@
 import type { LiquidError } from "liquidjs";
 import { formatIp } from "../../base/address.js";
 import { sortedByKey } from "../../base/compare-texts.js";
-import { OperatorError, reasonOf } from "../../base/errors.js";
+import { OperatorError, reasonOf, withPrefix } from "../../base/errors.js";
 import { shellQuoted } from "../../base/shell-words.js";
 import { readTextFile } from "../../files/read-text.js";
 import type { RpcMember } from "../../rpc/api.js";
@@ -201,13 +201,7 @@ function printed(value: unknown): string {
 }
 
 function readTemplate(path: string): string {
-  try {
-    return readTextFile(path);
-  } catch (thrown) {
-    throw new OperatorError(`-template=@${path}: cannot be read: ${reasonOf(thrown)}`, {
-      cause: thrown,
-    });
-  }
+  return withPrefix(`-template=@${path}: cannot be read`, () => readTextFile(path));
 }
 
 /** The line and what is wrong, without Liquid's excerpt of the lines around it. */
