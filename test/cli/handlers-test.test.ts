@@ -27,7 +27,6 @@ async function tried(script: string, more: Partial<BenchTask> = {}) {
     told: { kind: "member-join", members: sampleMembers },
     self: { ...(sampleMembers[0] as (typeof sampleMembers)[0]), name: "me", tags: new Map() },
     environment: { PATH: process.env.PATH, DIR: dir, GOSSIPD_RPC_AUTH: "secret" },
-    rpcAddress: "127.0.0.1:7373",
     folders: [dir],
     timeout: 10_000,
     hostile: true,

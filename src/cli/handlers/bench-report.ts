@@ -92,18 +92,15 @@ export async function benchText(
 function putBackText({ done, keptIn, left }: PutBack): string {
   const all = done.length + left.length;
   if (all === 0) return "no watched file changed meanwhile\n";
-  const lines = [
+  let text =
     left.length === 0
       ? "the watched files that changed meanwhile were put back\n"
-      : `of ${all} watched files that changed meanwhile ${done.length} were put back\n`,
-    ...left.map(({ path, reason }) => `  left as it is: ${escapeControls(path)} (${reason})\n`),
-  ];
-  if (keptIn !== null) {
-    lines.push(
-      `  what they held before that, as others may have written it, is kept in ${keptIn}\n`,
-    );
+      : `of ${all} watched files that changed meanwhile ${done.length} were put back\n`;
+  for (const { path, reason } of left) {
+    text += `  left as it is: ${escapeControls(path)} (${reason})\n`;
   }
-  return lines.join("");
+  if (keptIn === null) return text;
+  return `${text}  what they held before that, as others may have written it, is kept in ${keptIn}\n`;
 }
 
 /** What a script is given, for people: its variables, and each line of its standard input. */

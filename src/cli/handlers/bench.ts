@@ -1,13 +1,4 @@
-import {
-  chmodSync,
-  existsSync,
-  mkdirSync,
-  mkdtempSync,
-  readFileSync,
-  rmSync,
-  statSync,
-  writeFileSync,
-} from "node:fs";
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { delimiter, isAbsolute, join, relative, resolve } from "node:path";
 import { shellQuoted } from "../../base/shell-words.js";
@@ -24,7 +15,7 @@ import type { Environment } from "../../system/process-group.js";
 import { type ChangedFile, changesBetween, folderState } from "./folder-state.js";
 import { sampleMember } from "./members-file.js";
 import { type PutBack, putBack } from "./put-back.js";
-import { type ScriptTrial, type TrialInput, tryOut } from "./trial.js";
+import { type ScriptTrial, tryOut } from "./trial.js";
 
 /** What a script is tried out with. */
 export interface BenchTask {
@@ -33,7 +24,6 @@ export interface BenchTask {
   readonly self: Member;
   /** What it inherits. */
   readonly environment: Environment;
-  readonly rpcAddress: string;
   /** Absolute. */
   readonly folders: readonly string[];
   readonly timeout: Millis;
@@ -78,12 +68,9 @@ const globbedName = "x7globbed";
 const executedName = "x7executed";
 
 /** Exactly what the agent would give to the script. */
-export function givenTo(task: BenchTask): Pick<TrialInput, "environment" | "stdin"> {
-  const { environment, rpcAddress, self, told } = task;
-  return {
-    environment: handlerEnvironment(told, self, inheritedEnvironment(environment, rpcAddress)),
-    stdin: handlerInput(told),
-  };
+export function givenTo({ environment, self, told }: BenchTask) {
+  const inherited = inheritedEnvironment(environment, "127.0.0.1:7373");
+  return { environment: handlerEnvironment(told, self, inherited), stdin: handlerInput(told) };
 }
 
 /** The variables that the agent adds. Those that a script inherits are left out: they may be secret. */
@@ -153,11 +140,7 @@ function scriptTexts(script: string): string[] {
 }
 
 /** Absolute paths that a script or its commands name, that are in none of `folders` and changed since `at`. */
-function writtenOutside(
-  words: readonly string[],
-  folders: readonly string[],
-  at: number,
-): readonly string[] {
+function writtenOutside(words: string[], folders: readonly string[], at: number): string[] {
   const paths = new Set(words.flatMap((word) => word.match(/(?<![\w.$}/])\/[\w.+@/-]+/g) ?? []));
   return [...paths].filter((path) => {
     if (/^\/(proc|dev|sys)(\/|$)/.test(path) || path.includes("gossipd-handlers-test-"))
@@ -186,16 +169,15 @@ function makeStandIns(folder: string, texts: readonly string[], path: string): v
     return real === undefined ? [] : [{ word, real }];
   });
   for (const { real, word } of found.slice(0, maxCommands)) {
-    const file = join(folder, word);
     const note = `printf '%s\\0' ${shellQuoted(word)} "$@" '' >>${shellQuoted(`${folder}.record`)}`;
-    writeFileSync(file, `#!/bin/sh\n${note}\nexec ${shellQuoted(real)} "$@"\n`);
-    chmodSync(file, 0o755);
+    const script = `#!/bin/sh\n${note}\nexec ${shellQuoted(real)} "$@"\n`;
+    writeFileSync(join(folder, word), script, { mode: 0o755 });
   }
 }
 
 /** What the stand-ins in `folder` have recorded. An empty word ends a call. */
 function recordedCalls(folder: string): HostileRun["commands"] {
-  if (!existsSync(`${folder}.record`)) return [];
+  if (kindOfPath(`${folder}.record`) === "missing") return [];
   const text = readFileSync(`${folder}.record`).toString("utf8", 0, maxRecordBytes);
   const calls = text.split("\0\0").map((call) => call.split("\0").filter((word) => word !== ""));
   return calls.filter((call) => call.length > 0);
@@ -236,7 +218,7 @@ function findMishandling(value: string, bait: string, texts: string[]): HostileR
   // A script that takes blanks out or encodes them leaves something else behind the first word.
   const broken = new RegExp(`${first}(?=[\\s"',]|$)`, "m");
   return {
-    executed: existsSync(join(bait, executedName)),
+    executed: kindOfPath(join(bait, executedName)) !== "missing",
     globbed: everything.some((text) => text.includes(globbedName)),
     split: everything.some((text) => broken.test(text)),
   };

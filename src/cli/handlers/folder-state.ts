@@ -2,6 +2,7 @@ import { isUtf8 } from "node:buffer";
 import { lstatSync, readdirSync, readFileSync, type Stats } from "node:fs";
 import { join } from "node:path";
 import { OperatorError } from "../../base/errors.js";
+import { systemCode } from "../../base/system-texts.js";
 
 /** Files of one folder that are watched; in one with more no change can be told. */
 const maxFiles = 5_000;
@@ -37,17 +38,12 @@ export function folderState(folders: readonly string[]): FolderState {
   const files = new Map<string, FileState>();
   for (const folder of folders) {
     const before = files.size;
-    const left = [folder];
-    for (let next = left.pop(); next !== undefined; next = left.pop()) {
-      for (const entry of entriesOf(next, next === folder)) {
-        const path = join(next, entry.name);
-        if (entry.isDirectory() && !skipped.has(entry.name)) left.push(path);
-        if (entry.isFile()) files.set(path, fileState(path));
-        if (files.size - before > maxFiles) {
-          throw new OperatorError(
-            `${folder}: has more than ${maxFiles} files, too many to see which the script changes; run it in another folder`,
-          );
-        }
+    for (const path of filesIn(folder, true)) {
+      files.set(path, fileState(path));
+      if (files.size - before > maxFiles) {
+        throw new OperatorError(
+          `${folder}: has more than ${maxFiles} files, too many to see which the script changes; run it in another folder`,
+        );
       }
     }
   }
@@ -70,14 +66,17 @@ export function isUntouched(path: string, seen: FileState | undefined): boolean 
   }
 }
 
-function entriesOf(folder: string, isGiven: boolean) {
+function* filesIn(folder: string, isGiven: boolean): Generator<string> {
   try {
-    return readdirSync(folder, { withFileTypes: true });
-  } catch (error) {
+    for (const entry of readdirSync(folder, { withFileTypes: true })) {
+      const path = join(folder, entry.name);
+      if (entry.isDirectory() && !skipped.has(entry.name)) yield* filesIn(path, false);
+      if (entry.isFile()) yield path;
+    }
+  } catch (cause) {
     // One below may vanish at any time, or be closed to us.
-    if (!isGiven) return [];
-    const { code = "" } = error as NodeJS.ErrnoException;
-    throw new OperatorError(`${folder}: cannot be read (${code})`, { cause: error });
+    if (!isGiven) return;
+    throw new OperatorError(`${folder}: cannot be read (${systemCode(cause) ?? ""})`, { cause });
   }
 }
 

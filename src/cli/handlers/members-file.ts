@@ -1,6 +1,6 @@
 import { parseIp } from "../../base/address.js";
 import { OperatorError, withPrefix } from "../../base/errors.js";
-import { isObject } from "../../base/json-object.js";
+import { isObject, isTexts } from "../../base/json-object.js";
 import { parseFirstJson } from "../../base/json-value.js";
 import { readTextFile } from "../../files/read-text.js";
 import type { Member } from "../../serf/events.js";
@@ -47,7 +47,7 @@ function readMember(value: unknown, where: string): Member {
   if (status === undefined) {
     throw new OperatorError(`${where}: status is none of alive, leaving, left and failed`);
   }
-  if (!isObject(tags) || !Object.values(tags).every((one) => typeof one === "string")) {
+  if (!isObject(tags) || !isTexts(Object.values(tags))) {
     throw new OperatorError(`${where}: tags is no object of texts`);
   }
   const pairs = Object.entries(tags as Record<string, string>);

@@ -9,6 +9,7 @@ import {
 } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, dirname, join } from "node:path";
+import { systemCode } from "../../base/system-texts.js";
 import {
   type ChangedFile,
   changesBetween,
@@ -66,7 +67,7 @@ export function putBack({ after, before, endedAt, isOwn }: RunChanges): PutBack 
       replace(path, old, changed);
       return undefined;
     } catch (error) {
-      const { code } = error as NodeJS.ErrnoException;
+      const code = systemCode(error);
       if (code === undefined) throw error;
       return code === "EEXIST" ? "something else is in its place" : `cannot be put back (${code})`;
     }

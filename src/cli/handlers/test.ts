@@ -19,24 +19,22 @@ export const handlerTestCommand: Command = {
   usage: "[options] SCRIPT",
   about:
     "Tries a script out as the agent would run it: same environment, same standard input, same process. SCRIPT is a command line as in -event-handler, without filters. It is run for real, in the current folder, and its exit status, its output and the changes that it made to files there are shown. It is run once more with members whose tags hold blanks, patterns and commands, and the files in the current folder and those of -watch-dir that change during that run are put back: their content, up to 1 MiB each, and their mode. Left as they are, and named, are larger files and those that were changed after the script's end. Of files that others may have changed during the run a copy is kept in a folder that is named. Folders, and what it does elsewhere, stay. -hostile=false leaves that run out. Needs no agent. The exit code is 0 if the script succeeded and nothing is to be warned of, and 1 if not.",
-  options: [
-    ...flags({
-      "-members FILE":
-        "JSON file with the members that it is told of, as members -format json prints them. By default two web servers.",
-      "-event KIND": {
-        value: [...memberEvents, "state", "state+json", "user:NAME", "query:NAME"],
-        help: "What it is run for: member-join (the default), member-leave, member-failed, member-update, member-reap, state, state+json, user:NAME or query:NAME.",
-      },
-      "-payload TEXT": "Payload of the user event or query.",
-      "-node NAME": "The agent's own name. Default: the name of this host.",
-      "-tag KEY=VALUE...": "A tag of the agent itself.",
-      "-watch-dir DIR...": "Show changes to files in this folder, too.",
-      "-timeout DURATION": "When the script is told to end, like handler_timeout. Default 60s.",
-      "-hostile": "Run it with hostile tags as well. Default true.",
-      "-show": "Only print the environment and the standard input that it would be given.",
-    }),
-    formatOption,
-  ],
+  options: flags({
+    "-members FILE":
+      "JSON file with the members that it is told of, as members -format json prints them. By default two web servers.",
+    "-event KIND": {
+      value: [...memberEvents, "state", "state+json", "user:NAME", "query:NAME"],
+      help: "What it is run for: member-join (the default), member-leave, member-failed, member-update, member-reap, state, state+json, user:NAME or query:NAME.",
+    },
+    "-payload TEXT": "Payload of the user event or query.",
+    "-node NAME": "The agent's own name. Default: the name of this host.",
+    "-tag KEY=VALUE...": "A tag of the agent itself.",
+    "-watch-dir DIR...": "Show changes to files in this folder, too.",
+    "-timeout DURATION": "When the script is told to end, like handler_timeout. Default 60s.",
+    "-hostile": "Run it with hostile tags as well. Default true.",
+    "-show": "Only print the environment and the standard input that it would be given.",
+    "-format FORMAT": formatOption,
+  }),
   positionals: "path",
   run: async (args, terminal) => {
     const format = outputFormat(args);
@@ -74,7 +72,6 @@ function taskOf(args: Arguments, { env }: Terminal): BenchTask {
     told: toldOf(args.text("event") ?? "member-join", args.text("payload") ?? "", members),
     self,
     environment: env,
-    rpcAddress: "127.0.0.1:7373",
     folders: [...new Set([process.cwd(), ...args.texts("watch-dir").map((dir) => resolve(dir))])],
     timeout,
     hostile: args.switched("hostile") ?? true,

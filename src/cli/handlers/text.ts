@@ -43,13 +43,12 @@ export function logText(runs: readonly HandlerRun[], withOutput: boolean, now: n
 /** What running something again came to. */
 export function rerunText(rerun: Rerun): string {
   const { leftOut, run, script } = rerun;
-  const begun = `Ran '${escapeControls(script)}' again for ${whatText(rerun)}\n`;
-  const without =
-    leftOut.length === 0
-      ? ""
-      : `Left out, because that holds no more of them: ${leftOut.map(escapeWord).join(", ")}\n`;
-  if (run === null) return `${begun}${without}It has not ended yet; see handlers log.\n`;
-  return `${begun}${without}Run ${run.id}: ${timedResult(run)}\n${outputText(run.output)}`;
+  let text = `Ran '${escapeControls(script)}' again for ${whatText(rerun)}\n`;
+  if (leftOut.length > 0) {
+    text += `Left out, because that holds no more of them: ${leftOut.map(escapeWord).join(", ")}\n`;
+  }
+  if (run === null) return `${text}It has not ended yet; see handlers log.\n`;
+  return `${text}Run ${run.id}: ${timedResult(run)}\n${outputText(run.output)}`;
 }
 
 /** An output below what it belongs to: each line by itself, so that none can forge what stands around it. */
@@ -66,16 +65,14 @@ function rowsOf(state: HandlerState, now: number): [string, string][] {
   if (lastRun !== null) {
     const text = `${lastRun.id}: ${whatText(lastRun)}: ${timedResult(lastRun)}, ${ago(lastRun.startedAt, now)}`;
     rows.push(["last run", text]);
-    const isWell = lastRun.result === "ok";
-    if (!isWell)
-      rows.push(["last success", lastSuccessAt === null ? "none" : ago(lastSuccessAt, now)]);
+    const success = lastSuccessAt === null ? "none" : ago(lastSuccessAt, now);
+    if (!lastRunWasWell(state)) rows.push(["last success", success]);
   }
-  const more = [
-    timeouts > 0 ? `${timeouts} timed out` : "",
-    retries > 0 ? `${retries} repeated` : "",
-    givenUp > 0 ? `${givenUp} given up` : "",
-  ].filter((text) => text !== "");
-  rows.push(["runs", [`${runs}`, `${failures} failed`, ...more].join(", ")]);
+  const tally = [`${runs}`, `${failures} failed`];
+  if (timeouts > 0) tally.push(`${timeouts} timed out`);
+  if (retries > 0) tally.push(`${retries} repeated`);
+  if (givenUp > 0) tally.push(`${givenUp} given up`);
+  rows.push(["runs", tally.join(", ")]);
   rows.push(["if it fails", state.retries ? "it runs again" : "the next event is handled"]);
   if (seen !== null) rows.push(["knows", `${seen.present} members to be here${missedText(seen)}`]);
   return rows;

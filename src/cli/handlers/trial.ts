@@ -2,6 +2,7 @@ import { spawnSync } from "node:child_process";
 import { closeSync, constants, mkdtempSync, openSync, readSync, rmSync, writeSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { systemCode } from "../../base/system-texts.js";
 import type { Bytes, Millis } from "../../base/units.js";
 import { ScriptRun } from "../../handler/handler-runner.js";
 import { type Environment, signalProcess } from "../../system/process-group.js";
@@ -54,9 +55,7 @@ export async function tryOut(input: TrialInput): Promise<ScriptTrial> {
 }
 
 /** A pipe with `stdin` in it and no writer left. Undefined where there are no named pipes. */
-function openPipe(
-  stdin: Bytes,
-): { readonly forScript: number; readonly forUs: number } | undefined {
+function openPipe(stdin: Bytes): { forScript: number; forUs: number } | undefined {
   const folder = mkdtempSync(join(tmpdir(), "gossipd-stdin-"));
   try {
     const path = join(folder, "stdin");
@@ -73,11 +72,10 @@ function openPipe(
 }
 
 function leftIn(file: number): number {
-  const buffer = Buffer.alloc(pipeBytes);
   try {
-    return readSync(file, buffer);
+    return readSync(file, Buffer.alloc(pipeBytes));
   } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === "EAGAIN") return 0;
+    if (systemCode(error) === "EAGAIN") return 0;
     throw error;
   }
 }
