@@ -1,17 +1,26 @@
 import { OperatorError } from "../base/errors.js";
 import { hours, type Millis, seconds } from "../base/units.js";
-import {
-  type Job,
-  type NetworkName,
-  networkOf,
-  networks,
-  type ProfileName,
-} from "../simulate/job.js";
-import { type Arguments, flags, type OptionSpec } from "./command.js";
+import type { Job, ProfileName } from "../simulate/job.js";
+import { type Arguments, flags } from "./command.js";
 import { formatOption } from "./output.js";
 
+/** One-way times in milliseconds: at least `latency`, up to `jitter` more, and many times that now and then. */
+const networks = {
+  /** Processes of one machine. */
+  loopback: { latency: 0.05, jitter: 0.1, tail: 0 },
+  /** One data centre. */
+  lan: { latency: 0.2, jitter: 0.8, tail: 0 },
+  /** Data centres of a continent. */
+  regions: { latency: 8, jitter: 12, tail: 0.001 },
+  /** Around the world. */
+  wan: { latency: 40, jitter: 80, tail: 0.005 },
+} as const;
+
+/** The network that each profile is made for. */
+const networkOf = { lan: "lan", wan: "wan", local: "loopback" } as const;
+
 const profileNames: readonly ProfileName[] = ["lan", "wan", "local"];
-const networkNames = Object.keys(networks) as NetworkName[];
+const networkNames = Object.keys(networks) as (keyof typeof networks)[];
 const starts = ["cold", "settled"] as const;
 
 /** A smaller group has no member to ask for help; a larger one runs out of addresses. */
@@ -30,51 +39,44 @@ const mostRepetitions = 1_000;
 const largestSeed = 2 ** 32 - 1;
 const shareOrCount = "a share such as 5% or a number of members";
 
-export const simulateOptions: readonly OptionSpec[] = [
-  ...flags({
-    "-nodes LIST":
-      "How many members, 100 by default; several sizes separated by commas are compared.",
-    "-profile PROFILE": {
-      value: profileNames,
-      help: "The timing of the members: lan (the default), wan or local.",
-    },
-    "-network NETWORK": {
-      value: networkNames,
-      help: "How far members are from each other: loopback, lan, regions (8 to 20 ms) or wan (40 to 120 ms). By default what the profile is made for.",
-    },
-    "-latency DURATION": "The least time from one member to another, instead of the network's.",
-    "-jitter DURATION": "Up to so much is added by chance, instead of the network's.",
-    "-loss SHARE": "The share of packets that get lost, such as 2%.",
-    "-kill MEMBERS": `Whose processes are killed: ${shareOrCount}; 1 by default.`,
-    "-kill-hosts MEMBERS":
-      "Whose hosts are lost, so that nothing answers any more; none by default.",
-    "-kill-within DURATION":
-      "Spread the kills over so long. By default all happen at the same moment.",
-    "-leave MEMBERS":
-      "Who leaves gracefully, all at the same moment and before the kills; 1 by default.",
-    "-stall MEMBERS":
-      "Who stands still for a while, from the moment of the kills; none by default.",
-    "-stall-for DURATION": "How long they stand still, 10s by default.",
-    "-start START": {
-      value: starts,
-      help: `cold: all members start at once and join the first. settled: they have known each other for long. By default cold up to ${mostColdNodes} members.`,
-    },
-    "-steady DURATION": "How long the traffic is measured while nothing happens, 30s by default.",
-    "-watch DURATION":
-      "How long is watched after the kills. By default until all members know, and not longer than the longest suspicion.",
-    "-compress": `Compress as agents do. By default true if no group has more than ${mostCompressingNodes} members; it takes most of the time.`,
-    "-disable-refusal-detection":
-      "As with agents: wait for members whose hosts refuse connections as long as for silent ones.",
-    "-seed NUMBER":
-      "What chance is drawn from, 1 by default: the same seed gives the same figures.",
-    "-repeat COUNT": "Run each size with so many seeds, and show medians and ranges.",
-  }),
-  formatOption,
-  ...flags({
-    "-html FILE":
-      "Also write a report with plots, a page that needs no network. An existing file is replaced.",
-  }),
-];
+export const simulateOptions = flags({
+  "-nodes LIST":
+    "How many members, 100 by default; several sizes separated by commas are compared.",
+  "-profile PROFILE": {
+    value: profileNames,
+    help: "The timing of the members: lan (the default), wan or local.",
+  },
+  "-network NETWORK": {
+    value: networkNames,
+    help: "How far members are from each other: loopback, lan, regions (8 to 20 ms) or wan (40 to 120 ms). By default what the profile is made for.",
+  },
+  "-latency DURATION": "The least time from one member to another, instead of the network's.",
+  "-jitter DURATION": "Up to so much is added by chance, instead of the network's.",
+  "-loss SHARE": "The share of packets that get lost, such as 2%.",
+  "-kill MEMBERS": `Whose processes are killed: ${shareOrCount}; 1 by default.`,
+  "-kill-hosts MEMBERS": "Whose hosts are lost, so that nothing answers any more; none by default.",
+  "-kill-within DURATION":
+    "Spread the kills over so long. By default all happen at the same moment.",
+  "-leave MEMBERS":
+    "Who leaves gracefully, all at the same moment and before the kills; 1 by default.",
+  "-stall MEMBERS": "Who stands still for a while, from the moment of the kills; none by default.",
+  "-stall-for DURATION": "How long they stand still, 10s by default.",
+  "-start START": {
+    value: starts,
+    help: `cold: all members start at once and join the first. settled: they have known each other for long. By default cold up to ${mostColdNodes} members.`,
+  },
+  "-steady DURATION": "How long the traffic is measured while nothing happens, 30s by default.",
+  "-watch DURATION":
+    "How long is watched after the kills. By default until all members know, and not longer than the longest suspicion.",
+  "-compress": `Compress as agents do. By default true if no group has more than ${mostCompressingNodes} members; it takes most of the time.`,
+  "-disable-refusal-detection":
+    "As with agents: wait for members whose hosts refuse connections as long as for silent ones.",
+  "-seed NUMBER": "What chance is drawn from, 1 by default: the same seed gives the same figures.",
+  "-repeat COUNT": "Run each size with so many seeds, and show medians and ranges.",
+  "-format FORMAT": formatOption,
+  "-html FILE":
+    "Also write a report with plots, a page that needs no network. An existing file is replaced.",
+});
 
 /** The runs that the flags ask for. Throws {@link OperatorError}. */
 export function readJob(args: Arguments): Job {
@@ -124,8 +126,7 @@ function conditionsOf(args: Arguments, profile: ProfileName) {
 }
 
 function lossOf(args: Arguments): number {
-  const text = args.text("loss");
-  if (text === undefined) return 0;
+  const text = args.text("loss") ?? "0";
   const share = shareOf(text) ?? (/^(0|0?\.\d+)$/.test(text) ? Number(text) : undefined);
   if (share !== undefined && share <= 1) return share;
   throw wrong(args, "loss", "a share from 0% to 100%");

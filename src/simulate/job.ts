@@ -1,5 +1,4 @@
 import type { Millis } from "../base/units.js";
-import type { Conditions } from "../sim/network.js";
 import type { Scenario } from "../sim/scenario/run.js";
 import type { SizeSummary } from "../sim/scenario/summary.js";
 import type { profiles } from "../swim/config.js";
@@ -37,7 +36,7 @@ interface Cost {
 
 /** What the worker says. */
 export type WorkerMessage =
-  | { readonly kind: "progress"; readonly progress: JobProgress }
+  | ({ readonly kind: "progress" } & JobProgress)
   | { readonly kind: "result"; readonly results: readonly SizeResult[] };
 
 export interface JobProgress {
@@ -47,26 +46,3 @@ export interface JobProgress {
   readonly nodes: number;
   readonly seed: number;
 }
-
-export type NetworkName = "loopback" | "lan" | "regions" | "wan";
-
-/** One-way times in milliseconds: at least `latency`, up to `jitter` more, and many times that now and then. */
-type Delays = Pick<Conditions, "latency" | "jitter" | "tail">;
-
-export const networks: Readonly<Record<NetworkName, Delays>> = {
-  /** Processes of one machine. */
-  loopback: { latency: 0.05, jitter: 0.1, tail: 0 },
-  /** One data centre. */
-  lan: { latency: 0.2, jitter: 0.8, tail: 0 },
-  /** Data centres of a continent. */
-  regions: { latency: 8, jitter: 12, tail: 0.001 },
-  /** Around the world. */
-  wan: { latency: 40, jitter: 80, tail: 0.005 },
-};
-
-/** The network that each profile is made for. */
-export const networkOf: Readonly<Record<ProfileName, NetworkName>> = {
-  lan: "lan",
-  wan: "wan",
-  local: "loopback",
-};

@@ -1,5 +1,6 @@
 import { Worker } from "node:worker_threads";
 import { OperatorError } from "../base/errors.js";
+import { systemCode } from "../base/system-texts.js";
 import type { Job, JobProgress, SizeResult, WorkerMessage } from "./job.js";
 import { memory } from "./units.js";
 
@@ -20,17 +21,16 @@ const nurseryShare = 0.25;
 
 /**
  * Runs all sizes in a thread of its own, with most of the memory that is free; `workerFile` is the
- * built worker.ts. Rejects with {@link OperatorError} if that does not suffice, and with the reason of `signal`
- * as soon as that is raised.
+ * built worker.ts. Rejects with {@link OperatorError} if that does not suffice. Resolves with undefined
+ * as soon as `interrupted` resolves.
  */
 export async function simulate(
   workerFile: URL,
   job: Job,
-  signal: AbortSignal,
+  interrupted: Promise<void>,
   onProgress: (progress: JobProgress) => void,
   freeBytes = process.availableMemory(),
-): Promise<readonly SizeResult[]> {
-  signal.throwIfAborted();
+): Promise<readonly SizeResult[] | undefined> {
   const heapMiB = Math.floor((freeBytes * heapShare) / bytesPerMiB);
   const nurseryMiB = Math.min(largestNurseryMiB, Math.ceil(heapMiB * nurseryShare));
   const worker = new Worker(workerFile, {
@@ -40,13 +40,11 @@ export async function simulate(
   let running = job.sizes[0]?.nodes ?? 0;
   try {
     return await new Promise((resolve, reject) => {
-      signal.addEventListener("abort", () => reject(signal.reason));
+      void interrupted.then(() => resolve(undefined));
       worker.on("message", (message: WorkerMessage) => {
-        if (message.kind === "result") resolve(message.results);
-        else {
-          running = message.progress.nodes;
-          onProgress(message.progress);
-        }
+        if (message.kind === "result") return resolve(message.results);
+        running = message.nodes;
+        onProgress(message);
       });
       worker.on("error", (error) => {
         reject(isOutOfMemory(error) ? tooLarge(running, heapMiB) : error);
@@ -60,8 +58,7 @@ export async function simulate(
 
 /** Of the heap, or of what lies beside it. */
 function isOutOfMemory(error: unknown): boolean {
-  if (!(error instanceof Error)) return false;
-  if ("code" in error && error.code === "ERR_WORKER_OUT_OF_MEMORY") return true;
+  if (systemCode(error) === "ERR_WORKER_OUT_OF_MEMORY") return true;
   return error instanceof RangeError && /allocation failed|maximum size/.test(error.message);
 }
 

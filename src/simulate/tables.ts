@@ -138,8 +138,6 @@ function costTable(results: readonly SizeResult[]): ReportTable {
   };
 }
 
-const noteWidth = 80;
-
 /** Tables for a terminal: figures end at the same place in each column. */
 export function toText(heading: string, tables: readonly ReportTable[]): string {
   return [heading, ...tables.map(tableText)].join("\n\n");
@@ -153,17 +151,7 @@ function tableText({ columns, note, rows, title }: ReportTable): string {
   const laidOut = lines.map((line) =>
     line.map((cell, column) => cell.padStart(widths[column] ?? 0)).join("  "),
   );
-  return [title.toUpperCase(), ...wrap(note), ...laidOut].join("\n");
-}
-
-function wrap(text: string): string[] {
-  const lines: string[] = [];
-  let line = "";
-  for (const word of text.split(" ")) {
-    if (line !== "" && line.length + word.length >= noteWidth) {
-      lines.push(line);
-      line = word;
-    } else line = line === "" ? word : `${line} ${word}`;
-  }
-  return [...lines, line];
+  // Whole words, in lines of at most 80 characters.
+  const noteLines = note.match(/\S.{0,79}(?= |$)|\S+/g) ?? [];
+  return [title.toUpperCase(), ...noteLines, ...laidOut].join("\n");
 }

@@ -36,7 +36,7 @@ function runOne(size: Size, seed: number): ScenarioReport {
     toldAt = now;
     mostMemory = Math.max(mostMemory, process.memoryUsage.rss());
     const done = (finished + share * work) / total;
-    tell({ kind: "progress", progress: { done, nodes: size.nodes, seed } });
+    tell({ kind: "progress", done, nodes: size.nodes, seed });
   });
   mostMemory = Math.max(mostMemory, process.memoryUsage.rss());
   finished += work;

@@ -5,7 +5,7 @@ import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { parseArguments } from "../../src/cli/argv.js";
 import { runProgram } from "../../src/cli/main.js";
 import { readJob, simulateOptions } from "../../src/cli/simulate-options.js";
-import { ProgressBar } from "../../src/cli/status-line.js";
+import { progressBar, StatusLine } from "../../src/cli/status-line.js";
 import type { Plot } from "../../src/simulate/plots.js";
 import { simulate as simulation } from "../../src/simulate/simulation.js";
 import { bytes, count, memory, range, time } from "../../src/simulate/units.js";
@@ -221,8 +221,8 @@ test("an argument that is no flag is refused with the help", async () => {
 test("a group that does not fit into the memory is said to be too large", async () => {
   const worker = new URL("../../dist/bundle/simulate/worker.js", import.meta.url);
   const job = readJob(parseArguments({ options: simulateOptions }, ["-nodes=2000"]));
-  const { signal } = new AbortController();
-  const ran = simulation(worker, job, signal, () => {}, 50 * 2 ** 20);
+  const never = new Promise<void>(() => {});
+  const ran = simulation(worker, job, never, () => {}, 50 * 2 ** 20);
   await expect(ran).rejects.toThrow(
     /^-nodes=2000: so many members do not fit into the 40.0 MiB of memory /,
   );
@@ -243,23 +243,23 @@ describe("the progress bar", () => {
   test("draws on a terminal, within its width, and leaves nothing behind", () => {
     const terminal = new FakeTerminal();
     terminal.errColumns = 40;
-    const bar = new ProgressBar(terminal, 0);
-    bar.show(0.5, "1,000 members, seed 1");
+    const line = new StatusLine(terminal);
+    progressBar(line, 0)(0.5, "1,000 members, seed 1");
     const erased = "\x1b[K";
     expect(terminal.stderr).toMatch(/^\r█{12}░{12} {2}50 % {2}0 s/);
     expect(terminal.stderr).toHaveLength("\r".length + 39 + erased.length);
-    bar.clear();
+    line.clear();
     expect(terminal.stderr.endsWith(`\r${erased}`)).toBe(true);
     expect(terminal.stdout).toBe("");
   });
 
   test("is not there when stderr goes elsewhere, or the run is short", () => {
     const terminal = new FakeTerminal();
-    new ProgressBar(terminal, 0).show(0.5, "");
+    const line = new StatusLine(terminal);
+    progressBar(line, 0)(0.5, "");
     terminal.errColumns = 80;
-    const patient = new ProgressBar(terminal);
-    patient.show(0.5, "");
-    patient.clear();
+    progressBar(line)(0.5, "");
+    line.clear();
     expect(terminal.stderr).toBe("");
   });
 });

@@ -1,13 +1,14 @@
 import { shellWord } from "../../base/shell-words.js";
-import type { Job, SizeResult } from "../../simulate/job.js";
+import type { Job, JobProgress } from "../../simulate/job.js";
 import { simulate } from "../../simulate/simulation.js";
 import { tablesOf, toText } from "../../simulate/tables.js";
 import { count, share, time } from "../../simulate/units.js";
 import { UsageError } from "../argv.js";
 import type { Arguments, Command } from "../command.js";
-import { outputFormat, toJson } from "../output.js";
+import { printer } from "../output.js";
+import { interrupted } from "../rpc-options.js";
 import { readJob, simulateOptions } from "../simulate-options.js";
-import { ProgressBar } from "../status-line.js";
+import { progressBar, StatusLine } from "../status-line.js";
 import { installedVersion } from "./version.js";
 
 /** From here and from the bundle alike, the package's folder is three up. */
@@ -35,35 +36,27 @@ export const simulateCommand: Command = {
   gossipd simulate -nodes 100 -stall 16% -stall-for 20s -format json`,
   run: async (args, terminal) => {
     if (args.positionals.length > 0) throw new UsageError("simulate takes flags only.");
-    const format = outputFormat(args);
+    const print = printer(args, terminal);
     const job = readJob(args);
     const path = args.text("html");
     const writeReport =
       path === undefined
         ? undefined
         : (await import("../../simulate/html.js")).reportWriter(path, pageAssets);
-    const interrupt = new AbortController();
-    terminal.onInterrupt(() => interrupt.abort());
-    const bar = new ProgressBar(terminal);
-    let results: readonly SizeResult[];
-    try {
-      results = await simulate(workerFile, job, interrupt.signal, ({ done, nodes, seed }) =>
-        bar.show(done, `${count(nodes)} members, seed ${seed}`),
-      );
-    } catch (thrown) {
-      if (interrupt.signal.aborted) return interruptedExitCode;
-      throw thrown;
-    } finally {
-      bar.clear();
-    }
+    const line = new StatusLine(terminal);
+    const bar = progressBar(line);
+    const show = ({ done, nodes, seed }: JobProgress) =>
+      bar(done, `${count(nodes)} members, seed ${seed}`);
+    const running = simulate(workerFile, job, interrupted(terminal), show);
+    const results = await running.finally(() => line.clear());
+    if (results === undefined) return interruptedExitCode;
     const command = givenCommand(args, job);
     const about = describeJob(job);
     const version = installedVersion();
     const tables = tablesOf(results, job.common.compression);
     writeReport?.({ about, command, version, results, tables });
     const measured = plain({ version, command, sizes: results });
-    const text = format === "json" ? toJson(measured) : toText(`${about}\n${command}`, tables);
-    terminal.out(`${text}\n`);
+    print(measured, () => `${toText(`${about}\n${command}`, tables)}\n`);
     return 0;
   },
 };
