@@ -1,5 +1,6 @@
 import type { Address } from "../base/address.js";
 import { assert } from "../base/errors.js";
+import { EventQueue } from "../base/event-queue.js";
 import { SeededRandom } from "../base/random.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
 import { type SerfConfig, serfDefaults } from "../serf/config.js";
@@ -7,7 +8,6 @@ import type { SerfEvent, SerfOutput } from "../serf/events.js";
 import type { Serf } from "../serf/serf.js";
 import { profiles } from "../swim/config.js";
 import type { DiskFate } from "./disk.js";
-import { EventQueue } from "./event-queue.js";
 import { addressNumber, Hosts, type WorldNode } from "./hosts.js";
 import { type Conditions, Network, quietConditions } from "./network.js";
 import { Process, type ProcessOptions } from "./process.js";

@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { EventQueue } from "../../src/sim/event-queue.js";
+import { EventQueue } from "../../src/base/event-queue.js";
 import "../support/seed.js";
 
 test("what is due first comes first, and of equal instants what was added first", () => {

@@ -1,20 +1,24 @@
-import type { Instant } from "../base/units.js";
+import type { Instant } from "./units.js";
 
 /**
- * What is to happen in virtual time, earliest first; of equal instants what was added first.
+ * What is to happen, earliest first; of equal instants what was added first.
  *
  * A binary heap of numbers: what they stand for lies beside it and is never moved, so that hundreds of
- * thousands of packets under way cost little.
+ * thousands of simulated packets under way cost little.
  */
 export class EventQueue<Item> {
-  /** As many as are under way; grows by doubling and is never given back. */
-  #times = new Float64Array(1_024);
-  #orders = new Float64Array(1_024);
-  #places = new Int32Array(1_024);
+  /** As long as the most items that ever waited at once. */
+  readonly #times: Instant[] = [];
+  readonly #orders: number[] = [];
+  readonly #places: number[] = [];
   readonly #items: (Item | undefined)[] = [];
   readonly #freePlaces: number[] = [];
   #length = 0;
   #order = 0;
+
+  get length(): number {
+    return this.#length;
+  }
 
   /** When the next item is due; infinite if there is none. */
   get nextAt(): Instant {
@@ -24,7 +28,6 @@ export class EventQueue<Item> {
   add(at: Instant, item: Item): void {
     const place = this.#freePlaces.pop() ?? this.#items.length;
     this.#items[place] = item;
-    if (this.#length === this.#times.length) this.#grow();
     this.#length += 1;
     this.#order += 1;
     this.#siftUp(at, this.#order, place);
@@ -40,17 +43,6 @@ export class EventQueue<Item> {
     this.#length -= 1;
     if (this.#length > 0) this.#siftDown();
     return item;
-  }
-
-  #grow(): void {
-    const size = 2 * this.#times.length;
-    const [times, orders, places] = [this.#times, this.#orders, this.#places];
-    this.#times = new Float64Array(size);
-    this.#times.set(times);
-    this.#orders = new Float64Array(size);
-    this.#orders.set(orders);
-    this.#places = new Int32Array(size);
-    this.#places.set(places);
   }
 
   #siftUp(time: Instant, order: number, place: number): void {
