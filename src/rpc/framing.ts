@@ -1,5 +1,13 @@
 import { isUtf8 } from "node:buffer";
 import { Packr } from "msgpackr/pack";
+import {
+  bodyBytes,
+  isExtension,
+  isString,
+  lengthWidth,
+  unusedTag,
+  valuesIn,
+} from "../base/msgpack-tags.js";
 
 /** The peer's fault: its bytes are not what the protocol allows. The connection ends. */
 export class FramingError extends Error {
@@ -160,12 +168,16 @@ export class ValueReader {
   /** False if more bytes are needed to tell its length, or whether a string is UTF-8. */
   #walkToken(): boolean {
     const type = this.#buffer[this.#walked] as number;
+    // The protocol never has extensions.
+    if (type === unusedTag || isExtension(type)) {
+      throw new FramingError(`a value of type 0x${type.toString(16)} is not allowed`);
+    }
     const width = lengthWidth(type);
     const body = this.#walked + 1 + width;
     if (body > this.#end) return false;
     const length = width === 0 ? 0 : this.#buffer.readUIntBE(this.#walked + 1, width);
     const values = valuesIn(type, length);
-    const end = body + (values === 0 ? payloadBytes(type, length) : 0);
+    const end = body + bodyBytes(type, length);
     if (end + values - this.#start > this.#maxValueBytes) {
       throw new FramingError(`a value is longer than ${this.#maxValueBytes} bytes`);
     }
@@ -193,35 +205,3 @@ export class ValueReader {
     this.#delimited = open.length === 0;
   }
 }
-
-/** How many bytes after `type` say a length. Throws on what the protocol never has (extensions). */
-function lengthWidth(type: number): number {
-  if (type !== 0xc1 && (type < 0xc4 || type >= 0xe0)) return 0;
-  if (type >= 0xca && type <= 0xd3) return 0;
-  if (type === 0xc4 || type === 0xd9) return 1;
-  if (type === 0xc5 || type === 0xda || type === 0xdc || type === 0xde) return 2;
-  if (type === 0xc6 || type === 0xdb || type === 0xdd || type === 0xdf) return 4;
-  throw new FramingError(`a value of type 0x${type.toString(16)} is not allowed`);
-}
-
-function isString(type: number): boolean {
-  return (type >= 0xa0 && type <= 0xbf) || (type >= 0xd9 && type <= 0xdb);
-}
-
-/** How many values a map or an array has. */
-function valuesIn(type: number, length: number): number {
-  if (type >= 0x80 && type <= 0x8f) return 2 * (type & 0x0f);
-  if (type >= 0x90 && type <= 0x9f) return type & 0x0f;
-  if (type === 0xdc || type === 0xdd) return length;
-  return type === 0xde || type === 0xdf ? 2 * length : 0;
-}
-
-/** How many bytes follow the type and the length of what is neither a map nor an array. */
-function payloadBytes(type: number, length: number): number {
-  if (type >= 0xa0 && type <= 0xbf) return type & 0x1f;
-  if (type >= 0xca && type <= 0xd3) return numberBytes[type - 0xca] as number;
-  return length;
-}
-
-/** float32, float64, then the unsigned and the signed integers. */
-const numberBytes = [4, 8, 1, 2, 4, 8, 1, 2, 4, 8];
