@@ -74,24 +74,13 @@ function isMappedIpv4(ip: Bytes): boolean {
 
 /** RFC 5952: lower case, the longest run of two or more zero groups becomes `::`. */
 function formatIpv6(ip: Bytes): string {
-  const groups: number[] = [];
-  for (let index = 0; index < 16; index += 2) {
-    groups.push(((ip[index] as number) << 8) | (ip[index + 1] as number));
-  }
-  let start = -1;
-  let length = 1;
-  for (let index = 0; index < 8; index += 1) {
-    let end = index;
-    while (end < 8 && groups[end] === 0) end += 1;
-    if (end - index > length) {
-      start = index;
-      length = end - index;
-    }
-    if (end > index) index = end;
-  }
-  const text = (part: number[]): string => part.map((group) => group.toString(16)).join(":");
-  if (start < 0) return text(groups);
-  return `${text(groups.slice(0, start))}::${text(groups.slice(start + length))}`;
+  const groupAt = (at: number): number => ((ip[at] as number) << 8) | (ip[at + 1] as number);
+  const text = Array.from({ length: 8 }, (_, index) => groupAt(2 * index).toString(16)).join(":");
+  const runs = [...text.matchAll(/(?:^|:)0(?::0)+(?::|$)/g)];
+  const zeros = ([run]: RegExpExecArray): number => run.replaceAll(":", "").length;
+  const [longest] = runs.sort((one, other) => zeros(other) - zeros(one));
+  if (longest === undefined) return text;
+  return `${text.slice(0, longest.index)}::${text.slice(longest.index + longest[0].length)}`;
 }
 
 /**

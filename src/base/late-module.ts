@@ -1,4 +1,8 @@
 import { OperatorError } from "./errors.js";
+import { systemCode } from "./system-texts.js";
+
+/** As `import` and as `require` say that a module is not there. */
+const missingCodes = ["ERR_MODULE_NOT_FOUND", "MODULE_NOT_FOUND"];
 
 /**
  * A part of the program that is loaded only when it is needed. An upgrade may have replaced the program's
@@ -8,18 +12,9 @@ export async function lateModule<Module>(load: () => Promise<Module>): Promise<M
   try {
     return await load();
   } catch (thrown) {
-    if (!isMissing(thrown)) throw thrown;
+    if (!missingCodes.includes(systemCode(thrown) ?? "")) throw thrown;
     throw new OperatorError("the program's files were replaced: restart the agent", {
       cause: thrown,
     });
   }
-}
-
-/** As `import` and as `require` say it. */
-function isMissing(thrown: unknown): boolean {
-  return (
-    thrown instanceof Error &&
-    "code" in thrown &&
-    (thrown.code === "ERR_MODULE_NOT_FOUND" || thrown.code === "MODULE_NOT_FOUND")
-  );
 }
