@@ -1,6 +1,7 @@
 import { lookup } from "node:dns/promises";
 import { connect } from "node:net";
 import { canonicalIp, formatHostPort, formatIp } from "../base/address.js";
+import { reachedBy } from "../observe/reach.js";
 import type { RpcMember } from "../rpc/api.js";
 import { type ListeningSocket, listenersAt, ownerOf, readListeners } from "../system/listeners.js";
 import { Findings, type Found, operand } from "./finding.js";
@@ -241,14 +242,8 @@ function dial(host: string, port: number): Promise<DialResult> {
     });
     socket.once("data", () => end("answers"));
     socket.once("end", () => end("closed"));
-    socket.once("error", (error: NodeJS.ErrnoException) => end(stands ? "closed" : byCode(error)));
+    socket.once("error", (error) => end(stands ? "closed" : reachedBy(error)));
   });
-}
-
-function byCode({ code = "" }: NodeJS.ErrnoException): DialResult {
-  if (code === "ECONNREFUSED") return "refused";
-  const noWay = ["EHOSTUNREACH", "ENETUNREACH", "EACCES", "EPERM", "ENOTFOUND", "EAI_AGAIN"];
-  return noWay.includes(code) ? "unreachable" : "silent";
 }
 
 function isLocal(ip: string): boolean {

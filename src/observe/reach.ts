@@ -1,3 +1,4 @@
+import { systemCode } from "../base/system-texts.js";
 import type { ApplicationReport } from "./setup.js";
 
 /**
@@ -7,6 +8,16 @@ import type { ApplicationReport } from "./setup.js";
  * is no agent.
  */
 export type Reached = "answers" | "refused" | "unreachable" | "silent" | "mute";
+
+/** The system says by these that it has no way to an address, or may not take it. */
+const noWay = ["EHOSTUNREACH", "ENETUNREACH", "EADDRNOTAVAIL", "EACCES", "EPERM"];
+
+/** What the error of a socket that was to reach an IP address tells of that address. */
+export function reachedBy(error: unknown): "refused" | "unreachable" | "silent" {
+  const code = systemCode(error) ?? "";
+  if (code === "ECONNREFUSED") return "refused";
+  return noWay.includes(code) ? "unreachable" : "silent";
+}
 
 /** How a member's gossip address was reached from somewhere. */
 export interface Reach {

@@ -1,9 +1,8 @@
 import { createSocket } from "node:dgram";
 import { connect } from "node:net";
 import { type Address, formatAddress, formatIp, unmapped } from "../../base/address.js";
-import { systemCode } from "../../base/system-texts.js";
 import type { Bytes, Millis } from "../../base/units.js";
-import type { Reach, Reached } from "../../observe/reach.js";
+import { type Reach, type Reached, reachedBy } from "../../observe/reach.js";
 import { openPacket, sealPacket } from "../../wire/envelope.js";
 import { DecodeError } from "../../wire/errors.js";
 import type { Keyring } from "../../wire/keyring.js";
@@ -140,12 +139,4 @@ function confirms(packet: Bytes, seq: number, keyring: Keyring | undefined): boo
 function ping(): Ping {
   const nowhere = { sourceIp: new Uint8Array(0), sourcePort: 0, sourceNode: "" };
   return { kind: "ping", seq: Math.floor(Math.random() * 2 ** 31), node: "", ...nowhere };
-}
-
-const unreachable = ["EHOSTUNREACH", "ENETUNREACH", "EADDRNOTAVAIL", "EACCES", "EPERM"];
-
-function reachedBy(error: unknown): Reached {
-  const code = systemCode(error) ?? "";
-  if (code === "ECONNREFUSED") return "refused";
-  return unreachable.includes(code) ? "unreachable" : "silent";
 }
