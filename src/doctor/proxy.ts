@@ -6,7 +6,7 @@ import type { Inspection, ProxyQuestion } from "./inspection.js";
 import { inspectNginx } from "./nginx.js";
 import { isReadableFile } from "./paths.js";
 import { findProxyProgram } from "./programs.js";
-import { examineServers, type ServerDeps, type ServerPlace } from "./servers.js";
+import { examineServers, type ServerDeps } from "./servers.js";
 
 const kinds = {
   haproxy: {
@@ -62,22 +62,25 @@ async function examineGroups(
   deps: ServerDeps,
 ): Promise<Found> {
   const { group, status, title } = kinds[proxy.kind];
-  const places: ServerPlace[][] = groups.map(({ name, servers }) =>
+  const places = groups.flatMap(({ name, servers }) =>
     servers.map((one) => ({
       ...one,
       name: `${name}/${one.name}`,
       where: `line ${one.line} of ${file}`,
     })),
   );
-  const examined = await examineServers(places.flat(), deps);
+  const examined = await examineServers(places, deps);
+  const rest = [...examined];
   const fails = `${title} answers ${status}, since`;
-  const pools = groups.flatMap(({ instead, name, remedy = [], servers }, index) => {
+  const pools = groups.flatMap(({ instead, name, remedy = [], servers }) => {
     const pool = new Findings("pool", `${group} ${name} of ${file}`);
     const all = servers.length;
     if (all === 0) return pool.fail(`${fails} it has ${instead}`, { cause: emptyCause, remedy });
-    const own = examined.filter(({ server }) => places[index]?.includes(server));
+    const own = rest.splice(0, all);
     const up = own.filter(({ answers }) => answers).length;
-    if (own.length === 0 || up > 0) return pool.ok(`${up} of ${all} servers accept connections`);
+    const untried = own.length < all ? `; ${all - own.length} were not tried` : "";
+    if (up > 0) return pool.ok(`${up} of ${all} servers accept connections${untried}`);
+    if (untried) return pool.skip(`the file has too many servers to try all${untried}`);
     const faults = own.map(({ findings }) => findings.find(({ result }) => result === "fail"));
     const cause = [...new Set(faults.flatMap((fault) => fault?.found ?? []))].join("; ");
     return pool.fail(`${fails} none of its ${all} servers accepts connections`, { cause });

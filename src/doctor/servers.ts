@@ -29,8 +29,7 @@ export interface ServerDeps {
   readonly ownPorts: ReadonlySet<number>;
 }
 
-export interface Examined {
-  readonly server: ServerPlace;
+interface Examined {
   readonly answers: boolean;
   /** The first fault is why it does not answer. */
   readonly findings: Found;
@@ -50,7 +49,7 @@ type DialResult = "answers" | "refused" | "silent" | "unreachable" | "closed";
 /** A connection stays open this long to see whether it is cut; services that speak first or wait are well. */
 const lookLonger = 60;
 
-/** Connects to each server, and says why those that do not answer do not. */
+/** Connects to the first {@link mostServers} servers, and says of each in order why it does not answer. */
 export async function examineServers(
   servers: readonly ServerPlace[],
   deps: ServerDeps,
@@ -89,11 +88,11 @@ async function examineServer(server: ServerPlace, around: Around): Promise<Exami
       cause: "HAProxy looks names up when it starts, and refuses to start without",
       remedy: `write the address in ${where}; gossipd members shows it`,
     });
-    return { server, answers: false, findings: findings.all };
+    return { answers: false, findings: findings.all };
   }
   const dialled = port === 0 ? "refused" : await dial(ip, port);
   const look = { ...around, ...server, ip, owner: ownerAt(ip, around), findings };
-  return { server, answers: dialled === "answers", findings: await explain(dialled, look) };
+  return { answers: dialled === "answers", findings: await explain(dialled, look) };
 }
 
 /** The member that a server belongs to. */

@@ -1,0 +1,31 @@
+import { once } from "node:events";
+import { type AddressInfo, createServer } from "node:net";
+import { expect, onTestFinished, test } from "vitest";
+import { Applications } from "../../src/doctor/peers.js";
+import { examineProxy } from "../../src/doctor/proxy.js";
+import { Folder, told } from "./files.js";
+
+test("a pool is not called well for servers that the doctor did not try", async () => {
+  const server = createServer((socket) => socket.on("error", () => {}).write("hello"));
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  onTestFinished(() => void server.close());
+  const line = `  server 127.0.0.1:${(server.address() as AddressInfo).port};\n`;
+  const pools = [250, 10, 3].map((size) => `upstream of${size} {\n${line.repeat(size)}}\n`);
+  const folder = new Folder();
+  const file = folder.file("nginx.conf", pools.join(""));
+  const proxy = { kind: "nginx", binary: folder.file("nginx", "#!/bin/sh\n") } as const;
+  const findings = await examineProxy(
+    { file, proxy, path: "", checkTimeout: 5_000, pools: [], reload: "", emptyCause: "" },
+    {
+      members: [],
+      peers: undefined,
+      applications: new Applications(undefined),
+      ownPorts: new Set(),
+    },
+  );
+  expect(told(findings.filter(({ check }) => check === "pool"))).toEqual([
+    "ok: 250 of 250 servers accept connections",
+    "ok: 6 of 10 servers accept connections; 4 were not tried",
+    "skipped: the file has too many servers to try all; 3 were not tried",
+  ]);
+});
