@@ -70,7 +70,14 @@ export function examineAgent(examination: Examination, reached: Contact | Operat
 }
 
 function explainUnreached({ message }: Error, examination: Examination, findings: Findings): Found {
-  const { plan, proxyConfigs, services } = examination;
+  const { plan, proxyConfigs, services, wrongAddress } = examination;
+  // An operator who asks for services alone may well have no agent.
+  const mayLack = plan.isGiven || (services.length > 0 && proxyConfigs.length === 0);
+  if (wrongAddress !== undefined) {
+    const variable = new Findings("agent", "SERF_RPC_ADDR");
+    const details = { remedy: "set it to HOST:PORT, or unset it" };
+    return mayLack ? variable.warn(message, details) : variable.fail(message, details);
+  }
   if (/auth/i.test(message)) {
     return findings.fail(`it refuses us: ${message}`, {
       cause: "it was started with rpc_auth",
@@ -78,8 +85,7 @@ function explainUnreached({ message }: Error, examination: Examination, findings
     });
   }
   const found = `it is not running: ${message}`;
-  // An operator who asks for services alone may well have no agent.
-  if (plan.isGiven || (services.length > 0 && proxyConfigs.length === 0)) {
+  if (mayLack) {
     return findings.warn(found, { remedy: `start it: ${plan.withFlags("gossipd agent")}` });
   }
   return findings.fail(found, {

@@ -1,3 +1,4 @@
+import type { OperatorError } from "../base/errors.js";
 import type { LbConfig } from "../lb/config/config.js";
 import type { Environment } from "../system/process-group.js";
 import type { Found } from "./finding.js";
@@ -11,6 +12,8 @@ export interface Examination {
   readonly plan: PlannedAgent;
   /** Where the running agent is asked, and with which token. */
   readonly target: { readonly host: string; readonly port: number; readonly authKey: string };
+  /** Why SERF_RPC_ADDR is no address, if it counts; no agent is asked then. */
+  readonly wrongAddress: OperatorError | undefined;
   readonly env: Environment;
   readonly folder: string;
   readonly proxyConfigs: readonly string[];

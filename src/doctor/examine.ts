@@ -23,7 +23,7 @@ import { examineKeepalived } from "./shared-address.js";
 
 /** Looks at everything that there is to be looked at. */
 export async function examine(examination: Examination): Promise<Diagnosis> {
-  const reached = await reachAgent(examination).catch(asFault);
+  const reached = examination.wrongAddress ?? (await reachAgent(examination).catch(asFault));
   const contact = reached instanceof OperatorError ? undefined : reached;
   try {
     const parts: ExaminedPart[] = [

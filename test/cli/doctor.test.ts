@@ -28,8 +28,17 @@ test("an IPv6 address of the agent keeps its brackets", async () => {
   expect(await diagnosisWith(address)).toContain(`agent at ${address}: it is not running`);
 });
 
-test("an SERF_RPC_ADDR that is no address is refused in one line", async () => {
+test.for([
+  { flags: [], result: "fail", verdict: "faults", code: 1 },
+  { flags: ["-service=/bin/sh"], result: "warn", verdict: "well", code: 0 },
+])("an SERF_RPC_ADDR that is no address weighs as a missing agent does: $result", async (row) => {
   const terminal = new FakeTerminal({ SERF_RPC_ADDR: "127.0.0.1:99999" });
-  expect(await runProgram(["doctor"], terminal)).not.toBe(0);
-  expect(terminal.stdout + terminal.stderr).toContain("address 99999: invalid port");
+  expect(await runProgram(["doctor", "-format=json", ...row.flags], terminal)).toBe(row.code);
+  const { findings, verdict } = JSON.parse(terminal.stdout);
+  expect(verdict).toBe(row.verdict);
+  expect(findings[0]).toMatchObject({
+    about: "SERF_RPC_ADDR",
+    result: row.result,
+    found: "address 99999: invalid port",
+  });
 });

@@ -9,7 +9,7 @@ import { resolveBind, splitRpcAddress } from "../../agent/net/addresses.js";
 import { resolveTargets, seedCommand } from "../../agent/net/join-targets.js";
 import { holdFor } from "../../agent/net/lookup.js";
 import { formatIp } from "../../base/address.js";
-import { ignoreFault, unlessFault } from "../../base/errors.js";
+import { attempt, ignoreFault, OperatorError, unlessFault } from "../../base/errors.js";
 import { counted } from "../../base/phrases.js";
 import { shellWord, unquoted } from "../../base/shell-words.js";
 import { seconds } from "../../base/units.js";
@@ -63,9 +63,12 @@ export const doctorCommand: Command = {
     const { env } = terminal;
     const plan = await planOf(args, terminal);
     const authKey = args.text("rpc-auth") ?? plan.rpcAuth ?? env.SERF_RPC_AUTH ?? "";
+    const rpc = plan.rpc ?? attempt(() => rpcOfClients(env));
+    const isWrong = rpc instanceof OperatorError;
     const diagnosis = await examine({
       plan,
-      target: { ...(plan.rpc ?? rpcOfClients(env)), authKey },
+      target: { ...(isWrong ? defaultRpc : rpc), authKey },
+      wrongAddress: isWrong ? rpc : undefined,
       env,
       folder: process.cwd(),
       proxyConfigs: args.texts("proxy-config"),
