@@ -6,29 +6,21 @@ import { asWarning, type Details, Findings, type Found, pathWord } from "./findi
 import { firstTextOf } from "./paths.js";
 import { configsOf, examineCommand } from "./service.js";
 
-export interface ApplicationQuestion {
-  readonly state: ApplicationState;
-  /** The PATH that it is started with. */
-  readonly path: string;
-  /** Where balancers look for it: the tag `port` of its member; undefined: it has none. */
-  readonly portTag: string | undefined;
-}
-
 const seeItsLog = "what it said itself is in the log of its container: docker logs, kubectl logs";
 
 /**
  * Why an application that an agent runs gets no requests: what it lacks to start, how it ended, and where
- * it listens other than its checks and balancers believe.
+ * it listens other than its checks and balancers believe. `path` is the PATH that it is started with,
+ * `portTag` the tag `port` of its member.
  */
-export async function examineApplication(question: ApplicationQuestion): Promise<Found> {
-  const { path, state } = question;
+export async function examineApplication(state: ApplicationState, path: string, portTag?: string) {
   const words = commandWords(state.command);
   const about = `application ${basename(words[0] ?? "?")}`;
   const lacks = new Findings("service", about);
   await examineCommand(words, { path, folder: state.folder }, lacks);
   const own = new Findings("application", about);
   if (state.phase !== "running") return [...lacks.all, ...tellEnd(state, lacks.hasFaults, own)];
-  await examineListening(question, own);
+  await examineListening(state, readPortTag(portTag), own);
   if (!own.hasFaults) examineChecks(state, own);
   // If it runs well without a file, the missing file is only a warning.
   return [...(own.hasFaults ? lacks.all : lacks.all.map(asWarning)), ...own.all];
@@ -65,20 +57,20 @@ function causeOfEnd(lastEnd: string): string | undefined {
   return /SIGSEGV|SIGABRT|SIGBUS|status 13[49]/.test(lastEnd) ? "it crashed" : undefined;
 }
 
-async function examineListening(question: ApplicationQuestion, findings: Findings): Promise<void> {
-  const { state } = question;
-  const portTag = readPortTag(question.portTag);
+async function examineListening(
+  state: ApplicationState,
+  tag: number | undefined,
+  findings: Findings,
+) {
   const open = state.pid === null ? undefined : await listenersOf(state.pid);
   if (open === undefined) return;
   const wanted = new Map<number, string[]>();
-  const want = (port: number, by: string): void => {
-    wanted.set(port, [...(wanted.get(port) ?? []), by]);
-  };
+  const want = (port: number, by: string) => wanted.set(port, [...(wanted.get(port) ?? []), by]);
   for (const check of state.checks) {
     const port = portOf(check);
     if (port !== undefined && !state.isReady) want(port, `its check ${written(check)}`);
   }
-  if (portTag !== undefined) want(portTag, `the tag port=${portTag} of its member`);
+  if (tag !== undefined) want(tag, `the tag port=${tag} of its member`);
   const others = [...new Set(open.map(({ port }) => port))].sort((one, other) => one - other);
   const [other] = others;
   for (const [port, by] of wanted) {

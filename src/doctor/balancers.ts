@@ -33,17 +33,11 @@ export interface BalancersQuestion {
   readonly view: View | undefined;
   readonly deps: ServerDeps;
   readonly status: LbStatus | undefined;
-  readonly keeper: Keeper;
-  readonly now: Date;
-}
-
-/** The agent that keeps the balancers. */
-interface Keeper {
-  /** What it says of them; empty: there is none, or it does not say. */
+  /** What the agent says of the balancers; empty: there is none, or it does not say. */
   readonly told: readonly StatusAnswer[];
-  /** Whether we see and may do here what it does. */
+  /** Whether the doctor sees and may do here what the agent does. */
   readonly isOurs: boolean;
-  /** The file that it has the configuration from, if that is known. */
+  /** The file that the agent has the configuration from, if that is known. */
   readonly file: string | null | undefined;
 }
 
@@ -60,43 +54,42 @@ const startAgain = "start them again: docker start, docker-compose up -d, system
 
 /** What keeps gossipd's own load balancing from being right. */
 export async function examineBalancers(question: BalancersQuestion): Promise<Found> {
-  const { config, keeper, now, path, status, view } = question;
+  const { config, isOurs, path, status, view } = question;
   const findings = [...examineKeeper(question), ...examineVirtualIp(config, path, view, status)];
   for (const balancer of config.balancers) {
-    const told = keeper.told.find((one) => one.balancer === balancer.name);
+    const told = question.told.find((one) => one.balancer === balancer.name);
     const isServed = told?.ok === true && told.version !== null && told.version === told.applied;
     const seen = [
       ...examineFiles(balancer, config.stateDir),
       ...(await examineItsProxy(balancer, isServed, question)),
     ];
-    const isBelieved = isServed && !keeper.isOurs;
+    const isBelieved = isServed && !isOurs;
     for (const one of seen) {
       findings.push(isBelieved && ofProxy.has(one.check) ? { ...one, result: "skipped" } : one);
     }
     for (const pool of balancer.pools)
       findings.push(...(await examinePool(balancer, pool, question)));
     const own = status?.balancers.find(({ name }) => name === balancer.name);
-    if (own !== undefined) findings.push(...examineStatus(own, now));
+    if (own !== undefined) findings.push(...examineStatus(own));
     else if (told !== undefined) findings.push(...examineTold(told));
   }
   return findings;
 }
 
 /** Whether an agent or a watch keeps the balancers at all. */
-function examineKeeper({ config, keeper, now, status }: BalancersQuestion): Found {
+function examineKeeper({ config, file, status, told }: BalancersQuestion): Found {
   const findings = new Findings("balancer", "who keeps the load balancers");
-  const file = keeper.file ? pathWord(keeper.file) : "FILE";
-  const remedy = `gossipd agent -lb ${file}, or gossipd lb watch -lb ${file} beside another agent`;
-  if (keeper.told.length > 0) return findings.ok("the agent does");
+  const lb = `-lb ${file ? pathWord(file) : "FILE"}`;
+  const remedy = `gossipd agent ${lb}, or gossipd lb watch ${lb} beside another agent`;
+  if (told.length > 0) return findings.ok("the agent does");
   if (status === undefined) {
     const cause = "no agent and no lb watch keeps these balancers, or another user does";
     return findings.warn(`nobody has written a status into ${config.stateDir}`, { cause, remedy });
   }
-  const stale = staleness(status, now, processRuns);
+  const stale = staleness(status, new Date(), processRuns);
   if (stale !== undefined) return findings.fail(`nobody does: ${stale}`, { remedy });
-  return findings.ok(
-    status.keeper === null ? "a single pass did" : `process ${status.keeper.pid} does`,
-  );
+  const { keeper } = status;
+  return findings.ok(keeper === null ? "a single pass did" : `process ${keeper.pid} does`);
 }
 
 function examineFiles({ file, name, template }: BalancerConfig, stateDir: string): Found {
@@ -223,7 +216,7 @@ export function examineTold({ balancer, ok, reason }: StatusAnswer): Found {
 }
 
 /** What the balancer says of itself. */
-function examineStatus(status: BalancerStatus, now: Date): Found {
+function examineStatus(status: BalancerStatus): Found {
   const { condition, dryRun, holds, last, name, reason } = status;
   const findings = new Findings("balancer", `balancer ${name}`);
   if (condition === "failed" || reason !== null) {
@@ -239,27 +232,25 @@ function examineStatus(status: BalancerStatus, now: Date): Found {
   }
   for (const hold of holds) {
     if (hold.kind === "takeover") {
-      findings.warn(`leaves pool ${hold.pool} as it is: ${hold.reason}`, {
-        remedy: "see whether the tags of its servers match: gossipd members",
-      });
-      continue;
+      const remedy = "see whether the tags of its servers match: gossipd members";
+      findings.warn(`leaves pool ${hold.pool} as it is: ${hold.reason}`, { remedy });
+    } else {
+      const nodes = hold.nodes.slice(0, 5).join(", ");
+      const remedy = `if they are really gone: gossipd lb accept -balancer ${shellWord(name)}`;
+      findings.warn(`holds ${nodes} in pool ${hold.pool}: ${hold.reason}`, { remedy });
     }
-    const text = `holds ${hold.nodes.slice(0, 5).join(", ")} in pool ${hold.pool}: ${hold.reason}`;
-    findings.warn(text, {
-      remedy: `if they are really gone: gossipd lb accept -balancer ${shellWord(name)}`,
-    });
   }
   for (const { node, pool, reason: why, remedy } of unservedIn(status.pools).slice(0, 10)) {
     findings.warn(`member ${node} gets no requests in pool ${pool}: ${why}`, { remedy });
   }
   for (const { node, until } of status.damped) {
     if (until === null) continue;
-    const rest = Math.max(0, Math.ceil((Date.parse(until) - now.getTime()) / 1_000)) * 1_000;
+    const rest = Math.max(0, Math.ceil((Date.parse(until) - Date.now()) / 1_000)) * 1_000;
     const found = `holds ${node} out for another ${formatDuration(rest)}, since it came and went too often`;
     findings.warn(found, { remedy: `gossipd why ${operand(node)}` });
   }
   if (condition === "warming up") {
-    const age = Math.round((now.getTime() - Date.parse(status.since)) / 1_000);
+    const age = Math.round((Date.now() - Date.parse(status.since)) / 1_000);
     const found = `waits for a view of the cluster to stand still, since ${age} s`;
     const remedy = "gossipd join ADDRESS OF ANOTHER MEMBER";
     if (age < 30) findings.skip(found);

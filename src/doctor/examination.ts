@@ -3,15 +3,16 @@ import type { LbConfig } from "../lb/config/config.js";
 import type { Environment } from "../system/process-group.js";
 import type { Found } from "./finding.js";
 import type { HandlerSetup } from "./handlers.js";
+import type { HostPort } from "./ports.js";
 import type { SeedDeps } from "./seeds.js";
 
-export const defaultRpc = { host: "127.0.0.1", port: 7_373 };
+export const defaultRpc: HostPort = { host: "127.0.0.1", port: 7_373 };
 
 /** What the operator asks doctor to look at. */
 export interface Examination {
   readonly plan: PlannedAgent;
   /** Where the running agent is asked, and with which token. */
-  readonly target: { readonly host: string; readonly port: number; readonly authKey: string };
+  readonly target: HostPort & { readonly authKey: string };
   /** Why SERF_RPC_ADDR is no address, if it counts; no agent is asked then. */
   readonly wrongAddress: OperatorError | undefined;
   readonly env: Environment;
@@ -42,10 +43,10 @@ export interface PlannedAgent extends SeedDeps {
   readonly faults: readonly string[];
   readonly warnings: readonly string[];
   /** Where it takes commands, as its clients write it; undefined: that was not said. */
-  readonly rpc: { readonly host: string; readonly port: number } | undefined;
+  readonly rpc: HostPort | undefined;
   readonly rpcAuth: string | undefined;
   /** Where it would listen; undefined if that cannot be told. */
-  readonly gossip: { readonly host: string; readonly port: number } | undefined;
+  readonly gossip: HostPort | undefined;
   /** Its handlers, as they are written. */
   readonly handlerTexts: readonly string[];
   readonly seeds: readonly string[];

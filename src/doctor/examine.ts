@@ -69,18 +69,25 @@ async function gather(parts: readonly ExaminedPart[], timeout: number): Promise<
 
 function* partsOf(examination: Examination, contact: Contact | undefined): Generator<ExaminedPart> {
   const { env, folder, keepalived, plan, services, tries } = examination;
-  const { runs, setup } = contact ?? {};
+  const { application, members, runs, self, setup } = contact ?? {};
   const ownPath = env.PATH ?? systemFolders;
   // The agent, if there is one, runs handlers and checkers.
   const place = { path: setup?.environment.PATH ?? ownPath, folder: setup?.folder ?? folder };
   const handlers = handlersOf(plan, contact);
-  if (contact !== undefined) yield ["the application", examineOwnApplication(contact)];
+  if (application !== undefined) {
+    const portTag = members?.find(({ name }) => name === self)?.tags.get("port");
+    const path = setup?.environment.PATH ?? systemFolders;
+    yield ["the application", examineApplication(application, path, portTag)];
+  }
   for (const command of services) {
-    yield [`service ${command}`, examineService({ command, path: ownPath, folder, tries })];
+    yield [`service ${command}`, examineService(command, { path: ownPath, folder }, tries)];
   }
   for (const one of handlers) yield [`handler ${one.script}`, examineHandler(one, place)];
   yield ["runs of handlers", runs?.flatMap((one) => examineRuns(one, Date.now())) ?? []];
-  if (contact === undefined && plan.isGiven) yield* portParts(plan);
+  if (contact === undefined && plan.isGiven) {
+    if (plan.gossip !== undefined) yield ["ports of gossip", examinePorts("gossip", plan.gossip)];
+    yield ["port of the RPC", examinePorts("RPC", plan.rpc ?? defaultRpc)];
+  }
   if (plan.seeds.length > 0) yield ["members to join", examineSeeds(plan.seeds, plan)];
   if (contact !== undefined) yield* clusterParts(contact);
   const variables = { ...env, ...setup?.environment };
@@ -95,23 +102,6 @@ function handlersOf(plan: PlannedAgent, contact: Contact | undefined): readonly 
   if (planned.length > 0) return planned;
   const listed = contact?.stats.get("event_handlers") ?? [];
   return [...listed].map(([filter, script]) => ({ filters: [filter.replace(/:$/, "")], script }));
-}
-
-async function examineOwnApplication(contact: Contact): Promise<Found> {
-  const { application: state, members, self, setup } = contact;
-  if (state === undefined) return [];
-  const portTag = members.find(({ name }) => name === self)?.tags.get("port");
-  return examineApplication({ state, path: setup?.environment.PATH ?? systemFolders, portTag });
-}
-
-function* portParts({ gossip, rpc = defaultRpc }: PlannedAgent): Generator<ExaminedPart> {
-  if (gossip !== undefined && gossip.port !== 0) {
-    const question = { ...gossip, what: "gossip", flag: "-bind", udp: true };
-    yield ["ports of gossip", examinePorts(question)];
-  }
-  if (rpc.port !== 0) {
-    yield ["port of the RPC", examinePorts({ ...rpc, what: "RPC", flag: "-rpc-addr", udp: false })];
-  }
 }
 
 function* clusterParts(contact: Contact): Generator<ExaminedPart> {

@@ -73,8 +73,8 @@ export class Peers {
   }
 
   /** How others reach our own agent, by their names; those of Serf do not answer. */
-  async howWeAreReached(names: readonly string[]): Promise<ReachAnswers> {
-    return await this.#reachAnswers({ node: this.#self }, names);
+  howWeAreReached(names: readonly string[]): Promise<ReachAnswers> {
+    return this.#reachAnswers({ node: this.#self }, names);
   }
 
   /** What a member says of a port of its own machine; undefined if it does not answer. */
@@ -87,8 +87,7 @@ export class Peers {
   async application(node: string): Promise<readonly ApplicationFault[]> {
     const faults: ApplicationFault[] = [];
     for (let round = 0; round < mostRounds; round += 1) {
-      const question = { application: faults.length };
-      const answers = await this.#reachAnswers(question, [node]);
+      const answers = await this.#reachAnswers({ application: faults.length }, [node]);
       const report = answers.get(node)?.answer.application ?? undefined;
       if (report === undefined) break;
       faults.push(...report.faults);
@@ -98,10 +97,7 @@ export class Peers {
   }
 
   /** What our own agent says of a topic; undefined if it does not. */
-  async #tell<Name extends TopicName>(
-    topic: Name,
-    ask: Topics[Name]["ask"],
-  ): Promise<Topics[Name]["answer"] | undefined> {
+  async #tell<Name extends TopicName>(topic: Name, ask: Topics[Name]["ask"]) {
     // The agent serves one request of a connection after the other, and some take it seconds.
     const agent = await this.#connect?.().catch(ignoreFault);
     const answer = agent?.ask(topic, ask, patience).finally(() => agent.close());

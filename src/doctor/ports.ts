@@ -4,32 +4,34 @@ import { formatHostPort } from "../base/address.js";
 import { listenersAt, ownerOf, readListeners, tryListening } from "../system/listeners.js";
 import { Findings, type Found } from "./finding.js";
 
-export interface PortQuestion {
+export interface HostPort {
   readonly host: string;
   readonly port: number;
-  /** What listens there, for texts: `gossip`. */
-  readonly what: string;
-  /** How it is configured: `-bind`. */
-  readonly flag: string;
-  readonly udp: boolean;
 }
 
-/** Whether an agent that does not run yet would get its ports. */
-export async function examinePorts(question: PortQuestion): Promise<Found> {
-  const { host, port, udp, what } = question;
+/** What an agent listens for, and the flag that says where. */
+const flags = { gossip: "-bind", RPC: "-rpc-addr" };
+
+/** Whether an agent that does not run yet would get its ports. It gets port 0 always. */
+export async function examinePorts(
+  what: keyof typeof flags,
+  { host, port }: HostPort,
+): Promise<Found> {
+  if (port === 0) return [];
   const findings = new Findings("ports", `${what} at ${formatHostPort(host, port)}`);
+  const wanted = { host, port, flag: flags[what], findings };
   const tcp = await tryListening({ host, port });
-  if (tcp !== undefined) await explain(question, "TCP", tcp, findings);
-  const datagrams = udp && tcp !== "EADDRNOTAVAIL" ? await bindUdp(host, port) : undefined;
-  if (datagrams !== undefined) await explain(question, "UDP", datagrams, findings);
-  return findings.orOk(udp ? "TCP and UDP are free" : "TCP is free");
+  if (tcp !== undefined) await explain(wanted, "TCP", tcp);
+  if (what === "RPC") return findings.orOk("TCP is free");
+  const udp = tcp === "EADDRNOTAVAIL" ? undefined : await bindUdp(host, port);
+  if (udp !== undefined) await explain(wanted, "UDP", udp);
+  return findings.orOk("TCP and UDP are free");
 }
 
 async function explain(
-  { flag, host, port }: PortQuestion,
+  { findings, flag, host, port }: HostPort & { flag: string; findings: Findings },
   way: "TCP" | "UDP",
   code: string,
-  findings: Findings,
 ): Promise<Found> {
   switch (code) {
     case "EADDRINUSE": {

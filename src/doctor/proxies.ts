@@ -63,9 +63,8 @@ async function examineLb(config: LbConfig | Error, scene: Scene, deps: ServerDep
   const health = { isolated: false, awareness: 0 };
   const view = contact && { self, members: members.map(lbMember), health, joined: true };
   const isOurs = setup === undefined || (await isSeenHere(setup));
-  const keeper = { told, isOurs, file: setup?.lbFile };
   const status = unlessFault(() => readStatus(statusFileIn(config.stateDir)));
-  return examineBalancers({ config, path, view, deps, status, keeper, now: new Date() });
+  return examineBalancers({ config, path, view, deps, status, told, isOurs, file: setup?.lbFile });
 }
 
 /**

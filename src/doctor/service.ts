@@ -9,13 +9,6 @@ import { firstTextOf, nearTo, pathIn, whyMissing } from "./paths.js";
 import { type CommandPlace, findProgram } from "./programs.js";
 import { examineProgram } from "./script.js";
 
-export interface ServiceQuestion extends CommandPlace {
-  /** The command line that starts the service. */
-  readonly command: string;
-  /** Start it for a moment to hear what it says. */
-  readonly tries: boolean;
-}
-
 /** How long a service that is tried may run. */
 const tryTime = 3_000;
 
@@ -25,18 +18,17 @@ const interpreters = /^(sh|bash|dash|ash|python[\d.]*|node|perl|ruby|php|java)$/
 /**
  * Why a service would not start with its command line on this machine: its program, and the files and
  * folders that the command line and its configuration file name. What it would do with them only it knows.
+ * With `tries` the doctor starts it for a moment to hear what it says.
  */
-export async function examineService(question: ServiceQuestion): Promise<Found> {
-  const { command, folder, tries } = question;
+export async function examineService(command: string, place: CommandPlace, tries: boolean) {
   const findings = new Findings("service", `service ${command}`);
   const { words } = firstCommand(command);
   const [program = "", ...rest] = words;
   if (program === "") return findings.skip("only a shell can tell what it runs");
-  await examineCommand(words, question, findings);
-  await examinePort(portOf(rest, configsOf(rest, folder)), findings);
-  if (tries && !findings.all.some(({ found }) => /^listens/.test(found))) {
-    await tryIt(question, findings);
-  }
+  await examineCommand(words, place, findings);
+  await examinePort(portOf(rest, configsOf(rest, place.folder)), findings);
+  const listens = findings.all.some(({ found }) => /^listens/.test(found));
+  if (tries && !listens) await tryIt(command, place.folder, findings);
   if (findings.all.length > 0) return findings.all;
   return findings.ok("its program, and the files and folders that it names, are there");
 }
@@ -192,7 +184,7 @@ async function examinePort(port: number | undefined, findings: Findings): Promis
   }
 }
 
-async function tryIt({ command, folder }: ServiceQuestion, findings: Findings): Promise<Found> {
+async function tryIt(command: string, folder: string, findings: Findings): Promise<Found> {
   const limits = { timeout: tryTime, cwd: folder };
   const { code, output, signal, timedOut } = await runProgram(["/bin/sh", "-c", command], limits);
   const words = output.trim().split("\n").slice(-3).join(" | ");

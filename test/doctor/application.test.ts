@@ -22,7 +22,7 @@ const ended: ApplicationState = {
 
 async function examined(over: Partial<ApplicationState>, port?: number) {
   const portTag = port?.toString();
-  return await examineApplication({ state: { ...ended, ...over }, path: "/usr/bin:/bin", portTag });
+  return await examineApplication({ ...ended, ...over }, "/usr/bin:/bin", portTag);
 }
 
 /** A process that listens, and says where. */

@@ -34,8 +34,9 @@ async function examined(answers: readonly StatusAnswer[], isOurs: boolean): Prom
       members: [],
     },
     status: undefined,
-    keeper: { told: answers, isOurs, file },
-    now: new Date(),
+    told: answers,
+    isOurs,
+    file,
   });
   return `${words(findings)}\n${told(findings).join("\n")}`;
 }

@@ -20,8 +20,6 @@ async function listen(): Promise<number> {
   return typeof address === "object" && address !== null ? address.port : 0;
 }
 
-const gossip = { what: "gossip", flag: "-bind", udp: true };
-
 test("ports that are free are well, and are free afterwards", async () => {
   const server = createServer().listen(0, host);
   await once(server, "listening");
@@ -29,7 +27,7 @@ test("ports that are free are well, and are free afterwards", async () => {
   const port = typeof address === "object" && address !== null ? address.port : 0;
   await new Promise((resolve) => server.close(resolve));
   for (const _ of [1, 2]) {
-    expect(told(await examinePorts({ ...gossip, host, port }))).toEqual([
+    expect(told(await examinePorts("gossip", { host, port }))).toEqual([
       "ok: TCP and UDP are free",
     ]);
   }
@@ -37,7 +35,7 @@ test("ports that are free are well, and are free afterwards", async () => {
 
 test("a port that is taken is told with who has it", async () => {
   const port = await listen();
-  const found = words(await examinePorts({ ...gossip, host, port }));
+  const found = words(await examinePorts("gossip", { host, port }));
   expect(found).toContain(`TCP port ${port} is taken by node`);
   expect(found).toContain(`process ${process.pid}`);
   expect(found).toContain(`-bind ${host}:${port + 1}`);
@@ -48,13 +46,13 @@ test("UDP alone may be taken", async () => {
   await once(socket, "listening");
   onTestFinished(() => void socket.close());
   const { port } = socket.address();
-  const found = words(await examinePorts({ ...gossip, host, port }));
+  const found = words(await examinePorts("gossip", { host, port }));
   expect(found).toContain(`UDP port ${port} is taken`);
   expect(found).not.toContain("TCP port");
 });
 
 test("an address of another machine is told with those that there are", async () => {
-  const found = words(await examinePorts({ ...gossip, host: "192.0.2.7", port: 7_946 }));
+  const found = words(await examinePorts("gossip", { host: "192.0.2.7", port: 7_946 }));
   expect(found).toContain("192.0.2.7 is no address of this machine");
   expect(found).toContain("127.0.0.1");
 });

@@ -6,7 +6,7 @@ import { Folder, told, words } from "./files.js";
 
 async function examined(command: string, folder: Folder, tries = false) {
   const path = "/usr/bin:/bin";
-  return await examineService({ command, path, folder: folder.path, tries });
+  return await examineService(command, { path, folder: folder.path }, tries);
 }
 
 async function open(port = 0): Promise<number> {

@@ -14,7 +14,7 @@ const maxRemedies = 4;
 
 /** What the doctor finds of the agent's application. `portTag` is the member's tag `port`. */
 export function findingsAbout(state: ApplicationState, portTag: string | undefined) {
-  return examineApplication({ state, path: process.env.PATH ?? defaultPath, portTag });
+  return examineApplication(state, process.env.PATH ?? defaultPath, portTag);
 }
 
 /**

@@ -4,8 +4,8 @@ import { checkConfig } from "../../agent/config/config-check.js";
 import { lbConfigOf } from "../../agent/config/lb-config.js";
 import { options } from "../../agent/config/settings.js";
 import { loadKeyring } from "../../agent/disk/keyring-file.js";
-import { handlerKey, parseHandler } from "../../agent/handlers/handler-spec.js";
-import { resolveBind, splitRpcAddress } from "../../agent/net/addresses.js";
+import { grouped, handlerKey, parseHandler } from "../../agent/handlers/handler-spec.js";
+import { resolveBind, splitRpcAddress, usualPort } from "../../agent/net/addresses.js";
 import { resolveTargets, seedCommand } from "../../agent/net/join-targets.js";
 import { holdFor } from "../../agent/net/lookup.js";
 import { formatIp } from "../../base/address.js";
@@ -77,10 +77,8 @@ export const doctorCommand: Command = {
       tries: args.isOn("try"),
       timeout: args.duration("timeout") ?? defaultTimeout,
     });
-    const isVerbose = args.isOn("verbose");
-    terminal.out(
-      format === "json" ? diagnosisJson(diagnosis) : diagnosisText(diagnosis, isVerbose),
-    );
+    const write = format === "json" ? diagnosisJson : diagnosisText;
+    terminal.out(write(diagnosis, args.isOn("verbose")));
     return exitCodeOf(diagnosis);
   },
 };
@@ -113,7 +111,7 @@ async function planOf(args: Arguments, terminal: Terminal): Promise<PlannedAgent
     lb: await lbConfigOf(config).catch(ignoreFault),
     parseHandlers: setupsOf,
     resolveSeed: async (seed) => {
-      const found = resolveTargets([seed], bind?.address.port ?? 7_946);
+      const found = resolveTargets([seed], bind?.address.port ?? usualPort);
       const { failures, targets } = await holdFor(found);
       return targets.length === 0 ? failures.join("; ") : targets.map(({ address }) => address);
     },
@@ -149,12 +147,11 @@ function clientHost(host: string): string {
 
 /** Several filters before one script are one handler here. */
 function setupsOf(texts: readonly string[]): readonly HandlerSetup[] {
-  const filters = new Map<string, string[]>();
-  for (const spec of texts.flatMap((text) => unlessFault(() => parseHandler(text)) ?? [])) {
-    const known = filters.get(spec.script) ?? [];
-    filters.set(spec.script, [...known, handlerKey(spec).replace(/:$/, "")]);
-  }
-  return [...filters].map(([script, names]) => ({ filters: names, script }));
+  const specs = texts.flatMap((text) => unlessFault(() => parseHandler(text)) ?? []);
+  return grouped(specs, ({ script }) => script).map((group) => ({
+    filters: group.map((spec) => handlerKey(spec).replace(/:$/, "")),
+    script: group[0].script,
+  }));
 }
 
 function verdictOf({ findings, cutOff }: Diagnosis): keyof typeof exitCodes {
