@@ -1,3 +1,4 @@
+import { setNewest } from "../base/set-newest.js";
 import type { Millis } from "../base/units.js";
 import type { Acked, Observation } from "../swim/observation.js";
 import { type Deed, maxNamed } from "./deed.js";
@@ -90,13 +91,9 @@ export class Chronicle {
   #time({ node, rtt }: Acked): void {
     for (const sink of this.#rttSinks) sink(rtt);
     const kept = this.#roundTrips.get(node) ?? [];
-    this.#roundTrips.delete(node);
     kept.push({ at: this.#wallClock(), rtt });
     if (kept.length > maxRoundTrips) kept.shift();
-    this.#roundTrips.set(node, kept);
-    if (this.#roundTrips.size <= maxTimed) return;
-    const [oldest] = this.#roundTrips.keys();
-    if (oldest !== undefined) this.#roundTrips.delete(oldest);
+    setNewest(this.#roundTrips, node, kept, maxTimed);
   }
 }
 

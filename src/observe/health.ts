@@ -11,16 +11,8 @@ export interface HealthFacts {
   readonly self: Pick<SelfInfo, "joined" | "isolated" | "members"> | undefined;
 }
 
-/** What a health check says and ends with. */
-export interface HealthVerdict {
-  /** 0: all is well. */
-  readonly code: 0 | 1;
-  /** One line. */
-  readonly text: string;
-}
-
-/** Whether an agent is well; with `mustBeReady` also whether it takes traffic. */
-export function verdictOn(facts: HealthFacts, mustBeReady: boolean): HealthVerdict {
+/** Whether an agent is well, as an exit code and one line; with `mustBeReady` also whether it takes traffic. */
+export function verdictOn(facts: HealthFacts, mustBeReady: boolean): { code: 0 | 1; text: string } {
   const fault = faultOf(facts, mustBeReady);
   const words = fault === undefined ? `healthy: ${describeHealth(facts)}` : `not ${fault}`;
   const text = `${escapeControls(facts.name)} is ${escapeControls(words)}`;

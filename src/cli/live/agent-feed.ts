@@ -1,4 +1,5 @@
-import { OperatorError } from "../../base/errors.js";
+import { deferred } from "../../base/deferred.js";
+import { asFault, OperatorError } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
 import { memberEvents } from "../../observe/deed.js";
 import type { RpcClient } from "../../rpc/client.js";
@@ -40,7 +41,7 @@ export async function followAgent<T, End>(feed: AgentFeed<T>, until: Promise<End
   let agent: RpcClient | undefined;
   let isOver = false;
   let isWoken = false;
-  let endPause = (): void => {};
+  let pauseEnd = deferred();
   try {
     return await Promise.race([until, keepVisiting().then(() => until)]);
   } finally {
@@ -54,11 +55,11 @@ export async function followAgent<T, End>(feed: AgentFeed<T>, until: Promise<End
       try {
         await visit();
       } catch (thrown) {
-        if (!(thrown instanceof OperatorError)) throw thrown;
+        const { message } = asFault(thrown);
         if (isOver) return;
-        const isFinal = finalErrors.some((text) => thrown.message.includes(text));
+        const isFinal = finalErrors.some((text) => message.includes(text));
         if (isFinal || (value === undefined && !feed.isPatient)) throw thrown;
-        feed.onState({ kind: "away", reason: thrown.message, value });
+        feed.onState({ kind: "away", reason: message, value });
         await pause(reconnectPause);
       }
     }
@@ -80,7 +81,7 @@ export async function followAgent<T, End>(feed: AgentFeed<T>, until: Promise<End
         await Promise.race([untilDue(), lost]);
       }
     } finally {
-      endPause();
+      pauseEnd.resolve();
       agent.close();
     }
   }
@@ -91,14 +92,12 @@ export async function followAgent<T, End>(feed: AgentFeed<T>, until: Promise<End
   }
 
   function pause(time: Millis): Promise<unknown> {
-    const ended = new Promise<void>((resolve) => {
-      endPause = resolve;
-    });
-    return within(time, ended);
+    pauseEnd = deferred();
+    return within(time, pauseEnd.promise);
   }
 
   function wake(): void {
     isWoken = true;
-    endPause();
+    pauseEnd.resolve();
   }
 }

@@ -1,3 +1,4 @@
+import { deferred } from "../../base/deferred.js";
 import { counted } from "../../base/phrases.js";
 import type { Screen, Terminal } from "../command.js";
 import { escapeControls, occurrences } from "../output.js";
@@ -31,10 +32,7 @@ export async function showLive<T>(view: LiveView<T>, screen: Screen, terminal: T
   let state: FeedState<T> | undefined;
   let offset = 0;
   let restore: (() => void) | undefined;
-  let quit = (): void => {};
-  const ended = new Promise<void>((resolve) => {
-    quit = resolve;
-  });
+  const { promise: ended, resolve: quit } = deferred();
   terminal.onInterrupt(quit);
   await followAgent({ ...view, onState }, ended).finally(() => restore?.());
 

@@ -1,4 +1,5 @@
 import { byName, sortedByKey } from "../../base/compare-texts.js";
+import { oncePer } from "../../base/once-per.js";
 
 /** One member as an agent sees it, in what all agents have to see alike. */
 export interface ViewEntry {
@@ -72,18 +73,12 @@ interface Fingerprint {
   readonly digest: string;
 }
 
-const known = new WeakMap<ViewEntry, Fingerprint>();
-
-function fingerprintOf(given: ViewEntry): Fingerprint {
-  const found = known.get(given);
-  if (found !== undefined) return found;
+const fingerprintOf = oncePer((given: ViewEntry): Fingerprint => {
   const entry = comparable(given);
   const { name, address, status, tags } = entry;
   const bucket = Number.parseInt(textDigest([name]).slice(0, 8), 16) % bucketCount;
-  const made = { entry, bucket, digest: textDigest([name, address, status, tagsDigest(tags)]) };
-  known.set(given, made);
-  return made;
-}
+  return { entry, bucket, digest: textDigest([name, address, status, tagsDigest(tags)]) };
+});
 
 /** Bytes that are no UTF-8 are read in one way from gossip and in another from RPC. */
 function comparable(entry: ViewEntry): ViewEntry {
