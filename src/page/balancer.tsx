@@ -24,10 +24,8 @@ const conditionWords: Readonly<Record<BalancerStatus["condition"], string>> = {
  * What the agent wants of a proxy beside what the proxy serves. It is one line while all is as wanted; it
  * opens when something is not, and stays open until the reader closes it.
  */
-export const BalancerCard = memo(function BalancerCard({
-  balancer,
-  chosen,
-}: BalancerProps): JSX.Element {
+export const BalancerCard = memo(function BalancerCard(props: BalancerProps): JSX.Element {
+  const { balancer, chosen } = props;
   const now = useAgentNow();
   const { name, kind, condition, dryRun, file, ok, pools, appliedAt } = balancer;
   const known = balancer.process !== null;

@@ -28,10 +28,8 @@ export const Board = memo(function Board(props: BoardProps): JSX.Element {
   const [place, { width }] = useSize<HTMLDivElement>();
   const lanes = useMemo(() => lanesOf(members, tag), [members, tag]);
   const beside = tag === undefined || width < 560 ? 0 : laneTitle;
-  const cells = useMemo(
-    () => cellsFor(lanes, Math.max(160, width - 32 - beside)),
-    [lanes, width, beside],
-  );
+  const room = Math.max(160, width - 32 - beside);
+  const cells = useMemo(() => cellsFor(lanes, room), [lanes, room]);
 
   const onKeyDown = (event: KeyboardEvent) => {
     const options = [...(place.current?.querySelectorAll<HTMLElement>("[data-member]") ?? [])];

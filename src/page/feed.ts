@@ -1,3 +1,4 @@
+import { reasonOf } from "../base/errors.js";
 import type { LbStatus } from "../lb/report/status.js";
 import type { MemberInfo, SelfInfo } from "../observe/member-info.js";
 import type { TimedEntry } from "../observe/topics.js";
@@ -55,7 +56,7 @@ export class PageFeed {
     addEventListener("online", this.retry);
     this.#watch();
     for (;;) {
-      const reason = await this.#once().catch(reasonOf);
+      const reason = await this.#once().catch(whyLost);
       clearTimeout(this.#soon);
       this.#soon = undefined;
       await this.#pause(reason);
@@ -205,9 +206,9 @@ async function refusalOf(answer: Response): Promise<Error> {
   return answer.status === 404 ? new NotFound(message) : new Error(message);
 }
 
-function reasonOf(error: unknown): string {
-  if (error instanceof TypeError) return "it cannot be reached";
-  return error instanceof Error ? error.message : String(error);
+/** `fetch` throws a TypeError if no connection can be made. */
+function whyLost(error: unknown): string {
+  return error instanceof TypeError ? "it cannot be reached" : reasonOf(error);
 }
 
 /**

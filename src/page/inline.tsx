@@ -1,4 +1,4 @@
-import type { JSX } from "preact";
+import type { ComponentProps, JSX } from "preact";
 import { sortedByKey } from "../base/compare-texts.js";
 import { shortened, shown } from "./format.js";
 import { useActions } from "./hooks.js";
@@ -36,6 +36,11 @@ export function TagButtons({ tags }: { tags: Readonly<Record<string, string>> })
       </button>
     );
   });
+}
+
+/** A button that stays pressed while it `isOn`. */
+export function Toggle({ isOn, ...rest }: ComponentProps<"button"> & { isOn: boolean }) {
+  return <button type="button" aria-pressed={isOn} {...rest} />;
 }
 
 const radius = 6.5;

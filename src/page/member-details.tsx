@@ -107,12 +107,10 @@ function Curve({ times }: { times: readonly number[] }): JSX.Element | null {
   if (times.length < 2) return null;
   const most = Math.max(...times);
   const step = width / (times.length - 1);
-  const points = times.map((time, index): [number, number] => [
-    index * step,
-    height - 3 - (time / most) * (height - 8),
-  ]);
-  const line = points.map(([x, y]) => `${x.toFixed(1)},${y.toFixed(1)}`).join(" ");
-  const [lastX, lastY] = points.at(-1) ?? [0, 0];
+  const yOf = (time: number): number => height - 3 - (time / most) * (height - 8);
+  const line = times
+    .map((time, at) => `${(at * step).toFixed(1)},${yOf(time).toFixed(1)}`)
+    .join(" ");
   return (
     <svg
       class="curve"
@@ -124,7 +122,7 @@ function Curve({ times }: { times: readonly number[] }): JSX.Element | null {
     >
       <polygon points={`0,${height} ${line} ${width},${height}`} />
       <polyline points={line} />
-      <circle cx={lastX} cy={lastY} r={2.5} />
+      <circle cx={width} cy={yOf(times.at(-1) ?? 0)} r={2.5} />
     </svg>
   );
 }

@@ -5,7 +5,7 @@ import { Board } from "./board.js";
 import { CopyableCommand, joinAdvice } from "./commands.js";
 import { counted, shown, thousands } from "./format.js";
 import { useNarrow } from "./hooks.js";
-import { StandingIcon } from "./inline.js";
+import { StandingIcon, Toggle } from "./inline.js";
 import { arrangingTags } from "./lanes.js";
 import { MemberList } from "./member-list.js";
 import {
@@ -57,17 +57,16 @@ export function MembersCard(props: MembersProps): JSX.Element {
           {standings
             .filter((standing) => standing !== "alive" && counts[standing] > 0)
             .map((standing) => (
-              <button
+              <Toggle
                 key={standing}
-                type="button"
                 class={standing}
-                aria-pressed={search.standings.includes(standing)}
+                isOn={search.standings.includes(standing)}
                 data-count={standing}
                 onClick={() => toggle(standing)}
               >
                 <StandingIcon standing={standing} />
                 {thousands(counts[standing])} {standing}
-              </button>
+              </Toggle>
             ))}
         </fieldset>
         <div class="tools">
@@ -96,14 +95,9 @@ export function MembersCard(props: MembersProps): JSX.Element {
           )}
           <fieldset class="choice" aria-label="View">
             {(["board", "list"] as const).map((one) => (
-              <button
-                key={one}
-                type="button"
-                aria-pressed={view === one}
-                onClick={() => setView(one)}
-              >
+              <Toggle key={one} isOn={view === one} onClick={() => setView(one)}>
                 {views[one]}
-              </button>
+              </Toggle>
             ))}
           </fieldset>
         </div>

@@ -22,10 +22,7 @@ export function matchOf({ desired, served, weight }: ServerStatus, answers: bool
 }
 
 /** Servers that the proxy does not serve as wanted; `answers`: whether it can be asked. */
-export function differingOf(
-  pools: readonly PoolStatus[],
-  answers: boolean,
-): readonly ServerStatus[] {
+export function differingOf(pools: readonly PoolStatus[], answers: boolean): ServerStatus[] {
   return pools
     .flatMap(({ servers }) => servers)
     .filter((server) => matchOf(server, answers) === "differs");

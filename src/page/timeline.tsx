@@ -3,7 +3,7 @@ import { useContext, useMemo, useState } from "preact/hooks";
 import { type Entry, entriesAbout } from "../observe/chronicle.js";
 import { ago, clockTime, counted, dayOf, shortened, shown, span as spanWords } from "./format.js";
 import { ClockAhead, memo, useActions, useNow } from "./hooks.js";
-import { Sentence } from "./inline.js";
+import { Sentence, Toggle } from "./inline.js";
 import type { PageState } from "./state.js";
 import { type DeedWords, describeDeed, type Part, type Tone, type Topic, topics } from "./words.js";
 
@@ -23,13 +23,11 @@ export const Timeline = memo(function Timeline(props: TimelineProps): JSX.Elemen
   const { choose } = useActions();
   const clockAhead = useContext(ClockAhead);
   const [topic, setTopic] = useState<Topic>();
+  const toggleTopic = (one: Topic) => setTopic(topic === one ? undefined : one);
   const [everyStep, setEveryStep] = useState(false);
   const [most, setMost] = useState(atOnce);
   const now = Math.floor((useNow(5_000) + clockAhead) / 5_000) * 5_000;
-  const related = useMemo(
-    () => (about === undefined ? happenings : aboutMember(happenings, about)),
-    [happenings, about],
-  );
+  const related = useMemo(() => aboutMember(happenings, about), [happenings, about]);
   const rows = useMemo(() => {
     return related
       .map((happening) => ({ happening, words: describeDeed(happening.deed, self) }))
@@ -59,14 +57,9 @@ export const Timeline = memo(function Timeline(props: TimelineProps): JSX.Elemen
       <fieldset class="topics">
         <legend class="hidden">What is shown</legend>
         {topics.map((one) => (
-          <button
-            key={one}
-            type="button"
-            aria-pressed={topic === one}
-            onClick={() => setTopic(topic === one ? undefined : one)}
-          >
+          <Toggle key={one} isOn={topic === one} onClick={() => toggleTopic(one)}>
             {one}
-          </button>
+          </Toggle>
         ))}
       </fieldset>
       {/* biome-ignore lint/a11y/noNoninteractiveTabindex: it scrolls */}
@@ -93,7 +86,8 @@ export const Timeline = memo(function Timeline(props: TimelineProps): JSX.Elemen
   );
 });
 
-function aboutMember(happenings: readonly Entry[], about: string): readonly Entry[] {
+function aboutMember(happenings: readonly Entry[], about: string | undefined): readonly Entry[] {
+  if (about === undefined) return happenings;
   // An agent newer than this page may have deeds that name no member.
   const known = happenings.filter(({ deed }) => "node" in deed || "nodes" in deed);
   return entriesAbout(known, about);
@@ -148,13 +142,6 @@ const Item = memo(function Item(props: ItemProps): JSX.Element {
   );
 });
 
-/** What happened in one part of the time that a strip shows. */
-export interface TimeSlot {
-  readonly from: number;
-  readonly counts: Readonly<Record<Tone, number>>;
-  readonly total: number;
-}
-
 /** Spans that read well: 5 min, 15 min, 1 h, 6 h, 1 d. */
 const spans = [5, 15, 60, 360, 1_440].map((minutes) => minutes * 60_000);
 
@@ -170,7 +157,7 @@ export function timeSlotsOf(
   now: number,
   span: number,
   count: number,
-): readonly TimeSlot[] {
+) {
   const width = span / count;
   // Slots begin at fixed times, or all of them would change with every second.
   const end = (Math.floor(now / width) + 1) * width;
