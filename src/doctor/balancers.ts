@@ -41,7 +41,7 @@ export interface BalancersQuestion {
   readonly file: string | null | undefined;
 }
 
-/** What the agent knows of its proxy, and another user or another container cannot see. */
+/** Checks of what the agent sees of its proxy, and another user or another container does not. */
 const ofProxy: ReadonlySet<CheckName> = new Set([
   "proxy-program",
   "proxy-files",

@@ -13,17 +13,17 @@ export interface ClusterQuestion {
   readonly peers: Peers;
   /** Whether gossip is encrypted. */
   readonly encrypted: boolean;
-  /** Whom the agent is to join, as it was written. */
+  /** The members that the agent is to join, as the operator wrote them. */
   readonly seeds: readonly string[];
 }
 
-/** Others that are asked at most: what is wrong with the network shows with a few of them. */
+/** The doctor asks at most so many other members: a few of them show what is wrong with the network. */
 const mostPeers = 16;
 
-/** Failed members that are looked at, all at once; of the others only the names are told. */
+/** The doctor looks at so many failed members, all at once; it only names the others. */
 const mostLost = 64;
 
-/** A difference of clocks that is told: log lines of two machines cannot be put in order then. */
+/** If clocks differ by more than this, the log lines of two machines cannot be put in order. */
 const clockTolerance = 1_000;
 
 /** Whether the members find and reach each other. */

@@ -69,7 +69,7 @@ export function firstTextOf(path: string): string {
   return beginningOf(path, 64 * 1024).toString("utf8");
 }
 
-/** Names that are looked at before a search is given up, and folders below each other. */
+/** A search gives up after so many names, and goes no deeper than so many folders. */
 const mostLooked = 5_000;
 const deepest = 4;
 

@@ -200,7 +200,7 @@ function codeLines(text: string): readonly { code: string; line: number }[] {
   return lines;
 }
 
-/** What handlers call and systems lack; all else is told by the status 127 of a run. */
+/** Programs that handlers often call and systems often lack; the status 127 of a run tells of all others. */
 const tools =
   "bash|curl|gossipd|handlebars|haproxy|jq|nc|nginx|node|python3|serf|service|socat|sudo|systemctl|wget";
 const toolCall = new RegExp(

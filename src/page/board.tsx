@@ -137,7 +137,7 @@ interface CellProps {
 const Cell = memo(function Cell(props: CellProps): JSX.Element {
   const { name, standing, detail, own, chosen, note } = props;
   const { choose } = useActions();
-  // Among dots, those have a name that the operator must look at.
+  // Among dots, a member that the operator must look at keeps its name.
   const isDot = detail === "dot" && standing !== "failed" && standing !== "suspected";
   return (
     <div

@@ -23,7 +23,7 @@ const answerWithin: Millis = 700;
 /** In a group of at most this size each answer comes through two others as well: the way may be the trouble. */
 const maxRelayed = 50;
 
-/** Members that are asked for a further page at one time; more of the same says nothing new. */
+/** `why` asks at most so many members for a further page; more of them would say nothing new. */
 const maxAskedAgain = 40;
 
 const dictionary = Buffer.from(whyDictionary);

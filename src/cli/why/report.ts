@@ -17,7 +17,7 @@ export interface WhyReport {
   readonly hearing: Hearing;
 }
 
-/** Rows of the time line that are shown unless all are wanted; the newest. */
+/** Without `-all` the report shows so many rows of the time line, the newest. */
 const shownRows = 60;
 
 /** Names of a row in the text form. */

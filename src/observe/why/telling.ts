@@ -16,10 +16,10 @@ export type Item =
   | { readonly kind: "loss"; readonly loss: Loss }
   | { readonly kind: "rtt"; readonly roundTrip: RoundTrip };
 
-/** Other members that are named; more only say again that it was not one alone. */
+/** A member names at most so many others that it lost; more would only say again that it was not one alone. */
 const maxLosses = 24;
 
-/** Round trips that are told. */
+/** A member tells at most so many round trips. */
 const maxRoundTrips = 10;
 
 /** What happened to others counts if it was so near to what happened to the one in question. */
