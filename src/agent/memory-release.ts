@@ -105,17 +105,14 @@ export const processMemory: Pick<MemoryReleaseParts, "collect" | "heldBytes"> = 
     return total_physical_size + malloced_memory;
   },
   collect: () => {
-    if (isTuned || !tunable.has(major)) {
-      collectAll();
-      return;
-    }
+    const tunes = !isTuned && tunable.has(major);
     isTuned = true;
     // The code of the start does not run again, and goes with this collection rather than with the sixth.
-    setFlagsFromString("--bytecode-old-age=1");
+    if (tunes) setFlagsFromString("--bytecode-old-age=1");
     collectAll();
     // Young garbage goes before it has touched all pages of its space. Given at the start, this flag would make
     // V8 refuse all code that was compiled beforehand.
-    setFlagsFromString("--bytecode-old-age=6 --minor-gc-task-trigger=10");
+    if (tunes) setFlagsFromString("--bytecode-old-age=6 --minor-gc-task-trigger=10");
   },
 };
 

@@ -72,11 +72,8 @@ export class TagKeeper {
    * A later {@link change} of such a tag replaces it.
    */
   async cover(set: Tags): Promise<void> {
-    const passing = new Map(this.#layers.passing);
-    for (const [key, value] of set) {
-      if (value === "") passing.delete(key);
-      else passing.set(key, value);
-    }
+    const passing = new Map([...this.#layers.passing, ...set]);
+    for (const [key, value] of set) if (value === "") passing.delete(key);
     if (sameTags(passing, this.#layers.passing)) return;
     await this.#apply({ ...this.#layers, passing });
   }

@@ -43,10 +43,7 @@ export function parseListeners(text: string): readonly ListeningSocket[] {
 /** Words of four bytes in the order of the machine, which is little-endian wherever Node.js runs. */
 function readIp(hex: string): Uint8Array | undefined {
   if (!/^([0-9A-F]{8}|[0-9A-F]{32})$/.test(hex)) return undefined;
-  const bytes = Buffer.from(hex, "hex").swap32();
-  const isMapped =
-    bytes.length === 16 && bytes.readUInt32BE(8) === 0xffff && bytes.readBigUInt64BE() === 0n;
-  return isMapped ? bytes.subarray(12) : bytes;
+  return Buffer.from(hex, "hex").swap32();
 }
 
 /** Whether others reach something at a port, or at which ones else. */

@@ -4,6 +4,7 @@ import { parseDuration } from "../../base/duration.js";
 import { OperatorError } from "../../base/errors.js";
 import { isObject } from "../../base/json-object.js";
 import { parseFirstJson } from "../../base/json-value.js";
+import { firstOf } from "../../base/phrases.js";
 import { suggest } from "../../base/suggest.js";
 import { readTextFile } from "../../files/read-text.js";
 import { askingSystem } from "../system-errors.js";
@@ -87,12 +88,10 @@ const shownKeys = 32;
 function invalidKeys(path: string, keys: readonly string[]): string {
   // A known one is left over if the object has it twice, spelt in two ways.
   const known = knownNames(path);
-  const shown = keys.slice(0, shownKeys);
-  const unknown = shown.filter((key) => findFolded(known, key) === undefined);
+  const unknown = keys.slice(0, shownKeys).filter((key) => findFolded(known, key) === undefined);
   const near = unknown.flatMap((key) => suggest(key, known) ?? []);
   const hint = near.map((key) => `"${key}"`).join(", ");
-  const more = keys.length > shown.length ? ` and ${keys.length - shown.length} more` : "";
-  const text = `'${path}' has invalid keys: ${shown.join(", ")}${more}`;
+  const text = `'${path}' has invalid keys: ${firstOf(keys, shownKeys)}`;
   return hint === "" ? text : `${text}, did you mean ${hint}?`;
 }
 

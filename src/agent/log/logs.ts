@@ -18,11 +18,6 @@ type LineSink = (line: string) => void;
 /** Takes what stdout gets as well, without time, level and newline. */
 type TextSink = (level: Level, text: string) => void;
 
-interface LogMonitor {
-  readonly severity: number;
-  readonly sink: LineSink;
-}
-
 /** One log record before it is text. */
 interface LogRecord {
   /** Milliseconds since 1970. */
@@ -46,7 +41,7 @@ export class Logs {
   #gated: string[] | undefined = [];
   /** The last {@link keptRecords}, the oldest first. */
   readonly #kept: LogRecord[] = [];
-  readonly #followers = new Set<LogMonitor>();
+  readonly #followers = new Set<{ readonly severity: number; readonly sink: LineSink }>();
   #copy: TextSink | undefined;
 
   /** `write` takes text for stdout, newlines included. Throws OperatorError on an unknown level. */

@@ -1,10 +1,9 @@
 import { PerformanceObserver } from "node:perf_hooks";
 import { seconds } from "../../base/units.js";
 import type { RpcCounters } from "../../rpc/host.js";
-import type { Serf } from "../../serf/serf.js";
+import type { AgentContext } from "../context.js";
 import type { AgentPart } from "../part.js";
 import { unlessRefused } from "../system-errors.js";
-import type { Metrics } from "./metrics.js";
 
 /** How often counters and the runtime are looked at if a server gets the metrics at once, as in go-metrics. */
 const period = seconds(1);
@@ -15,15 +14,11 @@ const rarely = seconds(10);
 /** A look comes this long before a period ends, so that what it finds counts for that one. */
 const lead = 50;
 
-export interface PolledParts {
-  readonly serf: Serf;
-  readonly rpc: RpcCounters;
-  readonly metrics: Metrics;
-}
+type Polled = Pick<AgentContext, "metrics" | "serf"> & { readonly rpc: RpcCounters };
 
 /** Reads what no part tells the metrics by itself: counters that grew, and how the process does. */
 export class MetricPoll implements AgentPart {
-  readonly #parts: PolledParts;
+  readonly #parts: Polled;
   readonly #last = new Map<string, number>();
   #timer: NodeJS.Timeout | undefined;
   #collections: PerformanceObserver | undefined;
@@ -31,7 +26,7 @@ export class MetricPoll implements AgentPart {
   #collected = 0;
   #collectedMillis = 0;
 
-  constructor(parts: PolledParts) {
+  constructor(parts: Polled) {
     this.#parts = parts;
   }
 
@@ -114,7 +109,7 @@ export class MetricPoll implements AgentPart {
 }
 
 /** Counters under Serf's names. */
-function countersOf({ rpc, serf }: PolledParts): readonly (readonly [string, number])[] {
+function countersOf({ rpc, serf }: Polled): readonly (readonly [string, number])[] {
   const { coordinateCounters: coordinates, counters, swimCounters: swim } = serf;
   return [
     ["agent.ipc.accept", rpc.accepted],

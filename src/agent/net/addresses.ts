@@ -47,18 +47,11 @@ export function splitRpcAddress(text: string): { host: string; port: number } {
   return { host, port };
 }
 
-/** Where the agent listens, and what it tells the operator about the choice. */
-export interface BindChoice {
-  readonly address: Address;
-  readonly notice: string | undefined;
-  /** The interface whose address it is, as none was given. */
-  readonly chosenOf?: string;
-}
-
-/** Resolves `-bind` and `-iface`. Throws {@link OperatorError}. */
-export async function resolveBind(
-  settings: Pick<Settings, "bind" | "interface">,
-): Promise<BindChoice> {
+/**
+ * Resolves `-bind` and `-iface`: where the agent listens and, if it chose the address of an interface, that
+ * interface and a notice for the operator. Throws {@link OperatorError}.
+ */
+export async function resolveBind(settings: Pick<Settings, "bind" | "interface">) {
   const { ip, port = usualPort } = await resolveOne("bind", settings.bind);
   const name = settings.interface;
   if (name === "") return { address: { ip, port }, notice: undefined };

@@ -53,10 +53,8 @@ export async function sourceTowards(
   const [first] = ways;
   if (first === undefined) return undefined;
   if (ways.every(({ source }) => sameIp(source, first.source))) return first.source;
-  const answers = ways.map(({ to }) => finder.answers(to, answerTime));
-  for (const [index, answer] of answers.entries()) {
-    if (await answer) return ways[index]?.source;
-  }
+  const asked = ways.map(({ source, to }) => ({ source, answer: finder.answers(to, answerTime) }));
+  for (const { answer, source } of asked) if (await answer) return source;
   return first.source;
 }
 

@@ -5,7 +5,7 @@ import { inheritedEnvironment } from "../../handler/handler-input.js";
 import type { SeedSource } from "../../serf/seeds.js";
 import type { JoinTarget } from "../../swim/join.js";
 import { Child } from "../../system/child.js";
-import { within } from "../../system/timers.js";
+import { inTime } from "../../system/timers.js";
 import type { AgentContext } from "../context.js";
 import { systemReason } from "../system-errors.js";
 import { type FindMembers, resolveTarget, resolveTargets, seedCommand } from "./join-targets.js";
@@ -62,16 +62,16 @@ async function runSeedCommand(command: string): Promise<string[]> {
     errors: (chunk) => errors.write(chunk),
     isBound: true,
   });
-  const ended = await within(commandTimeout, child.ended);
-  if (!ended) {
+  const end = await inTime(commandTimeout, child.ended);
+  if (end?.status === 0) return textOf(output).split(/\s+/).filter(Boolean);
+  if (end === undefined) {
     child.signal("SIGKILL");
     child.closeOutput();
   }
   const { fault, signal, status } = await child.ended;
-  if (status === 0 && ended) return textOf(output).split(/\s+/).filter(Boolean);
   const said = textOf(errors).trim().split("\n").at(-1);
   const exit = signal ?? (fault ? systemReason(fault) : `exit status ${status}`);
-  const parts = [`exec=${command}`, ended ? exit : "it took too long", said];
+  const parts = [`exec=${command}`, end === undefined ? "it took too long" : exit, said];
   throw new OperatorError(parts.filter(Boolean).join(": "));
 }
 

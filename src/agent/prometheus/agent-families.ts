@@ -146,12 +146,10 @@ export const clientFamilies: Families = {
         return [protocol, { [rcode]: value }];
       }),
   },
-  gossipd_dns_truncated_total: {
-    help: "Answers in DNS that told of a part of the members only, as not all fitted",
-    read: ({ names }) => names.figures?.truncated,
-  },
-  "gossipd_dns_dropped_total{reason}": {
-    help: "Questions in DNS without an answer, as there were too many or the asker may not ask",
-    read: ({ names }) => names.figures?.dropped,
-  },
+  ...fieldFamilies(({ names }) => names.figures, {
+    truncated:
+      "gossipd_dns_truncated_total Answers in DNS that told of a part of the members only, as not all fitted",
+    dropped:
+      "gossipd_dns_dropped_total{reason} Questions in DNS without an answer, as there were too many or the asker may not ask",
+  }),
 };
