@@ -188,6 +188,8 @@ export class Balancing {
       this.#open = before && (await this.#openedAgain(before.config));
       throw thrown;
     } finally {
+      // Other balancers would go on counting on a member that takes no part in the election any more.
+      if (before?.config.virtualIp && !this.#open?.config.virtualIp) this.#claim("");
       this.#announce();
       this.noteChange();
     }

@@ -190,6 +190,24 @@ describe("the load balancer inside an agent", () => {
     expect(readFileSync(join(bench.folder, "proxy.cfg"), "utf8")).toContain('"w2"');
   });
 
+  test.for(["the address", "the whole section"])(
+    "takes its tag vip back when a reload drops %s, and only then",
+    async (dropped) => {
+      const { config, host, part, set, tags } = await balancing();
+      // The machine has this address already, and no member contests it: no program is run.
+      const shared = { virtual_ip: { address: "127.0.0.1/8", port: 80 } };
+      const claims = () => tags.flatMap(({ vip }) => vip ?? []);
+      await part.open(config({}, shared));
+      part.start();
+      set();
+      await host.until("the address is claimed", () => claims().length > 0);
+      await part.reload(async () => config({ name: "other" }, shared));
+      expect(claims()).not.toContain("");
+      await part.reload(async () => (dropped === "the address" ? config() : undefined));
+      expect(claims().at(-1)).toBe("");
+    },
+  );
+
   test("hears of suspicions", async () => {
     const bench = await balancing();
     const pool = { name: "web", members: "role=web", port: 80, max_suspects: 1, probe: false };
