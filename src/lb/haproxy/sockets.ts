@@ -1,28 +1,40 @@
 import { createConnection } from "node:net";
+import { deferred } from "../../base/deferred.js";
 import { assert, OperatorError } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
+import { schedule } from "../../system/timers.js";
 
 /** What to do about a socket that is not there, and about one that may not be used. */
-interface Hints {
-  readonly missing: string;
-  readonly denied: string;
-}
+const hints = {
+  runtime: {
+    missing: 'start HAProxy, or give the path of its "stats socket" line',
+    denied: 'let this user in by "user", "group" or "mode" of the "stats socket" line',
+  },
+  master: {
+    missing: "start HAProxy with -W -S and this path",
+    denied: 'give this user the right by ",uid,", ",gid," or ",mode," behind the path of -S',
+  },
+};
 
-function troubleOf({ code, message }: NodeJS.ErrnoException, { denied, missing }: Hints): string {
-  if (code === "ENOENT") return `not there: ${missing}`;
-  if (code === "EACCES" || code === "EPERM") return `permission denied: ${denied}`;
+type SocketKind = keyof typeof hints;
+
+function troubleOf({ code, message }: NodeJS.ErrnoException, kind: SocketKind): string {
+  if (code === "ENOENT") return `not there: ${hints[kind].missing}`;
+  if (code === "EACCES" || code === "EPERM") return `permission denied: ${hints[kind].denied}`;
   return code === "ECONNREFUSED" ? "nobody listens there: has HAProxy stopped?" : message;
 }
 
-const runtimeHints: Hints = {
-  missing: 'start HAProxy, or give the path of its "stats socket" line',
-  denied: 'let this user in by "user", "group" or "mode" of the "stats socket" line',
-};
-
-const masterHints: Hints = {
-  missing: "start HAProxy with -W -S and this path",
-  denied: 'give this user the right by ",uid,", ",gid," or ",mode," behind the path of -S',
-};
+/** A connection that ends with its `outcome`. `lack` says what has not come, if the time runs out. */
+function connect(kind: SocketKind, path: string, timeout: Millis, lack: () => string) {
+  const socket = createConnection({ path }).setEncoding("utf8");
+  const { promise, resolve, reject } = deferred();
+  const fail = (what: string, cause?: unknown): void =>
+    reject(new OperatorError(`${kind} socket ${path}: ${what}`, { cause }));
+  socket.once("error", (error) => fail(troubleOf(error, kind), error));
+  const stuck = (): void => fail(`${lack()} within ${timeout} ms: is HAProxy stuck?`);
+  const outcome = promise.finally(schedule(timeout, stuck)).finally(() => socket.destroy());
+  return { socket, outcome, succeed: resolve, fail };
+}
 
 /** What follows every answer once `prompt` was said; no line of an answer begins so. */
 const prompt = "\n> ";
@@ -59,46 +71,28 @@ export class RuntimeSocket {
   async ask(commands: readonly string[]): Promise<readonly string[]> {
     if (commands.length === 0) return [];
     for (const command of commands) checkCommand(command);
-    return new Promise((resolve, reject) => {
-      const received: string[] = [];
-      let length = 0;
-      let prompts = 0;
-      let tail = "";
-      const expected = commands.length + 1;
-      const socket = createConnection(this.path);
-      socket.setEncoding("utf8");
-
-      const fail = (what: string, cause?: unknown): void => {
-        clearTimeout(timer);
-        socket.destroy();
-        reject(new OperatorError(`runtime socket ${this.path}: ${what}`, { cause }));
-      };
-      const state = (): string => `${Math.max(0, prompts - 1)} of ${commands.length} answers`;
-      const timer = setTimeout(() => {
-        if (socket.connecting) fail(`no connection within ${this.#timeout} ms: is HAProxy stuck?`);
-        else fail(`only ${state()} within ${this.#timeout} ms: is HAProxy stuck?`);
-      }, this.#timeout);
-
-      socket.once("connect", () => socket.write(`prompt\n${commands.join("\n")}\n`));
-      socket.on("data", (part: string) => {
-        received.push(part);
-        length += part.length;
-        if (length > longestAnswers) return fail(`more than ${longestAnswers} bytes of answers`);
-        prompts += (tail + part).split(prompt).length - 1;
-        tail = (tail + part).slice(-(prompt.length - 1));
-        if (prompts < expected) return;
-        clearTimeout(timer);
-        socket.destroy();
-        const answers = received.join("").split(prompt);
-        const rest = answers.pop();
-        if (answers.length !== expected || rest !== "") {
-          return fail(`${answers.length - 1} answers to ${commands.length} commands`);
-        }
-        resolve(answers.slice(1).map((answer) => answer.trim()));
-      });
-      socket.once("error", (error) => fail(troubleOf(error, runtimeHints), error));
-      socket.once("close", () => fail(`closed after ${state()}: did HAProxy stop or reload?`));
+    let received = "";
+    let prompts = 0;
+    let tail = "";
+    const state = (): string => `${Math.max(0, prompts - 1)} of ${commands.length} answers`;
+    const lack = (): string => (socket.connecting ? "no connection" : `only ${state()}`);
+    const { socket, outcome, succeed, fail } = connect("runtime", this.path, this.#timeout, lack);
+    socket.once("connect", () => socket.write(`prompt\n${commands.join("\n")}\n`));
+    socket.once("close", () => fail(`closed after ${state()}: did HAProxy stop or reload?`));
+    socket.on("data", (part: string) => {
+      received += part;
+      if (received.length > longestAnswers) fail(`more than ${longestAnswers} bytes of answers`);
+      prompts += (tail + part).split(prompt).length - 1;
+      tail = (tail + part).slice(-(prompt.length - 1));
+      if (prompts > commands.length) succeed();
     });
+    await outcome;
+    const answers = received.split(prompt).slice(1, -1);
+    if (answers.length !== commands.length || !received.endsWith(prompt)) {
+      const what = `${answers.length} answers to ${commands.length} commands`;
+      throw new OperatorError(`runtime socket ${this.path}: ${what}`);
+    }
+    return answers.map((answer) => answer.trim());
   }
 }
 
@@ -152,33 +146,24 @@ export class MasterSocket {
   }
 
   /** What it answers to one command until it closes the connection. Throws OperatorError. */
-  ask(command: string, timeout = this.#timeout): Promise<string> {
+  async ask(command: string, timeout = this.#timeout): Promise<string> {
     assert(/^[\x20-\x7e]+$/.test(command), `not one plain command: ${JSON.stringify(command)}`);
-    return new Promise((resolve, reject) => {
-      let answer = "";
-      const socket = createConnection({ path: this.path, allowHalfOpen: true });
-      const fail = (what: string, cause?: unknown): void => {
-        clearTimeout(timer);
-        socket.destroy();
-        reject(new OperatorError(`master socket ${this.path}: ${what}`, { cause }));
-      };
-      const timer = setTimeout(
-        () => fail(`no answer within ${timeout} ms: is HAProxy stuck?`),
-        timeout,
-      );
-      // The master keeps a connection open until our side of it is closed (measured, 2.6).
-      socket.once("connect", () => socket.end(`${command}\n`));
-      socket.setEncoding("utf8").on("data", (part: string) => {
-        answer += part;
-        if (answer.length > longestAnswer) fail(`more than ${longestAnswer} bytes of answer`);
-      });
-      socket.once("error", (error) => fail(troubleOf(error, masterHints), error));
-      socket.once("end", () => {
-        clearTimeout(timer);
-        socket.destroy();
-        resolve(answer.trim());
-      });
+    let answer = "";
+    const { socket, outcome, succeed, fail } = connect(
+      "master",
+      this.path,
+      timeout,
+      () => "no answer",
+    );
+    // The master keeps a connection open until our side of it is closed (measured, 2.6).
+    socket.once("connect", () => socket.end(`${command}\n`));
+    socket.once("end", succeed);
+    socket.on("data", (part: string) => {
+      answer += part;
+      if (answer.length > longestAnswer) fail(`more than ${longestAnswer} bytes of answer`);
     });
+    await outcome;
+    return answer.trim();
   }
 }
 
