@@ -1,9 +1,9 @@
 import { formatHostPort } from "../base/address.js";
-import { asFault, assert, OperatorError } from "../base/errors.js";
+import { asFault, OperatorError } from "../base/errors.js";
 import { isObject } from "../base/json-object.js";
 import type { Millis } from "../base/units.js";
 import type { BalancerConfig, CommandConfig } from "./config/config.js";
-import { findBlocks, replaceBlocks, withBlocksOf } from "./file/marker.js";
+import { findBlocks, replaceBlocks } from "./file/marker.js";
 import { renderTemplate } from "./file/template.js";
 import {
   type Desired,
@@ -28,18 +28,20 @@ interface LastLoad {
  * Any program that reads a file. The driver takes it to serve what it was told to load last, unless its
  * `confirm` command says otherwise.
  */
-export function openCommand(config: BalancerConfig, deps: ProxyDeps): Proxy {
-  const { checkTimeout, file, proxy: command, reloadTimeout, template } = config;
-  assert(command.kind === "command", "a proxy is opened by its kind");
+export function openCommand(
+  config: BalancerConfig,
+  command: CommandConfig,
+  deps: ProxyDeps,
+): Proxy {
+  const { checkTimeout, file, reloadTimeout, template } = config;
   const { check, confirm, reload } = command;
   const names = config.pools.map(({ name }) => name);
   /** What was loaded before a reload that failed: a roll-back loads that text again, with the servers of then. */
   let beforeFailure: LastLoad | undefined;
   return {
     async observe(): Promise<ProxyObservation> {
-      const at = deps.now();
       const { version, servers } = readLoaded(deps.notes.read(key));
-      const known = { at, process: version ?? "", servers, lingering: 0, trouble: undefined };
+      const known = { process: version ?? "", servers, lingering: 0, trouble: undefined };
       if (confirm === undefined || version === undefined) return known;
       const denial = await run(confirm, reloadTimeout).catch(asFault);
       if (denial === undefined) return known;
@@ -67,10 +69,6 @@ export function openCommand(config: BalancerConfig, deps: ProxyDeps): Proxy {
       return new Set(blocks.map(({ name }) => name));
     },
 
-    withPartsOf(text: string, other: string): string {
-      return template === undefined ? withBlocksOf(text, other, names, { file }) : other;
-    },
-
     shape: (text) => text,
 
     async check(staged) {
@@ -81,10 +79,6 @@ export function openCommand(config: BalancerConfig, deps: ProxyDeps): Proxy {
       const isLoaded = observed.process === shortHash(text);
       const reason = isLoaded ? undefined : "the program was not told of this content";
       return { steps: [], reload: reason, waits: [], lookAgain: undefined };
-    },
-
-    async perform(): Promise<void> {
-      // It takes no commands: a plan for it has no steps.
     },
 
     async reload(desired: Desired, text: string): Promise<void> {

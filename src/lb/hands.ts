@@ -5,6 +5,7 @@ import { inTime } from "../system/timers.js";
 import type { BalancerConfig } from "./config/config.js";
 import type { ConfigStore } from "./file/config-store.js";
 import { diskError, KnownText, realDisk, replaceOwn } from "./file/disk.js";
+import { withBlocksOf } from "./file/marker.js";
 import type { LbHost } from "./host.js";
 import type { CarryOut, Tasks } from "./machine/work.js";
 import { unobserved } from "./model.js";
@@ -95,7 +96,7 @@ function lookingHands(
       try {
         return await limited(proxy.observe(only), askLimit, "asking the proxy", host);
       } catch (error) {
-        return unobserved(host.now(), reasonLine(error));
+        return unobserved(reasonLine(error));
       }
     },
     read: async () => (await known.read())?.text,
@@ -105,14 +106,15 @@ function lookingHands(
 }
 
 function changingHands(
-  { checkTimeout, reloadTimeout }: BalancerConfig,
+  { checkTimeout, file, pools, reloadTimeout, template }: BalancerConfig,
   proxy: Proxy,
   { folder, reloads, store }: Keeping,
   host: LbHost,
 ): Omit<Hands, "observe" | "render" | "probe"> {
   return {
     perform: async (steps) =>
-      await limited(proxy.perform(steps), askLimit, "a change of the proxy", host),
+      proxy.perform &&
+      (await limited(proxy.perform(steps), askLimit, "a change of the proxy", host)),
     reload: async (desired, text) => {
       const limit = 2 * reloadTimeout + askLimit;
       await reloads.run(() => limited(proxy.reload(desired, text), limit, "the reload", host));
@@ -132,7 +134,10 @@ function changingHands(
       let good: string | undefined;
       const text = await store.restore((found, before) => {
         good = before;
-        return proxy.withPartsOf(found, before);
+        // A file that a template makes is ours as a whole.
+        if (template !== undefined) return before;
+        const names = pools.map(({ name }) => name);
+        return proxy.withPartsOf?.(found, before) ?? withBlocksOf(found, before, names, { file });
       });
       if (text === undefined) throw new OperatorError("there is no earlier file to restore");
       return { text, isWhole: good === undefined || text === good };

@@ -279,15 +279,17 @@ function namesOf(member: LbMember): readonly string[] {
   return (member.tags.get(balancerTag) ?? "").split(",").slice(0, maxTurns);
 }
 
-/** Each kind of proxy is loaded when it is asked for. */
-const drivers = {
-  haproxy: async () => (await import("./haproxy/haproxy.js")).openHaproxy,
-  nginx: async () => (await import("./nginx/nginx.js")).openNginx,
-  command: async () => (await import("./command.js")).openCommand,
-};
-
-/** The proxy behind a balancer. */
+/** The proxy behind a balancer. Each kind is loaded when it is asked for. */
 export async function openProxy(config: BalancerConfig, deps: ProxyDeps): Promise<Proxy> {
-  const open = await lateModule(drivers[config.proxy.kind]);
-  return open(config, deps);
+  const { proxy } = config;
+  if (proxy.kind === "haproxy") {
+    const { Haproxy } = await lateModule(() => import("./haproxy/haproxy.js"));
+    return new Haproxy(config, proxy, deps);
+  }
+  if (proxy.kind === "nginx") {
+    const { Nginx } = await lateModule(() => import("./nginx/nginx.js"));
+    return new Nginx(config, proxy, deps);
+  }
+  const { openCommand } = await lateModule(() => import("./command.js"));
+  return openCommand(config, proxy, deps);
 }

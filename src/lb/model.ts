@@ -141,7 +141,6 @@ export interface ServedServer {
 
 /** What the proxy said when it was asked. */
 export interface ProxyObservation {
-  readonly at: Instant;
   /** Why it cannot be asked, in one line; undefined if it answered. All else is empty then. */
   readonly trouble: string | undefined;
   /** Names the process that serves now: another one after each restart and each reload. Empty: not known. */
@@ -179,8 +178,8 @@ export interface ProxyPlan {
 }
 
 /** The observation of a proxy that cannot be asked. */
-export function unobserved(at: Instant, trouble: string): ProxyObservation {
-  return { at, trouble, process: "", servers: [], lingering: 0 };
+export function unobserved(trouble: string): ProxyObservation {
+  return { trouble, process: "", servers: [], lingering: 0 };
 }
 
 /** The order of servers in an observation. */

@@ -54,11 +54,8 @@ export interface Proxy {
    */
   populated(text: string): ReadonlySet<string>;
 
-  /**
-   * `text` with the parts that gossipd writes as they are in `other`, and all that is its owner's untouched. A
-   * file that a template makes is ours as a whole.
-   */
-  withPartsOf(text: string, other: string): string;
+  /** `text` with our parts as they are in `other`. Only for a driver that writes more than the blocks of its pools. */
+  withPartsOf?(text: string, other: string): string;
 
   /**
    * The text without what members may change in it by values that are known to be right. Texts of one
@@ -75,8 +72,8 @@ export interface Proxy {
   /** How to get from `observed` to `desired`; `text` is what the file should hold. Does nothing yet. */
   plan(now: Instant, desired: Desired, text: string, observed: ProxyObservation): ProxyPlan;
 
-  /** Carries steps out, in their order. Throws OperatorError when the proxy refuses or cannot be reached. */
-  perform(steps: readonly Step[]): Promise<void>;
+  /** Carries out the steps of its plans, if any, in their order. Throws OperatorError if the proxy refuses or is away. */
+  perform?(steps: readonly Step[]): Promise<void>;
 
   /**
    * Has the proxy load the file without losing a connection, and makes sure that it did: by its

@@ -21,12 +21,7 @@ const encoder = new TextEncoder();
 /** A proxy that serves what it was last told, and tells what it was wanted to. */
 class NotedProxy implements lb.Proxy {
   readonly wanted: Desired[] = [];
-  readonly #host: VirtualHost;
   #served: Desired | undefined;
-
-  constructor(host: VirtualHost) {
-    this.#host = host;
-  }
 
   async observe(): Promise<ProxyObservation> {
     const servers = (this.#served?.pools ?? []).flatMap((pool) =>
@@ -35,7 +30,7 @@ class NotedProxy implements lb.Proxy {
         return { pool: pool.name, name: node, node, ip, port, weight, state, up: true, inUse: 0 };
       }),
     );
-    return { at: this.#host.now(), trouble: undefined, process: "1", servers, lingering: 0 };
+    return { trouble: undefined, process: "1", servers, lingering: 0 };
   }
 
   async render(_current: string | undefined, desired: Desired): Promise<string> {
@@ -61,8 +56,6 @@ class NotedProxy implements lb.Proxy {
     const reload = this.#served?.version === desired.version ? undefined : "other servers";
     return { steps: [], reload, waits: [], lookAgain: undefined };
   }
-
-  async perform(): Promise<void> {}
 
   async reload(desired: Desired): Promise<void> {
     this.#served = desired;
@@ -121,7 +114,7 @@ async function balancing() {
       },
     },
     proxies: ({ name }) => {
-      const proxy = proxies.get(name) ?? new NotedProxy(host);
+      const proxy = proxies.get(name) ?? new NotedProxy();
       proxies.set(name, proxy);
       return proxy;
     },

@@ -33,7 +33,7 @@ function opened(folder: string, changes: Partial<CommandConfig>, notes: Notes = 
     ...changes,
   };
   const config = sampleBalancer({ file: join(folder, "some.conf"), proxy });
-  return openCommand(config, { log: new RecordedLog(), now: () => 0, notes });
+  return openCommand(config, proxy, { log: new RecordedLog(), now: () => 0, notes });
 }
 
 const web1 = server("web1", "10.0.0.1");

@@ -27,7 +27,7 @@ const pool: RuntimePool = {
 
 function read(states: readonly string[], stats: readonly string[] = [], pools = [pool]) {
   const answers = [info, [stateHead, ...states].join("\n"), [statHead, ...stats].join("\n")];
-  return readObservation(5, pools, answers);
+  return readObservation(pools, answers);
 }
 
 test("one batch asks for the process and for each backend once", () => {
@@ -38,7 +38,7 @@ test("one batch asks for the process and for each backend once", () => {
 });
 
 test("the process has its number and its start, so that it is another one after each reload", () => {
-  expect(read([])).toMatchObject({ process: "17500@1795294210", at: 5, trouble: undefined });
+  expect(read([])).toMatchObject({ process: "17500@1795294210", trouble: undefined });
 });
 
 test.for([
@@ -101,7 +101,7 @@ describe("a server", () => {
 });
 
 test("a backend that the running process does not have has no servers", () => {
-  expect(readObservation(0, [pool], [info, "Can't find backend.", ""]).servers).toEqual([]);
+  expect(readObservation([pool], [info, "Can't find backend.", ""]).servers).toEqual([]);
 });
 
 test.for([
@@ -109,5 +109,5 @@ test.for([
   ["a state of a later kind", [info, "2\n# a b", statHead]],
   ["a refusal", [info, "Permission denied", "Permission denied"]],
 ] as const)("%s is told to the operator", ([, answers]) => {
-  expect(() => readObservation(0, [pool], answers)).toThrow(OperatorError);
+  expect(() => readObservation([pool], answers)).toThrow(OperatorError);
 });

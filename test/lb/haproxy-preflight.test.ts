@@ -9,12 +9,7 @@ import {
   refuseBindChanges,
   tryBinds,
 } from "../../src/lb/haproxy/binds.js";
-import {
-  alertsIn,
-  checkDescriptors,
-  neededDescriptors,
-  readDescriptors,
-} from "../../src/lb/haproxy/check.js";
+import { alertsIn, checkDescriptors, neededDescriptors } from "../../src/lb/haproxy/check.js";
 import { ConfigText } from "../../src/lb/haproxy/config-text.js";
 
 const file = "/etc/haproxy/haproxy.cfg";
@@ -104,9 +99,7 @@ describe("file descriptors", () => {
     );
 
   test("are what the running process needs, and the difference", () => {
-    const running = readDescriptors("Name: HAProxy\nUlimit-n: 441\nMaxsock: 441\nMaxconn: 200\n");
-    expect(running).toEqual({ used: 441, maxconn: 200 });
-    if (running === undefined) return;
+    const running = "Name: HAProxy\nUlimit-n: 441\nMaxsock: 441\nMaxconn: 200\n";
     const live = text("maxconn 200", 3);
     expect(neededDescriptors(running, live, live)).toBe(441);
     expect(neededDescriptors(running, live, text("maxconn 300", 3))).toBe(641);
@@ -126,7 +119,8 @@ describe("file descriptors", () => {
   });
 
   test("of an answer without them nothing is known", () => {
-    expect(readDescriptors("Permission denied")).toBeUndefined();
+    const live = text("maxconn 200", 3);
+    expect(neededDescriptors("Permission denied", live, live)).toBeUndefined();
   });
 });
 

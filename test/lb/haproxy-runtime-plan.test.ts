@@ -2,7 +2,6 @@ import { join } from "node:path";
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { readLbConfig } from "../../src/lb/config/config-file.js";
-import { openHaproxy } from "../../src/lb/haproxy/haproxy.js";
 import { type Drains, planSlots } from "../../src/lb/haproxy/runtime-plan.js";
 import type { PlannedPool } from "../../src/lb/haproxy/runtime-slot.js";
 import {
@@ -11,6 +10,7 @@ import {
   type ServerLine,
 } from "../../src/lb/haproxy/server-lines.js";
 import { assignSlots } from "../../src/lb/haproxy/slots.js";
+import { openProxy } from "../../src/lb/load-balancer.js";
 import {
   type Admission,
   type Cause,
@@ -322,13 +322,16 @@ describe("a reload is needed", () => {
   });
 });
 
-test("a proxy that cannot be asked is left alone", () => {
+test("a proxy that cannot be asked is left alone", async () => {
   const trouble = "runtime socket /run/s: not there";
   const balancers = [{ config: "haproxy.cfg", pools: [{ members: "role=web", port: 80 }] }];
   const file = join(tempDir({ "lb.json": JSON.stringify({ balancers }) }), "lb.json");
   const deps = { log: new RecordedLog(), now: () => 0, notes: noted() };
-  const plans = readLbConfig(file).balancers.map((config) =>
-    openHaproxy(config, deps).plan(0, desired({ web1: "ready" }), "", unobserved(0, trouble)),
+  const proxies = await Promise.all(
+    readLbConfig(file).balancers.map((one) => openProxy(one, deps)),
+  );
+  const plans = proxies.map((proxy) =>
+    proxy.plan(0, desired({ web1: "ready" }), "", unobserved(trouble)),
   );
   expect(plans).toEqual([{ steps: [], reload: undefined, waits: [trouble], lookAgain: undefined }]);
 });

@@ -104,7 +104,7 @@ const member: fc.Arbitrary<LbMember> = fc
 
 const members = fc.array(member, { maxLength: 12 });
 
-const none = { at: 0, trouble: "nobody is asked", process: "", servers: [], lingering: 0 };
+const none = { trouble: "nobody is asked", process: "", servers: [], lingering: 0 };
 
 const foreign = ["before \t\u0301 é\r", "  # stays ", "after \u202e"] as const;
 

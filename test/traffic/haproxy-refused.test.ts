@@ -2,11 +2,8 @@ import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { freePort } from "../../src/kit/loopback.js";
-import {
-  type Descriptors,
-  neededDescriptors,
-  readDescriptors,
-} from "../../src/lb/haproxy/check.js";
+import { fieldOf } from "../../src/lb/haproxy/answers.js";
+import { neededDescriptors } from "../../src/lb/haproxy/check.js";
 import { ConfigText } from "../../src/lb/haproxy/config-text.js";
 import { missingPrograms } from "../support/programs.js";
 import { configFor, desiredOf, Rig } from "./haproxy-rig.js";
@@ -145,11 +142,7 @@ real("what only the reload itself shows is told, and the next good file ends it"
 
 real("so many file descriptors are needed as a process with that file then has", async () => {
   const haproxy = await running();
-  const info = async (): Promise<Descriptors> => {
-    const found = readDescriptors(await haproxy.ask("show info"));
-    if (found === undefined) throw new Error("no such answer");
-    return found;
-  };
+  const info = () => haproxy.ask("show info");
   const rig = new Rig(haproxy.place);
   const desired = desiredOf([]);
   await rig.settle(desired);
@@ -164,7 +157,7 @@ real("so many file descriptors are needed as a process with that file then has",
   const needed = neededDescriptors(await info(), new ConfigText(before), new ConfigText(text));
   rig.write(text);
   await rig.settle(desired);
-  const { used } = await info();
+  const used = Number(fieldOf(await info(), "Ulimit-n"));
   print(`file descriptors: ${needed} foreseen, ${used} needed`);
   expect(Math.abs((needed ?? 0) - used)).toBeLessThan(20);
 });

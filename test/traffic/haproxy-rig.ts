@@ -3,7 +3,7 @@ import { OperatorError } from "../../src/base/errors.js";
 import { pause } from "../../src/kit/waiting.js";
 import type { BalancerConfig } from "../../src/lb/config/config.js";
 import { decodeLbConfig } from "../../src/lb/config/config-file.js";
-import { openHaproxy } from "../../src/lb/haproxy/haproxy.js";
+import { Haproxy as HaproxyDriver } from "../../src/lb/haproxy/haproxy.js";
 import type {
   Admission,
   Desired,
@@ -11,7 +11,7 @@ import type {
   ProxyPlan,
   Server,
 } from "../../src/lb/model.js";
-import type { Notes, Proxy } from "../../src/lb/proxy.js";
+import type { Notes } from "../../src/lb/proxy.js";
 import { RecordedLog } from "../support/recorded-log.js";
 import type { HaproxyPlace } from "./support/haproxy.js";
 
@@ -83,7 +83,7 @@ export class Rig {
   readonly config: BalancerConfig;
   readonly notes: KeptNotes;
   readonly log = new RecordedLog();
-  readonly proxy: Proxy;
+  readonly proxy: HaproxyDriver;
   readonly #place: HaproxyPlace;
   reloads = 0;
   steps = 0;
@@ -94,7 +94,9 @@ export class Rig {
     this.#place = place;
     this.config = config;
     this.notes = notes;
-    this.proxy = openHaproxy(config, { log: this.log, now: () => performance.now(), notes });
+    if (config.proxy.kind !== "haproxy") throw new Error("no balancer of HAProxy");
+    const deps = { log: this.log, now: () => performance.now(), notes };
+    this.proxy = new HaproxyDriver(config, config.proxy, deps);
   }
 
   get text(): string {

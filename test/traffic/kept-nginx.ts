@@ -6,7 +6,7 @@ import type { BalancerConfig } from "../../src/lb/config/config.js";
 import { decodeLbConfig } from "../../src/lb/config/config-file.js";
 import { ConfigStore } from "../../src/lb/file/config-store.js";
 import type { Desired, Pool, ProxyObservation, Server } from "../../src/lb/model.js";
-import { openNginx } from "../../src/lb/nginx/nginx.js";
+import { Nginx as NginxDriver } from "../../src/lb/nginx/nginx.js";
 import type { Notes, Proxy } from "../../src/lb/proxy.js";
 import { RecordedLog } from "../support/recorded-log.js";
 import { Nginx, type NginxPlace, recommendedNginx } from "./support/nginx.js";
@@ -90,10 +90,10 @@ export class KeptNginx {
     };
     const { balancers } = decodeLbConfig({ balancers: [balancer], state_dir: state }, "test");
     const [config] = balancers;
-    if (config === undefined) throw new Error("no balancer");
+    if (config?.proxy.kind !== "nginx") throw new Error("no balancer of nginx");
     const notes = memoryNotes();
     const deps = { log: new RecordedLog(), now: () => performance.now(), notes };
-    const proxy = openNginx(config, deps);
+    const proxy = new NginxDriver(config, config.proxy, deps);
     const store = await ConfigStore.open({ file: config.file, folder: state, backups: 3 });
     return new KeptNginx(nginx, config, proxy, store, notes);
   }

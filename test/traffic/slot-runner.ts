@@ -49,7 +49,7 @@ export class SlotRunner {
   }
 
   observe(): Promise<ProxyObservation> {
-    return observeHaproxy(this.socket, () => performance.now(), [this.#pool()]);
+    return observeHaproxy(this.socket, [this.#pool()]);
   }
 
   /** Looks, writes the file, does what is next; gives the plan that it had. */

@@ -65,35 +65,19 @@ export function alertsIn(output: string, staged: string, file: string): string {
   return shown.join("; ") + (more > 0 ? `; and ${more} more` : "");
 }
 
-/** File descriptors of the process that runs now, as `show info` tells them. */
-export interface Descriptors {
-  /** `Ulimit-n`: what HAProxy found it needs, and what it set its limit to. */
-  readonly used: number;
-  /** `Maxconn`. */
-  readonly maxconn: number;
-}
-
-/** From `show info`; undefined if it does not say. */
-export function readDescriptors(info: string): Descriptors | undefined {
-  const used = Number(fieldOf(info, "Ulimit-n") ?? Number.NaN);
-  const maxconn = Number(fieldOf(info, "Maxconn") ?? Number.NaN);
-  return Number.isNaN(used) || Number.isNaN(maxconn) ? undefined : { used, maxconn };
-}
-
 /**
- * How many file descriptors the new text needs: what the running process found for its own, and the
- * difference. A connection needs two (the client's and the server's), a check and a listener one each.
- * undefined: HAProxy fits itself into what it may have.
+ * How many file descriptors the new text needs: what the running process found for its own, as its answer to
+ * `show info` tells, and the difference. A connection needs two (the client's and the server's), a check and a listener
+ * one each. undefined: `info` does not tell, or HAProxy fits itself into what it may have.
  */
-export function neededDescriptors(
-  running: Descriptors,
-  live: ConfigText,
-  next: ConfigText,
-): number | undefined {
+export function neededDescriptors(info: string, live: ConfigText, next: ConfigText) {
   const { maxconn } = next;
   const isStrict = !next.global("no").some(({ words }) => words[1] === "strict-limits");
   if (maxconn === undefined || maxconn === 0 || !isStrict) return undefined;
-  return running.used + 2 * (maxconn - running.maxconn) + fixedPart(next) - fixedPart(live);
+  const used = Number(fieldOf(info, "Ulimit-n"));
+  const moreConnections = maxconn - Number(fieldOf(info, "Maxconn"));
+  const needed = used + 2 * moreConnections + fixedPart(next) - fixedPart(live);
+  return Number.isNaN(needed) ? undefined : needed;
 }
 
 function fixedPart(text: ConfigText): number {

@@ -1,11 +1,11 @@
-import { asFault, assert, OperatorError, reasonOf, unlessFault } from "../../base/errors.js";
+import { asFault, OperatorError, reasonOf, unlessFault } from "../../base/errors.js";
 import { isObject } from "../../base/json-object.js";
 import { lateModule } from "../../base/late-module.js";
 import type { Instant } from "../../base/units.js";
 import { listenersOf } from "../../system/listeners.js";
 import type { BalancerConfig, HaproxyConfig } from "../config/config.js";
 import { KnownText } from "../file/disk.js";
-import { replaceBlocks, withBlocksOf } from "../file/marker.js";
+import { replaceBlocks } from "../file/marker.js";
 import {
   type Desired,
   type ProxyObservation,
@@ -39,12 +39,6 @@ import { withoutSlot } from "./slots.js";
 import { AroundHaproxy } from "./start.js";
 import { discardStates, filterStates, stateTargets, writeStates } from "./state-filter.js";
 
-/** HAProxy behind its one configuration file. */
-export function openHaproxy(config: BalancerConfig, deps: ProxyDeps): Proxy {
-  assert(config.proxy.kind === "haproxy", `not a configuration of HAProxy: ${config.proxy.kind}`);
-  return new Haproxy(config, config.proxy, deps);
-}
-
 /**
  * The note of what the process that serves has loaded, since HAProxy cannot be asked for that. It shows whether
  * the file has to be loaded anew, also after a start of ours, and when another program loaded it last.
@@ -54,7 +48,8 @@ const loadedKey = "haproxy loaded";
 /** A round looks at two texts, the old one and the new one. */
 const keptTexts = 4;
 
-class Haproxy implements Proxy {
+/** HAProxy behind its one configuration file. */
+export class Haproxy implements Proxy {
   readonly #config: BalancerConfig;
   readonly #settings: HaproxyConfig;
   readonly #deps: ProxyDeps;
@@ -85,7 +80,7 @@ class Haproxy implements Proxy {
     this.#pools = config.pools.map(({ name }) => name);
     this.#file = new KnownText(config.file);
     this.#around = new AroundHaproxy(config.file, deps.now);
-    this.#running = new RunningHaproxy(settings, deps, this.#around, config.file);
+    this.#running = new RunningHaproxy(settings, deps.log, this.#around, config.file);
   }
 
   async observe(only?: "process"): Promise<ProxyObservation> {
@@ -103,7 +98,7 @@ class Haproxy implements Proxy {
       if (observed.trouble !== undefined || config === undefined) return observed;
       return { ...observed, isOutdated: this.#isNewer(config, seen?.modified ?? 0, observed) };
     } catch (error) {
-      return unobserved(this.#deps.now(), asFault(error).message);
+      return unobserved(asFault(error).message);
     }
   }
 
@@ -164,11 +159,6 @@ class Haproxy implements Proxy {
       servers.some(({ backend, line }) => backend === section.name && numbers.has(line)),
     );
     return new Set(places.map(({ pool }) => pool));
-  }
-
-  withPartsOf(text: string, other: string): string {
-    const { file, template } = this.#config;
-    return template === undefined ? withBlocksOf(text, other, this.#pools, { file }) : other;
   }
 
   shape(text: string): string {

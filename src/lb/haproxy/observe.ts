@@ -1,6 +1,5 @@
 import { canonicalIp } from "../../base/address.js";
 import { asFault, ignoreFault } from "../../base/errors.js";
-import type { Instant } from "../../base/units.js";
 import { byPoolAndName, type ProxyObservation, type ServedServer, unobserved } from "../model.js";
 import {
   addressesIn,
@@ -27,14 +26,12 @@ export interface RuntimePool {
 /** Asks a running HAProxy for all that concerns the pools, in one batch. Never throws OperatorError. */
 export async function observeHaproxy(
   socket: RuntimeSocket,
-  now: () => Instant,
   pools: readonly RuntimePool[],
 ): Promise<ProxyObservation> {
   try {
-    const answers = await socket.ask(questionsAbout(pools));
-    return readObservation(now(), pools, answers);
+    return readObservation(pools, await socket.ask(questionsAbout(pools)));
   } catch (error) {
-    return unobserved(now(), asFault(error).message);
+    return unobserved(asFault(error).message);
   }
 }
 
@@ -46,7 +43,6 @@ export function questionsAbout(pools: readonly RuntimePool[]): readonly string[]
 
 /** Throws OperatorError if HAProxy does not answer as one does that has these pools. */
 export function readObservation(
-  at: Instant,
   pools: readonly RuntimePool[],
   answers: readonly string[],
 ): ProxyObservation {
@@ -74,7 +70,7 @@ export function readObservation(
       });
   });
   const process = processOf(answers[0] ?? "");
-  return { at, trouble: undefined, process, servers: servers.sort(byPoolAndName), lingering: 0 };
+  return { trouble: undefined, process, servers: servers.sort(byPoolAndName), lingering: 0 };
 }
 
 /** Addresses as HAProxy tells them, which are the same in each look; at most {@link mostAddresses}. */

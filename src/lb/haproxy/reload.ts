@@ -52,7 +52,7 @@ export async function reloadHaproxy(paths: ReloadPaths): Promise<void> {
   if (stats === undefined) return;
   // The new process must be reached by its own socket as well: that of the old one may linger for a moment.
   for (;;) {
-    const { process, trouble } = await observeHaproxy(stats, now, []);
+    const { process, trouble } = await observeHaproxy(stats, []);
     if (process.startsWith(`${worker}@`)) return;
     if (now() >= end) {
       const what = trouble ?? `process ${process} answers there`;

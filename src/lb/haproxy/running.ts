@@ -1,14 +1,9 @@
 import { asFault, OperatorError } from "../../base/errors.js";
+import type { Log } from "../../base/log.js";
 import type { HaproxyConfig } from "../config/config.js";
 import { type ProxyObservation, unobserved } from "../model.js";
-import type { ProxyDeps } from "../proxy.js";
 import { fieldOf } from "./answers.js";
-import {
-  checkDescriptors,
-  descriptorsAllowed,
-  neededDescriptors,
-  readDescriptors,
-} from "./check.js";
+import { checkDescriptors, descriptorsAllowed, neededDescriptors } from "./check.js";
 import type { ConfigText, PoolPlace } from "./config-text.js";
 import { observeHaproxy, type RuntimePool, withOldWorkers } from "./observe.js";
 import { haproxyFamilyOf, masterAt, masterOf } from "./process-table.js";
@@ -18,16 +13,16 @@ import type { AroundHaproxy } from "./start.js";
 /** The processes of an HAProxy, by every way to them that there is. Holds no connection. */
 export class RunningHaproxy {
   readonly #settings: HaproxyConfig;
-  readonly #deps: ProxyDeps;
+  readonly #log: Log;
   readonly #around: AroundHaproxy;
   readonly #file: string;
   #masterState: MasterState | undefined;
   /** How often in a row the master did not answer. */
   #silences = 0;
 
-  constructor(settings: HaproxyConfig, deps: ProxyDeps, around: AroundHaproxy, file: string) {
+  constructor(settings: HaproxyConfig, log: Log, around: AroundHaproxy, file: string) {
     this.#settings = settings;
-    this.#deps = deps;
+    this.#log = log;
     this.#around = around;
     this.#file = file;
   }
@@ -78,7 +73,7 @@ export class RunningHaproxy {
       const whole = await withOldWorkers(seen, this.master, master.lingering, backends);
       return { ...whole, lingering };
     } catch (error) {
-      return unobserved(this.#deps.now(), asFault(error).message);
+      return unobserved(asFault(error).message);
     }
   }
 
@@ -86,11 +81,9 @@ export class RunningHaproxy {
   async checkDescriptors(live: ConfigText, next: ConfigText): Promise<void> {
     const asked = this.stats(live)?.ask(["show info"]);
     const [info = ""] = (await asked?.catch(() => undefined)) ?? [];
-    const running = readDescriptors(info);
     const family = await haproxyFamilyOf(Number(fieldOf(info, "Pid")));
-    if (running === undefined || family === undefined) return;
-    const limit = await descriptorsAllowed(family.master);
-    checkDescriptors(neededDescriptors(running, live, next), limit, this.#file);
+    const limit = family && (await descriptorsAllowed(family.master));
+    checkDescriptors(neededDescriptors(info, live, next), limit, this.#file);
   }
 
   /** By the runtime socket; without one only which process serves can be seen. */
@@ -99,10 +92,9 @@ export class RunningHaproxy {
     places: readonly PoolPlace[],
   ): Promise<ProxyObservation> {
     const stats = this.stats(config);
-    if (stats !== undefined) return observeHaproxy(stats, this.#deps.now, places.map(runtimePool));
-    const at = this.#deps.now();
+    if (stats !== undefined) return observeHaproxy(stats, places.map(runtimePool));
     const process = await this.#processWithoutSocket(config);
-    return { at, trouble: undefined, process, isBlind: true, servers: [], lingering: 0 };
+    return { trouble: undefined, process, isBlind: true, servers: [], lingering: 0 };
   }
 
   async #processWithoutSocket(config: ConfigText | undefined): Promise<string> {
@@ -128,8 +120,7 @@ export class RunningHaproxy {
       const { message: reason } = asFault(error);
       this.#silences += 1;
       if (this.#silences === 1) return this.#masterState;
-      if (this.#silences === 2)
-        this.#deps.log.warn({ reason }, "master of haproxy does not answer");
+      if (this.#silences === 2) this.#log.warn({ reason }, "master of haproxy does not answer");
       return undefined;
     }
   }

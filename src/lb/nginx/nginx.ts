@@ -1,6 +1,6 @@
 import { stat } from "node:fs/promises";
 import { bareUrl } from "../../base/address.js";
-import { asFault, assert, OperatorError, unlessFault } from "../../base/errors.js";
+import { asFault, OperatorError, unlessFault } from "../../base/errors.js";
 import type { Instant, Millis } from "../../base/units.js";
 import { startedAt } from "../../system/processes.js";
 import type { BalancerConfig, NginxConfig } from "../config/config.js";
@@ -43,16 +43,10 @@ const clockSlack: Millis = 100;
 /** While old workers finish: how often they are looked at. */
 const lookAgain: Millis = 200;
 
-export function openNginx(config: BalancerConfig, deps: ProxyDeps): Proxy {
-  assert(config.proxy.kind === "nginx", "a proxy is opened by its kind");
-  return new Nginx(config, config.proxy, deps);
-}
-
 /** nginx: every change is a change of the file and a reload. */
-class Nginx implements Proxy {
+export class Nginx implements Proxy {
   readonly #config: BalancerConfig;
   readonly #nginx: NginxConfig;
-  readonly #deps: ProxyDeps;
   readonly #pools: readonly string[];
   readonly #loaded: LoadedByWorkers;
   /** What the workers had loaded at each observation, which has no field for that. */
@@ -67,7 +61,6 @@ class Nginx implements Proxy {
   constructor(config: BalancerConfig, nginx: NginxConfig, deps: ProxyDeps) {
     this.#config = config;
     this.#nginx = nginx;
-    this.#deps = deps;
     this.#pools = config.pools.map(({ name }) => name);
     this.#loaded = new LoadedByWorkers(deps.notes);
     const { checkTimeout, file } = config;
@@ -85,7 +78,6 @@ class Nginx implements Proxy {
       const loaded = this.#loaded.of(processes.workers) ?? (await this.#lookedUp(processes, text));
       const old = this.#loaded.lingering(processes.workers, loaded.servers);
       const observation: ProxyObservation = {
-        at: this.#deps.now(),
         trouble: undefined,
         process: nameOf(processes, loaded),
         isOutdated: loaded.isOutdated === true,
@@ -95,7 +87,7 @@ class Nginx implements Proxy {
       this.#found.set(observation, loaded);
       return observation;
     } catch (error) {
-      return unobserved(this.#deps.now(), asFault(error).message);
+      return unobserved(asFault(error).message);
     }
   }
 
@@ -132,8 +124,7 @@ class Nginx implements Proxy {
   }
 
   withPartsOf(text: string, other: string): string {
-    const { file, template } = this.#config;
-    if (template !== undefined) return other;
+    const { file } = this.#config;
     return withBlocksOf(text, other, this.#pools, { file, optional: [generationBlock] });
   }
 
@@ -159,10 +150,6 @@ class Nginx implements Proxy {
       });
     const reload = this.#reasonToReload(text, observed);
     return { steps: [], reload, waits, lookAgain: waits.length === 0 ? undefined : lookAgain };
-  }
-
-  async perform(): Promise<void> {
-    // nginx takes no commands: a plan for it has no steps.
   }
 
   async reload(_desired: Desired, text: string): Promise<void> {

@@ -105,14 +105,13 @@ export class FakeProxy implements Proxy {
 
   /** As the others that end in `Now`: what the call comes to, for a simulation that has delays of its own. */
   observeNow(): ProxyObservation {
-    const at = this.#host.now();
     if (this.isAway) {
-      return { at, trouble: "the socket refuses", process: "", servers: [], lingering: 0 };
+      return { trouble: "the socket refuses", process: "", servers: [], lingering: 0 };
     }
     const servers = [...this.#servers.values()].map((one): ServedServer => ({ ...one, up: true }));
     const { isOutdated, lingering } = this;
     const process = String(this.#process);
-    return { at, trouble: undefined, process, isOutdated, servers, lingering };
+    return { trouble: undefined, process, isOutdated, servers, lingering };
   }
 
   async render(current: string | undefined, desired: Desired): Promise<string> {
