@@ -20,45 +20,38 @@ import { escapeControls } from "../output.js";
 import { rpcOptions, unlessInterrupted, withAgent } from "../rpc-options.js";
 import { StatusLine } from "../status-line.js";
 
-/** One of the commands that change what a member says of itself to load balancers. */
-interface StateChange {
-  readonly name: string;
-  readonly about: string;
-  /** The value of the tag `state`; `ready` is the same as no tag. */
-  readonly state: "draining" | "maint" | "ready";
-}
+/** The value of the tag `state`; `ready` is the same as no tag. */
+type State = "draining" | "maint" | "ready";
 
 const defaultTimeout: Millis = seconds(10);
 
 /** How long an agent has to do what `lb-state` asks. */
 const stateTime: Millis = seconds(6);
 
-export const drainCommand = stateCommand({
-  name: "drain",
-  about:
-    "Has the load balancers of the cluster send no new requests to NODE, by default the member of the running agent, and waits until those under way have ended. The member gets the tag state=draining and stays; take it back with ready. Load balancers are the members with a tag balancer. The exit code is 1 if one of them did not acknowledge it in time.",
-  state: "draining",
-});
+export const drainCommand = stateCommand(
+  "drain",
+  "draining",
+  "Has the load balancers of the cluster send no new requests to NODE, by default the member of the running agent, and waits until those under way have ended. The member gets the tag state=draining and stays; take it back with ready. Load balancers are the members with a tag balancer. The exit code is 1 if one of them did not acknowledge it in time.",
+);
 
-export const maintCommand = stateCommand({
-  name: "maint",
-  about:
-    "Takes NODE, by default the member of the running agent, out of the load balancers at once, without waiting for requests under way, and keeps it out until ready. The member gets the tag state=maint. The exit code is 1 if a load balancer did not acknowledge it in time.",
-  state: "maint",
-});
+export const maintCommand = stateCommand(
+  "maint",
+  "maint",
+  "Takes NODE, by default the member of the running agent, out of the load balancers at once, without waiting for requests under way, and keeps it out until ready. The member gets the tag state=maint. The exit code is 1 if a load balancer did not acknowledge it in time.",
+);
 
-export const readyCommand = stateCommand({
-  name: "ready",
-  about:
-    "Takes back what drain or maint did: NODE, by default the member of the running agent, loses its tag state, and load balancers send requests to it again. The exit code is 1 if one of them did not acknowledge it in time.",
-  state: "ready",
-});
+export const readyCommand = stateCommand(
+  "ready",
+  "ready",
+  "Takes back what drain or maint did: NODE, by default the member of the running agent, loses its tag state, and load balancers send requests to it again. The exit code is 1 if one of them did not acknowledge it in time.",
+);
 
-function stateCommand(change: StateChange): Command {
+/** A command that changes what a member says of itself to load balancers. */
+function stateCommand(name: string, state: State, about: string): Command {
   return {
-    name: change.name,
+    name,
     usage: "[options] [NODE]",
-    about: change.about,
+    about,
     positionals: "member",
     options: [
       ...flags({
@@ -70,14 +63,14 @@ function stateCommand(change: StateChange): Command {
     run: async (args, terminal) => {
       if (args.positionals.length > 1) throw new UsageError("Name one node at most.");
       return await withAgent(args, terminal, (agent) =>
-        unlessInterrupted(terminal, () => carryOut(change.state, agent, args, terminal)),
+        unlessInterrupted(terminal, () => carryOut(state, agent, args, terminal)),
       );
     },
   };
 }
 
 async function carryOut(
-  state: StateChange["state"],
+  state: State,
   agent: RpcClient,
   args: Arguments,
   terminal: Terminal,
@@ -117,7 +110,7 @@ async function carryOut(
   return 1;
 }
 
-async function setOwnState(agent: RpcClient, state: StateChange["state"]): Promise<void> {
+async function setOwnState(agent: RpcClient, state: State): Promise<void> {
   if (state === "ready") await agent.setTags(new Map(), [stateTag]);
   else await agent.setTags(new Map([[stateTag, state]]), []);
 }
