@@ -41,20 +41,22 @@ export type Admission = (typeof admissions)[number];
 export const admissions = ["ready", "drain", "out"] as const;
 
 /** Why a server is admitted as it is; told to people, by `lb status` and in the log. */
-export type Cause =
-  | "alive"
-  | "suspected"
-  | "failed"
-  | "left"
-  | "draining"
-  | "maintenance"
-  | "starting"
-  | "damped"
-  | "pending"
-  | "disputed"
-  | "held"
-  | "rival"
-  | "overridden";
+export type Cause = (typeof causes)[number];
+export const causes = [
+  "alive",
+  "suspected",
+  "failed",
+  "left",
+  "draining",
+  "maintenance",
+  "starting",
+  "damped",
+  "pending",
+  "disputed",
+  "held",
+  "rival",
+  "overridden",
+] as const;
 
 /** A server that a pool should have. Its identity is node, ip and port: another address is another server. */
 export interface Server {

@@ -1,39 +1,15 @@
-import { admissions, type Cause } from "../../lb/model.js";
-import type {
-  BalancerCondition,
-  BalancerStatus,
-  PoolStatus,
-  ServerStatus,
-  VirtualIpStatus,
+import { admissions, causes } from "../../lb/model.js";
+import {
+  type BalancerStatus,
+  conditions,
+  type PoolStatus,
+  type ServerStatus,
+  type VirtualIpStatus,
 } from "../../lb/report/status.js";
 import { countsOf, each, type Families, fieldFamilies, type MetricSource } from "./family.js";
 
 /** Pools of one balancer that are told; they come from the configurations of gossipd and of its proxy. */
 const maxPools = 100;
-
-const conditions: readonly BalancerCondition[] = [
-  "warming up",
-  "paused",
-  "working",
-  "waiting",
-  "in step",
-  "failed",
-];
-const causes: readonly Cause[] = [
-  "alive",
-  "suspected",
-  "failed",
-  "left",
-  "draining",
-  "maintenance",
-  "starting",
-  "damped",
-  "pending",
-  "disputed",
-  "held",
-  "rival",
-  "overridden",
-];
 
 /** What a server gets from the proxy; `down`: nothing, because the proxy's own check says so. */
 const servedStates = ["ready", "drain", "maint", "down"] as const;

@@ -11,7 +11,7 @@ export interface LbStatus {
   /** When this was so. */
   readonly at: string;
   /**
-   * Who keeps it right: a process that writes it anew until then even if nothing changes. null: a single
+   * The process that keeps it right, and writes it anew by then even if nothing changes. null: a single
    * pass wrote it, and no process renews it.
    */
   readonly keeper: { readonly pid: number; readonly renewedBy: string } | null;
@@ -59,13 +59,15 @@ export interface VirtualIpStatus {
  * is still to be done, {@link BalancerStatus.next} says what and when, or a member is not served that matches.
  * `in step`: confirmed by the proxy, and nothing waits. `failed`: the last round failed, the last good state is served.
  */
-export type BalancerCondition =
-  | "warming up"
-  | "paused"
-  | "working"
-  | "waiting"
-  | "in step"
-  | "failed";
+export type BalancerCondition = (typeof conditions)[number];
+export const conditions = [
+  "warming up",
+  "paused",
+  "working",
+  "waiting",
+  "in step",
+  "failed",
+] as const;
 
 export interface BalancerStatus {
   readonly name: string;
