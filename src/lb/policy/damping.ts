@@ -1,5 +1,6 @@
 import { compareTexts } from "../../base/compare-texts.js";
 import { numberIn } from "../../base/json-object.js";
+import { setNewest } from "../../base/set-newest.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { DampingConfig } from "../config/config.js";
 import type { DampedMember } from "./decision.js";
@@ -38,10 +39,7 @@ export class Damping {
     const held = this.until(now, node) !== undefined;
     const until =
       held || value >= config.suppress ? now + this.#fallTime(value, config.reuse) : undefined;
-    this.#penalties.delete(node);
-    this.#penalties.set(node, { value, at: now, until });
-    const [oldest = node] = this.#penalties.keys();
-    if (this.#penalties.size > maxMembers) this.#penalties.delete(oldest);
+    setNewest(this.#penalties, node, { value, at: now, until }, maxMembers);
   }
 
   /** Until when a member is held out; undefined: it is not. */

@@ -1,4 +1,5 @@
 import { isObject } from "../../base/json-object.js";
+import { setNewest } from "../../base/set-newest.js";
 import type { Instant } from "../../base/units.js";
 import type { PoolConfig } from "../config/config.js";
 import type { Candidate, Endpoint } from "./backends.js";
@@ -29,7 +30,7 @@ interface Primary {
   silent: boolean;
 }
 
-/** Who claims to be the primary, and what is wrong with that. */
+/** The member that is served of those that claim to be the primary, and what is wrong with their claims. */
 interface PrimaryChoice {
   readonly winner: Candidate | undefined;
   readonly problem?: string;
@@ -131,10 +132,7 @@ export class ExclusivePool implements PoolPolicy {
 
   #retire(now: Instant, endpoint: Endpoint): void {
     const until = now + lingerFor(this.#pool);
-    this.#retired.delete(endpoint.key);
-    this.#retired.set(endpoint.key, { endpoint, until });
-    const [oldest = endpoint.key] = this.#retired.keys();
-    if (this.#retired.size > maxRetired) this.#retired.delete(oldest);
+    setNewest(this.#retired, endpoint.key, { endpoint, until }, maxRetired);
   }
 
   /** Why the last primary stays listed while no member takes its place; undefined: it goes as in a drain. */

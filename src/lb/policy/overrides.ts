@@ -42,15 +42,12 @@ export class Overrides {
     return this.#byNode.get(node)?.admission;
   }
 
-  /** Drops what is over; returns when the next will be. */
-  expire(now: Instant): Instant | undefined {
-    let next: Instant | undefined;
+  /** Drops what is over; returns when the others will be. */
+  expire(now: Instant): readonly (Instant | undefined)[] {
     for (const [node, { until }] of this.#byNode) {
-      if (until === undefined) continue;
-      if (until <= now) this.#byNode.delete(node);
-      else next = Math.min(next ?? until, until);
+      if (until !== undefined && until <= now) this.#byNode.delete(node);
     }
-    return next;
+    return Array.from(this.#byNode.values(), ({ until }) => until);
   }
 
   memory(now: Instant): unknown {

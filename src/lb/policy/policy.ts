@@ -79,7 +79,8 @@ export class Policy {
     const refused: MemberRefusal[] = [];
     const holds: Hold[] = [];
     const questions = new Map<string, ProbeQuestion>();
-    const deadlines = [this.#warmUp.deadline, this.#overrides.expire(now), this.#tenancy.deadline];
+    const deadlines = [this.#warmUp.deadline, this.#tenancy.deadline];
+    deadlines.push(...this.#overrides.expire(now));
     const flapped = new Set<string>();
     const { settleLimit } = this.#settle;
     for (const [config, pool] of this.#pools) {
