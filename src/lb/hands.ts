@@ -67,8 +67,19 @@ export function handsOf(
   keeping: Keeping | undefined,
   host: LbHost,
 ): CarryOut {
-  const hands: Partial<Hands> = {
-    ...lookingHands(config, proxy, host),
+  const known = new KnownText(config.file);
+  const { probe = askService } = host;
+  const hands: Partial<Hands> & Pick<Hands, "observe" | "read" | "render" | "probe"> = {
+    observe: async (only) => {
+      try {
+        return await limited(proxy.observe(only), askLimit, "asking the proxy", host);
+      } catch (error) {
+        return unobserved(reasonLine(error));
+      }
+    },
+    read: async () => (await known.read())?.text,
+    render: async (...given) => await proxy.render(...given),
+    probe: async (question) => await probe(question, proxy.mannerOf?.(question.pool ?? "")),
     ...(keeping && changingHands(config, proxy, keeping, host)),
   };
   return (task, done) => {
@@ -81,27 +92,6 @@ export function handsOf(
       (value) => done({ value }),
       (error: unknown) => done({ error }),
     );
-  };
-}
-
-function lookingHands(
-  { file }: BalancerConfig,
-  proxy: Proxy,
-  host: LbHost,
-): Pick<Hands, "observe" | "read" | "render" | "probe"> {
-  const known = new KnownText(file);
-  const { probe = askService } = host;
-  return {
-    observe: async (only) => {
-      try {
-        return await limited(proxy.observe(only), askLimit, "asking the proxy", host);
-      } catch (error) {
-        return unobserved(reasonLine(error));
-      }
-    },
-    read: async () => (await known.read())?.text,
-    render: async (...given) => await proxy.render(...given),
-    probe: async (question) => await probe(question, proxy.mannerOf?.(question.pool ?? "")),
   };
 }
 

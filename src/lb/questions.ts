@@ -73,10 +73,7 @@ export function answerQuestion(
 const urgency = ["serving", "unknown", "draining", "out"] as const;
 
 function drainedLines(answers: readonly DrainAnswer[]): string | undefined {
-  const sorted = urgency.flatMap((state) => answers.filter((one) => one.state === state));
-  return fitting(
-    sorted.map(({ balancer, node, state, inUse }) => ({ balancer, node, state, inUse })),
-  );
+  return fitting(urgency.flatMap((state) => answers.filter((one) => one.state === state)));
 }
 
 function statusLines({ balancers, virtualIp }: LbStatus): string | undefined {

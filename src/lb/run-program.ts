@@ -4,6 +4,7 @@ import { systemCode, systemFault } from "../base/system-texts.js";
 import type { Bytes, Millis } from "../base/units.js";
 import { Child, type ChildEnd } from "../system/child.js";
 import { defaultPath } from "../system/paths.js";
+import type { Environment } from "../system/process-group.js";
 import { inTime } from "../system/timers.js";
 import { oneLine } from "./values.js";
 
@@ -12,7 +13,7 @@ export interface ProgramLimits {
   readonly timeout: Millis;
   readonly cwd?: string;
   /** The whole environment but the PATH; that of this process if it is not given. */
-  readonly env?: Readonly<Record<string, string | undefined>>;
+  readonly env?: Environment;
 }
 
 export interface ProgramResult {
@@ -73,23 +74,19 @@ function searchPath(): string {
 
 /** The first and the last bytes of an output: the first fault is at its beginning, the verdict at its end. */
 class CappedOutput {
-  readonly #head = Buffer.alloc(keptBytes);
-  #headBytes = 0;
+  readonly #head = new OutputTail(keptBytes);
   readonly #tail = new OutputTail(keptBytes);
 
   write(chunk: Bytes): void {
-    const part = chunk.subarray(0, this.#head.length - this.#headBytes);
-    this.#head.set(part, this.#headBytes);
-    this.#headBytes += part.length;
-    this.#tail.write(chunk.subarray(part.length));
+    const room = keptBytes - this.#head.total;
+    this.#head.write(chunk.subarray(0, room));
+    this.#tail.write(chunk.subarray(room));
   }
 
   text(): string {
-    const head = this.#head.subarray(0, this.#headBytes).toString();
-    const tail = this.#tail.bytes();
-    const left = this.#tail.total - tail.length;
-    const gap = left === 0 ? "" : `\n[${left} bytes left out]\n`;
-    return `${head}${gap}${Buffer.from(tail).toString()}`;
+    const left = this.#tail.total - keptBytes;
+    const parts = [this.#head, this.#tail].map((part) => Buffer.from(part.bytes()).toString());
+    return parts.join(left > 0 ? `\n[${left} bytes left out]\n` : "");
   }
 }
 

@@ -34,6 +34,9 @@ export const placeholder = { ip: "127.0.0.1", port: 1 } as const;
 /** Longer lines are none of ours; bounds what a file can make us look at. */
 const longestLine = 4_096;
 
+/** All before a line's comment. A `#` begins that unless it is escaped or quoted, even in the middle of a word. */
+const beforeComment = /^(?:\\.|'[^']*'?|"(?:\\.|[^"])*"?|[^#])*/s;
+
 export function renderServerLine(line: ServerLine): string {
   assert(/^[A-Za-z0-9._:-]+$/.test(line.name), `not a name of a server: ${line.name}`);
   assert(!/[\r\n#]/.test(line.options), `not the options of one server: ${line.options}`);
@@ -53,7 +56,8 @@ export function renderServerLine(line: ServerLine): string {
  */
 export function parseServerLine(text: string): ServerLine | undefined {
   if (text.length > longestLine) return undefined;
-  const { code, comment } = splitComment(text);
+  const code = beforeComment.exec(text)?.[0] ?? text;
+  const comment = text.slice(code.length + 1);
   const [keyword, name, where, ...rest] = code.trim().split(/\s+/);
   if (keyword !== "server" || name === undefined || where === undefined) return undefined;
   const address = parseWhere(where);
@@ -180,18 +184,4 @@ function parseWhere(where: string): { ip: string; port: number } | undefined {
   const ip = canonicalIp(host);
   const port = readPort(where.slice(end + 1));
   return ip === undefined || port.fault !== undefined ? undefined : { ip, port: port.value };
-}
-
-/** A `#` begins a comment unless it is quoted or escaped, even in the middle of a word. */
-function splitComment(text: string): { readonly code: string; readonly comment: string } {
-  let quote = "";
-  for (let index = 0; index < text.length; index += 1) {
-    const sign = text[index] as string;
-    if (sign === "\\" && quote !== "'") index += 1;
-    else if (quote !== "") {
-      if (sign === quote) quote = "";
-    } else if (sign === '"' || sign === "'") quote = sign;
-    else if (sign === "#") return { code: text.slice(0, index), comment: text.slice(index + 1) };
-  }
-  return { code: text, comment: "" };
 }

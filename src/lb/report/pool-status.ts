@@ -1,5 +1,5 @@
 import type { Desired, ProxyObservation, ServedServer, Server } from "../model.js";
-import { serverKey } from "../model.js";
+import { serverKey, serversIn } from "../model.js";
 import type { PoolStatus, ServerStatus } from "./status.js";
 
 /** Since when each server of a table is as its signature says. */
@@ -27,43 +27,29 @@ export class PoolTable {
     const all = observed?.servers ?? [];
     const names = [...desired.pools.map(({ name }) => name), ...all.map(({ pool }) => pool)];
     this.#table = Array.from(new Set(names), (name) => {
-      const wanted = desired.pools.find((pool) => pool.name === name)?.servers ?? [];
-      const served = all.filter(({ pool }) => pool === name);
-      const servers = Array.from(paired(wanted, served), ([key, { server, want, has }]) => {
+      const slots = all.filter(({ pool }) => pool === name);
+      const wanted = serversIn(desired, name);
+      const owned = slots.filter(({ node }) => node !== undefined);
+      const taken = new Map(owned.map((one) => [serverKey(one), one]));
+      // Servers that are not wanted come last.
+      const either = new Map<string, Server | ServedServer>([...wanted, ...taken]);
+      const servers = Array.from(either, ([key, server]) => {
+        const want = wanted.get(key);
+        const has = taken.get(key);
         const signature = `${want?.admission} ${want?.cause} ${want?.weight} ${has?.name} ${has?.state} ${has?.weight}`;
         const age = before.get(`${name} ${key}`);
         const since = age?.signature === signature ? age.since : at;
         this.#ages.set(`${name} ${key}`, { signature, since });
-        const { node = "", ip, port, weight } = server;
+        const { node = "", ip, port, weight } = want ?? server;
         const desired = want ? { admission: want.admission, cause: want.cause } : null;
         const inFile = this.#addresses.has(`${ip} ${port}`);
         const served = has ? servedOf(has) : null;
         return { node, ip, port, weight, desired, inFile, served, since };
       });
-      return { name, servers, free: served.filter(({ node }) => node === undefined).length };
+      return { name, servers, free: slots.length - owned.length };
     });
     return this.#table;
   }
-}
-
-interface Pair {
-  /** The first of the two that there is. */
-  readonly server: Server | ServedServer;
-  readonly want: Server | undefined;
-  readonly has?: ServedServer;
-}
-
-/** By key; servers that are not wanted come last. */
-function paired(wanted: readonly Server[], served: readonly ServedServer[]): Map<string, Pair> {
-  const pairs = new Map<string, Pair>();
-  for (const want of wanted) pairs.set(serverKey(want), { server: want, want });
-  for (const has of served) {
-    if (has.node === undefined) continue;
-    const key = serverKey(has);
-    const want = pairs.get(key)?.want;
-    pairs.set(key, { server: want ?? has, want, has });
-  }
-  return pairs;
 }
 
 function servedOf(server: ServedServer): NonNullable<ServerStatus["served"]> {

@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { formatDuration } from "../../base/duration.js";
 import { OperatorError } from "../../base/errors.js";
 import { parseJson } from "../../base/json-object.js";
-import { systemFault } from "../../base/system-texts.js";
+import { systemCode, systemFault } from "../../base/system-texts.js";
 import type { BalancerStatus, LbStatus } from "./status.js";
 
 /** Where the status is kept below a state folder. */
@@ -80,7 +80,7 @@ export function processRuns(pid: number): boolean {
     process.kill(pid, 0);
     return true;
   } catch (thrown) {
-    return (thrown as { code?: unknown }).code === "EPERM";
+    return systemCode(thrown) === "EPERM";
   }
 }
 

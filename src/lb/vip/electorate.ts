@@ -31,7 +31,7 @@ export class Electorate {
     this.isCutOff = size > 2 && (health.isolated || well * 2 < size);
   }
 
-  /** While we are cut off those who are missed stay missed, however long it takes. */
+  /** While this node is cut off it forgets no member that it misses, however long that takes. */
   #forget(now: Instant, name: string): void {
     const at = this.#seen.get(name);
     if (at !== undefined && !this.isCutOff && now - at > missedFor) this.#seen.delete(name);

@@ -21,14 +21,16 @@ const nowhere = 9;
 
 let lastRead: ReturnType<typeof networkInterfaces> = {};
 
-/** As they were the last time if no file descriptor is left for the question. */
-function readInterfaces(): typeof lastRead {
+/** The addresses of all interfaces; as they were the last time if no file descriptor is left for the question. */
+function ownAddresses() {
   try {
     lastRead = networkInterfaces();
   } catch {
     // The address may well be here still.
   }
-  return lastRead;
+  return Object.entries(lastRead).flatMap(([name, all = []]) =>
+    all.map((one) => ({ ...one, name })),
+  );
 }
 
 /** An address on an interface of this machine, put there by `ip`; needs the capability NET_ADMIN. */
@@ -71,8 +73,8 @@ export class InterfaceAddress {
   async remove(): Promise<void> {
     const present = this.#present();
     if (present === undefined) return;
-    const { cidr, name } = present;
-    await this.#run(["ip", "addr", "del", cidr, "dev", name], "removed");
+    const cidr = present.cidr ?? `${this.#ip}/${this.#network.prefix}`;
+    await this.#run(["ip", "addr", "del", cidr, "dev", present.name], "removed");
   }
 
   /** Tells all neighbours that it is here. Never rejects. */
@@ -133,28 +135,20 @@ export class InterfaceAddress {
   /** The network around the address, from the interface if its own prefix says nothing. */
   #neighbours(): Ipv4Network {
     if (this.#network.prefix < 31) return this.#network;
-    const { interface: name = "" } = this;
-    const all = readInterfaces()[name] ?? [];
+    const { interface: name } = this;
+    const all = ownAddresses().filter((one) => one.name === name);
     const networks = all.flatMap(({ cidr }) => parseNetwork(cidr ?? "") ?? []);
     return networks.find(({ prefix }) => prefix < 31) ?? this.#network;
   }
 
-  #present(): { readonly name: string; readonly cidr: string } | undefined {
-    for (const [name, addresses = []] of Object.entries(readInterfaces())) {
-      const found = addresses.find(({ address }) => address === this.#ip);
-      if (found !== undefined)
-        return { name, cidr: found.cidr ?? `${this.#ip}/${this.#network.prefix}` };
-    }
-    return undefined;
+  #present() {
+    return ownAddresses().find(({ address }) => address === this.#ip);
   }
 
   #fitting(): string | undefined {
-    const all = Object.entries(readInterfaces());
-    return all.find(([, addresses = []]) =>
-      addresses.some(({ cidr, internal }) => {
-        const network = internal ? undefined : parseNetwork(cidr ?? "");
-        return network !== undefined && isInNetwork(this.#ip, network);
-      }),
-    )?.[0];
+    return ownAddresses().find(({ cidr, internal }) => {
+      const network = internal ? undefined : parseNetwork(cidr ?? "");
+      return network !== undefined && isInNetwork(this.#ip, network);
+    })?.name;
   }
 }
