@@ -31,13 +31,13 @@ const farthest = 10;
 /** A longer round trip than this says nothing about distance. */
 const maxRtt: Millis = 10_000;
 
-/** Where every member starts; it is never written to. */
-export const origin: Coordinate = {
-  vec: new Array<number>(vivaldi.dimensions).fill(0),
-  error: vivaldi.errorMax,
-  adjustment: 0,
-  height: vivaldi.heightMin,
-};
+/** Where every member starts. Each gets a copy of its own: the library hands it to programs, which may write to it. */
+export function freshCoordinate(): Coordinate {
+  const vec = new Array<number>(vivaldi.dimensions).fill(0);
+  return { vec, error: vivaldi.errorMax, adjustment: 0, height: vivaldi.heightMin };
+}
+
+const origin = freshCoordinate();
 
 export interface CoordinateCounters {
   /** Observations that changed nothing: implausible coordinate or round-trip time. */
@@ -62,7 +62,7 @@ export class CoordinateClient {
 
   readonly counters: CoordinateCounters = { rejected: 0, zeroRtt: 0, resets: 0 };
 
-  constructor(self: string, random: Random, start = origin) {
+  constructor(self: string, random: Random, start = freshCoordinate()) {
     this.#self = self;
     this.#random = random;
     this.#coordinate = start;
@@ -160,7 +160,7 @@ export class CoordinateClient {
 
   #reset(): void {
     this.counters.resets += 1;
-    this.#coordinate = origin;
+    this.#coordinate = freshCoordinate();
     this.#adjustments.fill(0);
     this.#adjustmentIndex = 0;
   }

@@ -6,8 +6,8 @@ import { SeededRandom } from "../../src/base/random.js";
 import {
   type Coordinate,
   CoordinateClient,
+  freshCoordinate,
   isPlausible,
-  origin,
 } from "../../src/serf/coordinate.js";
 
 interface Recorded {
@@ -49,7 +49,7 @@ test("moves bit for bit as a stock client does", () => {
 });
 
 function elsewhere(parts: Partial<Coordinate> = {}): Coordinate {
-  return { ...origin, vec: [0.01, 0, 0, 0, 0, 0, 0, 0], ...parts };
+  return { ...freshCoordinate(), vec: [0.01, 0, 0, 0, 0, 0, 0, 0], ...parts };
 }
 
 /** A client that has settled a little. */
@@ -107,8 +107,15 @@ test("a round trip without measurable time counts, and counts as such", () => {
 
 test("two members at one point are pushed apart by chance", () => {
   const client = new CoordinateClient("self", new SeededRandom(1));
-  client.update("a", origin, 10);
+  client.update("a", freshCoordinate(), 10);
   expect(Math.hypot(...client.coordinate.vec)).toBeGreaterThan(0);
+});
+
+test("a program that writes to the first coordinate of one member moves no other member", () => {
+  const one = new CoordinateClient("one", new SeededRandom(1));
+  (one.coordinate.vec as number[]).fill(5);
+  const other = new CoordinateClient("other", new SeededRandom(1));
+  expect(other.coordinate.vec).toEqual([0, 0, 0, 0, 0, 0, 0, 0]);
 });
 
 test("whatever peers say, our coordinate makes sense", () => {
@@ -133,7 +140,7 @@ test("whatever peers say, our coordinate makes sense", () => {
 
 test("the round trip between two members is estimated from what they last said", () => {
   const client = new CoordinateClient("self", new SeededRandom(1));
-  expect(client.known("self")).toEqual(origin);
+  expect(client.known("self")).toEqual(freshCoordinate());
   client.update("a", elsewhere({ vec: [0.01, 0, 0, 0, 0, 0, 0, 0] }), 10);
   client.update("b", elsewhere({ vec: [0.04, 0, 0, 0, 0, 0, 0, 0] }), 40);
   expect(client.rtt("a", "b")).toBeCloseTo(30.02, 5);
