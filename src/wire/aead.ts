@@ -1,4 +1,4 @@
-import { createCipheriv, createDecipheriv } from "node:crypto";
+import { type CipherGCMTypes, createCipheriv, createDecipheriv } from "node:crypto";
 import { assert } from "../base/errors.js";
 import type { Bytes } from "../base/units.js";
 import { AuthenticationError, DecodeError } from "./errors.js";
@@ -21,12 +21,6 @@ export const boxOverheadBytes = headBytes + tagBytes;
 
 /** Version 0 has at least one block of padding. */
 const overheads = [boxOverheadBytes + blockBytes, boxOverheadBytes];
-
-const algorithms = new Map([
-  [16, "aes-128-gcm"],
-  [24, "aes-192-gcm"],
-  [32, "aes-256-gcm"],
-] as const);
 
 /**
  * Seals `plain` with the primary key as box version 1. `nonce` has 12 bytes and is never used again
@@ -85,8 +79,7 @@ function unpad(padded: Bytes): Bytes {
   return padded.subarray(0, length);
 }
 
-function algorithmOf(key: Bytes): "aes-128-gcm" | "aes-192-gcm" | "aes-256-gcm" {
-  const algorithm = algorithms.get(key.length as 16 | 24 | 32);
-  assert(algorithm !== undefined, "a keyring holds AES keys only");
-  return algorithm;
+function algorithmOf({ length }: Bytes): CipherGCMTypes {
+  assert(length === 16 || length === 24 || length === 32, "a keyring holds AES keys only");
+  return `aes-${8 * length}-gcm` as CipherGCMTypes;
 }

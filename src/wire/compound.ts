@@ -31,16 +31,15 @@ function join(frames: readonly Bytes[]): Bytes {
   const compound = new Uint8Array(length);
   compound[0] = messageTypes.compound;
   compound[1] = frames.length;
-  let position = compoundOverheadBytes;
+  let lengthAt = compoundOverheadBytes;
+  let partAt = lengthAt + compoundPartBytes * frames.length;
   for (const frame of frames) {
     assert(frame.length > 0 && frame.length <= 0xffff, "a compound part has 1 to 65535 bytes");
-    compound[position] = frame.length >> 8;
-    compound[position + 1] = frame.length & 0xff;
-    position += compoundPartBytes;
-  }
-  for (const frame of frames) {
-    compound.set(frame, position);
-    position += frame.length;
+    compound[lengthAt] = frame.length >> 8;
+    compound[lengthAt + 1] = frame.length & 0xff;
+    compound.set(frame, partAt);
+    lengthAt += compoundPartBytes;
+    partAt += frame.length;
   }
   return compound;
 }

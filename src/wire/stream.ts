@@ -1,7 +1,7 @@
 import type { Bytes } from "../base/units.js";
 import { boxOverheadBytes, open, seal } from "./aead.js";
 import { addLabel, labelHeaderBytes, type PacketSealing, type PacketSecrets } from "./envelope.js";
-import { AuthenticationError, DecodeError } from "./errors.js";
+import { AuthenticationError, DecodeError, tryDecode } from "./errors.js";
 import type { Keyring } from "./keyring.js";
 import { maxStreamBoxBytes, maxStreamBytes } from "./limits.js";
 import { deflateFrame, inflateFrame } from "./lzw.js";
@@ -77,7 +77,7 @@ function* readBox(input: StreamInput, keyring: Keyring, label: string): Reading<
   if (size > maxStreamBoxBytes) {
     throw new DecodeError("limit", `Remote node state is larger than limit (${size})`, true);
   }
-  const plain = open(keyring, yield* input.take(size), boxData(boxHeader(size), label));
+  const plain = open(keyring, yield* input.take(size), boxData(size, label));
   return readWhole(plain[0] === messageTypes.compressed ? inflate(plain) : plain);
 }
 
@@ -96,12 +96,9 @@ function* readCompressed(input: StreamInput, start: number): Reading<StreamMessa
 
 /** As memberlist does, the peer is told what was wrong with a compressed frame. */
 function inflate(frame: Bytes): Bytes {
-  try {
-    return inflateFrame(frame, maxStreamBytes);
-  } catch (error) {
-    if (!(error instanceof DecodeError)) throw error;
-    throw new DecodeError(error.reason, error.message, true);
-  }
+  const inflated = tryDecode((bytes) => inflateFrame(bytes, maxStreamBytes), frame);
+  if (!(inflated instanceof DecodeError)) return inflated;
+  throw new DecodeError(inflated.reason, inflated.message, true);
 }
 
 /** A message of which there will be no more bytes. */
@@ -121,8 +118,8 @@ function boxHeader(size: number): Bytes {
 }
 
 /** What is authenticated with a box on a stream, in both directions. */
-function boxData(header: Bytes, label: string): Bytes {
-  return label === "" ? header : concat([header, encodeText(label)]);
+function boxData(size: number, label: string): Bytes {
+  return concat([boxHeader(size), encodeText(label)]);
 }
 
 /** All bytes that carry one message over a stream; the caller owns them. */
@@ -130,13 +127,11 @@ export function sealStream(message: SentStreamMessage, sealing: StreamSealing): 
   const { compression, keyring, label, dialled, nonce } = sealing;
   let frame = encodeBody(message);
   if (compression) frame = deflateFrame(frame);
-  if (keyring !== undefined) frame = sealBox(frame, keyring, label, nonce());
+  if (keyring !== undefined) {
+    const size = boxOverheadBytes + frame.length;
+    frame = concat([boxHeader(size), seal(keyring, nonce(), frame, boxData(size, label))]);
+  }
   return addLabel(dialled ? label : "", frame);
-}
-
-function sealBox(frame: Bytes, keyring: Keyring, label: string, nonce: Bytes): Bytes {
-  const header = boxHeader(boxOverheadBytes + frame.length);
-  return concat([header, seal(keyring, nonce, frame, boxData(header, label))]);
 }
 
 /** As a push/pull carries it. */

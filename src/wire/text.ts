@@ -6,6 +6,21 @@ const replacement = "\ufffd";
 /** Also matches the low half of some pairs. */
 const maybeEscape = /[\udc80-\udcff]/;
 
+/** In bytes read as Latin-1: a well-formed UTF-8 sequence beyond ASCII (Unicode, table 3-7), or else one stray byte. */
+const beyondAscii = new RegExp(
+  [
+    "[\xc2-\xdf][\x80-\xbf]",
+    "\xe0[\xa0-\xbf][\x80-\xbf]",
+    "[\xe1-\xec\xee\xef][\x80-\xbf]{2}",
+    "\xed[\x80-\x9f][\x80-\xbf]",
+    "\xf0[\x90-\xbf][\x80-\xbf]{2}",
+    "[\xf1-\xf3][\x80-\xbf]{3}",
+    "\xf4[\x80-\x8f][\x80-\xbf]{2}",
+    "[\x80-\xff]",
+  ].join("|"),
+  "g",
+);
+
 /**
  * The bytes of a text: UTF-8, and one byte 80..ff for each lone surrogate U+DC80..U+DCFF, so that
  * whatever {@link decodeText} gave comes back unchanged. Other lone surrogates become U+FFFD.
@@ -15,7 +30,7 @@ export function encodeText(text: string): Bytes {
   const bytes: number[] = [];
   for (const character of text) {
     const code = character.codePointAt(0) as number;
-    if (isEscape(code)) bytes.push(code - 0xdc00);
+    if (code >= 0xdc80 && code <= 0xdcff) bytes.push(code - 0xdc00);
     else bytes.push(...Buffer.from(character, "utf8"));
   }
   return Uint8Array.from(bytes);
@@ -27,48 +42,11 @@ export function encodeText(text: string): Bytes {
  * (Python's surrogateescape).
  */
 export function decodeText(bytes: Bytes): string {
-  const text = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("utf8");
-  return text.includes(replacement) ? decodeWithEscapes(bytes) : text;
-}
-
-function isEscape(code: number): boolean {
-  return code >= 0xdc80 && code <= 0xdcff;
-}
-
-function decodeWithEscapes(bytes: Bytes): string {
-  let text = "";
-  let start = 0;
-  let index = 0;
-  const valid = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
-  while (index < bytes.length) {
-    const length = sequenceLength(bytes, index);
-    if (length === 0) {
-      text += valid.toString("utf8", start, index);
-      text += String.fromCharCode(0xdc00 + (bytes[index] as number));
-      index += 1;
-      start = index;
-    } else {
-      index += length;
-    }
-  }
-  return text + valid.toString("utf8", start);
-}
-
-/** How long the well-formed UTF-8 sequence at `index` is; 0 if there is none (Unicode, table 3-7). */
-function sequenceLength(bytes: Bytes, index: number): number {
-  const first = bytes[index] as number;
-  if (first < 0x80) return 1;
-  if (first < 0xc2 || first > 0xf4) return 0;
-  const second = bytes[index + 1] ?? 0;
-  const low = first === 0xe0 ? 0xa0 : first === 0xf0 ? 0x90 : 0x80;
-  const high = first === 0xed ? 0x9f : first === 0xf4 ? 0x8f : 0xbf;
-  if (second < low || second > high) return 0;
-  if (first < 0xe0) return 2;
-  if (!isContinuation(bytes[index + 2])) return 0;
-  if (first < 0xf0) return 3;
-  return isContinuation(bytes[index + 3]) ? 4 : 0;
-}
-
-function isContinuation(byte: number | undefined): boolean {
-  return byte !== undefined && byte >= 0x80 && byte <= 0xbf;
+  const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
+  const text = buffer.toString("utf8");
+  if (!text.includes(replacement)) return text;
+  return buffer.toString("latin1").replace(beyondAscii, (found, at: number) => {
+    if (found.length > 1) return buffer.toString("utf8", at, at + found.length);
+    return String.fromCharCode(0xdc00 + found.charCodeAt(0));
+  });
 }
