@@ -76,13 +76,12 @@ export class Gossiper {
     const { host, thoroughness } = this.#parts;
     if (!thoroughness.promptness || this.#hurrying) return;
     this.#hurrying = true;
-    host.sendTimers.at(this.#latest, (now) => {
-      this.#hurrying = false;
-      if (this.#isNeeded()) this.#hurry(now);
-    });
+    host.sendTimers.at(this.#latest, (now) => this.#hurry(now));
   }
 
   #hurry(now: Instant): void {
+    this.#hurrying = false;
+    if (!this.#isNeeded()) return;
     const targets = this.#targets(now, 0, this.#parts.config.timing.gossipNodes);
     if (targets.length === 0 || !this.#allowance.take(now, targets.length)) return;
     this.#turn = 1;
@@ -134,15 +133,8 @@ export class Gossiper {
  * that left does not care.
  */
 function hears(member: SwimMember, now: Instant, graceTime: number): boolean {
-  switch (member.state) {
-    case "alive":
-    case "suspect":
-      return true;
-    case "dead":
-      return now - member.changedAt <= graceTime;
-    case "left":
-      return false;
-  }
+  if (member.state === "dead") return now - member.changedAt <= graceTime;
+  return member.state !== "left";
 }
 
 /**

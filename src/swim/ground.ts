@@ -45,7 +45,7 @@ export function createGround(config: SwimConfig, host: Host, delegate: Delegate)
     queue: new BroadcastQueue({ retransmitMult, population, capacity: maxBroadcasts }),
     acks: new PendingAcks(),
     isolation: new Isolation(config.isolation === true),
-    awareness: new Awareness(awarenessMaxMultiplier, lifeguard.probe, (score) =>
+    awareness: new Awareness(awarenessMaxMultiplier, (score) =>
       host.observe?.({ kind: "health", node: name, score }),
     ),
     counters: new SwimCounters(),

@@ -7,13 +7,11 @@ import type { Instant, Millis } from "../base/units.js";
 export class Awareness {
   #score = 0;
   readonly #multiplier: number;
-  readonly #stretches: boolean;
   readonly #onChange: ((score: number) => void) | undefined;
 
-  /** The score stays below `multiplier`; it has no consequence unless it `stretches`. */
-  constructor(multiplier: number, stretches = true, onChange?: (score: number) => void) {
+  /** The score stays below `multiplier`. */
+  constructor(multiplier: number, onChange?: (score: number) => void) {
     this.#multiplier = multiplier;
-    this.#stretches = stretches;
     this.#onChange = onChange;
   }
 
@@ -29,7 +27,7 @@ export class Awareness {
 
   /** Stretches the probe interval, and nothing else. */
   scale(interval: Millis): Millis {
-    return this.#stretches ? interval * (this.#score + 1) : interval;
+    return interval * (this.#score + 1);
   }
 }
 

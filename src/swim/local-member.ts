@@ -9,9 +9,6 @@ import type { ClaimSource } from "./host.js";
 import type { KnownMember, SwimMember } from "./member.js";
 import type { Sender } from "./sender.js";
 
-/** Where a member is claimed to be. */
-type ClaimedPlace = Pick<Alive, "incarnation" | "ip" | "node" | "port">;
-
 type LocalMemberNeeds = Ground & { readonly sender: Sender };
 
 /** A place where a member still holds us. */
@@ -57,7 +54,7 @@ export class LocalMember {
    * Takes over the form in which the group that we come to knows our IPv4 address, from a life of ours before
    * this one: Serf's agents treat the other form as another member.
    */
-  heedForm({ incarnation, ip, node, port }: ClaimedPlace, source: ClaimSource): void {
+  heedForm({ incarnation, ip, node, port }: Omit<Alive, "kind">, source: ClaimSource): void {
     const { local } = this.#parts;
     if (node !== local.name || sameBytes(local.address.ip, ip)) return;
     const isNews = source === "join" || incarnation >= local.incarnation;
@@ -121,15 +118,12 @@ export class LocalMember {
   announce(): void {
     const { local, members, sender } = this.#parts;
     if (this.leaving) return;
-    for (const member of members.pick(maxTold, (one) => one !== local && one.state !== "left")) {
-      sender.sendTogether(member, [this.#claim()]);
-    }
+    const told = members.pick(maxTold, (one) => one !== local && one.state !== "left");
+    sender.tell(told, this.#claim());
   }
 
   announceTo(names: Iterable<string>): void {
-    for (const member of this.othersNamed(names)) {
-      this.#parts.sender.sendTogether(member, [this.#claim()]);
-    }
+    this.#parts.sender.tell(this.othersNamed(names), this.#claim());
   }
 
   /**
@@ -142,12 +136,9 @@ export class LocalMember {
     const incarnation = local.incarnation - 1;
     const { address, meta, versions } = place;
     const { ip, port } = address;
-    for (const member of this.othersNamed([name])) {
-      sender.sendTogether(member, [
-        { kind: "alive", node: local.name, incarnation, ip, port, meta, versions },
-        { kind: "dead", node: local.name, incarnation, from: local.name },
-      ]);
-    }
+    const back = { ...this.#claim(), incarnation, ip, port, meta, versions };
+    const left = { kind: "dead", node: local.name, incarnation, from: local.name } as const;
+    sender.tell(this.othersNamed([name]), back, left);
   }
 
   /** Members other than us, at most {@link maxTold}; none once we leave. */

@@ -149,8 +149,7 @@ export class Members {
     const isKept = (member: MemberRecord): boolean =>
       member === local || !isGone(member) || now - member.changedAt <= rememberedTime;
     if (this.#here < this.known) {
-      const gone = [...this.#records.values()].filter((member) => !isKept(member));
-      for (const { name } of gone) this.#records.delete(name);
+      for (const member of this.all()) if (!isKept(member)) this.#records.delete(member.name);
     }
     this.#ring.retain(isKept);
   }

@@ -88,11 +88,11 @@ export class Prober {
   }
 
   #begin(now: Instant): void {
-    const { acks, awareness, config, counters, host, local, members } = this.#parts;
+    const { acks, awareness, config, counters, host, lifeguard, local, members } = this.#parts;
     const { gossipToTheDeadTime, probeInterval, probeTimeout } = config.timing;
     const target = members.nextToProbe(now, local, gossipToTheDeadTime);
     if (target === undefined) return;
-    const interval = awareness.scale(probeInterval);
+    const interval = lifeguard.probe ? awareness.scale(probeInterval) : probeInterval;
     counters.probes += 1;
     if (interval > probeInterval) counters.probesDegraded += 1;
     const seq = acks.expect({
@@ -129,7 +129,7 @@ export class Prober {
     const { address, incarnation, name, state } = target;
     const ping = sender.ping(seq, name);
     if (state === "alive" || !lifeguard.buddy) sender.send(address, ping);
-    else sender.sendTogether(target, [ping, suspectClaim(this.#parts, name, incarnation)]);
+    else sender.tell([target], ping, suspectClaim(this.#parts, name, incarnation));
   }
 
   #handleAck(now: Instant, probe: Probe, payload: Bytes | undefined, from: Address): void {

@@ -1,9 +1,9 @@
 import { type Address, sameAddress } from "../base/address.js";
 import type { Instant, Millis } from "../base/units.js";
-import type { Dead, Suspect } from "../wire/swim-messages.js";
+import type { Suspect } from "../wire/swim-messages.js";
 import { deadClaim, declareDead, handleSuspect, suspectClaim } from "./accusations.js";
 import { pickOthers } from "./ground.js";
-import type { MemberRecord, SwimMember } from "./member.js";
+import type { MemberRecord } from "./member.js";
 import type { Parts } from "./parts.js";
 import { isConclusive, type Suspicion } from "./suspicion.js";
 
@@ -64,10 +64,17 @@ export class Refusals {
   readonly #considered = new WeakSet<Suspicion>();
   /** Where members refused connections that were there; until a connection comes to be. */
   readonly #deaf = new WeakMap<MemberRecord, Address>();
+  readonly #hoped: number;
+  /** So many members look at a suspect, in a group of any size. */
+  readonly #handful: number;
+  readonly #roundTime: Millis;
   #looks = 0;
 
   constructor(parts: Parts) {
     this.#parts = parts;
+    this.#hoped = Math.max(1, parts.config.timing.suspicionMult - 2);
+    this.#handful = 2 * this.#hoped + 1;
+    this.#roundTime = parts.config.timing.probeTimeout / 2;
   }
 
   /** True if refusals of this member mean anything. */
@@ -77,7 +84,7 @@ export class Refusals {
 
   /** A probe of ours was refused twice, and its ping not answered in time. */
   accuse(now: Instant, suspect: MemberRecord, incarnation: number): void {
-    const { host } = this.#parts;
+    const { host, sender } = this.#parts;
     const { name } = suspect;
     const known = this.#caseOf(suspect);
     if (known?.accused === true) {
@@ -93,8 +100,7 @@ export class Refusals {
     if (opened === undefined) return;
     opened.accused = true;
     // Told at once: gossip alone would take them a few hundred milliseconds.
-    const asked = 2 * this.#hoped + 1;
-    this.#tell(claim, pickOthers(this.#parts, asked, suspect.name));
+    sender.tell(pickOthers(this.#parts, this.#handful, name), claim);
     this.#look(now, opened);
   }
 
@@ -118,8 +124,7 @@ export class Refusals {
     if (!firstHand) {
       if (this.#considered.has(suspicion)) return;
       this.#considered.add(suspicion);
-      const handful = 2 * this.#hoped + 1;
-      if (host.random.next() * members.here >= handful) return;
+      if (host.random.next() * members.here >= this.#handful) return;
     }
     const opened = this.#open(suspect, suspicion);
     if (opened === undefined) return;
@@ -149,14 +154,6 @@ export class Refusals {
   /** A connection to the member came to be. */
   handleContact(member: MemberRecord): void {
     this.#deaf.delete(member);
-  }
-
-  get #hoped(): number {
-    return Math.max(1, this.#parts.config.timing.suspicionMult - 2);
-  }
-
-  get #roundTime(): Millis {
-    return this.#parts.config.timing.probeTimeout / 2;
   }
 
   /** Undefined as well if the case was about an earlier suspicion. */
@@ -206,7 +203,7 @@ export class Refusals {
     const ping = (): void => {
       if (acked || !isOpen(open)) return;
       const claim = suspectClaim(this.#parts, suspect.name, suspect.incarnation);
-      sender.sendTogether(suspect, [sender.ping(seq, suspect.name), claim]);
+      sender.tell([suspect], sender.ping(seq, suspect.name), claim);
     };
     const end = (then: Instant, answer: DialAnswer): void => {
       acks.forget(seq);
@@ -276,7 +273,7 @@ export class Refusals {
 
   /** Accuses, and tells the other accusers at once: they may wait for it. */
   #confirm(now: Instant, { suspect, suspicion }: Case): void {
-    const { host, local, members } = this.#parts;
+    const { host, local, members, sender } = this.#parts;
     const { incarnation, name } = suspect;
     host.log.debug({ member: name }, "suspect refuses connections");
     const claim = suspectClaim(this.#parts, name, incarnation);
@@ -284,7 +281,7 @@ export class Refusals {
     const accusers = [...suspicion.accusers]
       .flatMap((accuser) => members.get(accuser) ?? [])
       .filter((member) => member !== local && member !== suspect);
-    this.#tell(claim, new Set([...accusers, ...pickOthers(this.#parts, this.#hoped, name)]));
+    sender.tell(new Set([...accusers, ...pickOthers(this.#parts, this.#hoped, name)]), claim);
   }
 
   /**
@@ -296,11 +293,7 @@ export class Refusals {
     const parts = this.#parts;
     parts.counters.suspicionsShortened += 1;
     declareDead(parts, now, suspect, "refused");
-    this.#tell(deadClaim(parts, suspect), pickOthers(parts, maxAnnounced, suspect.name));
-  }
-
-  #tell(claim: Suspect | Dead, listeners: Iterable<SwimMember>): void {
-    for (const member of listeners) this.#parts.sender.sendTogether(member, [claim]);
+    parts.sender.tell(pickOthers(parts, maxAnnounced, suspect.name), deadClaim(parts, suspect));
   }
 }
 

@@ -69,10 +69,12 @@ export class Sender {
     this.#seal(to, encodePacketMessage(message), false, packetKindOf(message));
   }
 
-  /** Sends exactly `messages`, of which the first one says what the packet is for. */
-  sendTogether(to: SwimMember, messages: readonly [PacketMessage, ...PacketMessage[]]): void {
+  /** Sends exactly `messages` to each of `members`; the first message says what the packet is for. */
+  tell(members: Iterable<SwimMember>, ...messages: [PacketMessage, ...PacketMessage[]]): void {
     const frame = packCompound(messages.map(encodePacketMessage));
-    this.#seal(to.address, frame, understands(to, checksumProtocol), packetKindOf(messages[0]));
+    for (const to of members) {
+      this.#seal(to.address, frame, understands(to, checksumProtocol), packetKindOf(messages[0]));
+    }
   }
 
   /** Sends what is to be gossiped; false if there was nothing. */

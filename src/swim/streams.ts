@@ -1,6 +1,5 @@
 import { type Address, formatAddress } from "../base/address.js";
 import type { Bytes, Instant } from "../base/units.js";
-import type { DecodeError } from "../wire/errors.js";
 import { StreamReader, sealStream } from "../wire/stream.js";
 import type { ErrorMessage, SentStreamMessage, StreamMessage } from "../wire/swim-messages.js";
 import { add } from "./counters.js";
@@ -111,7 +110,9 @@ export class Streams {
     try {
       message = open.reader.feed(chunk);
     } catch (thrown) {
-      this.#refuse(now, open, noteFault(this.#parts, open.peer, thrown));
+      const { answered, message: error } = noteFault(this.#parts, open.peer, thrown);
+      if (open.done === undefined && answered) this.#write(open, { kind: "error", error });
+      this.#fail(now, stream, error);
       return;
     }
     if (message === undefined) this.#hold(open, chunk.length);
@@ -141,34 +142,26 @@ export class Streams {
     const open = { stream, peer, reader, done, stood: false, ended: false, receivedBytes: 0 };
     this.#open.set(stream, open);
     // By number: what a stream held is let go when it closes, not when its time is over.
-    host.timers.at(deadline, (now) => this.#expire(now, stream));
+    host.timers.at(deadline, (now) => this.#fail(now, stream, "i/o timeout"));
     return open;
   }
 
-  #expire(now: Instant, stream: StreamId): void {
+  /** Closes a stream that brought no message, unless it is over already. */
+  #fail(now: Instant, stream: StreamId, reason: string): void {
     const open = this.#open.get(stream);
     if (open === undefined) return;
     this.#close(open);
-    open.done?.(now, { kind: "failure", reason: "i/o timeout" });
-  }
-
-  #refuse(now: Instant, open: OpenStream, fault: DecodeError): void {
-    if (open.done === undefined && fault.answered) {
-      this.#write(open, { kind: "error", error: fault.message });
-    }
-    this.#close(open);
-    open.done?.(now, { kind: "failure", reason: fault.message });
+    open.done?.(now, { kind: "failure", reason });
   }
 
   #finish(now: Instant, open: OpenStream, message: StreamMessage, serve: Serve): void {
-    const { received } = this.#parts.counters.traffic.streamed;
-    add(received[message.kind], open.receivedBytes);
-    if (message.kind === "push-pull") {
-      this.#parts.meter.sample("memberlist.size.remote", open.receivedBytes);
-    }
+    const { counters, meter } = this.#parts;
+    add(counters.traffic.streamed.received[message.kind], open.receivedBytes);
+    if (message.kind === "push-pull") meter.sample("memberlist.size.remote", open.receivedBytes);
     if (open.done !== undefined) {
       this.#close(open);
-      open.done(now, outcomeOf(message));
+      if (message.kind !== "error") open.done(now, message);
+      else open.done(now, { kind: "failure", reason: `remote error: ${message.error}` });
       return;
     }
     try {
@@ -223,9 +216,4 @@ export class Streams {
     this.#forget(open);
     this.#parts.host.emit({ kind: "close", stream: open.stream });
   }
-}
-
-function outcomeOf(message: StreamMessage): StreamOutcome {
-  if (message.kind !== "error") return message;
-  return { kind: "failure", reason: `remote error: ${message.error}` };
 }

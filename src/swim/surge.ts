@@ -25,8 +25,7 @@ export class Surge {
   readonly #exchange: (now: Instant) => void;
   /** Members that came since we and another one told each other all. */
   #arrived = 0;
-  /** Of the surge that goes on; undefined if there is none. */
-  #exchanges: number | undefined;
+  #isSurging = false;
   /** False once an exchange brought nothing new, until the next member comes. */
   #unsure = false;
 
@@ -38,13 +37,12 @@ export class Surge {
 
   /** A member has come that was not known; the members that found one gone tell of its return. */
   noteArrival(now: Instant): void {
-    const { members } = this.#parts;
+    const few = Math.max(fewArrivals, smallShare * this.#parts.members.here);
     this.#arrived += 1;
     this.#unsure = true;
-    if (this.#exchanges !== undefined) return;
-    if (this.#arrived <= Math.max(fewArrivals, smallShare * members.here)) return;
-    this.#exchanges = 0;
-    this.#lookAfter(now, firstWait);
+    if (this.#isSurging || this.#arrived <= few) return;
+    this.#isSurging = true;
+    this.#lookLater(now, 0);
   }
 
   /**
@@ -56,20 +54,16 @@ export class Surge {
     this.#unsure = news;
   }
 
-  #lookAfter(now: Instant, wait: Millis): void {
+  /** `exchanges`: how many this surge has had. */
+  #lookLater(now: Instant, exchanges: number): void {
     const { random, sendTimers } = this.#parts.host;
     // Not all at once: a member that has had an exchange before its own is due may be sure by then.
-    sendTimers.at(now + wait * (0.5 + random.next()), (then) => this.#look(then, wait));
-  }
-
-  #look(now: Instant, waited: Millis): void {
-    const exchanges = this.#exchanges ?? 0;
-    if (!this.#unsure || exchanges === maxExchanges) {
-      this.#exchanges = undefined;
-      return;
-    }
-    this.#exchanges = exchanges + 1;
-    this.#exchange(now);
-    this.#lookAfter(now, 2 * waited);
+    const wait = firstWait * 2 ** exchanges * (0.5 + random.next());
+    sendTimers.at(now + wait, (then) => {
+      this.#isSurging = this.#unsure && exchanges < maxExchanges;
+      if (!this.#isSurging) return;
+      this.#exchange(then);
+      this.#lookLater(then, exchanges + 1);
+    });
   }
 }

@@ -233,42 +233,37 @@ export class Swim {
   }
 
   #handle(now: Instant, from: Address, message: PacketMessage): void {
+    const parts = this.#parts;
     try {
-      this.#dispatch(now, from, message);
+      switch (message.kind) {
+        case "ping":
+          this.#pings.answerPacket(now, message, from);
+          return;
+        case "indirect-ping":
+          this.#pings.relay(now, message, from);
+          return;
+        case "ack":
+          parts.acks.handleAck(now, message.seq, message.payload, from);
+          return;
+        case "nack":
+          parts.acks.handleNack(now, message.seq);
+          return;
+        case "alive":
+          handleAlive(parts, now, message);
+          return;
+        case "suspect":
+          handleSuspect(parts, now, message);
+          this.#refusals.handleSuspicion(now, message, from);
+          return;
+        case "dead":
+          handleDead(parts, now, message);
+          return;
+        case "user":
+          if (message.payload.length > 0) parts.delegate.handleUserMessage(now, message.payload);
+      }
     } catch (thrown) {
       // One bad part does not spoil the others, even if it is the layer above that finds it bad.
-      noteFault(this.#parts, from, thrown);
-    }
-  }
-
-  #dispatch(now: Instant, from: Address, message: PacketMessage): void {
-    const { acks, delegate } = this.#parts;
-    switch (message.kind) {
-      case "ping":
-        this.#pings.answerPacket(now, message, from);
-        return;
-      case "indirect-ping":
-        this.#pings.relay(now, message, from);
-        return;
-      case "ack":
-        acks.handleAck(now, message.seq, message.payload, from);
-        return;
-      case "nack":
-        acks.handleNack(now, message.seq);
-        return;
-      case "alive":
-        handleAlive(this.#parts, now, message);
-        return;
-      case "suspect":
-        handleSuspect(this.#parts, now, message);
-        this.#refusals.handleSuspicion(now, message, from);
-        return;
-      case "dead":
-        handleDead(this.#parts, now, message);
-        return;
-      case "user":
-        if (message.payload.length > 0) delegate.handleUserMessage(now, message.payload);
-        return;
+      noteFault(parts, from, thrown);
     }
   }
 
