@@ -114,13 +114,10 @@ export class Broadcasts {
       const name = queueNames[kind];
       meter.sample(`serf.queue.${name}`, depth);
       if (depth >= queueDepthWarning) log.warn({}, `${name} queue depth: ${depth}`);
-      if (depth > maxQueueDepth) {
-        log.warn(
-          {},
-          `${name} queue depth (${depth}) exceeds limit (${maxQueueDepth}), dropping messages!`,
-        );
-        queue.prune(maxQueueDepth);
-      }
+      if (depth <= maxQueueDepth) continue;
+      const excess = `${name} queue depth (${depth}) exceeds limit (${maxQueueDepth})`;
+      log.warn({}, `${excess}, dropping messages!`);
+      queue.prune(maxQueueDepth);
     }
   }
 }

@@ -192,35 +192,25 @@ function applyForce(
   other: Coordinate,
   random: Random,
 ): Coordinate {
-  const { unit, distance } = directionFrom(other.vec, coordinate.vec, random);
   const { adjustment, error, vec: from } = coordinate;
+  const offset = difference(from, other.vec);
+  const distance = magnitude(offset);
+  const isApart = distance > vivaldi.zeroThreshold;
+  const direction = isApart ? offset : anyDirection(random);
+  const toUnit = 1 / (isApart ? distance : magnitude(direction));
   const vec: number[] = [];
   for (let index = 0; index < from.length; index += 1) {
-    vec.push((from[index] as number) + (unit[index] as number) * force);
+    vec.push((from[index] as number) + (direction[index] as number) * toUnit * force);
   }
-  let height = coordinate.height;
-  if (distance > vivaldi.zeroThreshold) {
+  let { height } = coordinate;
+  if (isApart) {
     height = Math.max(((height + other.height) * force) / distance + height, vivaldi.heightMin);
   }
   return { vec, error, adjustment, height };
 }
 
-/** The unit vector that points from `source` to `target`; a random one if they are the same point. */
-function directionFrom(
-  source: readonly number[],
-  target: readonly number[],
-  random: Random,
-): { unit: readonly number[]; distance: number } {
-  const offset = difference(target, source);
-  const distance = magnitude(offset);
-  if (distance > vivaldi.zeroThreshold) {
-    const factor = 1 / distance;
-    for (let index = 0; index < offset.length; index += 1) (offset[index] as number) *= factor;
-    return { unit: offset, distance };
-  }
-  const any = offset.map(() => random.next() - 0.5);
-  const length = magnitude(any);
-  if (length > vivaldi.zeroThreshold)
-    return { unit: any.map((part) => part * (1 / length)), distance: 0 };
-  return { unit: offset.map((_, index) => (index === 0 ? 1 : 0)), distance: 0 };
+/** For two that are at the same point; never of length zero. */
+function anyDirection(random: Random): readonly number[] {
+  const any = origin.vec.map(() => random.next() - 0.5);
+  return magnitude(any) > vivaldi.zeroThreshold ? any : origin.vec.with(0, 1);
 }

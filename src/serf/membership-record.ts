@@ -1,3 +1,4 @@
+import { oncePer } from "../base/once-per.js";
 import type { Bytes, Instant } from "../base/units.js";
 import type { SwimMember } from "../swim/member.js";
 import type { LamportTime } from "../wire/serf-messages.js";
@@ -31,24 +32,14 @@ export function memberOf(peer: SwimMember, status: MemberStatus): Member {
   return { name, address, tags: decodeMemberTags(meta), status, protocol, delegate };
 }
 
-type Ranges = Pick<Member, "protocol" | "delegate">;
-
-/** At most {@link maxRanges}: a group has few versions, and so all its members share a few objects. */
-const knownRanges = new Map<string, Ranges>();
-const maxRanges = 64;
-
-function rangesOf(versions: Bytes): Ranges {
-  const key = String.fromCharCode(...versions);
-  const known = knownRanges.get(key);
-  if (known !== undefined) return known;
+/** Members with equal versions share those bytes, and so these objects as well. */
+const rangesOf = oncePer((versions: Bytes) => {
   const version = (index: number): number => versions[index] ?? 0;
-  const ranges: Ranges = {
+  return {
     protocol: { min: version(0), max: version(1), current: version(2) },
     delegate: { min: version(3), max: version(4), current: version(5) },
   };
-  if (knownRanges.size < maxRanges) knownRanges.set(key, ranges);
-  return ranges;
-}
+});
 
 /**
  * PMin, PMax, PCur, DMin, DMax, DCur: the least and the most version of memberlist's protocol that we

@@ -50,7 +50,7 @@ interface Contest {
 }
 
 /**
- * Two members answer by our name, and we are one of them: the members vote on who is the right one. The loser
+ * Two members answer by our name, and we are one of them: the members vote on which is the right one. The loser
  * ends itself.
  */
 export class NameContest {
@@ -134,12 +134,11 @@ export class NameContest {
     const { swim, timers } = this.#parts;
     timers.at(now + wait, (then) => {
       swim.asking.ask(then, swim.local.name, contest.claimants.theirs, (end, answered) => {
-        if (answered) {
-          run(end);
-          return;
+        if (answered) run(end);
+        else {
+          this.#contest = undefined;
+          contest.won(end);
         }
-        this.#contest = undefined;
-        contest.won(end);
       });
     });
   }

@@ -181,6 +181,8 @@ export class Queries {
   #messageOf(question: QueryQuestion): QueryMessage {
     const { clocks, config, swim } = this.#parts;
     const { ip, port } = swim.local.address;
+    const { gossipInterval } = config.timing;
+    const { timeout = 0 } = question;
     return {
       kind: "query",
       ltime: clocks.query.time,
@@ -191,7 +193,7 @@ export class Queries {
       filters: filtersOf(question),
       flags: question.requestAck ? flagAck : 0,
       relayFactor: question.relayFactor,
-      timeout: this.#timeoutOf(question),
+      timeout: timeout > 0 ? timeout : queryTimeout(gossipInterval, timeoutMult, swim.members.here),
       name: question.name,
       payload: question.payload,
     };
@@ -201,12 +203,6 @@ export class Queries {
     let id = intBelow(this.#parts.random, idBound);
     while (this.#running.has(id)) id = (id + 1) % idBound;
     return id;
-  }
-
-  #timeoutOf({ timeout }: QueryQuestion): Millis {
-    if (timeout !== undefined && timeout > 0) return timeout;
-    const { config, swim } = this.#parts;
-    return queryTimeout(config.timing.gossipInterval, timeoutMult, swim.members.here);
   }
 }
 

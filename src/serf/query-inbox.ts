@@ -82,7 +82,9 @@ export class QueryInbox {
   #deliver(now: Instant, message: QueryMessage): void {
     const deadline = now + message.timeout;
     this.#lastId += 1;
-    this.#forgetOld(now);
+    for (const [id, query] of this.#open) {
+      if (query.deadline < now || this.#open.size >= maxOpen) this.#open.delete(id);
+    }
     this.#open.set(this.#lastId, { origin: originOf(message), deadline, answered: false });
     this.#parts.emit({
       kind: "query",
@@ -93,12 +95,6 @@ export class QueryInbox {
       deadline,
       from: message.sourceNode,
     });
-  }
-
-  #forgetOld(now: Instant): void {
-    for (const [id, query] of this.#open) {
-      if (query.deadline < now || this.#open.size >= maxOpen) this.#open.delete(id);
-    }
   }
 }
 

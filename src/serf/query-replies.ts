@@ -23,14 +23,9 @@ export type QueryOrigin = Pick<
 const relayProtocol = 5;
 
 /** A response, unless `flags` make it an ack. */
-export function encodeReply(
-  { config }: SerfGround,
-  query: QueryOrigin,
-  payload?: Bytes,
-  flags = 0,
-) {
+export function encodeReply(parts: SerfGround, query: QueryOrigin, payload?: Bytes, flags = 0) {
   const { id, ltime } = query;
-  const from = config.name;
+  const from = parts.config.name;
   return encodeSerfMessage({ kind: "query-response", ltime, id, from, flags, payload });
 }
 
@@ -95,10 +90,7 @@ function pickHelpers({ config, membership, random }: ReplyParts, count: number):
 /** False if there is no such address. */
 function send({ log, swim }: SerfGround, to: Address, message: Bytes): boolean {
   const valid = (to.ip.length === 4 || to.ip.length === 16) && to.port > 0;
-  if (!valid) {
-    log.debug({ ip: to.ip.length, port: to.port }, "reply without a usable address dropped");
-    return false;
-  }
-  swim.sendUser(to, message);
-  return true;
+  if (valid) swim.sendUser(to, message);
+  else log.debug({ ip: to.ip.length, port: to.port }, "reply without a usable address dropped");
+  return valid;
 }

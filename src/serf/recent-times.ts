@@ -68,22 +68,20 @@ export class RecentTimes<T> {
   /** Takes in what was said at `ltime`, which the clock has witnessed already. */
   add(ltime: LamportTime, identity: string, weight: number, entry: T): Novelty {
     if (ltime < this.#ignoredBefore) return "ignored";
-    if (this.#isOld(ltime)) return "old";
-    const present = this.#slots[ltime % this.#length];
+    if (ltime < this.#forgottenBefore || ltime < this.#clock.time - this.#length) return "old";
+    const index = ltime % this.#length;
+    const present = this.#slots[index];
     if (present?.ltime === ltime && present.entries.has(identity)) return "duplicate";
     if (present !== undefined && present.ltime > ltime) return "old";
     if (present !== undefined && present.ltime < ltime) this.#drop(present);
     if (!this.#makeRoom(ltime, weight)) return "full";
-    const slot = this.#slotFor(ltime);
+    if (this.#slots.length === 0) this.#slots = new Array(this.#length).fill(undefined);
+    const slot = this.#slots[index] ?? { ltime, entries: new Map<string, T>(), weight: 0 };
+    this.#slots[index] = slot;
     slot.entries.set(identity, entry);
     slot.weight += weight;
     this.#weight += weight;
     return "new";
-  }
-
-  #isOld(ltime: LamportTime): boolean {
-    const oldest = this.#clock.time - this.#length;
-    return ltime < this.#forgottenBefore || (oldest > 0 && ltime < oldest);
   }
 
   /** Forgets times before `ltime`, oldest first, until `weight` fits; false if it never does. */
@@ -108,16 +106,6 @@ export class RecentTimes<T> {
   #drop(slot: WeighedSlot<T>): void {
     this.#slots[slot.ltime % this.#length] = undefined;
     this.#weight -= slot.weight;
-  }
-
-  #slotFor(ltime: LamportTime): WeighedSlot<T> {
-    const index = ltime % this.#length;
-    const present = this.#slots[index];
-    if (present !== undefined) return present;
-    const slot = { ltime, entries: new Map<string, T>(), weight: 0 };
-    if (this.#slots.length === 0) this.#slots = new Array(this.#length).fill(undefined);
-    this.#slots[index] = slot;
-    return slot;
   }
 }
 

@@ -71,7 +71,7 @@ export class Reclaim {
     if (!staying()) return;
     // A member that treats us as left believes us anywhere: we only tell all soon, unless we said that we left.
     if (rival.state === "left") {
-      if (!this.#release.isUnderWay(now)) this.#announceSoon(now);
+      if (now >= swim.self.hiddenUntil) this.#announceSoon(now);
       return;
     }
     const { metOthersAt } = this.#parts.memberEvents;
@@ -113,9 +113,8 @@ export class Reclaim {
     this.#attempt = undefined;
     this.#nameContest.open(now, rival, (then) => {
       if (this.#attempt !== undefined) return;
-      const attempt = { rival, polls: 0 };
-      this.#attempt = attempt;
-      this.#takeBack(then, attempt);
+      this.#attempt = { rival, polls: 0 };
+      this.#takeBack(then, this.#attempt);
     });
   }
 
@@ -126,7 +125,7 @@ export class Reclaim {
     rival.silentAt = now;
     swim.self.reassert(this.#rivals.held);
     swim.self.announce();
-    this.#release.handleClaim(now);
+    this.#release.claimedAt = now;
     const { incarnation } = swim.local;
     log.info({ incarnation }, `Nobody answers for us at ${formatAddress(rival.latest.address)}`);
     this.#pollLater(now, attempt);
@@ -221,8 +220,7 @@ export class Reclaim {
   }
 
   #releaseHoldouts(now: Instant, attempt: Attempt, holdouts: readonly Holdout[]): void {
-    const { staying } = this.#parts;
-    if (!staying()) {
+    if (!this.#parts.staying()) {
       this.#end(now, attempt);
       return;
     }

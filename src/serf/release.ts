@@ -23,22 +23,13 @@ const serfCoalescence: Millis = seconds(3);
 export class Release {
   /** The incarnation in which members were last told that we left. */
   incarnation: number | undefined;
+  /** When we last claimed to be here: that is on its way for a while. */
+  claimedAt: Instant = Number.NEGATIVE_INFINITY;
 
   readonly #parts: SerfParts;
-  #claimedAt: Instant = Number.NEGATIVE_INFINITY;
 
   constructor(parts: SerfParts) {
     this.#parts = parts;
-  }
-
-  /** True while members are to hear nothing of us but that we left. */
-  isUnderWay(now: Instant): boolean {
-    return now < this.#parts.swim.self.hiddenUntil;
-  }
-
-  /** We have claimed to be here: that is on its way for a while. */
-  handleClaim(now: Instant): void {
-    this.#claimedAt = now;
   }
 
   /**
@@ -55,7 +46,7 @@ export class Release {
     const { local, self } = swim;
     if (local.incarnation < held + 2) self.reassert(held);
     // A claim that still is on its way would come right after the leave.
-    const releaseAt = Math.max(now, this.#claimedAt + rounds(fadeRounds));
+    const releaseAt = Math.max(now, this.claimedAt + rounds(fadeRounds));
     const claimAt = releaseAt + rounds(arrivalRounds) + serfCoalescence;
     // Nor may one come in between.
     self.hiddenUntil = claimAt;
@@ -72,7 +63,7 @@ export class Release {
     timers.at(claimAt, (then) => {
       self.reassert(local.incarnation - 1);
       self.announceTo(former.keys());
-      this.handleClaim(then);
+      this.claimedAt = then;
       timers.at(then + rounds(1), () => self.announceTo(former.keys()));
       done(then);
     });

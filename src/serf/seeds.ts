@@ -32,6 +32,11 @@ export interface SeedPlan {
   readonly onGiveUp: () => void;
 }
 
+type Done = (now: Instant) => void;
+
+/** Asks one source or calls one target; `done` is called once, at once or in a later input. */
+type Step<Item> = (now: Instant, item: Item, done: Done) => void;
+
 /** A source or a target that is silent for so long does not keep us from the next any more. */
 const headStart: Millis = 250;
 
@@ -135,15 +140,11 @@ export class Seeds {
     this.#cost = 0;
     const order = [...awaited, ...others];
     shuffle(this.#parts.random, order);
-    this.#inTurn(
-      now,
-      order,
-      (then, source, next) => this.#ask(then, source, next),
-      (then) => this.#conclude(then),
-    );
+    const ask: Step<SeedSource> = (then, source, next) => this.#ask(then, source, next);
+    this.#inTurn(now, order, ask, (then) => this.#conclude(then));
   }
 
-  #ask(now: Instant, source: SeedSource, done: (now: Instant) => void): void {
+  #ask(now: Instant, source: SeedSource, done: Done): void {
     const { text } = source;
     if (this.#underWay.has(text)) {
       done(now);
@@ -161,21 +162,12 @@ export class Seeds {
       const reached = this.#plan.awaited.includes(source) ? this.#reached : undefined;
       const targets = [...found];
       shuffle(this.#parts.random, targets);
-      this.#inTurn(
-        then,
-        targets,
-        (at, target, next) => this.#call(at, target, reached, next),
-        done,
-      );
+      const call: Step<JoinTarget> = (at, target, next) => this.#call(at, target, reached, next);
+      this.#inTurn(then, targets, call, done);
     });
   }
 
-  #call(
-    now: Instant,
-    target: JoinTarget,
-    reached: Set<string> | undefined,
-    done: (now: Instant) => void,
-  ): void {
+  #call(now: Instant, target: JoinTarget, reached: Set<string> | undefined, done: Done): void {
     const { own, staying } = this.#parts;
     const { log, onContact, replay } = this.#plan;
     const key = formatAddress(target.address);
@@ -208,14 +200,14 @@ export class Seeds {
 
   /** All sources and targets were tried, though some may be silent still. */
   #conclude(now: Instant): void {
-    const { log, maxRetries, onGiveUp } = this.#plan;
+    const { log, onGiveUp } = this.#plan;
     if (!this.#parts.staying()) return;
     if (this.#reached !== undefined && this.#reached.size > 0) {
       log.info({}, `Join completed. Synced with ${this.#reached.size} initial agents`);
       this.#reached = undefined;
       this.#failures.clear();
     }
-    if (this.#reached !== undefined && maxRetries > 0 && now >= this.#lastChance) {
+    if (now >= this.#lastChance) {
       if (this.#underWay.size > 0) {
         this.#parts.timers.at(now + headStart, (then) => this.#conclude(then));
         return;
@@ -245,27 +237,25 @@ export class Seeds {
     if (this.#reached !== undefined) this.#failures.set(whose, reason);
   }
 
-  /** When Serf would try for the last time. */
+  /** When Serf would try for the last time; never once a seed was reached, or if retries have no limit. */
   get #lastChance(): Instant {
-    return this.#begunAt + this.#plan.maxRetries * this.#plan.interval;
+    const { interval, maxRetries } = this.#plan;
+    const hasLimit = this.#reached !== undefined && maxRetries > 0;
+    return hasLimit ? this.#begunAt + maxRetries * interval : Number.POSITIVE_INFINITY;
   }
 
   /** Called again before the next look, this may only bring it forward. */
   #schedule(now: Instant): void {
     const { membership, timers } = this.#parts;
-    const { interval, maxRetries } = this.#plan;
     const pause = pauseOf({
       missingFor: now - this.#missingSince,
-      interval,
+      interval: this.#plan.interval,
       searching: membership.size - membership.left.size,
       isAlone: !membership.hasOthersHere(),
       cost: this.#cost,
       chance: this.#chance,
     });
-    let when = Math.max(now, this.#lastAt + pause);
-    if (this.#reached !== undefined && maxRetries > 0) {
-      when = Math.min(when, Math.max(now, this.#lastChance));
-    }
+    const when = Math.max(now, Math.min(this.#lastAt + pause, this.#lastChance));
     if (when >= this.#nextAt) return;
     this.#nextAt = when;
     timers.at(when, (then) => {
@@ -283,12 +273,7 @@ export class Seeds {
   }
 
   /** Runs `step` for one after the other; the next does not wait for long. */
-  #inTurn<Item>(
-    now: Instant,
-    items: readonly Item[],
-    step: (now: Instant, item: Item, done: (now: Instant) => void) => void,
-    end: (now: Instant) => void,
-  ): void {
+  #inTurn<Item>(now: Instant, items: readonly Item[], step: Step<Item>, end: Done): void {
     for (const [place, item] of items.entries()) {
       let isPast = false;
       let isWaiting = false;

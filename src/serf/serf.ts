@@ -164,12 +164,12 @@ export class Serf {
 
   /** Replaces our tags. Throws {@link OperatorError} if they are too long. */
   setTags(now: Instant, tags: ReadonlyMap<string, string>, done: CommandDone): void {
-    this.#own.now = now;
-    encodeOwnTags(tags, this.#parts.config.delegateVersion);
-    this.#own.tags = new Map(tags);
-    this.#swim.updateMeta(now, this.#parts.config.broadcastTimeout, (inTime) => {
+    const { config, own, swim, timers } = this.#at(now);
+    encodeOwnTags(tags, config.delegateVersion);
+    own.tags = new Map(tags);
+    swim.updateMeta(now, config.broadcastTimeout, (inTime) => {
       const error = inTime ? undefined : "timeout waiting for update broadcast";
-      this.#timers.at(this.#own.now, () => done(error));
+      timers.at(own.now, () => done(error));
     });
   }
 
@@ -183,9 +183,8 @@ export class Serf {
    * {@link OperatorError} if the question is too long or bears a name of Serf's own.
    */
   query(now: Instant, question: QueryQuestion, listener: QueryListener): RunningQuery {
-    this.#own.now = now;
     refuseInternal(question);
-    return this.#parts.queries.start(now, question, listener);
+    return this.#at(now).queries.start(now, question, listener);
   }
 
   /**

@@ -69,17 +69,9 @@ export class SnapshotRecorder {
 /** What a change of a member adds to the file: only its coming and its going count. */
 export function snapshotRecordOf(
   kind: MemberEventKind,
-  member: Member,
+  { address, name }: Member,
 ): SnapshotRecord | undefined {
-  const { address, name } = member;
-  switch (kind) {
-    case "member-join":
-      return { kind: "alive", name, address };
-    case "member-leave":
-    case "member-failed":
-      return { kind: "not-alive", name };
-    case "member-update":
-    case "member-reap":
-      return undefined;
-  }
+  if (kind === "member-join") return { kind: "alive", name, address };
+  if (kind === "member-leave" || kind === "member-failed") return { kind: "not-alive", name };
+  return undefined;
 }

@@ -42,40 +42,23 @@ const maxReported = 16;
  * other lines (Serf writes it all the same).
  */
 export function formatRecord(record: SnapshotRecord): string | undefined {
-  switch (record.kind) {
-    case "alive":
-      if (record.name.includes("\n")) return undefined;
-      return `alive: ${record.name} ${formatAddress(record.address)}\n`;
-    case "not-alive":
-      return record.name.includes("\n") ? undefined : `not-alive: ${record.name}\n`;
-    case "clock":
-    case "event-clock":
-    case "query-clock":
-      return `${record.kind}: ${record.ltime}\n`;
-    case "leave":
-      return "leave\n";
-  }
+  if (record.kind === "leave") return "leave\n";
+  if ("ltime" in record) return `${record.kind}: ${record.ltime}\n`;
+  if (record.name.includes("\n")) return undefined;
+  if (record.kind === "not-alive") return `not-alive: ${record.name}\n`;
+  return `alive: ${record.name} ${formatAddress(record.address)}\n`;
 }
 
 /** The record of a line without its newline; "nothing" for a comment, undefined if it is neither. */
 export function parseRecord(line: string): SnapshotRecord | "nothing" | undefined {
   if (line.startsWith("#") || line.startsWith("coordinate: ")) return "nothing";
   if (line === "leave") return { kind: "leave" };
-  const label = /^([a-z-]+): /.exec(line);
-  if (label === null) return undefined;
-  const rest = line.slice(label[0].length);
-  switch (label[1]) {
-    case "alive":
-      return parseAlive(rest);
-    case "not-alive":
-      return { kind: "not-alive", name: rest };
-    case "clock":
-    case "event-clock":
-    case "query-clock":
-      return parseClock(label[1], rest);
-    default:
-      return undefined;
-  }
+  const [, label, rest = ""] = /^([a-z-]+): (.*)$/s.exec(line) ?? [];
+  if (label === "alive") return parseAlive(rest);
+  if (label === "not-alive") return { kind: "not-alive", name: rest };
+  const kind = clockKinds.find((clock) => clock === label);
+  const ltime = /^\d+$/.test(rest) ? Number(rest) : Number.NaN;
+  return kind !== undefined && Number.isSafeInteger(ltime) ? { kind, ltime } : undefined;
 }
 
 /**
@@ -108,24 +91,14 @@ export function compactionBytes(aliveCount: number): number {
   return Math.max(131_072, 256 * aliveCount);
 }
 
+/** A name, which may have spaces, and `ip:port` or `[ip]:port`. */
 function parseAlive(rest: string): SnapshotRecord | undefined {
   const space = rest.lastIndexOf(" ");
-  const address = parseAddress(rest.slice(space + 1));
-  if (space < 0 || address === undefined) return undefined;
-  return { kind: "alive", name: rest.slice(0, space), address };
-}
-
-function parseAddress(text: string): Address | undefined {
-  const [, bracketed, bare, port] = /^(?:\[([^\]]*)\]|([^:]*)):(\d{1,5})$/.exec(text) ?? [];
+  const place = rest.slice(space + 1);
+  const [, bracketed, bare, port] = /^(?:\[([^\]]*)\]|([^:]*)):(\d{1,5})$/.exec(place) ?? [];
   const ip = parseIp(bracketed ?? bare ?? "");
-  if (ip === undefined || Number(port) > 65_535) return undefined;
-  return { ip, port: Number(port) };
-}
-
-function parseClock(kind: ClockKind, rest: string): SnapshotRecord | undefined {
-  const ltime = Number(rest);
-  if (!/^\d+$/.test(rest) || !Number.isSafeInteger(ltime)) return undefined;
-  return { kind, ltime };
+  if (space < 0 || ip === undefined || Number(port) > 65_535) return undefined;
+  return { kind: "alive", name: rest.slice(0, space), address: { ip, port: Number(port) } };
 }
 
 /** What a snapshot adds up to, record by record. */

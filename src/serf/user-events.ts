@@ -53,19 +53,14 @@ export class UserEvents {
   originate(now: Instant, name: string, payload: Bytes, coalesce: boolean): void {
     const { clocks, config } = this.#parts;
     const limit = config.userEventSizeLimit;
+    const tooLong = `user event exceeds configured limit of ${limit} bytes`;
     if (encodeText(name).length + payload.length > limit) {
-      throw new OperatorError(
-        `user event exceeds configured limit of ${limit} bytes before encoding`,
-      );
+      throw new OperatorError(`${tooLong} before encoding`);
     }
     const ltime = clocks.event.time;
     const message: UserEventMessage = { kind: "user-event", ltime, name, payload, coalesce };
     const encoded = encodeSerfMessage(message);
-    if (encoded.length > limit) {
-      throw new OperatorError(
-        `encoded user event exceeds configured limit of ${limit} bytes after encoding`,
-      );
-    }
+    if (encoded.length > limit) throw new OperatorError(`encoded ${tooLong} after encoding`);
     this.handle(now, message);
     this.#parts.broadcasts.add("event", encoded);
   }
