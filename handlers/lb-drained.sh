@@ -5,7 +5,7 @@
 #
 #   serf agent -tag balancer=haproxy -event-handler 'query:lb-drained=/etc/gossipd/lb-drained.sh' ...
 #
-# A server that wants to stop sets its tag state to draining (gossipd drain, or serf tags -set state=draining),
+# To stop, a server sets its tag state to draining (gossipd drain, or serf tags -set state=draining),
 # which makes haproxy.sh leave it out, and asks until the answer is "out"; the name is the payload:
 #
 #   {"balancer":"haproxy","node":"web1","state":"out","inUse":0}

@@ -1,9 +1,8 @@
 import { hostname } from "node:os";
-import { stateTag } from "../base/member-state.js";
+import { stateTag } from "../base/member.js";
 import { type Millis, seconds } from "../base/units.js";
-import type { RpcApi, RpcMember } from "../rpc/api.js";
+import type { RpcApi } from "../rpc/api.js";
 import { within } from "../system/timers.js";
-import { rpcMember } from "./answers/member-list.js";
 import { agentApi } from "./answers/rpc-api.js";
 import type { Config } from "./config/config.js";
 import { lbConfigOf } from "./config/lb-config.js";
@@ -87,11 +86,6 @@ export class Agent {
 
   get #stays(): boolean {
     return !this.isLeaving && !this.#isStopping;
-  }
-
-  /** The agent's own member as RPC clients are told of it. */
-  get self(): RpcMember {
-    return rpcMember(this.context.serf.local);
   }
 
   /** Begins to serve clients and to be found by other hosts. Throws OperatorError. */

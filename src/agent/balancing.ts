@@ -1,7 +1,7 @@
 import { join } from "node:path";
 import { asFault, OperatorError, reasonOf } from "../base/errors.js";
 import { lateModule } from "../base/late-module.js";
-import { balancerTag } from "../base/member-state.js";
+import { balancerTag } from "../base/member.js";
 import { type Bytes, type Millis, seconds } from "../base/units.js";
 import type { LbConfig } from "../lb/config/config.js";
 import type { LbHost } from "../lb/host.js";

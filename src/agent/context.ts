@@ -1,5 +1,5 @@
 import { encodeBase64 } from "../base/base64.js";
-import { stateTag } from "../base/member-state.js";
+import { stateTag } from "../base/member.js";
 import { inheritedEnvironment } from "../handler/handler-input.js";
 import type { RpcApi } from "../rpc/api.js";
 import { Serf } from "../serf/serf.js";

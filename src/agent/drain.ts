@@ -1,6 +1,6 @@
 import { asFault } from "../base/errors.js";
 import { lateModule } from "../base/late-module.js";
-import { balancerTag, isTakenOut, stateTag } from "../base/member-state.js";
+import { balancerTag, isTakenOut, stateTag } from "../base/member.js";
 import type { Millis } from "../base/units.js";
 import type { Acknowledgement } from "../lb/acknowledgement.js";
 import type { RpcApi } from "../rpc/api.js";

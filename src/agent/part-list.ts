@@ -1,5 +1,5 @@
 import { OperatorError } from "../base/errors.js";
-import { stateTag } from "../base/member-state.js";
+import { stateTag } from "../base/member.js";
 import { whyQuery } from "../observe/why/account.js";
 import type { RpcApi } from "../rpc/api.js";
 import { RpcServer } from "../rpc/server.js";

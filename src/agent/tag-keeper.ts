@@ -1,4 +1,4 @@
-import { isTakenOut, stateTag } from "../base/member-state.js";
+import { isTakenOut, stateTag } from "../base/member.js";
 import type { Serf } from "../serf/serf.js";
 import { encodeOwnTags, sameTags } from "../serf/tags.js";
 import { writeTagsFile } from "./disk/agent-files.js";

@@ -1,6 +1,7 @@
 import { introduce } from "../base/errors.js";
+import type { Member } from "../base/member.js";
 import { type Bytes, seconds } from "../base/units.js";
-import type { MemberFilter, RpcMember } from "../rpc/api.js";
+import type { MemberFilter } from "../rpc/api.js";
 import { askMembers, collectAnswers, type Inquiry } from "../rpc/ask-members.js";
 import type { RpcClient } from "../rpc/client.js";
 
@@ -11,13 +12,11 @@ export async function ownName(agent: RpcClient, failure = "Error querying agent"
 }
 
 /** The members that the agent knows: all, or those that `filter` lets through. */
-export function membersOf(agent: RpcClient, filter?: MemberFilter): Promise<readonly RpcMember[]> {
-  return introduce("Error retrieving members", () =>
-    filter === undefined ? agent.members() : agent.membersFiltered(filter),
-  );
+export function membersOf(agent: RpcClient, filter?: MemberFilter): Promise<readonly Member[]> {
+  return introduce("Error retrieving members", () => agent.members(filter));
 }
 
-export function aliveNames(members: readonly RpcMember[]): string[] {
+export function aliveNames(members: readonly Member[]): string[] {
   return members.filter(({ status }) => status === "alive").map(({ name }) => name);
 }
 

@@ -1,12 +1,13 @@
 import { sortedByKey } from "../base/compare-texts.js";
 import { introduce } from "../base/errors.js";
-import { balancerTag } from "../base/member-state.js";
+import type { Member } from "../base/member.js";
+import { balancerTag } from "../base/member.js";
 import { firstOf } from "../base/phrases.js";
 import { type Millis, seconds } from "../base/units.js";
 import { parseStatusAnswers, type StatusAnswer } from "../lb/questions.js";
 import type { SelfInfo } from "../observe/member-info.js";
 import type { DigestAnswer } from "../observe/view/view-exchange.js";
-import type { MemberFilter, RpcMember } from "../rpc/api.js";
+import type { MemberFilter } from "../rpc/api.js";
 import type { RpcClient } from "../rpc/client.js";
 import { aliveNames, askPeers, membersOf } from "./asking.js";
 import { askDigests, viewOf } from "./members/agreement.js";
@@ -46,7 +47,7 @@ const stillTime: Millis = seconds(2);
  */
 export function hasSettled(now: () => number): Condition {
   let knowsItself = true;
-  let before: readonly RpcMember[] | undefined;
+  let before: readonly Member[] | undefined;
   let changedAt = 0;
   return async (agent) => {
     if (knowsItself) {
@@ -85,7 +86,7 @@ export async function allAgree(agent: RpcClient): Promise<ConditionState> {
 }
 
 /** Names those whose digests show other members present than `members`; undefined if there are none. */
-function disagreement(members: readonly RpcMember[], digests: ReadonlyMap<string, DigestAnswer>) {
+function disagreement(members: readonly Member[], digests: ReadonlyMap<string, DigestAnswer>) {
   const { present } = viewOf(members);
   const names = sortedByKey(digests).flatMap(([name, one]) =>
     one.present === present ? [] : name,

@@ -1,5 +1,5 @@
 import { formatIp, parseIp, unmapped } from "../base/address.js";
-import { balancerTag } from "../base/member-state.js";
+import { balancerTag } from "../base/member.js";
 import type { Bytes } from "../base/units.js";
 import type { LbMember } from "../lb/model.js";
 import { type Selector, selects } from "../lb/selector.js";

@@ -1,7 +1,7 @@
 import { formatAddress } from "../base/address.js";
 import { asFault } from "../base/errors.js";
+import type { Member } from "../base/member.js";
 import type { Reach } from "../observe/reach.js";
-import type { RpcMember } from "../rpc/api.js";
 import type { RpcClient } from "../rpc/client.js";
 import { type CheckName, Findings, type Found, nameList, operand } from "./finding.js";
 import type { Peers, ReachAnswers } from "./peers.js";
@@ -9,7 +9,7 @@ import type { Peers, ReachAnswers } from "./peers.js";
 export interface ClusterQuestion {
   readonly agent: RpcClient;
   readonly self: string;
-  readonly members: readonly RpcMember[];
+  readonly members: readonly Member[];
   readonly peers: Peers;
   /** Whether gossip is encrypted. */
   readonly encrypted: boolean;
@@ -32,7 +32,7 @@ export async function examineCluster(question: ClusterQuestion): Promise<Found> 
   return (await Promise.all(checks.map((check) => check(question)))).flat();
 }
 
-function liveOthers({ members, self }: ClusterQuestion): readonly RpcMember[] {
+function liveOthers({ members, self }: ClusterQuestion): readonly Member[] {
   return members.filter(({ name, status }) => status === "alive" && name !== self);
 }
 
@@ -46,7 +46,7 @@ async function examineMembers(question: ClusterQuestion): Promise<Found> {
     return findings.fail(found, { remedy: `gossipd join ${operand(seeds[0] ?? "")} says why` });
   }
   const own = members.find(({ name }) => name === self);
-  const address = own === undefined ? "ADDRESS" : formatAddress({ ip: own.addr, port: own.port });
+  const address = own === undefined ? "ADDRESS" : formatAddress(own.address);
   return findings.warn("the agent is alone", {
     cause: "nobody has told it whom to join",
     remedy: [
@@ -68,8 +68,9 @@ async function examineFailed({ members, peers }: ClusterQuestion): Promise<Found
   return findings.warn(`${more.length} more are taken for failed: ${nameList(more)}`, { remedy });
 }
 
-async function examineLost({ addr, name, port }: RpcMember, peers: Peers): Promise<Found> {
-  const address = formatAddress({ ip: addr, port });
+async function examineLost(member: Member, peers: Peers): Promise<Found> {
+  const { name } = member;
+  const address = formatAddress(member.address);
   const findingsOf = (check: CheckName) => new Findings(check, `member ${name} at ${address}`);
   const findings = findingsOf("members");
   const reach = await peers.reach(name);
@@ -88,7 +89,7 @@ async function examineLost({ addr, name, port }: RpcMember, peers: Peers): Promi
   if (reach.tcp === "answers") {
     return findingsOf("reach").fail("answers over TCP, but not over UDP, and is taken for failed", {
       cause: "a firewall lets only TCP through; gossip and pings are UDP",
-      remedy: `let UDP through in both directions on ${name}: iptables -I INPUT -p udp --dport ${port} -j ACCEPT`,
+      remedy: `let UDP through in both directions on ${name}: iptables -I INPUT -p udp --dport ${member.address.port} -j ACCEPT`,
     });
   }
   const seenAt = await peers.seenAt(name);
@@ -122,7 +123,7 @@ async function examineAcks(question: ClusterQuestion): Promise<Found> {
   const reached = await Promise.all(silent.slice(0, 4).map((name) => question.peers.reach(name)));
   if (reached.some(answersBothWays) && silent.length === others.length) {
     // They answer pings from another port of ours, so only the way to our own port is left.
-    const port = question.members.find(({ name }) => name === question.self)?.port;
+    const port = question.members.find(({ name }) => name === question.self)?.address.port;
     const found = `none of ${listed} is heard, though they answer when they are asked directly`;
     const cause =
       "UDP packets to the gossip port of this machine do not arrive: a firewall here drops them";
@@ -238,7 +239,7 @@ function examineViews(alive: number, answers: ReachAnswers): Found {
 async function examineKeys({ agent, encrypted }: ClusterQuestion): Promise<Found> {
   const findings = new Findings("keys", "keys of the members");
   if (!encrypted) return findings.skip("gossip is not encrypted");
-  const answer = await agent.listKeys().catch(asFault);
+  const answer = await agent.keys("list").catch(asFault);
   if (answer instanceof Error)
     return findings.skip(`they could not be asked for: ${answer.message}`);
   const { error, keys, messages, numNodes } = answer;

@@ -1,7 +1,8 @@
 import { basename, resolve } from "node:path";
 import { formatHostPort, formatIp } from "../base/address.js";
 import { attempt, unlessFault } from "../base/errors.js";
-import { balancerTag, stateOf } from "../base/member-state.js";
+import type { Member } from "../base/member.js";
+import { balancerTag, stateOf } from "../base/member.js";
 import { firstCommand, shellWord } from "../base/shell-words.js";
 import { readAnyText } from "../files/read-text.js";
 import type { LbConfig } from "../lb/config/config.js";
@@ -11,7 +12,6 @@ import { ConfigText } from "../lb/haproxy/config-text.js";
 import { lbMember } from "../lb/model.js";
 import { readStatus, statusFileIn } from "../lb/report/read-status.js";
 import type { Setup } from "../observe/setup.js";
-import type { RpcMember } from "../rpc/api.js";
 import { listenersOf } from "../system/listeners.js";
 import { kindOfPath } from "../system/paths.js";
 import type { Environment } from "../system/process-group.js";
@@ -81,7 +81,7 @@ function serverDeps({ contact, plan }: Scene): ServerDeps {
   const { members = [], peers, setup } = contact ?? {};
   const ports = [setup?.bound, setup?.rpc].map((one = "") => Number(/:(\d+)$/.exec(one)?.[1]));
   const own = [7_946, 7_373, plan.gossip?.port ?? 0, plan.rpc?.port ?? 0, ...ports];
-  const ownPorts = new Set([...own, ...members.map(({ port }) => port)]);
+  const ownPorts = new Set([...own, ...members.map(({ address }) => address.port)]);
   return { members, peers, applications: new Applications(peers), ownPorts };
 }
 
@@ -145,7 +145,7 @@ async function examineListed(file: string, scene: Scene, handler?: string): Prom
   const text = await readAnyText(file).catch(() => undefined);
   if (text === undefined) return [];
   const listed = new Set(serversOf(new ConfigText(text)).map(({ ip }) => ip));
-  const isListed = ({ addr }: RpcMember): boolean => listed.has(formatIp(addr));
+  const isListed = ({ address }: Member): boolean => listed.has(formatIp(address.ip));
   const others = contact.members.filter(({ name }) => name !== contact.self);
   const alive = others.filter(({ status }) => status === "alive");
   const inFile = others.filter(isListed);
@@ -188,7 +188,7 @@ function whyUnlisted(scene: Scene, handler: string | undefined): Details {
   return { cause: "the handler was not run for them, failed, or writes another file", remedy };
 }
 
-function commonRole(members: readonly RpcMember[]): string | undefined {
+function commonRole(members: readonly Member[]): string | undefined {
   const counts = new Map<string, number>();
   for (const { tags } of members) {
     const role = tags.get("role");

@@ -1,8 +1,8 @@
 import { lookup } from "node:dns/promises";
 import { connect } from "node:net";
 import { canonicalIp, formatHostPort, formatIp } from "../base/address.js";
+import type { Member } from "../base/member.js";
 import { reachedBy } from "../observe/reach.js";
-import type { RpcMember } from "../rpc/api.js";
 import { type ListeningSocket, listenersAt, ownerOf, readListeners } from "../system/listeners.js";
 import { Findings, type Found, operand } from "./finding.js";
 import type { Applications, Peers } from "./peers.js";
@@ -18,7 +18,7 @@ export interface ServerPlace {
   readonly port: number;
 }
 
-type ServerOwner = Pick<RpcMember, "name" | "addr" | "port" | "status" | "tags">;
+type ServerOwner = Pick<Member, "name" | "address" | "status" | "tags">;
 
 export interface ServerDeps {
   /** The members that servers may belong to; none without an agent. */
@@ -97,7 +97,7 @@ async function examineServer(server: ServerPlace, around: Around): Promise<Exami
 
 /** The member that a server belongs to. */
 function ownerAt(ip: string, { members }: ServerDeps): ServerOwner | undefined {
-  const found = members.filter(({ addr }) => formatIp(addr) === ip);
+  const found = members.filter(({ address }) => formatIp(address.ip) === ip);
   const [member = found[0], second] = found.filter(({ status }) => status === "alive");
   // Members that share an address, as on one machine, tell nothing of whose a server is.
   return second === undefined ? member : undefined;
@@ -155,7 +155,7 @@ async function explainRefusal(look: ServerLook): Promise<Found> {
     });
   }
   const others = (state?.others ?? []).filter(
-    (one) => !known.has(one) && one !== owner?.port && one !== 7_373,
+    (one) => !known.has(one) && one !== owner?.address.port && one !== 7_373,
   );
   return explainClosedPort(look, others.map(String), others);
 }
@@ -174,7 +174,7 @@ async function explainLocalRefusal(
     return findings.fail(found, { remedy });
   }
   const others = here.filter(
-    ({ port }) => !known.has(port) && !ownPorts.has(port) && port !== look.owner?.port,
+    ({ port }) => !known.has(port) && !ownPorts.has(port) && port !== look.owner?.address.port,
   );
   const exact = others.filter((one) => one.ip === ip);
   const ports = new Map((exact.length > 0 ? exact : others).map((one) => [one.port, one]));

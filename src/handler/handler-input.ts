@@ -1,7 +1,8 @@
 import { formatAddress, formatIp } from "../base/address.js";
 import { sortedByKey } from "../base/compare-texts.js";
+import type { Member } from "../base/member.js";
 import type { Bytes } from "../base/units.js";
-import type { Member, QueryEvent, SerfEvent, UserEvent } from "../serf/events.js";
+import type { QueryEvent, SerfEvent, UserEvent } from "../serf/events.js";
 import type { Environment } from "../system/process-group.js";
 import { encodeText } from "../wire/text.js";
 

@@ -1,9 +1,10 @@
 import type { Log } from "../base/log.js";
+import type { Member } from "../base/member.js";
 import { seconds } from "../base/units.js";
 import type { LbStatus } from "../lb/report/status.js";
 import type { Entry } from "../observe/chronicle.js";
 import type { MemberInfo } from "../observe/member-info.js";
-import type { RpcApi, RpcMember, Unsubscribe } from "../rpc/api.js";
+import type { RpcApi, Unsubscribe } from "../rpc/api.js";
 
 /** How much clients may have of the agent. */
 export const httpLimits = (connections: number) => ({
@@ -53,7 +54,7 @@ export interface HttpHost {
   /** Tells of each entry of the chronicle from now on. */
   follow(sink: (entry: Entry) => void): Unsubscribe;
   /** The members as they are now, with what was measured of them. */
-  describe(members: readonly RpcMember[]): readonly MemberInfo[];
+  describe(members: readonly Member[]): readonly MemberInfo[];
   readiness(): AgentReadiness;
   /** Undefined: nothing is balanced. */
   lbStatus(): LbStatus | undefined;

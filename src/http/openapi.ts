@@ -1,6 +1,6 @@
+import { memberEvents } from "../base/member.js";
 import { admissions } from "../lb/model.js";
 import { noCounts } from "../lb/report/status.js";
-import { memberEvents } from "../observe/deed.js";
 import { deedKinds } from "../observe/why/deed-rows.js";
 import { eventFields, queryFields, rerunFields } from "./changing.js";
 import { refusalCodes } from "./refusal.js";

@@ -1,4 +1,4 @@
-import { balancerTag } from "../base/member-state.js";
+import { balancerTag } from "../base/member.js";
 import { type Instant, type Millis, seconds } from "../base/units.js";
 import type { DrainAnswer } from "./host.js";
 import type { LbMember } from "./model.js";

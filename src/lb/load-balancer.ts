@@ -1,7 +1,7 @@
 import { join } from "node:path";
 import { attempt, OperatorError, reasonOf } from "../base/errors.js";
 import { lateModule } from "../base/late-module.js";
-import { balancerTag, isTakenOut } from "../base/member-state.js";
+import { balancerTag, isTakenOut } from "../base/member.js";
 import type { Instant, Millis } from "../base/units.js";
 import type { BalancerConfig, LbConfig } from "./config/config.js";
 import { ConfigStore } from "./file/config-store.js";

@@ -1,6 +1,7 @@
 import { formatIp } from "../base/address.js";
 import { compareTexts } from "../base/compare-texts.js";
-import type { Bytes, Instant, Millis } from "../base/units.js";
+import type { Member } from "../base/member.js";
+import type { Instant, Millis } from "../base/units.js";
 
 /** A member of the cluster as the load balancer's part sees it: from the agent, or over its RPC. */
 export interface LbMember {
@@ -209,18 +210,8 @@ export function serversIn(desired: Desired, pool: string): Map<string, Server> {
   return new Map(servers.map((server) => [serverKey(server), server]));
 }
 
-const statuses = ["alive", "leaving", "left", "failed"] as const;
-
-/** What the RPC tells of a member, as far as a load balancer needs it. */
-interface ReportedMember extends Pick<LbMember, "name" | "tags"> {
-  readonly addr: Bytes;
-  readonly port: number;
-  readonly status: string;
-}
-
-/** A member as the load balancer's part sees it. Over RPC nothing is known of suspicions. */
-export function lbMember({ name, addr, port, tags, status }: ReportedMember): LbMember {
-  const ip = formatIp(addr);
-  const known = statuses.find((one) => one === status) ?? "none";
-  return { name, ip, gossipPort: port, tags, status: known, suspected: false };
+/** A member as the load balancer sees it, unless it is suspected: over RPC nothing is known of that. */
+export function lbMember({ address, name, status, tags }: Member): LbMember {
+  const { ip, port: gossipPort } = address;
+  return { name, ip: formatIp(ip), gossipPort, tags, status, suspected: false };
 }

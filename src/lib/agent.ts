@@ -79,7 +79,7 @@ export class Agent {
 
   /** This member, with its tags as they are now and the address that others are told. */
   get self(): Member {
-    return publicMember(this.#embedded.self);
+    return publicMember(this.#embedded.context.serf.local);
   }
 
   /** Where RPC clients on this host reach the agent, as `host:port`; undefined without `rpcAddr`. */
@@ -93,7 +93,7 @@ export class Agent {
    */
   members(filter?: MemberFilter): readonly Member[] {
     const { api } = this.#embedded;
-    const found = filter === undefined ? api.members() : api.membersFiltered(patternsOf(filter));
+    const found = api.members(filter === undefined ? undefined : patternsOf(filter));
     return found.map(publicMember);
   }
 

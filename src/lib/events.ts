@@ -1,5 +1,5 @@
 import { OperatorError } from "../base/errors.js";
-import { memberEvents } from "../observe/deed.js";
+import { memberEvents } from "../base/member.js";
 import { checkFunction, type Payload, textOf } from "./arguments.js";
 import type { Member } from "./members.js";
 

@@ -81,11 +81,8 @@ export class RpcClient {
    * {@link OperatorError} if a pattern cannot be read.
    */
   async members(filter?: MemberFilter): Promise<readonly Member[]> {
-    const found =
-      filter === undefined
-        ? this.#connection.members()
-        : this.#connection.membersFiltered(patternsOf(filter));
-    return (await found).map(publicMember);
+    const patterns = filter === undefined ? undefined : patternsOf(filter);
+    return (await this.#connection.members(patterns)).map(publicMember);
   }
 
   /**

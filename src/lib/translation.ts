@@ -1,19 +1,17 @@
 import { EventEmitter, on } from "node:events";
 import { formatIp } from "../base/address.js";
 import { asFault, OperatorError } from "../base/errors.js";
+import type { Member as ClusterMember } from "../base/member.js";
 import type * as rpc from "../rpc/api.js";
 import type { RemoteQuery } from "../rpc/client.js";
 import { longestQuery, maxRelays } from "../rpc/messages.js";
 import { bytesOf, flagOf, type Payload, pairsOf, textOf, textsOf } from "./arguments.js";
 import { type ClusterEvent, isMemberEvent } from "./events.js";
-import type { Member, MemberFilter, MemberStatus, Stats } from "./members.js";
+import type { Member, MemberFilter, Stats } from "./members.js";
 import { KeyError, type KeyReport, type QueryOptions, type QueryReply } from "./queries.js";
 
-const statuses: ReadonlySet<string> = new Set<MemberStatus>(["alive", "leaving", "left", "failed"]);
-
-export function publicMember({ name, addr, port, tags, status }: rpc.RpcMember): Member {
-  const known = statuses.has(status) ? (status as MemberStatus) : "none";
-  return { name, address: formatIp(addr), port, tags: recordOf(tags), status: known };
+export function publicMember({ name, address, tags, status }: ClusterMember): Member {
+  return { name, address: formatIp(address.ip), port: address.port, tags: recordOf(tags), status };
 }
 
 /** Throws {@link OperatorError} if something in it is no string. */

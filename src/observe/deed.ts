@@ -1,3 +1,4 @@
+import type { MemberEventKind } from "../base/member.js";
 import type { Millis } from "../base/units.js";
 import type { Observation } from "../swim/observation.js";
 
@@ -14,18 +15,10 @@ export type Deed =
   | Started
   | Leaving;
 
-export const memberEvents = [
-  "member-join",
-  "member-leave",
-  "member-failed",
-  "member-update",
-  "member-reap",
-] as const;
-
 /** The handlers and event streams were told of members. Of more than {@link maxNamed} only the count is kept. */
 export interface EventTold {
   readonly kind: "told";
-  readonly event: (typeof memberEvents)[number];
+  readonly event: MemberEventKind;
   readonly nodes: readonly string[];
   readonly count: number;
 }

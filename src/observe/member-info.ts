@@ -1,12 +1,5 @@
+import type { MemberStatus, VersionRange } from "../base/member.js";
 import type { Millis } from "../base/units.js";
-
-export type MemberStatus = "none" | "alive" | "leaving" | "left" | "failed";
-
-interface VersionRange {
-  readonly min: number;
-  readonly max: number;
-  readonly current: number;
-}
 
 /** A member as one agent sees it, with what that agent measured and heard of it; as JSON carries it. */
 export interface MemberInfo {

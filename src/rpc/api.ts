@@ -1,26 +1,10 @@
 import type { Position } from "../base/coordinate-distance.js";
+import type { Member } from "../base/member.js";
 import type { Bytes, Millis } from "../base/units.js";
-
-/** A member as the RPC describes it. */
-export interface RpcMember {
-  readonly name: string;
-  /** 4 or 16 bytes. */
-  readonly addr: Bytes;
-  readonly port: number;
-  readonly tags: ReadonlyMap<string, string>;
-  /** none, alive, leaving, left or failed. */
-  readonly status: string;
-  readonly protocolMin: number;
-  readonly protocolMax: number;
-  readonly protocolCur: number;
-  readonly delegateMin: number;
-  readonly delegateMax: number;
-  readonly delegateCur: number;
-}
 
 /** A record of an event stream as a client sees it. */
 export type RpcEvent =
-  | { readonly kind: "member"; readonly event: string; readonly members: readonly RpcMember[] }
+  | { readonly kind: "member"; readonly event: string; readonly members: readonly Member[] }
   | {
       readonly kind: "user";
       readonly ltime: number;
@@ -114,9 +98,8 @@ export type Unsubscribe = () => void;
  * `Error` of the response, word for word.
  */
 export interface RpcApi {
-  members(): readonly RpcMember[];
-  /** Throws OperatorError on a pattern that does not compile. */
-  membersFiltered(filter: MemberFilter): readonly RpcMember[];
+  /** All, or those that pass `filter`. Throws OperatorError on a pattern that does not compile. */
+  members(filter?: MemberFilter): readonly Member[];
   /** Resolves with the number of addresses that answered; rejects with the failures if none did. */
   join(existing: readonly string[], replay: boolean): Promise<number>;
   /** Resolves when the leave is done; the agent exits after the answer was flushed. */

@@ -1,5 +1,6 @@
 import { deferred } from "../base/deferred.js";
 import { OperatorError } from "../base/errors.js";
+import type { Member } from "../base/member.js";
 import type { Bytes, Millis } from "../base/units.js";
 import type { TopicName, Topics } from "../observe/topics.js";
 import type {
@@ -9,7 +10,6 @@ import type {
   QueryAnswer,
   RpcCoordinate,
   RpcEvent,
-  RpcMember,
   RpcQuestion,
   Stats,
 } from "./api.js";
@@ -56,11 +56,9 @@ export class RpcClient {
     return this.#connection.closed;
   }
 
-  async members(): Promise<readonly RpcMember[]> {
-    return await this.#connection.call("members", undefined);
-  }
-
-  async membersFiltered(filter: MemberFilter): Promise<readonly RpcMember[]> {
+  /** All, or those that pass `filter`. */
+  async members(filter?: MemberFilter): Promise<readonly Member[]> {
+    if (filter === undefined) return await this.#connection.call("members", undefined);
     return await this.#connection.call("members-filtered", filter);
   }
 
@@ -149,11 +147,6 @@ export class RpcClient {
         : await this.#connection.exchange(`${operation}-key`, key, cluster);
     if (body === undefined) throw new OperatorError(error);
     return { ...body, error: error === "" ? undefined : error };
-  }
-
-  /** Counts on how many members each key is. */
-  listKeys(): Promise<KeyReport> {
-    return this.keys("list");
   }
 
   /** Where `node` is in Vivaldi's space; undefined if the agent does not know. */

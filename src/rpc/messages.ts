@@ -1,7 +1,9 @@
 import { OperatorError } from "../base/errors.js";
+import type { Member } from "../base/member.js";
+import { memberStatuses } from "../base/member.js";
 import { oncePer } from "../base/once-per.js";
 import { type Millis, nanosPerMilli } from "../base/units.js";
-import type { QueryRecord, RpcCoordinate, RpcEvent, RpcMember, RpcQuestion, Stats } from "./api.js";
+import type { QueryRecord, RpcCoordinate, RpcEvent, RpcQuestion, Stats } from "./api.js";
 import {
   asMap,
   bytes,
@@ -69,7 +71,7 @@ export function packMessage(header: unknown, body: unknown): Uint8Array {
 /** No body follows the header. */
 export const none: Codec<undefined> = { encode: () => undefined, decode: () => undefined };
 
-const member = struct<RpcMember>({
+const flatMember = struct({
   addr: bytes,
   delegateCur: integer,
   delegateMax: integer,
@@ -83,11 +85,37 @@ const member = struct<RpcMember>({
   tags: pairs,
 });
 
+const member: Codec<Member> = {
+  encode: ({ address, delegate, protocol, ...rest }) =>
+    flatMember.encode({
+      ...rest,
+      addr: address.ip,
+      port: address.port,
+      delegateCur: delegate.current,
+      delegateMax: delegate.max,
+      delegateMin: delegate.min,
+      protocolCur: protocol.current,
+      protocolMax: protocol.max,
+      protocolMin: protocol.min,
+    }),
+  decode(value) {
+    const flat = flatMember.decode(value);
+    return {
+      name: flat.name,
+      address: { ip: flat.addr, port: flat.port },
+      tags: flat.tags,
+      status: memberStatuses.find((one) => one === flat.status) ?? "none",
+      protocol: { min: flat.protocolMin, max: flat.protocolMax, current: flat.protocolCur },
+      delegate: { min: flat.delegateMin, max: flat.delegateMax, current: flat.delegateCur },
+    };
+  },
+};
+
 /** Each is packed once: clients ask for members more often than members change. */
-const packMember = oncePer((one: RpcMember) => Packed.of([member.encode(one)]));
+const packMember = oncePer((one: Member) => Packed.of([member.encode(one)]));
 
 /** Never nil, as in Serf: clients in other languages go through the list without a check. */
-const members: Codec<readonly RpcMember[]> = {
+const members: Codec<readonly Member[]> = {
   ...only("Members", listOf(member)),
   encode: (all) =>
     Packed.of([mapHead(1), "Members", arrayHead(all.length), ...all.map(packMember)]),

@@ -218,7 +218,7 @@ export class Session {
       event: async ({ coalesce, name, payload }) => api.userEvent(name, payload, coalesce),
       tags: ({ deleteTags, tags }) => api.setTags(tags, deleteTags),
       members: async () => ({ body: api.members() }),
-      "members-filtered": async (filter) => ({ body: api.membersFiltered(filter) }),
+      "members-filtered": async (filter) => ({ body: api.members(filter) }),
       stats: async () => ({ body: api.stats() }),
       "get-coordinate": async (node) => ({ body: api.coordinate(node) }),
       stream: async (filter, seq) => followedBy(subscriptions.stream(seq, filter)),

@@ -1,33 +1,8 @@
-import type { Address } from "../base/address.js";
+import type { Member, MemberEventKind } from "../base/member.js";
 import type { Bytes, Instant } from "../base/units.js";
 import type { SwimOutput } from "../swim/host.js";
 import type { LamportTime } from "../wire/serf-messages.js";
 import type { SnapshotRecord } from "./snapshot.js";
-
-export type MemberStatus = "none" | "alive" | "leaving" | "left" | "failed";
-
-/** A member as users see it. A snapshot: it does not change after it was handed out. */
-export interface Member {
-  readonly name: string;
-  readonly address: Address;
-  readonly tags: ReadonlyMap<string, string>;
-  readonly status: MemberStatus;
-  readonly protocol: VersionRange;
-  readonly delegate: VersionRange;
-}
-
-export interface VersionRange {
-  readonly min: number;
-  readonly max: number;
-  readonly current: number;
-}
-
-export type MemberEventKind =
-  | "member-join"
-  | "member-leave"
-  | "member-failed"
-  | "member-update"
-  | "member-reap";
 
 export interface MemberEvent {
   readonly kind: MemberEventKind;

@@ -1,12 +1,12 @@
 import { type Address, sameAddress } from "../base/address.js";
 import { OperatorError } from "../base/errors.js";
+import type { Member, MemberStatus } from "../base/member.js";
 import type { Bytes, Instant } from "../base/units.js";
 import { askAtEach } from "../swim/asking.js";
 import { noBytes } from "../wire/plain-bytes.js";
 import { encodeSerfMessage } from "../wire/serf-codec.js";
 import type { ConflictMember, QueryMessage } from "../wire/serf-messages.js";
 import { decodeText } from "../wire/text.js";
-import type { Member, MemberStatus } from "./events.js";
 import { changeKeys, keyChanges, listKeys } from "./key-answers.js";
 import { encodeReply, type ReplyParts, sendResponse } from "./query-replies.js";
 

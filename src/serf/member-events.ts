@@ -1,9 +1,10 @@
 import { formatIp, sameAddress } from "../base/address.js";
 import { byName } from "../base/compare-texts.js";
+import type { Member, MemberEventKind, VersionRange } from "../base/member.js";
 import { Overlay } from "../base/overlay.js";
 import type { Timers } from "../base/timers.js";
 import type { Instant, Millis } from "../base/units.js";
-import type { LastTold, Member, MemberEventKind, Presence, VersionRange } from "./events.js";
+import type { LastTold, Presence } from "./events.js";
 import type { SerfGround } from "./ground.js";
 import { sameTags } from "./tags.js";
 

@@ -1,8 +1,8 @@
+import type { Member, MemberStatus } from "../base/member.js";
 import { oncePer } from "../base/once-per.js";
 import type { Bytes, Instant } from "../base/units.js";
 import type { SwimMember } from "../swim/member.js";
 import type { LamportTime } from "../wire/serf-messages.js";
-import type { Member, MemberStatus } from "./events.js";
 import { decodeMemberTags } from "./tags.js";
 
 /** A leave that is true of a member if it goes under this incarnation: a higher one denies it. */

@@ -1,9 +1,9 @@
+import type { Member, MemberStatus } from "../base/member.js";
 import { Overlay } from "../base/overlay.js";
 import type { Instant } from "../base/units.js";
 import type { SwimMember } from "../swim/member.js";
 import type { PreparedEntries } from "../swim/member-store.js";
 import type { JoinIntent, LamportTime, LeaveIntent } from "../wire/serf-messages.js";
-import type { Member, MemberStatus } from "./events.js";
 import type { SerfGround } from "./ground.js";
 import { IntentBuffer } from "./intents.js";
 import type { MemberEvents } from "./member-events.js";

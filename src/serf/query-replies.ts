@@ -1,9 +1,9 @@
 import type { Address } from "../base/address.js";
+import type { Member } from "../base/member.js";
 import { intBelow } from "../base/random.js";
 import type { Bytes } from "../base/units.js";
 import { encodeSerfMessage } from "../wire/serf-codec.js";
 import { flagAck, type QueryMessage, type RelayMessage } from "../wire/serf-messages.js";
-import type { Member } from "./events.js";
 import type { SerfGround } from "./ground.js";
 import type { Membership } from "./membership.js";
 

@@ -1,10 +1,10 @@
 import { formatAddress } from "../base/address.js";
+import type { Member } from "../base/member.js";
 import { intBelow } from "../base/random.js";
 import { repeat } from "../base/timers.js";
 import type { Instant } from "../base/units.js";
 import { encodeSerfMessage } from "../wire/serf-codec.js";
 import type { LeaveIntent } from "../wire/serf-messages.js";
-import type { Member } from "./events.js";
 import type { SerfParts } from "./parts.js";
 
 /** Forgets members that have been gone for too long, and tries to find the others again. */

@@ -1,6 +1,7 @@
 import type { Address } from "../base/address.js";
 import { byName } from "../base/compare-texts.js";
 import { assert } from "../base/errors.js";
+import type { Member } from "../base/member.js";
 import { repeat, type TimerQueue } from "../base/timers.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
 import type { SwimCounters } from "../swim/counters.js";
@@ -13,7 +14,7 @@ import { announceLeave, joinGroups, leaveGroup } from "./announcements.js";
 import type { SerfConfig } from "./config.js";
 import type { Coordinate, CoordinateCounters } from "./coordinate.js";
 import type { SerfCounters } from "./counters.js";
-import type { Member, SerfOutput } from "./events.js";
+import type { SerfOutput } from "./events.js";
 import type { OwnState, SerfHost, SerfState } from "./ground.js";
 import { refuseInternal } from "./internal-queries.js";
 import { type KeyOperation, type KeyReport, Keys } from "./keys.js";

@@ -1,7 +1,7 @@
+import type { Member, MemberEventKind } from "../base/member.js";
 import { repeat, type Timers } from "../base/timers.js";
 import type { Instant, Millis } from "../base/units.js";
 import type { LamportTime } from "../wire/serf-messages.js";
-import type { Member, MemberEventKind } from "./events.js";
 import type { LamportClock } from "./lamport.js";
 import type { ClockKind, SnapshotRecord, SnapshotState } from "./snapshot.js";
 

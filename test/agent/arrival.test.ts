@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { Arrival } from "../../src/agent/arrival.js";
-import type { Member } from "../../src/serf/events.js";
+import type { Member } from "../../src/base/member.js";
 import { member } from "./handler-events.js";
 
 const nobody = { nodeName: "me", startJoin: [], retryJoin: [], discover: "" };

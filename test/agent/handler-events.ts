@@ -1,11 +1,6 @@
 import type { Fields, Log } from "../../src/base/log.js";
-import type {
-  Member,
-  MemberEvent,
-  MemberEventKind,
-  QueryEvent,
-  UserEvent,
-} from "../../src/serf/events.js";
+import type { Member, MemberEventKind } from "../../src/base/member.js";
+import type { MemberEvent, QueryEvent, UserEvent } from "../../src/serf/events.js";
 
 const versions = { min: 1, max: 5, current: 5 };
 

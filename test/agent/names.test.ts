@@ -4,8 +4,8 @@ import { defaults } from "../../src/agent/config/merge.js";
 import type { Settings } from "../../src/agent/config/settings.js";
 import { Names } from "../../src/agent/names.js";
 import { parseIp } from "../../src/base/address.js";
+import type { Member, MemberStatus } from "../../src/base/member.js";
 import type { Bytes } from "../../src/base/units.js";
-import type { Member, MemberStatus } from "../../src/serf/events.js";
 import { askUdp } from "../dns/client.js";
 import { RecordedLog } from "../support/recorded-log.js";
 

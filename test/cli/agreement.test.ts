@@ -1,19 +1,20 @@
 import { describe, expect, test } from "vitest";
 import { formatAddress } from "../../src/base/address.js";
+import type { Member } from "../../src/base/member.js";
 import { until } from "../../src/kit/waiting.js";
 import { ViewDigest } from "../../src/observe/view/view-digest.js";
 import { answerView, viewQuery } from "../../src/observe/view/view-exchange.js";
-import type { QueryRecord, RpcMember, RpcQuestion } from "../../src/rpc/api.js";
+import type { QueryRecord, RpcQuestion } from "../../src/rpc/api.js";
 import { embed, gossipOf } from "../lib/embedding.js";
 import { Bench } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
 import { run } from "./run-command.js";
 
 /** A cluster in which each sees what `views` says; the agent that is asked is called `a`. */
-async function cluster(views: Readonly<Record<string, readonly RpcMember[] | "serf">>) {
+async function cluster(views: Readonly<Record<string, readonly Member[] | "serf">>) {
   const bench = await Bench.start();
   bench.api.sections = new Map([["agent", new Map([["name", "a"]])]]);
-  bench.api.known = views.a as readonly RpcMember[];
+  bench.api.known = views.a as readonly Member[];
   bench.api.answering = (question) =>
     Object.entries(views).flatMap(([name, view]) => answersOf(name, view, question));
   return bench;
@@ -21,13 +22,13 @@ async function cluster(views: Readonly<Record<string, readonly RpcMember[] | "se
 
 function answersOf(
   from: string,
-  view: readonly RpcMember[] | "serf",
+  view: readonly Member[] | "serf",
   { filterNodes, name, payload }: RpcQuestion,
 ): QueryRecord[] {
   if (filterNodes.length > 0 && !filterNodes.includes(from)) return [];
   if (view === "serf" || name !== viewQuery) return [{ kind: "ack", from }];
   const digest = new ViewDigest(
-    view.map((one) => ({ ...one, address: formatAddress({ ip: one.addr, port: one.port }) })),
+    view.map((one) => ({ ...one, address: formatAddress(one.address) })),
   );
   const answer = answerView(Buffer.from(payload).toString(), digest, 300) ?? "";
   return [
@@ -131,7 +132,7 @@ describe("members -agree", () => {
     const many = Array.from({ length: 400 }, (_, index) =>
       member(`web-${index}`, { status: "leaving" }),
     );
-    const other = many.map((one) => ({ ...one, status: "left" }));
+    const other = many.map((one) => ({ ...one, status: "left" as const }));
     const bench = await cluster({ a: many, b: other });
     const { code, stdout } = await run(bench, "members", "-agree");
     expect(stdout).toContain("differs:    b\n  web-0    left there, leaving here\n");

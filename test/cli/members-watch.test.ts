@@ -12,7 +12,11 @@ const web = member("web", { tags: { role: "web", zone: "1" } });
 
 test.for([
   [web, "web: alive -> failed", { ...web, status: "failed" }],
-  [web, "web: 127.0.0.1:7946 -> 127.0.0.1:8000", { ...web, port: 8000 }],
+  [
+    web,
+    "web: 127.0.0.1:7946 -> 127.0.0.1:8000",
+    { ...web, address: { ...web.address, port: 8000 } },
+  ],
   [
     web,
     "web: tag role=web -> db, tag x=y added, tag zone=1 removed",

@@ -55,7 +55,7 @@ test.for(names)("%s refuses a flag that is not there", async (name) => {
 
 test("wait ends at once when it is told something wrong, and says nothing else", async () => {
   const bench = await Bench.start();
-  bench.api.membersFiltered = () => {
+  bench.api.members = () => {
     throw new OperatorError("Failed to compile regex for name: x");
   };
   const ran = await runCli("gossipd", ["wait", "-name=(", "-timeout=1s"], {

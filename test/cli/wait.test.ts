@@ -2,13 +2,14 @@ import { once } from "node:events";
 import { createServer, type Socket } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { formatAddress } from "../../src/base/address.js";
+import type { Member } from "../../src/base/member.js";
 import { runProgram } from "../../src/cli/main.js";
 import { hasSettled } from "../../src/cli/wait-conditions.js";
 import { until } from "../../src/kit/waiting.js";
 import type { SelfInfo } from "../../src/observe/member-info.js";
 import { ViewDigest } from "../../src/observe/view/view-digest.js";
 import { answerView } from "../../src/observe/view/view-exchange.js";
-import type { QueryRecord, RpcMember } from "../../src/rpc/api.js";
+import type { QueryRecord } from "../../src/rpc/api.js";
 import { RpcClient } from "../../src/rpc/client.js";
 import { embed, gossipOf } from "../lib/embedding.js";
 import { Bench } from "../rpc/bench.js";
@@ -16,7 +17,7 @@ import { member } from "../rpc/scripted-api.js";
 import { FakeTerminal } from "./fake-terminal.js";
 import { begin, run } from "./run-command.js";
 
-const web = (name: string, status = "alive"): RpcMember =>
+const web = (name: string, status: Member["status"] = "alive"): Member =>
   member(name, { tags: { role: "web" }, status });
 
 function selfInfo(parts: Partial<SelfInfo>): Partial<SelfInfo> {
@@ -24,7 +25,7 @@ function selfInfo(parts: Partial<SelfInfo>): Partial<SelfInfo> {
   return { joined: true, settled: false, isolated: false, members, ...parts };
 }
 
-async function benchWith(...members: RpcMember[]): Promise<Bench> {
+async function benchWith(...members: Member[]): Promise<Bench> {
   const bench = await Bench.start();
   bench.api.known = members;
   return bench;
@@ -192,7 +193,7 @@ describe("settled", () => {
 
 /** Answers to what members see, and of their balancers. */
 function answering(
-  views: Readonly<Record<string, readonly RpcMember[]>>,
+  views: Readonly<Record<string, readonly Member[]>>,
   balancers: Readonly<Record<string, object>> = {},
 ) {
   return ({ name, payload }: { name: string; payload: Uint8Array }): readonly QueryRecord[] => {
@@ -212,7 +213,7 @@ function answering(
     }
     return Object.entries(views).map(([from, members]) => {
       const entries = members.map((one) => {
-        return { ...one, address: formatAddress({ ip: one.addr, port: one.port }) };
+        return { ...one, address: formatAddress(one.address) };
       });
       const text = answerView(Buffer.from(payload).toString(), new ViewDigest(entries), 800) ?? "";
       return { kind: "response", from, payload: Buffer.from(text) };

@@ -1,5 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { answerWhy } from "../../src/agent/answers/why-answers.js";
+import type { MemberStatus } from "../../src/base/member.js";
 import { Chronicle } from "../../src/observe/chronicle.js";
 import type { Deed } from "../../src/observe/deed.js";
 import type { RpcQuestion } from "../../src/rpc/api.js";
@@ -52,7 +53,7 @@ class Group {
     this.#recordless.add(name);
   }
 
-  fails(name: string, status = "failed"): void {
+  fails(name: string, status: MemberStatus = "failed"): void {
     const { api } = this.bench;
     api.known = api.known.map((one) => (one.name === name ? { ...one, status } : one));
   }

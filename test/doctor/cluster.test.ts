@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import type { MemberStatus } from "../../src/base/member.js";
 import { examineCluster } from "../../src/doctor/cluster.js";
 import { Findings } from "../../src/doctor/finding.js";
 import { isReadableFile } from "../../src/doctor/paths.js";
@@ -17,7 +18,7 @@ interface Scene {
   /** What web1 answers; undefined: nothing. */
   readonly answer?: unknown;
   readonly reach?: Reach;
-  readonly status?: string;
+  readonly status?: MemberStatus;
   readonly encrypted?: boolean;
   readonly keys?: Partial<KeyReport>;
   readonly seeds?: readonly string[];
@@ -162,7 +163,7 @@ test("answers that are none, from anybody, change nothing", async () => {
 });
 
 test("a failed member whose agent is there, is there over TCP alone, or has ended", async () => {
-  const failed = { status: "failed" };
+  const failed = { status: "failed" } as const;
   expect(words(await examined(failed))).toContain("the cluster is in two parts");
   const tcp = { ...well, udp: "silent" as const };
   expect(words(await examined({ ...failed, reach: tcp }))).toContain(

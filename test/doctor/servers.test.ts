@@ -39,7 +39,13 @@ async function examined(host: string, port: number, deps: Partial<ServerDeps> = 
 
 const web1 = (over: object = {}): Partial<ServerDeps> => ({
   members: [
-    { name: "web1", addr: ipOf(ip), port: 7_946, status: "alive", tags: new Map(), ...over },
+    {
+      name: "web1",
+      address: { ip: ipOf(ip), port: 7_946 },
+      status: "alive",
+      tags: new Map(),
+      ...over,
+    },
   ],
 });
 

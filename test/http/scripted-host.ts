@@ -1,6 +1,7 @@
 import { onTestFinished } from "vitest";
 import { bareInfo } from "../../src/agent/answers/member-infos.js";
 import { OperatorError } from "../../src/base/errors.js";
+import type { Member } from "../../src/base/member.js";
 import type { AgentReadiness, HttpHost, HttpLimits } from "../../src/http/host.js";
 import { HttpServer } from "../../src/http/server.js";
 import { type LbStatus, noCounts } from "../../src/lb/report/status.js";
@@ -9,7 +10,6 @@ import type { Deed } from "../../src/observe/deed.js";
 import type { HandlerRun } from "../../src/observe/handler-run.js";
 import type { MemberInfo } from "../../src/observe/member-info.js";
 import type { TopicName, Topics } from "../../src/observe/topics.js";
-import type { RpcMember } from "../../src/rpc/api.js";
 import { tempDir } from "../agent/temp-dir.js";
 import { member, ScriptedApi } from "../rpc/scripted-api.js";
 import { RecordedLog } from "../support/recorded-log.js";
@@ -232,7 +232,7 @@ export class ScriptedHost implements HttpHost {
     for (const sink of this.#sinks) sink(entry);
   }
 
-  describe(members: readonly RpcMember[]): readonly MemberInfo[] {
+  describe(members: readonly Member[]): readonly MemberInfo[] {
     return members.map(bareInfo);
   }
 

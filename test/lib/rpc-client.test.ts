@@ -22,7 +22,7 @@ test("members come as the embedded agent gives them", async () => {
   const bench = await Bench.start({ authKey: "secret" });
   bench.api.known = [
     member("a", { tags: { role: "web" } }),
-    member("b", { ip: [0xfd, ...Array<number>(14).fill(0), 1], status: "odd" }),
+    member("b", { ip: [0xfd, ...Array<number>(14).fill(0), 1], status: "odd" as never }),
   ];
   const client = await connect(bench.port, "secret");
   const [a, b] = (await client.members()) as [Member, Member];

@@ -306,7 +306,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("an agent of each kind", () 
       const client = await RpcClient.connect({ host: agent.ip, port: 7_373, authKey: "" });
       let messages: ReadonlyMap<string, string> = new Map();
       await until("both answer", async () => {
-        ({ messages } = await client.listKeys());
+        ({ messages } = await client.keys("list"));
         return messages.size === 2;
       });
       const [one, other] = [...messages.values()];

@@ -60,9 +60,14 @@ test("every command reaches the agent and comes back", async () => {
   bench.api.joined = { contacted: 2, error: "" };
   const client = await connect(bench.port, { authKey: "secret" });
   const all = await client.members();
-  expect(all).toEqual(bench.api.known.map((one) => ({ ...one, addr: Buffer.from(one.addr) })));
+  expect(all).toEqual(
+    bench.api.known.map((one) => ({
+      ...one,
+      address: { ...one.address, ip: Buffer.from(one.address.ip) },
+    })),
+  );
   const filter = { name: "a", status: "alive", tags: new Map([["role", "w.*"]]) };
-  expect(await client.membersFiltered(filter)).toEqual([all[0]]);
+  expect(await client.members(filter)).toEqual([all[0]]);
   expect(await client.join(["x", "y"], true)).toBe(2);
   expect(await client.stats()).toEqual(bench.api.sections);
   await client.setTags(new Map([["k", "v"]]), ["d"]);

@@ -1,4 +1,5 @@
 import { OperatorError } from "../../src/base/errors.js";
+import type { Member, MemberStatus } from "../../src/base/member.js";
 import type {
   KeyOperation,
   KeyReport,
@@ -6,7 +7,6 @@ import type {
   QueryRecord,
   RpcApi,
   RpcCoordinate,
-  RpcMember,
   RpcQuestion,
   Stats,
   StreamRecord,
@@ -16,7 +16,7 @@ import type {
 export class ScriptedApi implements RpcApi {
   /** One line per call. */
   readonly calls: string[] = [];
-  known: readonly RpcMember[] = [];
+  known: readonly Member[] = [];
   sections: Stats = new Map();
   joined = { contacted: 0, error: "" };
   /** The text that every command which can fail fails with. */
@@ -50,11 +50,8 @@ export class ScriptedApi implements RpcApi {
     return Promise.resolve(this.topics?.get(topic) ?? { topic });
   }
 
-  members(): readonly RpcMember[] {
-    return this.known;
-  }
-
-  membersFiltered(filter: MemberFilter): readonly RpcMember[] {
+  members(filter?: MemberFilter): readonly Member[] {
+    if (filter === undefined) return this.known;
     this.#note("membersFiltered", filter.name, filter.status, JSON.stringify([...filter.tags]));
     const name = matcher(filter.name);
     const status = matcher(filter.status);
@@ -180,19 +177,14 @@ function matcher(pattern: string): (text: string) => boolean {
 /** A member as an agent of Serf's latest version describes it. */
 export function member(
   name: string,
-  fields: { ip?: readonly number[]; port?: number; tags?: object; status?: string } = {},
-): RpcMember {
+  fields: { ip?: readonly number[]; port?: number; tags?: object; status?: MemberStatus } = {},
+): Member {
   return {
     name,
-    addr: Uint8Array.from(fields.ip ?? [127, 0, 0, 1]),
-    port: fields.port ?? 7946,
+    address: { ip: Uint8Array.from(fields.ip ?? [127, 0, 0, 1]), port: fields.port ?? 7946 },
     tags: new Map(Object.entries(fields.tags ?? {})),
     status: fields.status ?? "alive",
-    protocolMin: 1,
-    protocolMax: 5,
-    protocolCur: 2,
-    delegateMin: 2,
-    delegateMax: 5,
-    delegateCur: 5,
+    protocol: { min: 1, max: 5, current: 2 },
+    delegate: { min: 2, max: 5, current: 5 },
   };
 }

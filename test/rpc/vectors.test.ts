@@ -1,8 +1,9 @@
 import { once } from "node:events";
 import { createServer, type Socket } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
+import type { Member } from "../../src/base/member.js";
 import { runProgram } from "../../src/cli/main.js";
-import type { KeyReport, QueryRecord, RpcCoordinate, RpcMember, Stats } from "../../src/rpc/api.js";
+import type { KeyReport, QueryRecord, RpcCoordinate, Stats } from "../../src/rpc/api.js";
 import { packValues, ValueReader } from "../../src/rpc/framing.js";
 import { FakeTerminal } from "../cli/fake-terminal.js";
 import vectors from "../fixtures/vectors/rpc.json" with { type: "json" };
@@ -139,20 +140,20 @@ function coordinateOf(map: ReadonlyMap<string, unknown>): RpcCoordinate | undefi
   };
 }
 
-function memberOf(value: unknown): RpcMember {
+function memberOf(value: unknown): Member {
   const map = value as Map<string, unknown>;
+  const rangeOf = (name: string) => ({
+    min: map.get(`${name}Min`) as number,
+    max: map.get(`${name}Max`) as number,
+    current: map.get(`${name}Cur`) as number,
+  });
   return {
     name: map.get("Name") as string,
-    addr: map.get("Addr") as Uint8Array,
-    port: map.get("Port") as number,
+    address: { ip: map.get("Addr") as Uint8Array, port: map.get("Port") as number },
     tags: map.get("Tags") as Map<string, string>,
-    status: map.get("Status") as string,
-    protocolMin: map.get("ProtocolMin") as number,
-    protocolMax: map.get("ProtocolMax") as number,
-    protocolCur: map.get("ProtocolCur") as number,
-    delegateMin: map.get("DelegateMin") as number,
-    delegateMax: map.get("DelegateMax") as number,
-    delegateCur: map.get("DelegateCur") as number,
+    status: map.get("Status") as Member["status"],
+    protocol: rangeOf("Protocol"),
+    delegate: rangeOf("Delegate"),
   };
 }
 

@@ -1,7 +1,8 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { formatAddress } from "../../src/base/address.js";
-import type { Member, MemberEvent, MemberEventKind } from "../../src/serf/events.js";
+import type { Member, MemberEventKind } from "../../src/base/member.js";
+import type { MemberEvent } from "../../src/serf/events.js";
 import { memberOf } from "../support/members.js";
 import { serfParts } from "../support/serf-parts.js";
 

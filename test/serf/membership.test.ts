@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
+import type { MemberStatus } from "../../src/base/member.js";
 import { TimerQueue } from "../../src/base/timers.js";
 import { hours, seconds } from "../../src/base/units.js";
 import { SerfCounters } from "../../src/serf/counters.js";
-import type { MemberStatus } from "../../src/serf/events.js";
 import { LamportClock } from "../../src/serf/lamport.js";
 import { Membership } from "../../src/serf/membership.js";
 import { swimMember } from "../support/members.js";

@@ -1,9 +1,10 @@
 import { expect, test } from "vitest";
-import type { Member, MemberEventKind, UserEvent } from "#serf/events.js";
+import type { UserEvent } from "#serf/events.js";
 import type { Holdings } from "#serf/stats.js";
 import { SwimCounters } from "#swim/counters.js";
 import type { SwimMember } from "#swim/member.js";
 import { encodeText } from "#wire/text.js";
+import type { Member, MemberEventKind } from "../../src/base/member.js";
 import {
   checkBounds,
   checkPacket,

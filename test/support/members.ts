@@ -1,4 +1,4 @@
-import type { Member, MemberStatus } from "../../src/serf/events.js";
+import type { Member, MemberStatus } from "../../src/base/member.js";
 import type { SwimMember } from "../../src/swim/member.js";
 import { encodeTags } from "../../src/wire/serf-codec.js";
 import { peerAddress, stockVersions } from "./lone-serf.js";

@@ -1,5 +1,5 @@
+import type { Member, MemberEventKind } from "../../src/base/member.js";
 import { type Instant, seconds } from "../../src/base/units.js";
-import type { Member, MemberEventKind } from "../../src/serf/events.js";
 import type { ClusterNode, NodeOptions } from "./serf-cluster.js";
 
 /** A member that believes what Serf's does, and tells each change at once: see {@link toldBySerf}. */

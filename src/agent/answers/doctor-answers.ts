@@ -1,11 +1,11 @@
 import { OperatorError } from "../../base/errors.js";
 import { numberIn, parseObject } from "../../base/json-object.js";
 import { lateModule } from "../../base/late-module.js";
+import type { Member } from "../../base/member.js";
 import type { Bytes } from "../../base/units.js";
 import type { Found } from "../../doctor/finding.js";
 import { type PortState, type Reach, type ReachAnswer, reachQuery } from "../../observe/reach.js";
 import type { ApplicationState, Setup } from "../../observe/setup.js";
-import type { Member } from "../../serf/events.js";
 import type { Keyring } from "../../wire/keyring.js";
 import { decodeText, encodeText } from "../../wire/text.js";
 import { type Insight, type Responder, roomFor } from "./insight.js";

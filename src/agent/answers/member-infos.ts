@@ -1,14 +1,13 @@
 import { formatAddress, formatIp } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
 import { isObject } from "../../base/json-object.js";
+import type { Member } from "../../base/member.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { Chronicle, WallTime } from "../../observe/chronicle.js";
-import type { MemberCounts, MemberInfo, MemberStatus } from "../../observe/member-info.js";
+import type { MemberCounts, MemberInfo } from "../../observe/member-info.js";
 import type { Topics } from "../../observe/topics.js";
-import type { RpcMember } from "../../rpc/api.js";
-import type { Member } from "../../serf/events.js";
 import type { Serf } from "../../serf/serf.js";
-import { memberPredicate, rpcMember } from "./member-list.js";
+import { memberPredicate } from "./member-list.js";
 
 export interface MemberInfosParts {
   readonly serf: Pick<Serf, "local" | "member" | "members" | "rtt" | "suspicions">;
@@ -38,7 +37,7 @@ export class MemberInfos {
   }
 
   /** The members of an event as they are now; one that is forgotten as the event has it. */
-  describe(members: readonly RpcMember[]): readonly MemberInfo[] {
+  describe(members: readonly Member[]): readonly MemberInfo[] {
     const known = members.map(({ name }) => this.#parts.serf.member(name));
     const infos = this.#describeAll(known.filter((member) => member !== undefined));
     const byName = new Map(infos.map((info) => [info.name, info]));
@@ -65,7 +64,7 @@ export class MemberInfos {
       const last = chronicle.lastRoundTrip(name);
       const since = suspicion && wallClock() - (now() - suspicion.since);
       return {
-        ...bareInfo(rpcMember(member)),
+        ...bareInfo(member),
         rttMillis: rounded(rtt),
         lastRttMillis: rounded(last?.rtt),
         lastAckedAt: last === undefined ? null : isoTime(last.at),
@@ -87,18 +86,17 @@ export class MemberInfos {
 }
 
 /** What an event says of a member, and nothing else. */
-export function bareInfo(member: RpcMember): MemberInfo {
-  const { addr: ip, delegateCur, delegateMax, delegateMin, name, port, tags } = member;
-  const { protocolCur, protocolMax, protocolMin } = member;
+export function bareInfo(member: Member): MemberInfo {
+  const { address, delegate, name, protocol, status, tags } = member;
   return {
     name,
-    address: formatAddress({ ip, port }),
-    ip: formatIp(ip),
-    port,
-    status: member.status as MemberStatus,
+    address: formatAddress(address),
+    ip: formatIp(address.ip),
+    port: address.port,
+    status,
     tags: Object.fromEntries(tags),
-    protocol: { min: protocolMin, max: protocolMax, current: protocolCur },
-    delegate: { min: delegateMin, max: delegateMax, current: delegateCur },
+    protocol,
+    delegate,
     rttMillis: null,
     lastRttMillis: null,
     lastAckedAt: null,

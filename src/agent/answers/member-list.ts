@@ -1,25 +1,22 @@
 import { formatAddress, formatIp } from "../../base/address.js";
+import { oncePer } from "../../base/collections.js";
 import { OperatorError, reasonOf } from "../../base/errors.js";
-import { oncePer } from "../../base/once-per.js";
+import type { Member } from "../../base/member.js";
 import type { LbMember } from "../../lb/model.js";
 import { ViewDigest, type ViewEntry } from "../../observe/view/view-digest.js";
 import { answerView, shortAnswer, viewQuery } from "../../observe/view/view-exchange.js";
-import type { MemberFilter, RpcMember } from "../../rpc/api.js";
-import type { Member } from "../../serf/events.js";
+import type { MemberFilter } from "../../rpc/api.js";
 import { compilePattern } from "../../serf/pattern.js";
 import type { Serf } from "../../serf/serf.js";
 import { encodeText } from "../../wire/text.js";
 import type { Insight } from "./insight.js";
 
 /**
- * All members as the RPC describes them, sorted by name.
+ * Gives the members that pass a filter, or all, sorted by name.
  *
- * Scripts ask for them again and again, and seldom has anything changed: a member is described once,
- * for as long as it stays as it is, and the names are sorted once. A description that is the same
- * object is also packed only once by the RPC.
+ * Scripts ask for them again and again, and seldom has anything changed: the names are sorted once.
  */
 export function memberList(serf: Pick<Serf, "member" | "memberCount" | "members">) {
-  const describe = oncePer(rpcMember);
   /** The names of the members at the last request, sorted. */
   let names: readonly string[] = [];
   const sorted = (): readonly Member[] => {
@@ -30,11 +27,7 @@ export function memberList(serf: Pick<Serf, "member" | "memberCount" | "members"
     names = members.map(({ name }) => name);
     return members;
   };
-  return {
-    members: () => sorted().map(describe),
-    membersFiltered: (filter: MemberFilter) =>
-      sorted().filter(memberPredicate(filter)).map(describe),
-  };
+  return (filter?: MemberFilter) => (filter ? sorted().filter(memberPredicate(filter)) : sorted());
 }
 
 /** What an answer to a query needs beside the agent's name and the payload: numbers, and the names of fields. */
@@ -64,28 +57,11 @@ export function lbMembers(serf: Pick<Serf, "members" | "suspects">): readonly Lb
   return members.map((one) => (serf.suspects(one.name) ? { ...one, suspected: true } : one));
 }
 
+/** As lb/model.ts has it, which an agent without a balancer does not load. */
 const lbMember = oncePer(({ address, name, status, tags }: Member): LbMember => {
   const { ip, port: gossipPort } = address;
   return { name, ip: formatIp(ip), gossipPort, tags, status, suspected: false };
 });
-
-/** A member as the RPC describes it. */
-export function rpcMember(member: Member): RpcMember {
-  const { name, address, tags, status, protocol, delegate } = member;
-  return {
-    name,
-    addr: address.ip,
-    port: address.port,
-    tags,
-    status,
-    protocolMin: protocol.min,
-    protocolMax: protocol.max,
-    protocolCur: protocol.current,
-    delegateMin: delegate.min,
-    delegateMax: delegate.max,
-    delegateCur: delegate.current,
-  };
-}
 
 /** Longer expressions are refused: what they compile to would outgrow their use. */
 const maxExpressionLength = 4_096;

@@ -1,6 +1,6 @@
 import { asFault, OperatorError, reasonOf } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
-import { stateTag } from "../../base/member-state.js";
+import { stateTag } from "../../base/member.js";
 import type { Bytes } from "../../base/units.js";
 import type { QueryEvent } from "../../serf/events.js";
 import { encodeText } from "../../wire/text.js";

@@ -12,7 +12,7 @@ import type { AgentContext } from "../context.js";
 import { decodeKey } from "../disk/keyring-file.js";
 import { now } from "../net/driver.js";
 import { failureList } from "../net/join-targets.js";
-import { memberList, rpcMember } from "./member-list.js";
+import { memberList } from "./member-list.js";
 
 type ApiContext = Pick<
   AgentContext,
@@ -23,7 +23,7 @@ type ApiContext = Pick<
 export function agentApi(context: ApiContext, leave: () => Promise<unknown>): RpcApi {
   const { coordinates, driver, hub, join, log, logs, serf, tags, topics } = context;
   return {
-    ...memberList(serf),
+    members: memberList(serf),
     setTags: (set, remove) => tags.change(set, remove),
     stats: () => statsOf(context),
     subscribe: (filter, sink) => hub.subscribe(filter, (event) => sink(streamRecord(event))),
@@ -144,6 +144,6 @@ function streamRecord(event: SerfEvent): StreamRecord {
       return { kind: "query", id, ltime, name, payload, expiresIn };
     }
     default:
-      return { kind: "member", event: event.kind, members: event.members.map(rpcMember) };
+      return { kind: "member", event: event.kind, members: event.members };
   }
 }

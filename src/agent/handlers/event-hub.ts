@@ -1,6 +1,7 @@
 import { asFault, OperatorError } from "../../base/errors.js";
+import type { Member } from "../../base/member.js";
 import { type EventTold, maxNamed } from "../../observe/deed.js";
-import type { Member, MemberEvent, SerfEvent } from "../../serf/events.js";
+import type { MemberEvent, SerfEvent } from "../../serf/events.js";
 import { type Schedule, schedule } from "../../system/timers.js";
 import { HandlerJournal } from "../journal/handler-journal.js";
 import { onceMore, type RunRecord } from "../journal/run-record.js";

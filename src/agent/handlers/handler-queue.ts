@@ -1,6 +1,7 @@
 import { byName } from "../../base/compare-texts.js";
+import type { Member } from "../../base/member.js";
 import type { Instant } from "../../base/units.js";
-import type { Member, MemberEvent, QueryEvent, SerfEvent, UserEvent } from "../../serf/events.js";
+import type { MemberEvent, QueryEvent, SerfEvent, UserEvent } from "../../serf/events.js";
 import { isLoss } from "../journal/run-record.js";
 
 export const queueLimits = {

@@ -1,5 +1,5 @@
 import { OperatorError } from "../../base/errors.js";
-import { memberEvents } from "../../observe/deed.js";
+import { memberEvents } from "../../base/member.js";
 import type { HandlerState } from "../../observe/handler-run.js";
 import type { SerfEvent } from "../../serf/events.js";
 import type { JournalledHandler } from "../journal/run-record.js";

@@ -1,10 +1,11 @@
 import { attempt } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
+import type { Member } from "../../base/member.js";
 import type { Meter } from "../../base/meter.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
 import { type HandlerNews, handlerEnvironment, handlerInput } from "../../handler/handler-input.js";
 import { type ScriptResult, ScriptRun, slowAfter } from "../../handler/handler-runner.js";
-import type { Member, QueryEvent, SerfEvent } from "../../serf/events.js";
+import type { QueryEvent, SerfEvent } from "../../serf/events.js";
 import type { Environment } from "../../system/process-group.js";
 import { inTime, type Schedule } from "../../system/timers.js";
 import type { HandlerJournal } from "../journal/handler-journal.js";

@@ -1,7 +1,7 @@
 import { sameAddress } from "../../base/address.js";
 import { formatDuration } from "../../base/duration.js";
+import type { Member } from "../../base/member.js";
 import type { Instant, Millis } from "../../base/units.js";
-import type { Member } from "../../serf/events.js";
 import { sameTags } from "../../serf/tags.js";
 import type { StateHandlerSpec } from "./handler-spec.js";
 import { type LaneContext, type Resting, restAfter } from "./lane-context.js";

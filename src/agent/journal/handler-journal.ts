@@ -1,4 +1,5 @@
 import type { Log } from "../../base/log.js";
+import type { Member } from "../../base/member.js";
 import { programOf } from "../../base/shell-words.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { HandlerNews } from "../../handler/handler-input.js";
@@ -12,7 +13,6 @@ import {
   runTimeBounds,
   type SeenMembers,
 } from "../../observe/handler-run.js";
-import type { Member } from "../../serf/events.js";
 import { JournalFile, readJournal } from "./journal-file.js";
 import { begunLine, endedLine, type JournalLine, journalText } from "./journal-lines.js";
 import {

@@ -1,8 +1,8 @@
 import { formatIp, parseIp } from "../../base/address.js";
 import { isCount, isObject, isTexts, parseObject } from "../../base/json-object.js";
 import type { Fields } from "../../base/log.js";
+import type { Member } from "../../base/member.js";
 import type { RunCause } from "../../observe/handler-run.js";
-import type { Member } from "../../serf/events.js";
 import { maxLost, type RunEnd, type RunRecord } from "./run-record.js";
 
 /** One line of the journal's file, as it was read. */

@@ -1,7 +1,8 @@
+import type { Member } from "../../base/member.js";
 import type { WallTime } from "../../observe/chronicle.js";
 import { maxNamed } from "../../observe/deed.js";
 import type { HandlerRun, HandlerState, RunResult } from "../../observe/handler-run.js";
-import type { Member, MemberEvent, UserEvent } from "../../serf/events.js";
+import type { MemberEvent, UserEvent } from "../../serf/events.js";
 
 /** Names that are kept of one run; a run for more can be run again for the first ones only. */
 export const maxNames = 1_024;

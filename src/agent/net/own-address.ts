@@ -1,9 +1,9 @@
 import { type Address, formatAddress, formatIp, mapped, sameIp } from "../../base/address.js";
 import { asFault, OperatorError } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
+import type { Member } from "../../base/member.js";
 import { type Bytes, type Millis, seconds } from "../../base/units.js";
 import type { Chronicle } from "../../observe/chronicle.js";
-import type { Member } from "../../serf/events.js";
 import type { Serf } from "../../serf/serf.js";
 import { schedule } from "../../system/timers.js";
 import type { AgentPlan } from "../config/plan.js";

@@ -2,7 +2,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { compareTexts } from "../../base/compare-texts.js";
 import { formatDuration } from "../../base/duration.js";
 import { introduce, OperatorError } from "../../base/errors.js";
-import { balancerTag, stateTag } from "../../base/member-state.js";
+import { balancerTag, stateTag } from "../../base/member.js";
 import { counted } from "../../base/phrases.js";
 import { type Millis, seconds } from "../../base/units.js";
 import {
@@ -152,7 +152,7 @@ function groupOf(agent: RpcClient): BalancerGroup {
   return {
     now: () => performance.now(),
     pause: sleep,
-    balancers: () => agent.membersFiltered(isBalancer),
+    balancers: () => agent.members(isBalancer),
     ask: (question, take) => askMembers(agent, question, take),
   };
 }

@@ -1,3 +1,4 @@
+import { formatAddress } from "../../base/address.js";
 import { introduce, OperatorError } from "../../base/errors.js";
 import { hours, type Millis } from "../../base/units.js";
 import type { Account } from "../../observe/why/account.js";
@@ -5,7 +6,6 @@ import type { RpcClient } from "../../rpc/client.js";
 import { nearestName } from "../argv.js";
 import { aliveNames, membersOf } from "../asking.js";
 import { type Command, flags } from "../command.js";
-import { gossipAddress } from "../members/list.js";
 import { escapeWord, formatOption, outputFormat } from "../output.js";
 import { rpcOptions, unlessInterrupted, withAgent } from "../rpc-options.js";
 import { hearMembers } from "../why/inquiry.js";
@@ -61,7 +61,7 @@ async function askWhy(agent: RpcClient, node: string, since: Millis): Promise<Wh
       `No member ${escapeWord(node)} is known, and nobody has records of one.${hint}`,
     );
   }
-  const address = known && gossipAddress(known);
+  const address = known && formatAddress(known.address);
   return { node, status: known?.status, address, since, now: Date.now(), hearing };
 }
 

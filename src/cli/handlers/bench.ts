@@ -1,6 +1,7 @@
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { delimiter, isAbsolute, join, relative, resolve } from "node:path";
+import type { Member } from "../../base/member.js";
 import { shellQuoted } from "../../base/shell-words.js";
 import type { Millis } from "../../base/units.js";
 import {
@@ -9,7 +10,6 @@ import {
   handlerInput,
   inheritedEnvironment,
 } from "../../handler/handler-input.js";
-import type { Member } from "../../serf/events.js";
 import { isExecutable, kindOfPath, placesOf } from "../../system/paths.js";
 import type { Environment } from "../../system/process-group.js";
 import { type ChangedFile, changesBetween, folderState } from "./folder-state.js";

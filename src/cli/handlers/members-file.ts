@@ -2,8 +2,8 @@ import { parseIp } from "../../base/address.js";
 import { OperatorError, withPrefix } from "../../base/errors.js";
 import { isObject, isTexts } from "../../base/json-object.js";
 import { parseFirstJson } from "../../base/json-value.js";
+import type { Member } from "../../base/member.js";
 import { readTextFile } from "../../files/read-text.js";
-import type { Member } from "../../serf/events.js";
 
 const statuses: readonly Member["status"][] = ["alive", "leaving", "left", "failed"];
 

@@ -1,6 +1,6 @@
 import { compareTexts, sortedByKey } from "../../base/compare-texts.js";
 import { introduce, OperatorError } from "../../base/errors.js";
-import { balancerTag } from "../../base/member-state.js";
+import { balancerTag } from "../../base/member.js";
 import type { Bytes } from "../../base/units.js";
 import type { lbQuestions } from "../../lb/questions.js";
 import { collectAnswers } from "../../rpc/ask-members.js";

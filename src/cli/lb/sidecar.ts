@@ -1,5 +1,5 @@
 import { asFault, ignoreFault } from "../../base/errors.js";
-import { balancerTag } from "../../base/member-state.js";
+import { balancerTag, memberEvents } from "../../base/member.js";
 import type { Millis } from "../../base/units.js";
 import type { LbHost } from "../../lb/host.js";
 import type { LoadBalancer } from "../../lb/load-balancer.js";
@@ -7,7 +7,6 @@ import { type LbMember, lbMember } from "../../lb/model.js";
 import { type SettleConfig, WarmUp } from "../../lb/policy/warm-up.js";
 import { answerQuestion, lbQuestions } from "../../lb/questions.js";
 import { claimTag } from "../../lb/vip/claim.js";
-import { memberEvents } from "../../observe/deed.js";
 import type { RpcEvent } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { inTime } from "../../system/timers.js";

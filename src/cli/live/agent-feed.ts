@@ -1,7 +1,7 @@
 import { deferred } from "../../base/deferred.js";
 import { asFault, OperatorError } from "../../base/errors.js";
+import { memberEvents } from "../../base/member.js";
 import type { Millis } from "../../base/units.js";
-import { memberEvents } from "../../observe/deed.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { rpcErrors } from "../../rpc/messages.js";
 import { within } from "../../system/timers.js";

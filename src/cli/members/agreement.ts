@@ -1,4 +1,6 @@
+import { formatAddress } from "../../base/address.js";
 import { compareTexts, sortedByKey } from "../../base/compare-texts.js";
+import type { Member } from "../../base/member.js";
 import { ViewDigest } from "../../observe/view/view-digest.js";
 import {
   type DigestAnswer,
@@ -12,11 +14,9 @@ import {
   viewDifferences,
   viewQuery,
 } from "../../observe/view/view-exchange.js";
-import type { RpcMember } from "../../rpc/api.js";
 import type { Inquiry } from "../../rpc/ask-members.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { aliveNames, askPeers, membersOf, ownName } from "../asking.js";
-import { gossipAddress } from "./list.js";
 
 /** Whether the members of a cluster see the same, compared with the agent that was asked. */
 export interface Agreement {
@@ -61,8 +61,10 @@ export async function findAgreement(agent: RpcClient): Promise<Agreement> {
   }
 }
 
-export function viewOf(members: readonly RpcMember[]): ViewDigest {
-  return new ViewDigest(members.map((member) => ({ ...member, address: gossipAddress(member) })));
+export function viewOf(members: readonly Member[]): ViewDigest {
+  return new ViewDigest(
+    members.map((member) => ({ ...member, address: formatAddress(member.address) })),
+  );
 }
 
 /** The digests of what the members see, by name. Agents of Serf do not tell. */

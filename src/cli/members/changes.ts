@@ -1,10 +1,10 @@
+import { formatAddress } from "../../base/address.js";
 import { sortedByKey } from "../../base/compare-texts.js";
-import type { RpcMember } from "../../rpc/api.js";
-import { gossipAddress } from "./list.js";
+import type { Member } from "../../base/member.js";
 
 /** What became of one member between two lists. */
 export interface ListedChange {
-  readonly member: RpcMember;
+  readonly member: Member;
   /** `gone`: it is not in the list any more, forgotten or not wanted. */
   readonly what: "new" | "changed" | "gone";
   /** In words: `alive -> failed`. */
@@ -12,16 +12,17 @@ export interface ListedChange {
 }
 
 /** Sorted by name. */
-export function memberChanges(
-  before: readonly RpcMember[],
-  after: readonly RpcMember[],
-): ListedChange[] {
+export function memberChanges(before: readonly Member[], after: readonly Member[]): ListedChange[] {
   const old = new Map(before.map((one) => [one.name, one]));
   const present = new Map(after.map((one) => [one.name, one]));
   return sortedByKey(new Map([...old, ...present])).flatMap(([name, member]) => {
     const known = old.get(name);
     if (known === undefined) {
-      return { member, what: "new", words: `new, ${member.status} at ${gossipAddress(member)}` };
+      return {
+        member,
+        what: "new",
+        words: `new, ${member.status} at ${formatAddress(member.address)}`,
+      };
     }
     if (!present.has(name)) {
       return { member, what: "gone", words: `gone from the list, was ${member.status}` };
@@ -31,13 +32,13 @@ export function memberChanges(
   });
 }
 
-function differences(before: RpcMember, after: RpcMember): string[] {
+function differences(before: Member, after: Member): string[] {
   const parts: string[] = [];
   const add = (one: string, other: string): void => {
     if (one !== other) parts.push(`${one} -> ${other}`);
   };
   add(before.status, after.status);
-  add(gossipAddress(before), gossipAddress(after));
+  add(formatAddress(before.address), formatAddress(after.address));
   const keys = new Map([...before.tags, ...after.tags]);
   for (const [key] of sortedByKey(keys)) {
     const [one, other] = [before.tags.get(key), after.tags.get(key)];

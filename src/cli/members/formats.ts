@@ -1,13 +1,12 @@
 import type { LiquidError } from "liquidjs";
-import { formatIp } from "../../base/address.js";
+import { formatAddress, formatIp } from "../../base/address.js";
 import { sortedByKey } from "../../base/compare-texts.js";
 import { OperatorError, reasonOf, withPrefix } from "../../base/errors.js";
+import type { Member } from "../../base/member.js";
 import { shellQuoted } from "../../base/shell-words.js";
 import { readTextFile } from "../../files/read-text.js";
-import type { RpcMember } from "../../rpc/api.js";
 import type { Arguments } from "../command.js";
 import { escapeControls, jsonEscape, occurrences, toObject } from "../output.js";
-import { gossipAddress } from "./list.js";
 
 export interface Formatted {
   readonly text: string;
@@ -17,7 +16,7 @@ export interface Formatted {
 
 /** The members in one of the formats that Serf does not have, which other programs read. */
 export async function formatted(
-  members: readonly RpcMember[],
+  members: readonly Member[],
   format: "csv" | "hosts" | "env" | "template",
   args: Arguments,
 ): Promise<Formatted> {
@@ -34,13 +33,13 @@ const columns = ["name", "ip", "port", "status", "protocol", "tags"] as const;
  * the tags are one cell of JSON. Control characters in names are escaped as in the text form, and a name
  * that a spreadsheet would take for a formula has an apostrophe before it.
  */
-export function membersCsv(members: readonly RpcMember[]): string {
-  const rows = members.map(({ name, addr, port, status, delegateCur, tags }) => [
+export function membersCsv(members: readonly Member[]): string {
+  const rows = members.map(({ name, address, status, delegate, tags }) => [
     harmless(escapeControls(name)),
-    formatIp(addr),
-    String(port),
+    formatIp(address.ip),
+    String(address.port),
     status,
-    String(delegateCur),
+    String(delegate.current),
     escapeControls(JSON.stringify(toObject(tags))),
   ]);
   return [columns, ...rows].map((row) => `${row.map(cell).join(",")}\r\n`).join("");
@@ -67,14 +66,14 @@ const hostName =
  * as any member could call itself `www.example.com`. Names that differ in case alone are one to resolvers:
  * of them only that in lower case counts.
  */
-export function membersHosts(members: readonly RpcMember[], domain?: string): Formatted {
+export function membersHosts(members: readonly Member[], domain?: string): Formatted {
   const suffix = domain === undefined ? undefined : domainSuffix(domain);
   const counts = occurrences(members.map(({ name }) => name.toLowerCase()));
   const warnings: string[] = [];
   const lines: string[] = [];
-  for (const { name, addr } of members) {
+  for (const { name, address } of members) {
     const fault = faultOf(name, suffix, counts);
-    if (fault === undefined) lines.push(`${formatIp(addr)}\t${name}\n`);
+    if (fault === undefined) lines.push(`${formatIp(address.ip)}\t${name}\n`);
     else warnings.push(`${JSON.stringify(escapeControls(name))} is left out: ${fault}`);
   }
   return { text: lines.join(""), warnings };
@@ -111,18 +110,18 @@ function faultOf(
  * and of each its name, address and tags, numbered from 1. Every value stands between single quotes, where
  * nothing has a meaning. Tags whose variables are spelt alike are left out but for the first.
  */
-export function membersEnv(members: readonly RpcMember[]): Formatted {
+export function membersEnv(members: readonly Member[]): Formatted {
   const warnings: string[] = [];
   const lines = [
     assignment("GOSSIPD_MEMBERS", String(members.length)),
-    assignment("GOSSIPD_ADDRESSES", members.map(gossipAddress).join(" ")),
+    assignment("GOSSIPD_ADDRESSES", members.map(({ address }) => formatAddress(address)).join(" ")),
   ];
-  for (const [index, { name, addr, port, status, tags }] of members.entries()) {
+  for (const [index, { name, address, status, tags }] of members.entries()) {
     const prefix = `GOSSIPD_MEMBER_${index + 1}_`;
     const values = new Map([
       ["NAME", name],
-      ["IP", formatIp(addr)],
-      ["PORT", String(port)],
+      ["IP", formatIp(address.ip)],
+      ["PORT", String(address.port)],
       ["STATUS", status],
     ]);
     for (const [key, value] of sortedByKey(tags)) {
@@ -153,7 +152,7 @@ const limits = { parseLimit: 1_000_000, renderLimit: 5_000, memoryLimit: 50_000_
  * It reads no other files. Throws {@link OperatorError} if it is wrong.
  */
 export async function renderMembers(
-  members: readonly RpcMember[],
+  members: readonly Member[],
   given: string | undefined,
 ): Promise<string> {
   if (given === undefined)
@@ -189,10 +188,16 @@ export async function renderMembers(
   }
 }
 
-function modelOf(member: RpcMember): object {
-  const { name, addr, port, status, tags } = member;
-  const address = gossipAddress(member);
-  return { name, address, ip: formatIp(addr), port, status, tags: toObject(tags) };
+function modelOf({ name, address, status, tags }: Member): object {
+  const { ip, port } = address;
+  return {
+    name,
+    address: formatAddress(address),
+    ip: formatIp(ip),
+    port,
+    status,
+    tags: toObject(tags),
+  };
 }
 
 function printed(value: unknown): string {

@@ -1,8 +1,9 @@
 import { formatAddress } from "../../base/address.js";
 import { byName, sortedByKey } from "../../base/compare-texts.js";
 import { ignoreFault } from "../../base/errors.js";
+import type { Member } from "../../base/member.js";
 import { statusOf } from "../../lb/report/read-status.js";
-import type { MemberFilter, RpcMember } from "../../rpc/api.js";
+import type { MemberFilter } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { membersOf } from "../asking.js";
 import { clockText, escapeControls, escapeWord, layOut, toJson, toObject } from "../output.js";
@@ -18,7 +19,7 @@ interface HeldOut {
 /** Members as an agent knows them, and which of them are held out of load balancers. */
 export interface MemberListing {
   /** Sorted by name. */
-  readonly members: readonly RpcMember[];
+  readonly members: readonly Member[];
   readonly held: ReadonlyMap<string, readonly HeldOut[]>;
 }
 
@@ -38,8 +39,8 @@ export function membersText({ members, held }: MemberListing, detailed: boolean)
     const row = memberRow(member);
     if (detailed) {
       row.push(
-        `Protocol Version: ${member.delegateCur}`,
-        `Available Protocol Range: [${member.delegateMin}, ${member.delegateMax}]`,
+        `Protocol Version: ${member.delegate.current}`,
+        `Available Protocol Range: [${member.delegate.min}, ${member.delegate.max}]`,
       );
     }
     const holds = held.get(member.name);
@@ -50,11 +51,11 @@ export function membersText({ members, held }: MemberListing, detailed: boolean)
 }
 
 /** Name, address, status and tags. */
-export function memberRow(member: RpcMember): string[] {
+export function memberRow(member: Member): string[] {
   const tags = sortedByKey(member.tags).map(([key, value]) => `${key}=${value}`);
   return [
     escapeWord(member.name),
-    gossipAddress(member),
+    formatAddress(member.address),
     member.status,
     escapeControls(tags.join(",")),
   ];
@@ -66,21 +67,17 @@ export function membersJson(listing: MemberListing): string {
   return `${toJson({ members: list.length === 0 ? null : list })}\n`;
 }
 
-export function memberObject(member: RpcMember, { held }: Pick<MemberListing, "held">): object {
+export function memberObject(member: Member, { held }: Pick<MemberListing, "held">): object {
+  const { current: version, max, min } = member.delegate;
   return {
     name: member.name,
-    addr: gossipAddress(member),
-    port: member.port,
+    addr: formatAddress(member.address),
+    port: member.address.port,
     tags: toObject(member.tags),
     status: member.status,
-    protocol: { max: member.delegateMax, min: member.delegateMin, version: member.delegateCur },
+    protocol: { max, min, version },
     ...(held.has(member.name) ? { held: held.get(member.name) } : {}),
   };
-}
-
-/** `ip:port`. */
-export function gossipAddress({ addr, port }: RpcMember): string {
-  return formatAddress({ ip: addr, port });
 }
 
 /**

@@ -1,5 +1,6 @@
+import type { Member } from "../../base/member.js";
 import { type Millis, seconds } from "../../base/units.js";
-import type { MemberFilter, RpcMember } from "../../rpc/api.js";
+import type { MemberFilter } from "../../rpc/api.js";
 import type { Arguments, Screen, Terminal } from "../command.js";
 import { type AgentFeed, type FeedState, followAgent } from "../live/agent-feed.js";
 import {
@@ -104,7 +105,7 @@ async function showTable(feed: MemberFeed, screen: Screen, terminal: Terminal): 
   }
 }
 
-function cellsOf(member: RpcMember, change: string | undefined): Cell[] {
+function cellsOf(member: Member, change: string | undefined): Cell[] {
   const [name = "", address = "", status = "", tags = ""] = memberRow(member);
   return [
     { text: name, styles: change === undefined ? [] : ["bold"] },

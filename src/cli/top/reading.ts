@@ -2,12 +2,13 @@ import { formatAddress } from "../../base/address.js";
 import { byName } from "../../base/compare-texts.js";
 import { distanceNanos } from "../../base/coordinate-distance.js";
 import { ignoreFault, introduce, unlessFault } from "../../base/errors.js";
+import type { Member } from "../../base/member.js";
 import { type Millis, nanosPerMilli, seconds } from "../../base/units.js";
 import { processRuns, staleness, statusOf } from "../../lb/report/read-status.js";
 import type { BalancerStatus } from "../../lb/report/status.js";
 import type { HandlerState } from "../../observe/handler-run.js";
 import type { MemberInfo, SelfInfo } from "../../observe/member-info.js";
-import type { MemberFilter, RpcMember, Stats } from "../../rpc/api.js";
+import type { MemberFilter, Stats } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { aliveNames, membersOf } from "../asking.js";
 import { toObject } from "../output.js";
@@ -69,9 +70,9 @@ export function topReader(filter: MemberFilter): (agent: RpcClient) => Promise<T
       estimatedAt = performance.now();
       rtts = await estimateRtts(agent, node, members);
     }
-    return members.toSorted(byName).map(({ name, addr, port, status, tags }) => ({
+    return members.toSorted(byName).map(({ name, address, status, tags }) => ({
       name,
-      address: formatAddress({ ip: addr, port }),
+      address: formatAddress(address),
       status,
       tags: toObject(tags),
       rttMillis: rtts.get(name) ?? null,
@@ -93,7 +94,7 @@ async function ourMembers(agent: RpcClient, { name, status, tags }: MemberFilter
 }
 
 /** Asks for the coordinate of each member. The agent may have coordinates switched off. */
-async function estimateRtts(agent: RpcClient, node: string, members: readonly RpcMember[]) {
+async function estimateRtts(agent: RpcClient, node: string, members: readonly Member[]) {
   const rtts = new Map<string, Millis>();
   if (members.length > maxCoordinates) return rtts;
   const own = await agent.coordinate(node).catch(ignoreFault);

@@ -1,5 +1,5 @@
 import { compareTexts } from "../../base/compare-texts.js";
-import { stateOf } from "../../base/member-state.js";
+import { stateOf } from "../../base/member.js";
 import type { PoolConfig } from "../config/config.js";
 import { type LbMember, type MemberRefusal, type Server, serverKey, type View } from "../model.js";
 import { selects } from "../selector.js";

@@ -1,4 +1,4 @@
-import { stateOf, stateTag } from "../../base/member-state.js";
+import { stateOf, stateTag } from "../../base/member.js";
 import { type Instant, type Millis, minutes, seconds } from "../../base/units.js";
 import { ipOf, type LbConfig, type VirtualIpConfig } from "../config/config.js";
 import type { LbMember, View } from "../model.js";

@@ -1,6 +1,7 @@
 import { isCount as count } from "../../base/json-object.js";
+import { memberEvents } from "../../base/member.js";
 import { counted } from "../../base/phrases.js";
-import { type Deed, type DeedOf, maxNamed, memberEvents } from "../deed.js";
+import { type Deed, type DeedOf, maxNamed } from "../deed.js";
 import { isAge as time } from "./account.js";
 import type { Words } from "./verdict.js";
 

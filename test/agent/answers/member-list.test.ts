@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { memberList } from "../../../src/agent/answers/member-list.js";
-import type { Member, MemberStatus } from "../../../src/serf/events.js";
+import type { Member, MemberStatus } from "../../../src/base/member.js";
 
 const versions = { min: 1, max: 5, current: 2 };
 
@@ -35,9 +35,9 @@ class Table {
 test("what stayed as it was is neither sorted nor described again", () => {
   const table = new Table("c", "a", "b");
   const list = memberList(table);
-  const before = list.members();
+  const before = list();
   table.held.set("b", member("b", "failed"));
-  const after = list.members();
+  const after = list();
   expect(after.map(({ name, status }) => `${name} ${status}`)).toEqual([
     "a alive",
     "b failed",
@@ -50,13 +50,13 @@ test("what stayed as it was is neither sorted nor described again", () => {
 test("one that was forgotten and one that came instead are noticed, also if it are as many", () => {
   const table = new Table("a", "b");
   const list = memberList(table);
-  list.members();
+  list();
   table.held.delete("b");
   table.held.set("0", member("0"));
-  expect(list.members().map(({ name }) => name)).toEqual(["0", "a"]);
+  expect(list().map(({ name }) => name)).toEqual(["0", "a"]);
   table.held.delete("a");
-  expect(list.members().map(({ name }) => name)).toEqual(["0"]);
+  expect(list().map(({ name }) => name)).toEqual(["0"]);
   table.held.set("z", member("z"));
   const filter = { name: "z", status: "", tags: new Map() };
-  expect(list.membersFiltered(filter).map(({ name }) => name)).toEqual(["z"]);
+  expect(list(filter).map(({ name }) => name)).toEqual(["z"]);
 });

@@ -92,16 +92,11 @@ describe("members", () => {
     expect(api.members()).toEqual([
       {
         name: "a",
-        addr: Uint8Array.of(127, 0, 0, 1),
-        port: member.address.port,
+        address: { ip: Uint8Array.of(127, 0, 0, 1), port: member.address.port },
         tags: new Map([["role", "web"]]),
         status: "alive",
-        protocolMin: 1,
-        protocolMax: 5,
-        protocolCur: 2,
-        delegateMin: 2,
-        delegateMax: 5,
-        delegateCur: 5,
+        protocol: { min: 1, max: 5, current: 2 },
+        delegate: { min: 2, max: 5, current: 5 },
       },
     ]);
   });
@@ -309,7 +304,7 @@ test("a stream gets user events, and members as records", async () => {
     {
       kind: "member",
       event: "member-join",
-      members: [{ name: "b", port: 7_946, status: "alive" }],
+      members: [{ name: "b", address: { port: 7_946 }, status: "alive" }],
     },
   ]);
 });

@@ -2,7 +2,8 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { HandlerQueue, queueLimits } from "../../../src/agent/handlers/handler-queue.js";
 import { parseStreamFilters, passes } from "../../../src/agent/handlers/handler-spec.js";
-import type { Member, MemberEvent, MemberEventKind, SerfEvent } from "../../../src/serf/events.js";
+import type { Member, MemberEventKind } from "../../../src/base/member.js";
+import type { MemberEvent, SerfEvent } from "../../../src/serf/events.js";
 import { member, memberEvent, query, userEvent } from "../handler-events.js";
 
 /** A queue that is given events as a lane with these filters gives them. */

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { OwnAddress, type OwnAddressParts } from "../../../src/agent/net/own-address.js";
 import { type Address, formatAddress, formatIp } from "../../../src/base/address.js";
 import { OperatorError } from "../../../src/base/errors.js";
-import type { Member } from "../../../src/serf/events.js";
+import type { Member } from "../../../src/base/member.js";
 import { RecordedLog } from "../../support/recorded-log.js";
 import { address } from "../../support/swim-host.js";
 import { ipOf } from "../loopback-member.js";

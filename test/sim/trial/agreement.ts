@@ -1,7 +1,7 @@
 import { type Address, formatAddress, sameAddress } from "#base/address.js";
-import type { Member } from "#serf/events.js";
 import type { Process } from "#sim/process.js";
 import type { WorldNode } from "#sim/world.js";
+import type { Member } from "../../../src/base/member.js";
 import { identityOf } from "./checkers.js";
 import type { Saying } from "./operator.js";
 import type { Watch } from "./watch.js";

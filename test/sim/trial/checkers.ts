@@ -1,11 +1,12 @@
 import { type Address, sameAddress } from "#base/address.js";
 import type { Bytes, Instant, Millis } from "#base/units.js";
-import type { MemberEventKind, SerfEvent } from "#serf/events.js";
+import type { SerfEvent } from "#serf/events.js";
 import type { Serf } from "#serf/serf.js";
 import type { SnapshotState } from "#serf/snapshot.js";
 import { isGone, type SwimMember } from "#swim/member.js";
 import type { LamportTime } from "#wire/serf-messages.js";
 import { decodeText } from "#wire/text.js";
+import type { MemberEventKind } from "../../../src/base/member.js";
 
 /** What the checks read of a process. */
 export interface Watched {

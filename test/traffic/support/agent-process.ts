@@ -38,9 +38,9 @@ export class AgentProcess extends AgentProgram {
     return await this.#ask(async (client) => {
       const members = await client.members();
       return new Map(
-        members.map(({ name, addr, status, tags }) => [
+        members.map(({ name, address, status, tags }) => [
           name,
-          { name, ip: textOf(addr), status, tags: Object.fromEntries(tags) },
+          { name, ip: textOf(address.ip), status, tags: Object.fromEntries(tags) },
         ]),
       );
     });

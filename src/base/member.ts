@@ -1,3 +1,35 @@
+import type { Address } from "./address.js";
+
+export const memberStatuses = ["none", "alive", "leaving", "left", "failed"] as const;
+
+export type MemberStatus = (typeof memberStatuses)[number];
+
+/** A member as users see it, in the agent and over RPC. A snapshot: it does not change after it was handed out. */
+export interface Member {
+  readonly name: string;
+  readonly address: Address;
+  readonly tags: ReadonlyMap<string, string>;
+  readonly status: MemberStatus;
+  readonly protocol: VersionRange;
+  readonly delegate: VersionRange;
+}
+
+export interface VersionRange {
+  readonly min: number;
+  readonly max: number;
+  readonly current: number;
+}
+
+export const memberEvents = [
+  "member-join",
+  "member-leave",
+  "member-failed",
+  "member-update",
+  "member-reap",
+] as const;
+
+export type MemberEventKind = (typeof memberEvents)[number];
+
 /** The tag in which a member says whether it wants requests; one without it is ready. */
 export const stateTag = "state";
 
