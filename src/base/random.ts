@@ -46,3 +46,17 @@ export class SeededRandom implements Random {
     return (sum >>> 0) / 4_294_967_296;
   }
 }
+
+/** 32 bits that look like chance and are the same everywhere, of small numbers (FNV-1a, then {@link mixed}). */
+export function scatter(units: Iterable<number>, seed = 0): number {
+  let hash = 0x811c9dc5 ^ seed;
+  for (const unit of units) hash = Math.imul(hash ^ unit, 0x01000193);
+  return mixed(hash);
+}
+
+/** MurmurHash3's last step: each bit of `hash` has its say in all 32. */
+export function mixed(hash: number): number {
+  const once = Math.imul(hash ^ (hash >>> 16), 0x85ebca6b);
+  const twice = Math.imul(once ^ (once >>> 13), 0xc2b2ae35);
+  return (twice ^ (twice >>> 16)) >>> 0;
+}

@@ -94,10 +94,3 @@ export function troubleFirst<Part>(
 ): readonly Part[] {
   return parts.toSorted((one, other) => Number(isWell(one)) - Number(isWell(other)));
 }
-
-/** How often each text is there, in the order in which they first are. */
-export function occurrences(texts: readonly string[]): Map<string, number> {
-  const counts = new Map<string, number>();
-  for (const text of texts) counts.set(text, (counts.get(text) ?? 0) + 1);
-  return counts;
-}

@@ -1,3 +1,4 @@
+import { firstIndex } from "../base/collections.js";
 import { intBelow, type Random, shuffle } from "../base/random.js";
 import type { Bytes } from "../base/units.js";
 import type { Directory, FoundGroup } from "./directory.js";
@@ -188,13 +189,7 @@ function choosePlaces(
 /** The first place on the ring at or after the point of this address. */
 function startOf(ring: readonly DnsPlace[], ip: string): number {
   const point = ringPointOf(ip);
-  let [low, high] = [0, ring.length];
-  while (low < high) {
-    const middle = (low + high) >> 1;
-    if ((ring[middle] as DnsPlace).hash < point) low = middle + 1;
-    else high = middle;
-  }
-  return low;
+  return firstIndex(0, ring.length, (index) => (ring[index] as DnsPlace).hash >= point);
 }
 
 /** A question for ANY gets addresses (RFC 8482 section 4.1). */

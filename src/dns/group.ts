@@ -1,4 +1,5 @@
 import { formatIp, parseIp, unmapped } from "../base/address.js";
+import { scatter } from "../base/random.js";
 import type { Bytes } from "../base/units.js";
 import type { LbMember } from "../lb/model.js";
 import { wishOf } from "../lb/policy/backends.js";
@@ -115,13 +116,7 @@ function fits(type: PlaceType, { ip, port }: DnsPlace): boolean {
   return ip.length === (type === "A" ? 4 : 16);
 }
 
-/** A number of 32 bits that looks like chance and is the same everywhere (FNV-1a, mixed as in MurmurHash3). */
+/** Where a name or an address stands on the ring of places. */
 export function ringPointOf(text: string): number {
-  let hash = 0x811c9dc5;
-  for (let index = 0; index < text.length; index += 1) {
-    hash = Math.imul(hash ^ text.charCodeAt(index), 0x01000193);
-  }
-  hash = Math.imul(hash ^ (hash >>> 16), 0x85ebca6b);
-  hash = Math.imul(hash ^ (hash >>> 13), 0xc2b2ae35);
-  return (hash ^ (hash >>> 16)) >>> 0;
+  return scatter(text.split("").map((unit) => unit.charCodeAt(0)));
 }

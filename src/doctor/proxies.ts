@@ -1,5 +1,6 @@
 import { basename, resolve } from "node:path";
 import { formatHostPort, formatIp } from "../base/address.js";
+import { occurrences } from "../base/collections.js";
 import { attempt, unlessFault } from "../base/errors.js";
 import type { Member } from "../base/member.js";
 import { balancerTag, stateOf } from "../base/member.js";
@@ -189,10 +190,6 @@ function whyUnlisted(scene: Scene, handler: string | undefined): Details {
 }
 
 function commonRole(members: readonly Member[]): string | undefined {
-  const counts = new Map<string, number>();
-  for (const { tags } of members) {
-    const role = tags.get("role");
-    if (role !== undefined) counts.set(role, (counts.get(role) ?? 0) + 1);
-  }
+  const counts = occurrences(members.flatMap(({ tags }) => tags.get("role") ?? []));
   return [...counts].sort(([, one], [, other]) => other - one)[0]?.[0];
 }

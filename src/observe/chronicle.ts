@@ -1,4 +1,4 @@
-import { setNewest } from "../base/set-newest.js";
+import { setNewest } from "../base/collections.js";
 import type { Millis } from "../base/units.js";
 import type { Acked, Observation } from "../swim/observation.js";
 import { type Deed, maxNamed } from "./deed.js";

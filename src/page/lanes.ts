@@ -1,3 +1,4 @@
+import { groupBy } from "../base/collections.js";
 import type { MemberInfo } from "../observe/member-info.js";
 import { compareNames, compareNaturally, tagOf } from "./members.js";
 
@@ -29,14 +30,8 @@ export function arrangingTags(members: readonly MemberInfo[]): readonly string[]
 
 /** One lane for each value of the tag, sorted; those without it come last. Without a tag there is one lane. */
 export function lanesOf(members: readonly MemberInfo[], tag: string | undefined): readonly Lane[] {
-  const lanes = new Map<string, MemberInfo[]>();
-  for (const member of [...members].sort(compareNames)) {
-    const value = (tag === undefined ? undefined : tagOf(member, tag)) ?? "";
-    const lane = lanes.get(value);
-    if (lane === undefined) lanes.set(value, [member]);
-    else lane.push(member);
-  }
-  return [...lanes]
+  const laneOf = (member: MemberInfo) => (tag === undefined ? undefined : tagOf(member, tag)) ?? "";
+  return [...groupBy(members.toSorted(compareNames), laneOf)]
     .map(([value, those]) => ({ value, members: those }))
     .sort(
       (one, other) =>

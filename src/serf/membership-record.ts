@@ -1,5 +1,5 @@
+import { oncePer } from "../base/collections.js";
 import type { Member, MemberStatus } from "../base/member.js";
-import { oncePer } from "../base/once-per.js";
 import type { Bytes, Instant } from "../base/units.js";
 import type { SwimMember } from "../swim/member.js";
 import type { LamportTime } from "../wire/serf-messages.js";

@@ -1,5 +1,5 @@
 import { RE2JS } from "re2js";
-import { setNewest } from "../base/set-newest.js";
+import { setNewest } from "../base/collections.js";
 
 /** A longer expression is refused: a stock query, expressions included, has at most 1024 bytes. */
 const maxExpressionLength = 1_024;

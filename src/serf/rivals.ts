@@ -1,5 +1,5 @@
 import { type Address, formatAddress } from "../base/address.js";
-import { setNewest } from "../base/set-newest.js";
+import { setNewest } from "../base/collections.js";
 import { type Instant, minutes, seconds } from "../base/units.js";
 import type { Rival } from "../swim/host.js";
 

@@ -1,3 +1,4 @@
+import { firstIndex } from "../base/collections.js";
 import type { Bytes } from "../base/units.js";
 import { retransmitLimit } from "./scaling.js";
 
@@ -184,14 +185,7 @@ class Tier {
   /** Where the broadcasts of `length` bytes are, or belong. */
   #position(length: number): number {
     const shelves = this.#shelves;
-    let low = 0;
-    let high = shelves.length;
-    while (low < high) {
-      const middle = (low + high) >> 1;
-      if ((shelves[middle] as Shelf).length < length) low = middle + 1;
-      else high = middle;
-    }
-    return low;
+    return firstIndex(0, shelves.length, (index) => (shelves[index] as Shelf).length >= length);
   }
 }
 
@@ -252,13 +246,6 @@ class Shelf {
 
   /** Where `id` is, or belongs. */
   #position(id: number): number {
-    let low = this.#first;
-    let high = this.#broadcasts.length;
-    while (low < high) {
-      const middle = (low + high) >> 1;
-      if (this.#idAt(middle) < id) low = middle + 1;
-      else high = middle;
-    }
-    return low;
+    return firstIndex(this.#first, this.#broadcasts.length, (index) => this.#idAt(index) >= id);
   }
 }

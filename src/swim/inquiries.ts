@@ -1,5 +1,5 @@
 import { type Address, formatAddress, sameAddress } from "../base/address.js";
-import { setNewest } from "../base/set-newest.js";
+import { setNewest } from "../base/collections.js";
 import { type Instant, minutes } from "../base/units.js";
 import type { Alive } from "../wire/swim-messages.js";
 import { type Asking, askAtEach } from "./asking.js";

@@ -1,4 +1,5 @@
 import { type Address, unmapped } from "../base/address.js";
+import { scatter } from "../base/random.js";
 import { isGone, type KnownMember, type SwimMember } from "./member.js";
 import type { Members } from "./members.js";
 
@@ -93,11 +94,7 @@ function insert(side: Neighbour[], place: Neighbour): void {
 
 const ringSize = 2 ** 32;
 
-/** Scattered, so that members that stand and fall together are not next to each other here (FNV-1a, mixed). */
+/** Scattered, so that members that stand and fall together are not next to each other here. */
 function placeOf({ ip, port }: Address): number {
-  let hash = 0x811c9dc5 ^ port;
-  for (const byte of unmapped(ip)) hash = Math.imul(hash ^ byte, 0x01000193);
-  hash = Math.imul(hash ^ (hash >>> 16), 0x85ebca6b);
-  hash = Math.imul(hash ^ (hash >>> 13), 0xc2b2ae35);
-  return (hash ^ (hash >>> 16)) >>> 0;
+  return scatter(unmapped(ip), port);
 }

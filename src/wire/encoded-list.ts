@@ -1,3 +1,4 @@
+import { firstIndex } from "../base/collections.js";
 import type { Bytes } from "../base/units.js";
 
 /**
@@ -108,15 +109,10 @@ export class ListFinder {
   #reach(room: number): number {
     const list = this.#list;
     while ((this.#changed[this.#nextChange] ?? list.length) < this.#place) this.#nextChange += 1;
-    let low = this.#place;
-    let high = Math.min(this.#changed[this.#nextChange] ?? list.length, list.length);
+    const low = this.#place;
+    const high = Math.min(this.#changed[this.#nextChange] ?? list.length, list.length);
     const limit = list.startOf(low) + room;
     if (list.startOf(high) <= limit) return high;
-    while (low < high) {
-      const middle = (low + high + 1) >> 1;
-      if (list.startOf(middle) <= limit) low = middle;
-      else high = middle - 1;
-    }
-    return low;
+    return firstIndex(low, high, (place) => list.startOf(place + 1) > limit);
   }
 }

@@ -1,4 +1,5 @@
 import { formatAddress, formatIp } from "../../base/address.js";
+import { occurrences } from "../../base/collections.js";
 import { OperatorError } from "../../base/errors.js";
 import { isObject } from "../../base/json-object.js";
 import type { Member } from "../../base/member.js";
@@ -76,12 +77,10 @@ export class MemberInfos {
   }
 
   #lostProbes(): ReadonlyMap<string, number> {
-    const lost = new Map<string, number>();
-    for (const { deed } of this.#parts.chronicle.since(0)) {
-      if (deed.kind !== "probe" || deed.outcome !== "lost") continue;
-      lost.set(deed.node, (lost.get(deed.node) ?? 0) + 1);
-    }
-    return lost;
+    const deeds = this.#parts.chronicle.since(0).map(({ deed }) => deed);
+    return occurrences(
+      deeds.flatMap((one) => (one.kind === "probe" && one.outcome === "lost" ? one.node : [])),
+    );
   }
 }
 

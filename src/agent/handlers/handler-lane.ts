@@ -1,10 +1,11 @@
+import { groupBy } from "../../base/collections.js";
 import { formatDuration } from "../../base/duration.js";
 import { type Millis, seconds } from "../../base/units.js";
 import type { SerfEvent } from "../../serf/events.js";
 import { inTime } from "../../system/timers.js";
 import type { RunOrigin } from "../journal/run-record.js";
 import { HandlerQueue, type QueueCounts } from "./handler-queue.js";
-import { grouped, type HandlerSpec, hearsAll, passes } from "./handler-spec.js";
+import { type HandlerSpec, hearsAll, passes } from "./handler-spec.js";
 import { type LaneContext, type Resting, restAfter } from "./lane-context.js";
 import type { EndedRun } from "./script-runner.js";
 
@@ -230,9 +231,10 @@ export class HandlerLane {
  *   themselves. A script that hears of joins, leaves and failures needs no other.
  */
 export function arrangeLanes(specs: readonly HandlerSpec[]): HandlerSpec[][] {
-  return grouped(specs, ({ script }) => {
+  const lanes = groupBy(specs, ({ script }) => {
     const filters = specs.filter((one) => one.script === script).map(({ filter }) => filter);
     const hearsPart = filters.some(({ kind }) => kind.startsWith("member-")) && !hearsAll(filters);
     return hearsPart ? undefined : script;
   });
+  return [...lanes.values()];
 }

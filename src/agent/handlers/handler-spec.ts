@@ -1,3 +1,4 @@
+import { groupBy } from "../../base/collections.js";
 import { OperatorError } from "../../base/errors.js";
 import { memberEvents } from "../../base/member.js";
 import type { HandlerState } from "../../observe/handler-run.js";
@@ -133,7 +134,7 @@ export function isEventSpec(spec: AnyHandlerSpec): spec is HandlerSpec {
 /** The scripts by their filter, as `info` lists them; those of one filter are joined by a comma. */
 export function scriptsByFilter(specs: readonly AnyHandlerSpec[]): ReadonlyMap<string, string> {
   const joined = (group: AnyHandlerSpec[]): string => group.map(({ script }) => script).join(", ");
-  return new Map(grouped(specs, handlerKey).map((group) => [handlerKey(group[0]), joined(group)]));
+  return new Map(Array.from(groupBy(specs, handlerKey), ([key, group]) => [key, joined(group)]));
 }
 
 /** `member-join:`, `user:deploy`, `state:role=web`, `retry:member-join:`. */
@@ -147,24 +148,14 @@ export type ConfiguredScript = JournalledHandler & Pick<HandlerState, "retries">
 
 /** Each script once, in the order of the configuration; one that is told both events and lists is there twice. */
 export function configuredScripts(specs: readonly AnyHandlerSpec[]): readonly ConfiguredScript[] {
-  return grouped(specs, (spec) => `${isStateSpec(spec)} ${spec.script}`).map((group) => ({
+  const groups = groupBy(specs, (spec) => `${isStateSpec(spec)} ${spec.script}`);
+  return Array.from(groups.values(), (group) => ({
     script: group[0].script,
     kind: group.some(isStateSpec) ? "state" : "event",
     filters: [...new Set(group.map(filterText))],
     retries: group.some((spec) => isStateSpec(spec) || spec.retry === true),
     hearsAll: hearsAll(group.filter(isEventSpec).map(({ filter }) => filter)),
   }));
-}
-
-/** Handlers with the same key together, in the order of the configuration. */
-export function grouped<T>(specs: readonly T[], keyOf: (spec: T) => unknown): [T, ...T[]][] {
-  const groups = new Map<unknown, [T, ...T[]]>();
-  for (const spec of specs) {
-    const group = groups.get(keyOf(spec));
-    if (group === undefined) groups.set(keyOf(spec), [spec]);
-    else group.push(spec);
-  }
-  return [...groups.values()];
 }
 
 /** Whether all of a member's coming and going passes these filters. */

@@ -4,11 +4,12 @@ import { checkConfig } from "../../agent/config/config-check.js";
 import { lbConfigOf } from "../../agent/config/lb-config.js";
 import { options } from "../../agent/config/settings.js";
 import { loadKeyring } from "../../agent/disk/keyring-file.js";
-import { grouped, handlerKey, parseHandler } from "../../agent/handlers/handler-spec.js";
+import { handlerKey, parseHandler } from "../../agent/handlers/handler-spec.js";
 import { resolveBind, splitRpcAddress, usualPort } from "../../agent/net/addresses.js";
 import { resolveTargets, seedCommand } from "../../agent/net/join-targets.js";
 import { holdFor } from "../../agent/net/lookup.js";
 import { formatIp } from "../../base/address.js";
+import { groupBy } from "../../base/collections.js";
 import { attempt, ignoreFault, OperatorError, unlessFault } from "../../base/errors.js";
 import { counted } from "../../base/phrases.js";
 import { shellWord, unquoted } from "../../base/shell-words.js";
@@ -148,9 +149,9 @@ function clientHost(host: string): string {
 /** Several filters before one script are one handler here. */
 function setupsOf(texts: readonly string[]): readonly HandlerSetup[] {
   const specs = texts.flatMap((text) => unlessFault(() => parseHandler(text)) ?? []);
-  return grouped(specs, ({ script }) => script).map((group) => ({
+  return [...groupBy(specs, ({ script }) => script)].map(([script, group]) => ({
     filters: group.map((spec) => handlerKey(spec).replace(/:$/, "")),
-    script: group[0].script,
+    script,
   }));
 }
 

@@ -1,3 +1,4 @@
+import { occurrences } from "../../base/collections.js";
 import { compareTexts } from "../../base/compare-texts.js";
 import { escapeControls, escapeWord } from "../../base/escape-controls.js";
 import { parseAddressAnswer, parseStatusAnswers, type StatusAnswer } from "../../lb/questions.js";
@@ -12,7 +13,7 @@ import {
 } from "../../lb/report/read-status.js";
 import type { LbStatus } from "../../lb/report/status.js";
 import { type Arguments, type Command, flags, type Terminal } from "../command.js";
-import { formatOption, layOut, occurrences, outputFormat, toJson } from "../output.js";
+import { formatOption, layOut, outputFormat, toJson } from "../output.js";
 import { askAgent, rpcOptions, withAgent } from "../rpc-options.js";
 import { lbConfig, lbFile, lbOptions, noBalancer, orTrouble } from "./options.js";
 import { type Answers, askBalancers, askOptions, nobodyAnswers } from "./questioning.js";

@@ -1,7 +1,8 @@
+import { occurrences } from "../../base/collections.js";
 import { deferred } from "../../base/deferred.js";
 import { counted } from "../../base/phrases.js";
 import type { Screen, Terminal } from "../command.js";
-import { escapeControls, occurrences } from "../output.js";
+import { escapeControls } from "../output.js";
 import { type AgentFeed, type FeedState, followAgent } from "./agent-feed.js";
 import { type Cell, cut, painter, type Style } from "./table.js";
 

@@ -1,5 +1,6 @@
 import { formatAddress } from "../../base/address.js";
-import { compareTexts, sortedByKey } from "../../base/compare-texts.js";
+import { groupBy } from "../../base/collections.js";
+import { compareTexts } from "../../base/compare-texts.js";
 import type { Member } from "../../base/member.js";
 import { ViewDigest } from "../../observe/view/view-digest.js";
 import {
@@ -152,11 +153,6 @@ async function askOne(agent: RpcClient, node: string, question: ViewQuestion): P
 
 /** The names of the members by the digest of their view, the largest group first. */
 function groupsOf(digests: ReadonlyMap<string, string>): Map<string, string[]> {
-  const groups = new Map<string, string[]>();
-  for (const [name, digest] of sortedByKey(digests)) {
-    const group = groups.get(digest);
-    if (group === undefined) groups.set(digest, [name]);
-    else group.push(name);
-  }
+  const groups = groupBy([...digests.keys()].sort(compareTexts), (name) => digests.get(name) ?? "");
   return new Map([...groups].sort(([, one], [, other]) => other.length - one.length));
 }

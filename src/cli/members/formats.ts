@@ -1,12 +1,13 @@
 import type { LiquidError } from "liquidjs";
 import { formatAddress, formatIp } from "../../base/address.js";
+import { occurrences } from "../../base/collections.js";
 import { sortedByKey } from "../../base/compare-texts.js";
 import { OperatorError, reasonOf, withPrefix } from "../../base/errors.js";
 import type { Member } from "../../base/member.js";
 import { shellQuoted } from "../../base/shell-words.js";
 import { readTextFile } from "../../files/read-text.js";
 import type { Arguments } from "../command.js";
-import { escapeControls, jsonEscape, occurrences, toObject } from "../output.js";
+import { escapeControls, jsonEscape, toObject } from "../output.js";
 
 export interface Formatted {
   readonly text: string;

@@ -1,6 +1,6 @@
+import { setNewest } from "../../base/collections.js";
 import { compareTexts } from "../../base/compare-texts.js";
 import { numberIn } from "../../base/json-object.js";
-import { setNewest } from "../../base/set-newest.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { DampingConfig } from "../config/config.js";
 import type { DampedMember } from "./decision.js";

@@ -1,5 +1,5 @@
+import { setNewest } from "../../base/collections.js";
 import { isObject } from "../../base/json-object.js";
-import { setNewest } from "../../base/set-newest.js";
 import type { Instant } from "../../base/units.js";
 import type { PoolConfig } from "../config/config.js";
 import type { Candidate, Endpoint } from "./backends.js";

@@ -1,5 +1,6 @@
+import { oncePer } from "../../base/collections.js";
 import { byName, sortedByKey } from "../../base/compare-texts.js";
-import { oncePer } from "../../base/once-per.js";
+import { mixed } from "../../base/random.js";
 
 /** One member as an agent sees it, in what all agents have to see alike. */
 export interface ViewEntry {
@@ -123,7 +124,5 @@ function textDigest(texts: readonly string[]): string {
 }
 
 function finish(lane: number): string {
-  let value = Math.imul(lane ^ (lane >>> 16), 0x85ebca6b);
-  value = Math.imul(value ^ (value >>> 13), 0xc2b2ae35);
-  return ((value ^ (value >>> 16)) >>> 0).toString(16).padStart(8, "0");
+  return mixed(lane).toString(16).padStart(8, "0");
 }

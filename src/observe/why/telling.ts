@@ -1,3 +1,4 @@
+import { firstIndex } from "../../base/collections.js";
 import { compareTexts } from "../../base/compare-texts.js";
 import {
   type Chronicle,
@@ -105,13 +106,8 @@ function nearTo(moments: readonly WallTime[]): (at: WallTime) => boolean {
   const sorted = moments.toSorted((one, other) => one - other);
   return (at) => {
     // The first that is not too early: it is near unless it is too late.
-    let [from, to] = [0, sorted.length];
-    while (from < to) {
-      const middle = (from + to) >> 1;
-      if ((sorted[middle] ?? 0) < at - nearBy) from = middle + 1;
-      else to = middle;
-    }
-    const moment = sorted[from];
+    const moment =
+      sorted[firstIndex(0, sorted.length, (index) => (sorted[index] ?? 0) >= at - nearBy)];
     return moment !== undefined && moment <= at + nearBy;
   };
 }

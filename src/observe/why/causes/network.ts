@@ -1,3 +1,4 @@
+import { occurrences } from "../../../base/collections.js";
 import { compareTexts } from "../../../base/compare-texts.js";
 import { type Account, sum, tellers } from "../account.js";
 import type { Evidence } from "../evidence.js";
@@ -121,12 +122,9 @@ export const hostGone: Rule = (evidence, words, name) => {
 
 /** The members that at least half of `losers` lost as well, at about the same time. */
 function matesOf(evidence: Evidence, losers: readonly Account[]): string[] {
-  const counts = new Map<string, number>();
-  for (const account of losers) {
-    for (const { how, node } of evidence.lossesOf(account)) {
-      if (how === "lost" || how === "told") counts.set(node, (counts.get(node) ?? 0) + 1);
-    }
-  }
+  const losses = losers.flatMap((account) => evidence.lossesOf(account));
+  const lost = losses.filter(({ how }) => how === "lost" || how === "told");
+  const counts = occurrences(lost.map(({ node }) => node));
   const others = new Set(tellers(losers));
   // A member that it lost itself was not on its side; each may have been cut off alone.
   for (const node of evidence.alsoMissed(evidence.own, "lost")) others.add(node);
