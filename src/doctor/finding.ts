@@ -64,6 +64,10 @@ export interface Details {
 /** Collects the findings of one check about one thing. Each method that adds one returns all of them. */
 export class Findings {
   readonly all: Finding[] = [];
+  readonly ok = this.#adding("ok");
+  readonly warn = this.#adding("warn");
+  readonly fail = this.#adding("fail");
+  readonly skip = this.#adding("skipped");
   readonly #check: CheckName;
   readonly #about: string;
   readonly #parent: Findings | undefined;
@@ -77,22 +81,6 @@ export class Findings {
   /** Findings about another thing, which count among these as well. */
   about(about: string, check = this.#check): Findings {
     return new Findings(check, about, this);
-  }
-
-  ok(found: string): Found {
-    return this.#add("ok", found, {});
-  }
-
-  warn(found: string, details: Details = {}): Found {
-    return this.#add("warn", found, details);
-  }
-
-  fail(found: string, details: Details = {}): Found {
-    return this.#add("fail", found, details);
-  }
-
-  skip(found: string, details: Details = {}): Found {
-    return this.#add("skipped", found, details);
   }
 
   include(found: Found): Found {
@@ -111,11 +99,11 @@ export class Findings {
     return this.all.some(({ result }) => result === "fail" || result === "warn");
   }
 
-  #add(result: Result, found: string, { cause, remedy = [] }: Details): Found {
-    const [check, about] = [this.#check, this.#about];
-    return this.include([
-      { check, about, result, found, cause: cause ?? null, remedy: [remedy].flat() },
-    ]);
+  #adding(result: Result) {
+    return (found: string, { cause, remedy = [] }: Details = {}): Found => {
+      const what = { check: this.#check, about: this.#about, result, found };
+      return this.include([{ ...what, cause: cause ?? null, remedy: [remedy].flat() }]);
+    };
   }
 }
 

@@ -1,8 +1,9 @@
-import { closeSync, constants, type Dirent, openSync, readdirSync, readSync } from "node:fs";
+import { constants, type Dirent, openSync, readdirSync, readSync } from "node:fs";
 import { basename, dirname, isAbsolute, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { suggest } from "../base/suggest.js";
-import { isAllowed, kindOfPath } from "../system/paths.js";
+import { withFile } from "../files/read-text.js";
+import { isAllowed, kindOfPath, unlessRefused } from "../system/paths.js";
 import { type Findings, pathWord } from "./finding.js";
 
 export function pathIn(folder: string, path: string): string {
@@ -11,11 +12,7 @@ export function pathIn(folder: string, path: string): string {
 
 /** None if the folder cannot be read. */
 function entriesOf(folder: string): readonly Dirent[] {
-  try {
-    return readdirSync(folder, { withFileTypes: true });
-  } catch {
-    return [];
-  }
+  return unlessRefused(() => readdirSync(folder, { withFileTypes: true })) ?? [];
 }
 
 /**
@@ -51,17 +48,9 @@ export function nearTo(path: string, hints: readonly string[] = []): string | un
 
 /** The beginning of a file; empty if it cannot be read. */
 export function beginningOf(path: string, bytes = 256 * 1024): Buffer {
-  try {
-    const file = openSync(path, "r");
-    try {
-      const buffer = Buffer.alloc(bytes);
-      return buffer.subarray(0, readSync(file, buffer, 0, bytes, 0));
-    } finally {
-      closeSync(file);
-    }
-  } catch {
-    return Buffer.alloc(0);
-  }
+  const buffer = Buffer.alloc(bytes);
+  const read = (file: number): number => readSync(file, buffer, 0, bytes, 0);
+  return buffer.subarray(0, unlessRefused(() => withFile(openSync(path, "r"), read)) ?? 0);
 }
 
 /** As much of a configuration or script as is searched for ports and paths. */

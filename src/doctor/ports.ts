@@ -70,9 +70,8 @@ async function holderOf(host: string, port: number): Promise<string | undefined>
 }
 
 export function machineIps(): readonly string[] {
-  return Object.values(networkInterfaces())
-    .flatMap((addresses) => addresses ?? [])
-    .map(({ address }) => address);
+  const interfaces = Object.values(networkInterfaces());
+  return interfaces.flatMap((addresses = []) => addresses.map(({ address }) => address));
 }
 
 function bindUdp(host: string, port: number): Promise<string | undefined> {

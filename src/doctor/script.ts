@@ -2,7 +2,7 @@ import { realpathSync } from "node:fs";
 import { basename, dirname, isAbsolute } from "node:path";
 import { shellWord } from "../base/shell-words.js";
 import { runProgram } from "../lb/run-program.js";
-import { findInPath, isExecutable, kindOfPath } from "../system/paths.js";
+import { findInPath, isExecutable, kindOfPath, unlessRefused } from "../system/paths.js";
 import { type Findings, type Found, notFlag, pathWord } from "./finding.js";
 import { beginningOf, findNearby, nearTo, whyMissing } from "./paths.js";
 import { elfLoader } from "./programs.js";
@@ -116,7 +116,8 @@ const shells: ReadonlySet<string> = new Set(["sh", "dash", "ash", "bash", "busyb
 
 async function examineShellText(runnable: Runnable, text: string, shell: string): Promise<Found> {
   const { file, findings, interpreter, path } = runnable;
-  const plain = realNameOf(shell);
+  // `/bin/sh` is mostly a link to the real shell.
+  const plain = basename(unlessRefused(() => realpathSync(shell)) ?? shell);
   const wide = plain === "bash" || plain === "ksh" || plain === "zsh";
   const bash = wide ? undefined : bashOnly(text, plain);
   const how =
@@ -139,15 +140,6 @@ async function examineShellText(runnable: Runnable, text: string, shell: string)
   examineTools(runnable, text);
   examineFolders(runnable, text);
   return findings.all;
-}
-
-/** What `/bin/sh` really is. */
-function realNameOf(shell: string): string {
-  try {
-    return basename(realpathSync(shell));
-  } catch {
-    return basename(shell);
-  }
 }
 
 /** What only bash and its like understand; `ash`: busybox does as well. */

@@ -4,6 +4,7 @@ import { canonicalIp, formatHostPort, formatIp } from "../base/address.js";
 import type { Member } from "../base/member.js";
 import { reachedBy } from "../observe/reach.js";
 import { type ListeningSocket, listenersAt, ownerOf, readListeners } from "../system/listeners.js";
+import { inTime } from "../system/timers.js";
 import { Findings, type Found, operand } from "./finding.js";
 import type { Applications, Peers } from "./peers.js";
 import { machineIps } from "./ports.js";
@@ -225,24 +226,19 @@ function nothingListens(port: number): string {
 }
 
 /** What a connection to a service comes to; no byte is sent. */
-function dial(host: string, port: number): Promise<DialResult> {
-  return new Promise((resolve) => {
+async function dial(host: string, port: number): Promise<DialResult> {
+  const socket = connect({ host, port });
+  const result = new Promise<DialResult>((resolve) => {
     let stands = false;
-    const socket = connect({ host, port });
-    const end = (dialled: DialResult): void => {
-      clearTimeout(timer);
-      socket.destroy();
-      resolve(dialled);
-    };
-    const timer = setTimeout(() => end("silent"), dialTimeout);
     socket.once("connect", () => {
       stands = true;
-      setTimeout(() => end("answers"), lookLonger);
+      setTimeout(() => resolve("answers"), lookLonger);
     });
-    socket.once("data", () => end("answers"));
-    socket.once("end", () => end("closed"));
-    socket.once("error", (error) => end(stands ? "closed" : reachedBy(error)));
+    socket.once("data", () => resolve("answers"));
+    socket.once("end", () => resolve("closed"));
+    socket.once("error", (error) => resolve(stands ? "closed" : reachedBy(error)));
   });
+  return (await inTime(dialTimeout, result).finally(() => socket.destroy())) ?? "silent";
 }
 
 function isLocal(ip: string): boolean {

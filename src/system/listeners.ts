@@ -34,16 +34,11 @@ export function parseListeners(text: string): readonly ListeningSocket[] {
   return text.split("\n").flatMap((line) => {
     const [, where = "", , state, , , , , , inode = ""] = line.trim().split(/\s+/);
     const [hex = "", port = ""] = where.split(":");
-    const ip = readIp(hex);
-    if (state !== "0A" || ip === undefined) return [];
-    return [{ ip: formatIp(ip), port: Number.parseInt(port, 16), inode }];
+    if (state !== "0A" || !/^([0-9A-F]{8}|[0-9A-F]{32})$/.test(hex)) return [];
+    // Words of four bytes in the order of the machine, which is little-endian wherever Node.js runs.
+    const ip = formatIp(Buffer.from(hex, "hex").swap32());
+    return [{ ip, port: Number.parseInt(port, 16), inode }];
   });
-}
-
-/** Words of four bytes in the order of the machine, which is little-endian wherever Node.js runs. */
-function readIp(hex: string): Uint8Array | undefined {
-  if (!/^([0-9A-F]{8}|[0-9A-F]{32})$/.test(hex)) return undefined;
-  return Buffer.from(hex, "hex").swap32();
 }
 
 /** Whether others reach something at a port, or at which ones else. */

@@ -1,17 +1,25 @@
 import { accessSync, constants, statSync } from "node:fs";
 import { join } from "node:path";
+import { systemCode } from "../base/system-texts.js";
 
 /** What a path leads to. */
 export type PathKind = "missing" | "folder" | "file" | "other";
 
-export function kindOfPath(path: string): PathKind {
+/** What a blocking call of the system gives; undefined if the system refuses it, for whatever reason. */
+export function unlessRefused<T>(call: () => T): T | undefined {
   try {
-    const stats = statSync(path);
-    if (stats.isDirectory()) return "folder";
-    return stats.isFile() ? "file" : "other";
-  } catch {
-    return "missing";
+    return call();
+  } catch (thrown) {
+    if (systemCode(thrown) === undefined) throw thrown;
+    return undefined;
   }
+}
+
+export function kindOfPath(path: string): PathKind {
+  const stats = unlessRefused(() => statSync(path));
+  if (stats === undefined) return "missing";
+  if (stats.isDirectory()) return "folder";
+  return stats.isFile() ? "file" : "other";
 }
 
 export function isAllowed(path: string, mode: number): boolean {

@@ -1,6 +1,7 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { readdir, readFile, readlink, stat } from "node:fs/promises";
 import type { Millis } from "../base/units.js";
+import { unlessRefused } from "./paths.js";
 
 /** A process as proc(5) shows it. One that ended, a zombie as well, is none. */
 export interface ProcessEntry {
@@ -123,11 +124,7 @@ export function openFilesLimit(
 
 /** How many files our process has open; known on Linux only. */
 export function openFiles(): number | undefined {
-  try {
-    return readdirSync("/proc/self/fd").length;
-  } catch {
-    return undefined;
-  }
+  return unlessRefused(() => readdirSync("/proc/self/fd"))?.length;
 }
 
 /** When a process began: of which boot, and how long after it. undefined if it is gone, or the system does not tell. */
@@ -149,9 +146,5 @@ export function procText(path: string): Promise<string | undefined> {
 }
 
 function textNow(pid: number | "self", name: string): string | undefined {
-  try {
-    return readFileSync(`/proc/${pid}/${name}`, "utf8");
-  } catch {
-    return undefined;
-  }
+  return unlessRefused(() => readFileSync(`/proc/${pid}/${name}`, "utf8"));
 }
