@@ -28,7 +28,7 @@ export async function inspectHaproxy(question: ProxyQuestion, text: string): Pro
   const masterSocket = proxy.masterSocket ?? (start.process && start.masterSocket);
   return {
     program: start.program,
-    check: (binary) => checkHaproxy({ binary, file, staged: file, around, timeout }),
+    check: (binary) => checkHaproxy(around, binary, file, timeout),
     findPlaces: () => void parsed.places(pools, file),
     examineRunning: () =>
       examineRunning({ ...question, proxy: { ...proxy, masterSocket } }, parsed),

@@ -11,19 +11,14 @@ import type { AroundHaproxy } from "./start.js";
 /** An error shows so many of the checker's lines; the others repeat them. */
 const mostLines = 3;
 
-export interface HaproxyCheck {
-  readonly binary: string;
-  /** The real file, which errors name. */
-  readonly file: string;
-  /** Where the text to be checked lies. */
-  readonly staged: string;
-  readonly around: AroundHaproxy;
-  readonly timeout: Millis;
-}
-
-/** Asks HAProxy itself whether a file is right where it is loaded. Throws OperatorError with its words. */
-export async function checkHaproxy(question: HaproxyCheck): Promise<void> {
-  const { around, binary, file, staged, timeout } = question;
+/** Asks HAProxy itself whether the text in `staged` is right for its file. Throws OperatorError with its words. */
+export async function checkHaproxy(
+  around: AroundHaproxy,
+  binary: string,
+  staged: string,
+  timeout: Millis,
+): Promise<void> {
+  const { file } = around;
   const { folder: cwd, variables: env } = around.start;
   const argv = [binary, "-c", ...around.filesWith(staged).flatMap((path) => ["-f", path])];
   const result = await runProgram(argv, { timeout, cwd, env });

@@ -1,6 +1,6 @@
 import { canonicalIp } from "../../base/address.js";
 import type { Manner } from "../probe.js";
-import type { ConfigText, Directive, Section } from "./config-text.js";
+import { type ConfigText, type Directive, directivesOf, type Section } from "./config-text.js";
 
 /** A server of the file, of gossipd or of its owner. */
 export interface ConfigServer {
@@ -38,8 +38,7 @@ export function serversOf(config: ConfigText): readonly ConfigServer[] {
 
 /** What the `default-server` lines of a section say. */
 export function defaultServerWords(section: Section | undefined): readonly string[] {
-  const lines = section?.directives.filter(({ words }) => words[0] === "default-server") ?? [];
-  return lines.flatMap(({ words }) => words.slice(1));
+  return directivesOf(section, "default-server").flatMap(({ words }) => words.slice(1));
 }
 
 /** Whether an option is on: of `KEYWORD` and `no-KEYWORD` the last counts. */

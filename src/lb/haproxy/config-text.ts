@@ -102,7 +102,7 @@ export class ConfigText {
   get binds(): readonly Directive[] {
     return this.sections
       .filter(({ isOwn, keyword }) => isOwn && (keyword === "frontend" || keyword === "listen"))
-      .flatMap(({ directives }) => directives.filter(({ words }) => words[0] === "bind"));
+      .flatMap((section) => directivesOf(section, "bind"));
   }
 
   /** Every section that can have servers. */
@@ -135,9 +135,8 @@ export class ConfigText {
 
   /** The lines of the section `global` that begin with a keyword. */
   global(keyword: string): readonly Directive[] {
-    return this.sections
-      .filter((section) => section.keyword === "global")
-      .flatMap(({ directives }) => directives.filter(({ words }) => words[0] === keyword));
+    const globals = this.sections.filter((section) => section.keyword === "global");
+    return globals.flatMap((section) => directivesOf(section, keyword));
   }
 
   #sectionAt(line: number, pool: string, file: string): Section {
@@ -157,19 +156,20 @@ export class ConfigText {
       );
     }
     const all = this.text.split("\n");
-    const numbers = section.directives
-      .filter(({ words }) => words[0] === "server")
-      .map(({ line }) => line);
+    const numbers = directivesOf(section, "server").map(({ line }) => line);
     const lines = parseServerLines(numbers.map((line) => (all[line - 1] ?? "").replace(/\r$/, "")));
     return { pool, section, lines, numbers: new Set(numbers), marked: false };
   }
 }
 
-/** The last directive of a section that begins with these words, or of the defaults for it. */
-export function settingOf(section: Section, ...keyword: string[]): Directive | undefined {
-  const isIt = ({ words }: Directive): boolean =>
-    keyword.every((word, index) => words[index] === word);
-  return section.directives.findLast(isIt) ?? section.defaults?.directives.findLast(isIt);
+/** The lines of a section that begin with a keyword. */
+export function directivesOf(section: Section | undefined, keyword: string): readonly Directive[] {
+  return section?.directives.filter(({ words }) => words[0] === keyword) ?? [];
+}
+
+/** The last directive of a section that begins with a keyword, or of the defaults for it. */
+export function settingOf(section: Section, keyword: string): Directive | undefined {
+  return directivesOf(section, keyword).at(-1) ?? directivesOf(section.defaults, keyword).at(-1);
 }
 
 export function headerOf({ keyword, name }: Section): string {
@@ -226,8 +226,17 @@ function setVariable(words: readonly string[], known: Record<string, string | un
 /** Bounds what one line can make us look at. */
 const longestLine = 64 * 1024;
 
-/** A variable's name after `$`, with `${NAME-default}` as HAProxy 2.4 and later know it. */
-const variable = /^\$(?:([A-Za-z_]\w*)|\{([A-Za-z_.]\w*)(?:\[\*\])?(?:-([^}]*))?\})/;
+/** `$NAME` or `${NAME}`, with `${NAME-default}` as HAProxy 2.4 and later know it. */
+const variable = /\$(?:([A-Za-z_]\w*)|\{([A-Za-z_.]\w*)(?:\[\*\])?(?:-([^}]*))?\})/.source;
+
+/** A part of a word that is not taken as it is: a sign behind `\`, or a text in single or in double quotes. */
+const quoting = new RegExp(String.raw`\\(.)|'([^']*)'?|"((?:\\.|${variable}|[^"])*)"?`, "gs");
+const wordOrComment = new RegExp(String.raw`(?:${quoting.source}|[^\s#])+|#.*`, "gs");
+
+/** What is replaced in double quotes: one of three signs behind `\`, or a variable. */
+const inDoubleQuotes = new RegExp(String.raw`\\(["\\$])|${variable}`, "g");
+
+const escapes: Readonly<Record<string, string>> = { n: "\n", r: "\r", t: "\t" };
 
 /**
  * The words of a line as HAProxy reads them (its manual, section 2.2): between white space, with quotes
@@ -235,48 +244,14 @@ const variable = /^\$(?:([A-Za-z_]\w*)|\{([A-Za-z_.]\w*)(?:\[\*\])?(?:-([^}]*))?
  * What does not end (a quote) ends with the line. `${LIST[*]}` stays one word.
  */
 export function expandWords(line: string, variables: Environment): readonly string[] {
-  const words: string[] = [];
-  let word: string | undefined;
-  let quote = "";
-  const add = (part: string): void => {
-    word = (word ?? "") + part;
+  const expand = (_: string, sign?: string, bare?: string, braced = "", otherwise = ""): string =>
+    sign ?? variables[bare ?? braced] ?? otherwise;
+  const unquote = (_: string, sign?: string, single?: string, double = ""): string => {
+    if (sign !== undefined) return escapes[sign] ?? sign;
+    return single ?? double.replace(inDoubleQuotes, expand);
   };
-  const text = line.slice(0, longestLine);
-  for (let index = 0; index < text.length; index += 1) {
-    const sign = text[index] as string;
-    if (quote === "'") {
-      if (sign === "'") quote = "";
-      else add(sign);
-    } else if (sign === "\\" && index + 1 < text.length) {
-      index += 1;
-      add(escaped(text[index] as string, quote));
-    } else if (quote === '"' && sign === "$") {
-      const found = variable.exec(text.slice(index));
-      if (found === null) {
-        add(sign);
-        continue;
-      }
-      const [whole, bare, braced, otherwise = ""] = found;
-      add(variables[bare ?? braced ?? ""] ?? otherwise);
-      index += whole.length - 1;
-    } else if (sign === quote) quote = "";
-    else if (quote === '"') add(sign);
-    else if (sign === '"' || sign === "'") {
-      quote = sign;
-      add("");
-    } else if (sign === "#") break;
-    else if (/\s/.test(sign)) {
-      if (word !== undefined) words.push(word);
-      word = undefined;
-    } else add(sign);
-  }
-  if (word !== undefined) words.push(word);
-  return words;
-}
-
-const escapes: Readonly<Record<string, string>> = { n: "\n", r: "\r", t: "\t" };
-
-function escaped(sign: string, quote: string): string {
-  if (quote === '"') return /["\\$]/.test(sign) ? sign : `\\${sign}`;
-  return escapes[sign] ?? sign;
+  const all = line.slice(0, longestLine).match(wordOrComment) ?? [];
+  const words = all.filter((word) => !word.startsWith("#"));
+  // Hardly any of a file's thousands of lines has something to resolve.
+  return /['"\\]/.test(line) ? words.map((word) => word.replace(quoting, unquote)) : words;
 }

@@ -1,3 +1,4 @@
+import { oncePer, setNewest } from "../../base/collections.js";
 import { asFault, OperatorError, reasonOf, unlessFault } from "../../base/errors.js";
 import { isObject } from "../../base/json-object.js";
 import { lateModule } from "../../base/late-module.js";
@@ -58,7 +59,7 @@ export class Haproxy implements Proxy {
   readonly #around: AroundHaproxy;
   readonly #running: RunningHaproxy;
   /** Texts that were parsed; at most {@link keptTexts}, the newest last. */
-  #parsed: readonly ConfigText[] = [];
+  readonly #parsed = new Map<string, ConfigText>();
   /** Hashes of the shapes of texts, which are asked for in each look. */
   readonly #shapes = new WeakMap<ConfigText, string>();
   /** Hashes of shapes that were found right; at most {@link keptTexts}. */
@@ -68,7 +69,10 @@ export class Haproxy implements Proxy {
   /** Where the pools were seen last. */
   #seen: readonly PoolPlace[] = [];
   /** Kept, since each probe of each member asks for one. */
-  readonly #manners = new WeakMap<PoolPlace, Manner>();
+  readonly #mannerAt = oncePer((place: PoolPlace) => {
+    const options = optionsIn(this.#config, place.pool, place, this.#deps.notes);
+    return mannerWith(`${serverDefaultsOf(place)} ${options}`);
+  });
   /** The process that was seen last. */
   #process = "";
   #drains: Drains = new Map();
@@ -80,7 +84,7 @@ export class Haproxy implements Proxy {
     this.#pools = config.pools.map(({ name }) => name);
     this.#file = new KnownText(config.file);
     this.#around = new AroundHaproxy(config.file, deps.now);
-    this.#running = new RunningHaproxy(settings, deps.log, this.#around, config.file);
+    this.#running = new RunningHaproxy(settings, deps.log, this.#around);
   }
 
   async observe(only?: "process"): Promise<ProxyObservation> {
@@ -104,12 +108,8 @@ export class Haproxy implements Proxy {
 
   mannerOf(pool: string): Manner {
     const place = this.#seen.find((one) => one.pool === pool);
-    const known = place && this.#manners.get(place);
-    if (known !== undefined) return known;
-    const options = optionsIn(this.#config, pool, place, this.#deps.notes);
-    const manner = mannerWith(`${place === undefined ? "" : serverDefaultsOf(place)} ${options}`);
-    if (place !== undefined) this.#manners.set(place, manner);
-    return manner;
+    if (place !== undefined) return this.#mannerAt(place);
+    return mannerWith(optionsIn(this.#config, pool, undefined, this.#deps.notes));
   }
 
   async render(
@@ -139,12 +139,12 @@ export class Haproxy implements Proxy {
       const { renderTemplate } = await lateModule(() => import("../file/template.js"));
       return await renderTemplate({ template, desired, lines: texts });
     }
-    if (current === undefined || config === undefined) {
+    if (config === undefined) {
       throw new OperatorError(
         `there is no file ${file}: write one for HAProxy with the lines "# gossipd begin ${this.#pools[0]}" and "# gossipd end ${this.#pools[0]}" in a backend, or give "template"`,
       );
     }
-    const text = replaceBlocks(current, texts, { file });
+    const text = replaceBlocks(config.text, texts, { file });
     // Throws unless the markers stand in backends.
     const places = config.places(this.#pools, file);
     if (this.#kindOf(config) === "slots") refuseSharedBackends(places, file);
@@ -235,12 +235,10 @@ export class Haproxy implements Proxy {
 
   #parse(text: string): ConfigText {
     const { surroundings } = this.#around;
-    const known = this.#parsed.find(
-      (config) => config.surroundings === surroundings && config.text === text,
-    );
-    const config = known ?? new ConfigText(text, surroundings);
-    const others = this.#parsed.filter((other) => other !== config);
-    this.#parsed = [...others, config].slice(-keptTexts);
+    const known = this.#parsed.get(text);
+    const config =
+      known?.surroundings === surroundings ? known : new ConfigText(text, surroundings);
+    setNewest(this.#parsed, text, config, keptTexts);
     return config;
   }
 
@@ -316,10 +314,8 @@ export class Haproxy implements Proxy {
 
   /** HAProxy's own checker says whether it understands what is in `staged`. */
   async #checkWords(staged: string, next: ConfigText): Promise<void> {
-    const { file, checkTimeout: timeout } = this.#config;
-    const around = this.#around;
-    const binary = this.#settings.binary ?? around.start.program ?? "haproxy";
-    await checkHaproxy({ binary, file, staged, around, timeout });
+    const binary = this.#settings.binary ?? this.#around.start.program ?? "haproxy";
+    await checkHaproxy(this.#around, binary, staged, this.#config.checkTimeout);
     this.#checked = [...this.#checked, this.#shapeHash(next)].slice(-keptTexts);
   }
 

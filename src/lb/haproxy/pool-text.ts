@@ -3,7 +3,7 @@ import type { BalancerConfig } from "../config/config.js";
 import type { Pool, ServedServer } from "../model.js";
 import type { Notes } from "../proxy.js";
 import { defaultServerWords } from "./config-servers.js";
-import { headerOf, type PoolPlace, settingOf } from "./config-text.js";
+import { directivesOf, headerOf, type PoolPlace, settingOf } from "./config-text.js";
 import { namedLines, parseServerLine, type ServerLine, shapeOfSlot } from "./server-lines.js";
 import { assignSlots } from "./slots.js";
 
@@ -85,14 +85,11 @@ function commonOptions(lines: readonly ServerLine[]): string {
 
 /** The section's servers outside the pool, without its backups. */
 function othersIn({ section, numbers }: PoolPlace): readonly ServerLine[] {
-  return (
-    section.directives
-      .filter(({ line, words }) => words[0] === "server" && !numbers.has(line))
-      // Not those that need quotes.
-      .filter(({ words }) => !words.some((word) => /[\s"'#\\$]/.test(word)))
-      .flatMap(({ words }) => parseServerLine(words.join(" ")) ?? [])
-      .filter(({ options }) => !/(^| )backup\b/.test(options))
-  );
+  const needsQuotes = (word: string): boolean => /[\s"'#\\$]/.test(word);
+  return directivesOf(section, "server")
+    .filter(({ line, words }) => !numbers.has(line) && !words.some(needsQuotes))
+    .flatMap(({ words }) => parseServerLine(words.join(" ")) ?? [])
+    .filter(({ options }) => !/(^| )backup\b/.test(options));
 }
 
 /** The words of the `default-server` lines that the servers of a pool have. */

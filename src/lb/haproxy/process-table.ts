@@ -57,11 +57,8 @@ export async function masterAt(pid: number, source = "HAProxy runs as"): Promise
 
 /** The newest first. */
 async function workersOf(master: number): Promise<readonly number[]> {
-  const children = await childrenOf(master);
-  return children
-    .filter(isHaproxy)
-    .map(({ pid }) => pid)
-    .reverse();
+  const workers = (await childrenOf(master)).filter(isHaproxy);
+  return workers.map(({ pid }) => pid).reverse();
 }
 
 /** Also `haproxy-2.8` and the like. */

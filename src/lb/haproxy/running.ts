@@ -4,7 +4,7 @@ import type { HaproxyConfig } from "../config/config.js";
 import { type ProxyObservation, unobserved } from "../model.js";
 import { fieldOf } from "./answers.js";
 import { checkDescriptors, descriptorsAllowed, neededDescriptors } from "./check.js";
-import type { ConfigText, PoolPlace } from "./config-text.js";
+import { type ConfigText, directivesOf, type PoolPlace } from "./config-text.js";
 import { observeHaproxy, type RuntimePool, withOldWorkers } from "./observe.js";
 import { haproxyFamilyOf, masterAt, masterOf } from "./process-table.js";
 import { MasterSocket, type MasterState, RuntimeSocket } from "./sockets.js";
@@ -15,16 +15,14 @@ export class RunningHaproxy {
   readonly #settings: HaproxyConfig;
   readonly #log: Log;
   readonly #around: AroundHaproxy;
-  readonly #file: string;
   #masterState: MasterState | undefined;
   /** How often in a row the master did not answer. */
   #silences = 0;
 
-  constructor(settings: HaproxyConfig, log: Log, around: AroundHaproxy, file: string) {
+  constructor(settings: HaproxyConfig, log: Log, around: AroundHaproxy) {
     this.#settings = settings;
     this.#log = log;
     this.#around = around;
-    this.#file = file;
   }
 
   /** undefined if HAProxy has none that is known. */
@@ -54,7 +52,7 @@ export class RunningHaproxy {
     const path = named ?? config?.pidFile ?? pidFile;
     if (path !== undefined) return await masterOf(path);
     throw new OperatorError(
-      `no HAProxy is seen that was started with ${this.#file}: start it with -W -S PATH and give that as "master_socket", or give the file of -p as "pid_file"`,
+      `no HAProxy is seen that was started with ${this.#around.file}: start it with -W -S PATH and give that as "master_socket", or give the file of -p as "pid_file"`,
     );
   }
 
@@ -83,7 +81,7 @@ export class RunningHaproxy {
     const [info = ""] = (await asked?.catch(() => undefined)) ?? [];
     const family = await haproxyFamilyOf(Number(fieldOf(info, "Pid")));
     const limit = family && (await descriptorsAllowed(family.master));
-    checkDescriptors(neededDescriptors(info, live, next), limit, this.#file);
+    checkDescriptors(neededDescriptors(info, live, next), limit, this.#around.file);
   }
 
   /** By the runtime socket; without one only which process serves can be seen. */
@@ -103,7 +101,7 @@ export class RunningHaproxy {
       return `${worker ?? ""}@reload ${reloads}`;
     }
     const family = await haproxyFamilyOf(await this.masterProcess(config));
-    if (family === undefined) throw noSocket(this.#file);
+    if (family === undefined) throw noSocket(this.#around.file);
     return `${family.workers[0] ?? ""}@`;
   }
 
@@ -139,9 +137,7 @@ export function noSocket(file: string): OperatorError {
 }
 
 function runtimePool({ pool, section, lines }: PoolPlace): RuntimePool {
-  const own = new Set(lines.map(({ name }) => name));
-  const foreign = section.directives.flatMap(({ words: [keyword, name] }) =>
-    keyword === "server" && name !== undefined && !own.has(name) ? [name] : [],
-  );
-  return { pool, backend: section.name, lines, foreign: new Set(foreign) };
+  const foreign = new Set(directivesOf(section, "server").flatMap(({ words }) => words[1] ?? []));
+  for (const { name } of lines) foreign.delete(name);
+  return { pool, backend: section.name, lines, foreign };
 }

@@ -55,7 +55,8 @@ export async function performSteps(
 function refusalsIn(commands: readonly string[], answers: readonly string[]): string[] {
   return commands.flatMap((command, index) => {
     const answer = answers[index] ?? "";
-    return isConsent(command, answer) ? [] : [`"${command}": ${firstLine(answer)}`];
+    const [line = ""] = answer.split("\n", 1);
+    return isConsent(command, answer) ? [] : [`"${command}": ${line.slice(0, 200)}`];
   });
 }
 
@@ -107,7 +108,3 @@ export function isConsent(command: string, answer: string): boolean {
  */
 const addressNews =
   /^(IP changed from|port changed from|no need to change the (addr|port)|nothing changed)\b/;
-
-function firstLine(text: string): string {
-  return text.split("\n", 1)[0]?.slice(0, 200) ?? "";
-}

@@ -1,5 +1,6 @@
 import { hash } from "node:crypto";
 import { canonicalIp, formatHostPort } from "../../base/address.js";
+import { groupBy } from "../../base/collections.js";
 import { assert } from "../../base/errors.js";
 import { type Server, serverKey } from "../model.js";
 import { shortHash } from "../text-hash.js";
@@ -66,17 +67,13 @@ export function parseServerLine(text: string): ServerLine | undefined {
   let id: number | undefined;
   let weight: number | undefined;
   let disabled = false;
-  for (let index = 0; index < rest.length; index += 1) {
-    const word = rest[index] as string;
-    const value = rest[index + 1] ?? "";
-    if (word === "disabled") disabled = true;
-    else if (word === "enabled") disabled = false;
+  for (let word = rest.shift(); word !== undefined; word = rest.shift()) {
+    const [value = ""] = rest;
+    if (word === "disabled" || word === "enabled") disabled = word === "disabled";
     else if (word === "weight" && weight === undefined && readWeight(value).fault === undefined) {
-      weight = Number(value);
-      index += 1;
+      weight = Number(rest.shift());
     } else if (word === "id" && id === undefined && /^[1-9]\d{0,9}$/.test(value)) {
-      id = Number(value);
-      index += 1;
+      id = Number(rest.shift());
     } else options.push(word);
   }
   const [, former = ""] = /^\s*\((\S+)\)/.exec(comment) ?? [];
@@ -95,12 +92,8 @@ export function parseServerLine(text: string): ServerLine | undefined {
 
 /** All of the lines that are `server` lines; of several with one name the first. */
 export function parseServerLines(lines: readonly string[]): readonly ServerLine[] {
-  const found = new Map<string, ServerLine>();
-  for (const line of lines) {
-    const server = parseServerLine(line);
-    if (server !== undefined && !found.has(server.name)) found.set(server.name, server);
-  }
-  return [...found.values()];
+  const servers = lines.flatMap((line) => parseServerLine(line) ?? []);
+  return [...groupBy(servers, ({ name }) => name).values()].map(([first]) => first);
 }
 
 /** A line without all that the runtime socket changes as well: lines of one shape need no reload. */

@@ -149,12 +149,8 @@ export class MasterSocket {
   async ask(command: string, timeout = this.#timeout): Promise<string> {
     assert(/^[\x20-\x7e]+$/.test(command), `not one plain command: ${JSON.stringify(command)}`);
     let answer = "";
-    const { socket, outcome, succeed, fail } = connect(
-      "master",
-      this.path,
-      timeout,
-      () => "no answer",
-    );
+    const lack = (): string => "no answer";
+    const { socket, outcome, succeed, fail } = connect("master", this.path, timeout, lack);
     // The master keeps a connection open until our side of it is closed (measured, 2.6).
     socket.once("connect", () => socket.end(`${command}\n`));
     socket.once("end", succeed);

@@ -116,10 +116,8 @@ function readStart(words: readonly string[], places: { root: string; folder: str
 async function filesAt(path: string): Promise<readonly string[]> {
   const names = await readdir(path).catch(() => undefined);
   if (names === undefined) return [path];
-  return names
-    .filter((name) => name.endsWith(".cfg") && !name.startsWith("."))
-    .sort()
-    .map((name) => join(path, name));
+  const loaded = names.filter((name) => name.endsWith(".cfg") && !name.startsWith("."));
+  return loaded.sort().map((name) => join(path, name));
 }
 
 async function isSameFile(one: string, other: string): Promise<boolean> {
@@ -135,17 +133,12 @@ const withValue = new Set(["-C", "-L", "-N", "-S", "-cc", "-f", "-m", "-n", "-p"
 export function readCommandLine(words: readonly string[]) {
   const configurations: string[] = [];
   const last = new Map<string, string>();
-  for (let index = 0; index < words.length; index += 1) {
-    const word = words[index] as string;
-    if (word === "--") {
-      configurations.push(...words.slice(index + 1));
-      break;
-    }
+  const rest = words.values();
+  for (const word of rest) {
+    if (word === "--") configurations.push(...rest);
     // The process ids behind -sf and -st are no options, and nothing that concerns us.
-    if (!withValue.has(word)) continue;
-    index += 1;
-    const value = words[index];
-    if (value === undefined) break;
+    const value = withValue.has(word) ? rest.next().value : undefined;
+    if (value === undefined) continue;
     if (word === "-f") configurations.push(value);
     else last.set(word, value);
   }
@@ -187,13 +180,13 @@ export class AroundHaproxy {
   start: HaproxyStart;
   /** As the last {@link look} saw them; the same object for as long as nothing in it changes. */
   surroundings: ConfigSurroundings = { before: [], after: [], variables: process.env };
-  readonly #file: string;
+  readonly file: string;
   readonly #sought: SoughtProcess<HaproxyStart>;
   #files: readonly KnownText[] = [];
   #own = 0;
 
   constructor(file: string, now: () => Instant) {
-    this.#file = file;
+    this.file = file;
     this.#sought = new SoughtProcess(() => findStart(file), now);
     this.start = unknownStart(file);
   }
@@ -205,7 +198,7 @@ export class AroundHaproxy {
 
   async look(): Promise<void> {
     this.start = await this.#sought.find();
-    const { files, own } = await filesOf(this.start, this.#file);
+    const { files, own } = await filesOf(this.start, this.file);
     // If our file was removed, it keeps its place among the others.
     if (own >= 0 || this.#files.length === 0) {
       this.#own = Math.max(own, 0);

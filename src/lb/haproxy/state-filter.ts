@@ -57,19 +57,19 @@ function changesFor(
   target: StateTarget,
 ): Readonly<Record<string, string>> | undefined {
   const admin = Number(cell("srv_admin_state"));
+  const isInMaintenance = (admin & maintenanceBits) !== 0;
   const isDown = cell("srv_op_state") === "0";
   const given = target.weight?.toString();
   const weight = given === undefined ? {} : { srv_uweight: given, srv_iweight: given };
   switch (target.admission) {
     case undefined:
-      return isDown && (admin & maintenanceBits) === 0 && !target.checked ? undefined : {};
+      return isDown && !isInMaintenance && !target.checked ? undefined : {};
     case "ready":
-      if (target.disabled || (admin & maintenanceBits) !== 0) return undefined;
-      if (isDown && !target.checked) return undefined;
+      if (target.disabled || isInMaintenance || (isDown && !target.checked)) return undefined;
       return { srv_admin_state: "0", ...weight };
     case "drain":
+      if (isInMaintenance) return undefined;
       // Bit 4 tells HAProxy that the file says `disabled` and a command has said otherwise since.
-      if ((admin & maintenanceBits) !== 0) return undefined;
       return {
         srv_admin_state: String((admin & drainBits) | 0x08 | (target.disabled ? configured : 0)),
         ...weight,
