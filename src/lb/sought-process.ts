@@ -24,7 +24,8 @@ export class SoughtProcess<Known extends ProcessSearch> {
 
   async find(): Promise<Known> {
     const known = this.#known;
-    const holds = known?.process ? await runs(known.process) : this.#now() < this.#seekAt;
+    const was = known?.process;
+    const holds = was ? (await entryOf(was.pid))?.id === was.id : this.#now() < this.#seekAt;
     if (known !== undefined && holds) return known;
     this.#known = await this.#seek();
     this.#pause = this.#known.process ? firstPause : Math.min(2 * this.#pause, lastPause);
@@ -37,8 +38,4 @@ export class SoughtProcess<Known extends ProcessSearch> {
     this.#pause = firstPause;
     this.#seekAt = Number.NEGATIVE_INFINITY;
   }
-}
-
-async function runs({ id, pid }: ProcessEntry): Promise<boolean> {
-  return (await entryOf(pid))?.id === id;
 }

@@ -74,22 +74,18 @@ export async function writeNew(
 ): Promise<boolean> {
   await disk.rm(path, { force: true });
   const file = await disk.open(path, "wx", 0o600);
-  let owned = true;
   try {
     await file.writeFile(bytes);
     const own = await file.stat();
-    if (owner !== undefined && (owner.uid !== own.uid || owner.gid !== own.gid)) {
-      await file.chown(owner.uid, owner.gid).catch((error) => {
-        if (systemCode(error) !== "EPERM") throw error;
-        owned = false;
-      });
-    }
+    const { uid, gid } = owner ?? own;
+    const handOver = () => file.chown(uid, gid).then(() => true, ignoreCode("EPERM"));
+    const owned = (uid === own.uid && gid === own.gid) || (await handOver());
     await file.chmod(mode);
     await file.sync();
+    return owned === true;
   } finally {
     await file.close();
   }
-  return owned;
 }
 
 /** Replaces a file of our own, mode 0600: a crash leaves the old one or the new one. */
@@ -120,7 +116,7 @@ export async function syncFolder(disk: Disk, path: string): Promise<void> {
   }
 }
 
-/** A file as it was read. The same object for as long as the file does not change. */
+/** A file as it was read. */
 export interface SeenText {
   readonly text: string;
   /** When it came to its place as it is, as wall-clock time. */
@@ -145,16 +141,12 @@ export class KnownText {
       if (stamp !== undefined && stamp === this.#stamp) return this.#seen;
       const bytes = await readBytes(realDisk, this.path);
       this.#stamp = stamp;
-      const text = bytes && decodeAnyText(bytes).text;
       // Copies may bring the time of another file along, but not that of their making.
       const modified = Math.max(stats.mtimeMs, stats.ctimeMs);
-      if (text !== this.#seen?.text || modified !== this.#seen?.modified) {
-        this.#seen = text === undefined ? undefined : { text, modified };
-      }
+      this.#seen = bytes && { text: decodeAnyText(bytes).text, modified };
       return this.#seen;
     } catch (error) {
       this.#stamp = undefined;
-      this.#seen = undefined;
       if (systemCode(error) === "ENOENT") return undefined;
       throw diskError(`cannot read ${this.path}`, error);
     }

@@ -35,8 +35,7 @@ export function findBlocks(
   options: MarkerOptions = {},
 ): readonly MarkedBlock[] {
   return locate(text, pools, options).map(({ name, begin, end }) => {
-    const inside = text.slice(begin.next, end.start).split("\n").slice(0, -1);
-    const lines = inside.map(withoutReturn);
+    const lines = text.slice(begin.next, end.start).split(/\r?\n/).slice(0, -1);
     return { name, line: begin.line, indent: begin.indent, lines };
   });
 }
@@ -102,10 +101,6 @@ interface Located {
 
 const markerLine = /^([ \t]*)# gossipd (begin|end)(?:[ \t]+(\S+))?[ \t]*$/;
 
-function withoutReturn(line: string): string {
-  return line.endsWith("\r") ? line.slice(0, -1) : line;
-}
-
 /** Looks at the lines alone that may be markers: a file has megabytes of others. */
 function* markersIn(text: string): Generator<Marker> {
   let number = 1;
@@ -116,8 +111,7 @@ function* markersIn(text: string): Generator<Marker> {
     const start = at === 0 ? 0 : text.lastIndexOf("\n", at - 1) + 1;
     const stop = text.indexOf("\n", at);
     next = stop < 0 ? text.length : stop + 1;
-    const line = text.slice(start, stop < 0 ? next : stop);
-    const found = markerLine.exec(stop < 0 ? line : withoutReturn(line));
+    const found = markerLine.exec(text.slice(start, next).replace(/\r?\n$/, ""));
     if (found === null) continue;
     const [, indent = "", kind, name = ""] = found;
     for (; counted < start; number += 1) counted = text.indexOf("\n", counted) + 1;

@@ -6,6 +6,7 @@ import { formatHostPort } from "../../base/address.js";
 import { InvariantError, OperatorError, reasonOf } from "../../base/errors.js";
 import { isObject } from "../../base/json-object.js";
 import { lateModule } from "../../base/late-module.js";
+import { firstOf } from "../../base/phrases.js";
 import { decodeAnyText } from "../../files/file-text.js";
 import type { Desired, Pool, Server } from "../model.js";
 import { nothing, oneLine, readIp, readPort, templateTags } from "../values.js";
@@ -208,10 +209,8 @@ function lackOf({ pools }: Desired, fault: string): string {
   const nodes = pools.flatMap(({ servers }) =>
     servers.filter(({ tags }) => !templateTags(tags).has(tag)).map(({ node }) => node),
   );
-  const [first] = nodes;
-  if (first === undefined) return "";
-  const more = nodes.length === 1 ? "" : ` and ${nodes.length - 1} more`;
-  return `: ${first}${more} has no tag ${tag} that can be printed; "required_tags": ["${tag}"] in the pool refuses such members, and {{ ... | default: "" }} does without`;
+  if (nodes.length === 0) return "";
+  return `: ${firstOf(nodes, 1)} has no tag ${tag} that can be printed; "required_tags": ["${tag}"] in the pool refuses such members, and {{ ... | default: "" }} does without`;
 }
 
 /** Where the fault is and what it is, without Liquid's excerpt of the lines around it. */

@@ -96,10 +96,8 @@ function readLoaded(value: unknown): Loaded | undefined {
   return {
     generation: typeof generation === "string" ? generation : undefined,
     workers: workers.filter((id): id is string => typeof id === "string"),
-    servers: servers.flatMap((server: unknown) => readServed(server) ?? []),
+    servers: servers.flatMap((one: unknown) =>
+      isObject(one) && typeof one.pool === "string" ? (servedServer(one.pool, one) ?? []) : [],
+    ),
   };
-}
-
-function readServed(one: unknown): ServedServer | undefined {
-  return isObject(one) && typeof one.pool === "string" ? servedServer(one.pool, one) : undefined;
 }
