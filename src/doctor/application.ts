@@ -67,7 +67,7 @@ async function examineListening(
   const wanted = new Map<number, string[]>();
   const want = (port: number, by: string) => wanted.set(port, [...(wanted.get(port) ?? []), by]);
   for (const check of state.checks) {
-    const port = portOf(check);
+    const port = checkedPort(check);
     if (port !== undefined && !state.isReady) want(port, `its check ${written(check)}`);
   }
   if (tag !== undefined) want(tag, `the tag port=${tag} of its member`);
@@ -135,7 +135,7 @@ function written({ kind, target }: ApplicationCheck): string {
 }
 
 /** A port of this machine. */
-function portOf({ kind, target }: ApplicationCheck): number | undefined {
+function checkedPort({ kind, target }: ApplicationCheck): number | undefined {
   const own = /^(?:http:\/\/)?(?:127\.0\.0\.1|localhost|\[::1\]|::1):(\d+)(?:\/|$)/.exec(target);
   return kind === "exec" || own === null ? undefined : Number(own[1]);
 }

@@ -161,7 +161,7 @@ function examineInward(self: string, answers: ReachAnswers, findings: Findings):
   const lost = (way: "tcp" | "udp") => seen.filter(({ reach }) => reach[way] !== "answers");
   const [noTcp, noUdp] = [lost("tcp"), lost("udp")];
   const address = seen[0]?.reach.address ?? "";
-  const port = portOf(address);
+  const port = portText(address);
   if (seen.length > 0 && noTcp.length === seen.length && noUdp.length === seen.length) {
     return findings.fail(`nobody reaches ${self} at ${address}, the address that it advertises`, {
       cause: "the address leads to another machine, or a firewall drops all",
@@ -201,7 +201,7 @@ async function examineOutward(peers: Peers, names: readonly string[]): Promise<F
     if (reach.udp === "answers") lost = "TCP does not get through";
     findings.fail(`${name} at ${reach.address}: ${lost}`, {
       cause: "its answers, or the pings to it, are dropped on the way",
-      remedy: `on ${name}: let TCP and UDP port ${portOf(reach.address)} through, and here the answers`,
+      remedy: `on ${name}: let TCP and UDP port ${portText(reach.address)} through, and here the answers`,
     });
   }
   return findings.orOk("TCP and UDP get through");
@@ -260,7 +260,7 @@ async function examineKeys({ agent, encrypted }: ClusterQuestion): Promise<Found
   return findings.warn(`not all members told their keys: ${error}`, { cause });
 }
 
-function portOf(address: string): string {
+function portText(address: string): string {
   return address.slice(address.lastIndexOf(":") + 1);
 }
 

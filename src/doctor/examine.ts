@@ -29,7 +29,7 @@ export async function examine(examination: Examination): Promise<Diagnosis> {
     const parts: ExaminedPart[] = [
       ["the configuration", examineConfig(examination.plan)],
       ["the agent", examineAgent(examination, reached)],
-      ...partsOf(examination, contact),
+      ...examinedParts(examination, contact),
     ];
     const { cutOff, findings } = await gather(parts, examination.timeout);
     return { findings: findings.map((one) => addressed(one, examination)), cutOff };
@@ -67,7 +67,10 @@ async function gather(parts: readonly ExaminedPart[], timeout: number): Promise<
   return { findings: [...findings], cutOff: [...open].map(([title]) => title) };
 }
 
-function* partsOf(examination: Examination, contact: Contact | undefined): Generator<ExaminedPart> {
+function* examinedParts(
+  examination: Examination,
+  contact: Contact | undefined,
+): Generator<ExaminedPart> {
   const { env, folder, keepalived, plan, services, tries } = examination;
   const { application, members, runs, self, setup } = contact ?? {};
   const ownPath = env.PATH ?? systemFolders;

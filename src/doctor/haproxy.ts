@@ -32,12 +32,12 @@ export async function inspectHaproxy(question: ProxyQuestion, text: string): Pro
     findPlaces: () => void parsed.places(pools, file),
     examineRunning: () =>
       examineRunning({ ...question, proxy: { ...proxy, masterSocket } }, parsed),
-    groups: groupsOf(parsed),
+    groups: serverGroupsOf(parsed),
   };
 }
 
 /** For each backend its servers; none for one that may well have none. */
-function groupsOf(parsed: ConfigText): readonly ServerGroup[] {
+function serverGroupsOf(parsed: ConfigText): readonly ServerGroup[] {
   const all = serversOf(parsed);
   return parsed.backends
     .filter(({ isOwn }) => isOwn)
@@ -89,7 +89,7 @@ async function askWorker(look: ProcessLook, path: string): Promise<Found> {
     }
     return running.fail(`HAProxy does not answer: ${message}`, {
       cause: await whoServes(parsed),
-      remedy: [startOf(look), ...(parsed.statsSocket === path ? [] : [socketLine(path)])],
+      remedy: [howToStart(look), ...(parsed.statsSocket === path ? [] : [socketLine(path)])],
     });
   }
   running.ok(`it runs, and answers at ${path}`);
@@ -159,7 +159,7 @@ async function lookFromOutside(look: ProcessLook): Promise<void> {
     running.skip("it does not listen here, but its keeper sees it: it is in another container");
   } else {
     const cause = holders.map(heldBy).join("; ") || undefined;
-    running.fail("no HAProxy listens at its bind lines", { cause, remedy: startOf(look) });
+    running.fail("no HAProxy listens at its bind lines", { cause, remedy: howToStart(look) });
   }
 }
 
@@ -228,7 +228,7 @@ function socketLine(path: string): string {
   return `add to the section global: stats socket ${path} mode 600 level admin`;
 }
 
-function startOf({ file, proxy: { masterSocket, pidFile } }: ProxyQuestion): string {
+function howToStart({ file, proxy: { masterSocket, pidFile } }: ProxyQuestion): string {
   const master = masterSocket === undefined ? "" : ` -S ${masterSocket},mode,600`;
   const pid = pidFile === undefined ? "" : ` -p ${pidFile}`;
   return `start it: haproxy -W -D -f ${file}${master}${pid}   (or: systemctl start haproxy)`;

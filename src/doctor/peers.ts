@@ -109,7 +109,7 @@ export class Peers {
     const asked = { ...queryTo(names, reachQuery), payload: JSON.stringify(question) };
     const askedAt = Date.now();
     await askMembers(this.#agent, asked, (given) => {
-      const answer = given.kind === "response" ? readAnswer(given.payload) : undefined;
+      const answer = given.kind === "response" ? readReachAnswer(given.payload) : undefined;
       if (answer !== undefined) answers.set(given.from, { answer, askedAt, heardAt: Date.now() });
     });
     return answers;
@@ -153,11 +153,11 @@ const reached = ["answers", "refused", "unreachable", "silent", "mute"] as const
 const listening = ["yes", "loopback", "no", "unknown"] as const;
 
 /** Any program may have answered. */
-function readAnswer(payload: Uint8Array): ReachAnswer | undefined {
+function readReachAnswer(payload: Uint8Array): ReachAnswer | undefined {
   const { alive, now, ...rest } = parseObject(Buffer.from(payload).toString()) ?? {};
   if (typeof now !== "number" || typeof alive !== "number") return undefined;
   const application = readApplication(rest.application);
-  return { now, alive, reach: readReach(rest.reach), port: readPort(rest.port), application };
+  return { now, alive, reach: readReach(rest.reach), port: readPortState(rest.port), application };
 }
 
 function readApplication(value: unknown): ApplicationReport | null {
@@ -178,7 +178,7 @@ function readReach(value: unknown): Reach | null {
   return tcp && udp ? { address: value.address, tcp, udp } : null;
 }
 
-function readPort(value: unknown): PortState | null {
+function readPortState(value: unknown): PortState | null {
   if (!isObject(value)) return null;
   const listens = listening.find((one) => one === value.listens);
   const ports = Array.isArray(value.others) ? value.others.slice(0, 16) : [];

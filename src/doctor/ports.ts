@@ -21,14 +21,14 @@ export async function examinePorts(
   const findings = new Findings("ports", `${what} at ${formatHostPort(host, port)}`);
   const wanted = { host, port, flag: flags[what], findings };
   const tcp = await tryListening({ host, port });
-  if (tcp !== undefined) await explain(wanted, "TCP", tcp);
+  if (tcp !== undefined) await explainListenFault(wanted, "TCP", tcp);
   if (what === "RPC") return findings.orOk("TCP is free");
-  const udp = tcp === "EADDRNOTAVAIL" ? undefined : await bindUdp(host, port);
-  if (udp !== undefined) await explain(wanted, "UDP", udp);
+  const udp = tcp === "EADDRNOTAVAIL" ? undefined : await tryBindingUdp(host, port);
+  if (udp !== undefined) await explainListenFault(wanted, "UDP", udp);
   return findings.orOk("TCP and UDP are free");
 }
 
-async function explain(
+async function explainListenFault(
   { findings, flag, host, port }: HostPort & { flag: string; findings: Findings },
   way: "TCP" | "UDP",
   code: string,
@@ -74,7 +74,7 @@ export function machineIps(): readonly string[] {
   return interfaces.flatMap((addresses = []) => addresses.map(({ address }) => address));
 }
 
-function bindUdp(host: string, port: number): Promise<string | undefined> {
+function tryBindingUdp(host: string, port: number): Promise<string | undefined> {
   return new Promise((resolve) => {
     const socket = createSocket(host.includes(":") ? "udp6" : "udp4");
     socket.once("error", ({ code }: NodeJS.ErrnoException) => {

@@ -93,7 +93,7 @@ async function examineServer(server: ServerPlace, around: Around): Promise<Exami
   }
   const dialled = port === 0 ? "refused" : await dial(ip, port);
   const look = { ...around, ...server, ip, owner: ownerAt(ip, around), findings };
-  return { answers: dialled === "answers", findings: await explain(dialled, look) };
+  return { answers: dialled === "answers", findings: await explainDialResult(dialled, look) };
 }
 
 /** The member that a server belongs to. */
@@ -104,7 +104,7 @@ function ownerAt(ip: string, { members }: ServerDeps): ServerOwner | undefined {
   return second === undefined ? member : undefined;
 }
 
-async function explain(dialled: DialResult, look: ServerLook): Promise<Found> {
+async function explainDialResult(dialled: DialResult, look: ServerLook): Promise<Found> {
   const { findings, host, ip, owner, port } = look;
   const who = owner === undefined ? "" : `, which is member ${owner.name} (${owner.status})`;
   switch (dialled) {

@@ -26,7 +26,7 @@ export async function examineService(command: string, place: CommandPlace, tries
   const [program = "", ...rest] = words;
   if (program === "") return findings.skip("only a shell can tell what it runs");
   await examineCommand(words, place, findings);
-  await examinePort(portOf(rest, configsOf(rest, place.folder)), findings);
+  await examinePort(intendedPort(rest, configsOf(rest, place.folder)), findings);
   const listens = findings.all.some(({ found }) => /^listens/.test(found));
   if (tries && !listens) await tryIt(command, place.folder, findings);
   if (findings.all.length > 0) return findings.all;
@@ -156,7 +156,7 @@ function examinePathsIn(config: string, all: Findings): void {
 }
 
 /** The port that the service is to listen on: of the command line, or of its configuration. */
-function portOf(words: readonly string[], configs: readonly string[]): number | undefined {
+function intendedPort(words: readonly string[], configs: readonly string[]): number | undefined {
   const flagged = words.map((word, index) => {
     const joined = /^--?(?:[\w-]+-)?port=(\d+)$/.exec(word)?.[1];
     return /^(-p|--?(?:[\w-]+-)?port)$/.test(word) ? words[index + 1] : joined;

@@ -52,7 +52,7 @@ export function openCommand(
 
     async render(current: string | undefined, desired: Desired): Promise<string> {
       const lines = new Map(
-        desired.pools.map(({ name, servers }) => [name, linesOf(command, servers)]),
+        desired.pools.map(({ name, servers }) => [name, linesOfServers(command, servers)]),
       );
       if (template !== undefined) return renderTemplate({ template, desired, lines });
       if (current === undefined) {
@@ -72,7 +72,7 @@ export function openCommand(
     shape: (text) => text,
 
     async check(staged) {
-      if (check !== undefined) await run(withFile(check, staged), checkTimeout);
+      if (check !== undefined) await run(withFileName(check, staged), checkTimeout);
     },
 
     plan(_now, _desired, text, observed) {
@@ -88,7 +88,7 @@ export function openCommand(
       beforeFailure ??= readLoaded(deps.notes.read(key));
       // From here on it is unknown what it serves, until it said that all went well.
       deps.notes.write(key, undefined);
-      await run(withFile(reload, file), reloadTimeout);
+      await run(withFileName(reload, file), reloadTimeout);
       if (confirm !== undefined) await run(confirm, reloadTimeout);
       deps.notes.write(key, { version, servers });
       beforeFailure = undefined;
@@ -96,12 +96,12 @@ export function openCommand(
   };
 }
 
-function linesOf({ line, emptyLine }: CommandConfig, servers: readonly Server[]): string[] {
+function linesOfServers({ line, emptyLine }: CommandConfig, servers: readonly Server[]): string[] {
   const lines = servers.filter(getsRequests).map((server) => fill(line, server));
   return lines.length > 0 || emptyLine === "" ? lines : [emptyLine];
 }
 
-function withFile(argv: readonly string[], file: string): string[] {
+function withFileName(argv: readonly string[], file: string): string[] {
   return argv.map((word) => word.replaceAll("%f", () => file));
 }
 

@@ -100,7 +100,7 @@ export function programFailure(
   const [program = ""] = argv;
   const name = oneLine(basename(program), 60);
   if (result.missing) return `there is no program ${oneLine(program)}`;
-  const words = verdict(result.output);
+  const words = tellingLines(result.output);
   const said = words === "" ? "" : `: ${words}`;
   if (result.timedOut)
     return `${name} did not end within ${limits.timeout} ms and was killed${said}`;
@@ -110,7 +110,7 @@ export function programFailure(
 }
 
 /** The lines that say what is wrong, if any do; all of them otherwise. */
-function verdict(output: string): string {
+function tellingLines(output: string): string {
   const lines = output.split("\n").filter((line) => line.trim() !== "");
   const faults = lines.filter((line) => /\b(alert|emerg|crit|error|fatal)\b/i.test(line));
   return oneLine((faults.length > 0 ? faults : lines).join(" | "), 600);

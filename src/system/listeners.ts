@@ -48,8 +48,8 @@ export function portStateOf(
 ): { port: number; listens: PortListening; others: readonly number[] } {
   if (listeners === undefined) return { port, listens: "unknown", others: [] };
   const own = listeners.filter((one) => one.port === port);
-  const listens = own.length === 0 ? "no" : own.every(isLoopback) ? "loopback" : "yes";
-  const others = new Set(listeners.filter((one) => !isLoopback(one)).map((one) => one.port));
+  const listens = own.length === 0 ? "no" : own.every(isOnLoopback) ? "loopback" : "yes";
+  const others = new Set(listeners.filter((one) => !isOnLoopback(one)).map((one) => one.port));
   others.delete(port);
   const sorted = [...others].sort((one, other) => one - other);
   return { port, listens, others: sorted.slice(0, maxOthers) };
@@ -63,7 +63,7 @@ export function listenersAt(
   return listeners.filter((one) => one.ip === ip || one.ip === "0.0.0.0" || one.ip === "::");
 }
 
-function isLoopback({ ip }: ListeningSocket): boolean {
+function isOnLoopback({ ip }: ListeningSocket): boolean {
   // Only 127.0.0.1 itself: the other addresses of its net are where tests and demos put machines.
   return ip === "127.0.0.1" || ip === "::1";
 }

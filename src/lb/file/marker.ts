@@ -125,31 +125,35 @@ function pairsIn(text: string, file: string): ReadonlyMap<string, Located> {
   let open: Marker | undefined;
   for (const marker of markersIn(text)) {
     const { name, line } = marker;
-    const fault = faultOf(marker, open, found.get(name));
+    const fault = whyMisplaced(marker, open, found.get(name));
     if (fault !== undefined) throw new OperatorError(`${file}, line ${line}: ${fault}`);
     if (open !== undefined) found.set(name, { name, begin: open, end: marker });
     open = marker.isBegin ? marker : undefined;
   }
   if (open === undefined) return found;
-  const [begin, end] = textsOf(open.name);
+  const [begin, end] = quotedMarkers(open.name);
   throw new OperatorError(`${file}, line ${open.line}: ${begin} without ${end} after it`);
 }
 
 /** Why a marker is out of place. `open` began the block around it, `earlier` has the same name. */
-function faultOf({ isBegin, name }: Marker, open?: Marker, earlier?: Located): string | undefined {
-  const [begin, end] = textsOf(name);
+function whyMisplaced(
+  { isBegin, name }: Marker,
+  open?: Marker,
+  earlier?: Located,
+): string | undefined {
+  const [begin, end] = quotedMarkers(name);
   if (open === undefined) {
     if (!isBegin) return `${end} without ${begin} before it`;
     if (earlier === undefined) return undefined;
     return `a second ${begin}, the first is on line ${earlier.begin.line}: remove one of the blocks`;
   }
-  const [itsBegin, itsEnd] = textsOf(open.name);
+  const [itsBegin, itsEnd] = quotedMarkers(open.name);
   const block = `the block that began on line ${open.line}`;
   if (isBegin) return `${begin} stands inside ${block}: ${itsEnd} must come before it`;
   return open.name === name ? undefined : `${end} does not end ${block} with ${itsBegin}`;
 }
 
-function textsOf(name: string): readonly [begin: string, end: string] {
+function quotedMarkers(name: string): readonly [begin: string, end: string] {
   const [begin, end] = markersOf(name);
   return [`"${begin.trim()}"`, `"${end.trim()}"`];
 }
@@ -173,7 +177,7 @@ function locate(text: string, pools: readonly string[], options: MarkerOptions):
     else picked.push({ ...block, name });
   }
   if (missing.length > 0) {
-    const pairs = missing.map((name) => textsOf(name).join(" and "));
+    const pairs = missing.map((name) => quotedMarkers(name).join(" and "));
     throw new OperatorError(
       `${file} has no place for the servers of ${missing.join(", ")}: add the lines ${pairs.join(", then ")} where they belong`,
     );

@@ -105,7 +105,7 @@ async function makeEngine({ template, lines }: TemplateQuestion, files: Map<stri
     if (/^date|sample/.test(filter)) delete engine.filters[filter];
   }
   engine.registerFilter("bracket", (ip: unknown) => {
-    const address = plain("bracket", ip);
+    const address = printableWord("bracket", ip);
     return address.includes(":") ? `[${address}]` : address;
   });
   engine.registerFilter("host_port", (server: unknown) => {
@@ -114,7 +114,7 @@ async function makeEngine({ template, lines }: TemplateQuestion, files: Map<stri
     throw new Error("host_port stands behind a server: {{ s | host_port }}");
   });
   engine.registerFilter("quote", (word: unknown) => {
-    return `"${plain("quote", word).replace(/[\\"]/g, "\\$&")}"`;
+    return `"${printableWord("quote", word).replace(/[\\"]/g, "\\$&")}"`;
   });
   const names = new WeakMap<object, InstanceType<typeof Value>>();
   engine.registerTag("servers", {
@@ -142,7 +142,7 @@ function indentBefore(token: TagToken): string {
   return /(?:^|\n)([ \t]*)$/.exec(before)?.[1] ?? "";
 }
 
-function plain(filter: string, value: unknown): string {
+function printableWord(filter: string, value: unknown): string {
   if (typeof value === "number" || (typeof value === "string" && value !== "")) {
     const text = String(value);
     if (!/[\p{Cc}\p{Zl}\p{Zp}]/u.test(text)) return text;
@@ -233,7 +233,7 @@ function faultIn(template: string, files: ReadonlyMap<string, string>, thrown: u
  */
 function refuseOutput(text: string, template: string): void {
   for (const [index, line] of text.split("\n").entries()) {
-    const fault = faultOf(line);
+    const fault = faultOfLine(line);
     if (fault === undefined) continue;
     throw new OperatorError(
       `${template} makes a wrong line ${index + 1}: ${fault}: ${JSON.stringify(oneLine(line, 120))}`,
@@ -242,7 +242,7 @@ function refuseOutput(text: string, template: string): void {
   if (text.trim() === "") throw new OperatorError(`${template} makes an empty file`);
 }
 
-function faultOf(line: string): string | undefined {
+function faultOfLine(line: string): string | undefined {
   if (/[^\P{Cc}\t\r]|[\p{Zl}\p{Zp}\ufffe\uffff]|\r(?!$)/u.test(line)) return "a control character";
   const code = line.replace(/(^|\s)#.*$/, "");
   if (nothing.test(code)) return "a value that is not there";

@@ -30,7 +30,7 @@ export const maintenanceBits = 0x01 | 0x02 | 0x20;
 export const drainBits = 0x08 | 0x10;
 
 /** Where the servers in an answer to `show servers state` are; `name` is `BACKEND/NAME`. */
-export function addressesIn(answer: string) {
+export function serverPlacesIn(answer: string) {
   return stateRows(answer, ["be_name", "srv_name", "srv_addr", "srv_port"]).map((row) => ({
     backend: row.be_name,
     name: `${row.be_name}/${row.srv_name}`,
@@ -50,7 +50,7 @@ export function stateRows<Column extends string>(
       `not the state of servers, as HAProxy tells it: ${answer.slice(0, 80)}`,
     );
   }
-  return rowsOf(lines, header.slice(2), " ", wanted);
+  return pickColumns(lines, header.slice(2), " ", wanted);
 }
 
 /** `show stat`: comma-separated, the columns' names after `#`, some cells in quotes. None of another answer. */
@@ -60,7 +60,7 @@ export function statRows<Column extends string>(
 ): readonly AnswerRow<Column>[] {
   const [header = "", ...lines] = answer.split("\n");
   if (!header.startsWith("# ")) return [];
-  return rowsOf(lines.map(withoutQuotes), header.slice(2), ",", wanted);
+  return pickColumns(lines.map(withoutQuotes), header.slice(2), ",", wanted);
 }
 
 /** A comma that stood in quotes is a NUL until the cells are apart. */
@@ -75,7 +75,7 @@ function withoutQuotes(line: string): string {
 type AnswerRow<Column extends string> = Readonly<Record<Column, string>>;
 
 /** A line has up to a hundred cells, of which a handful is read in each look: from the nearer end. */
-function rowsOf<Column extends string>(
+function pickColumns<Column extends string>(
   lines: readonly string[],
   header: string,
   separator: string,

@@ -89,8 +89,8 @@ export function bindsInForce(live: Binds, next: Binds, listens?: ReadonlySet<num
  */
 export function refuseBindChanges(next: Binds, live: Binds, file: string): void {
   const [change] = [
-    ...notAmong(next, live).map((bind) => `line ${bind.line}: ${quote(bind)} is new`),
-    ...notAmong(live, next).map((bind) => `${quote(bind)} is gone`),
+    ...notAmong(next, live).map((bind) => `line ${bind.line}: ${quotedBind(bind)} is new`),
+    ...notAmong(live, next).map((bind) => `${quotedBind(bind)} is gone`),
   ];
   if (change === undefined) return;
   throw new OperatorError(
@@ -98,7 +98,7 @@ export function refuseBindChanges(next: Binds, live: Binds, file: string): void 
   );
 }
 
-function quote(bind: Directive): string {
+function quotedBind(bind: Directive): string {
   return JSON.stringify(formOf(bind).slice(0, 120));
 }
 

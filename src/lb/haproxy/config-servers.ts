@@ -31,7 +31,7 @@ export function serversOf(config: ConfigText): readonly ConfigServer[] {
     return section.directives.flatMap((directive) => {
       const [keyword, ...words] = directive.words;
       if (keyword === "default-server") defaults = [...defaults, ...words];
-      return readServers(section, directive, defaults);
+      return serversOfLine(section, directive, defaults);
     });
   });
 }
@@ -46,7 +46,7 @@ function isOn(words: readonly string[], keyword: string, opposite = `no-${keywor
   return words.lastIndexOf(keyword) > words.lastIndexOf(opposite);
 }
 
-function readServers(
+function serversOfLine(
   section: Section,
   { line, words }: Directive,
   defaults: readonly string[],

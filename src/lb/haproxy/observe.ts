@@ -2,10 +2,10 @@ import { canonicalIp } from "../../base/address.js";
 import { asFault, ignoreFault } from "../../base/errors.js";
 import { byPoolAndName, type ProxyObservation, type ServedServer, unobserved } from "../model.js";
 import {
-  addressesIn,
   drainBits,
   maintenanceBits,
   processOf,
+  serverPlacesIn,
   stateRows,
   statRows,
 } from "./answers.js";
@@ -50,7 +50,7 @@ export function readObservation(
   const byBackend = new Map(
     backends.map((name, index) => [
       name,
-      readServers(name, answers[1 + 2 * index] ?? "", answers[2 + 2 * index] ?? ""),
+      servedInBackend(name, answers[1 + 2 * index] ?? "", answers[2 + 2 * index] ?? ""),
     ]),
   );
   const servers = pools.flatMap((pool) => {
@@ -77,7 +77,7 @@ export function readObservation(
 const addresses = new Map<string, string | undefined>();
 const mostAddresses = 10_000;
 
-function ipOf(text: string): string | undefined {
+function cachedIp(text: string): string | undefined {
   if (addresses.has(text)) return addresses.get(text);
   if (addresses.size >= mostAddresses) addresses.clear();
   const ip = canonicalIp(text);
@@ -98,12 +98,12 @@ const stateColumns = [
 const statColumns = ["svname", "scur", "qcur", "used_conn_cur", "srv_icur"] as const;
 
 /** What the two answers for a backend say; none if it has no such backend. */
-function readServers(backend: string, state: string, stat: string): readonly ServedServer[] {
+function servedInBackend(backend: string, state: string, stat: string): readonly ServedServer[] {
   if (/^Can't find backend/.test(state)) return [];
   const stats = new Map(statRows(stat, statColumns).map((row) => [row.svname, row]));
   return stateRows(state, stateColumns).flatMap((row): ServedServer | [] => {
     const name = row.srv_name;
-    const ip = ipOf(row.srv_addr);
+    const ip = cachedIp(row.srv_addr);
     if (name === "" || ip === undefined) return [];
     const numbers = stats.get(name);
     const stat = (column: (typeof statColumns)[number]): number => Number(numbers?.[column] || 0);
@@ -157,7 +157,7 @@ export async function withOldWorkers(
   if (counts.size === 0) return seen;
   const servers = seen.servers.map((server) => {
     const backend = backends.get(server.pool) ?? server.pool;
-    const more = counts.get(keyOf(backend, server.ip, server.port)) ?? 0;
+    const more = counts.get(sessionKey(backend, server.ip, server.port)) ?? 0;
     return isLeaving(server) && more > 0 ? { ...server, inUse: server.inUse + more } : server;
   });
   return { ...seen, servers };
@@ -168,11 +168,11 @@ async function sessionsOf(master: MasterSocket, pid: number): Promise<readonly s
   const sessions = await master.ask(`@!${pid} show sess`);
   const busy = [...sessions.matchAll(/ be=(\S+) srv=(?!<none> )(\S+) /g)];
   if (busy.length === 0) return [];
-  const servers = addressesIn(await master.ask(`@!${pid} show servers state`));
-  const keys = new Map(servers.map((one) => [one.name, keyOf(one.backend, one.ip, one.port)]));
+  const servers = serverPlacesIn(await master.ask(`@!${pid} show servers state`));
+  const keys = new Map(servers.map((one) => [one.name, sessionKey(one.backend, one.ip, one.port)]));
   return busy.flatMap(([, backend, name]) => keys.get(`${backend}/${name}`) ?? []);
 }
 
-function keyOf(backend: string, ip: string, port: number): string {
+function sessionKey(backend: string, ip: string, port: number): string {
   return `${backend} ${ip} ${port}`;
 }

@@ -63,7 +63,7 @@ export async function reloadHaproxy(paths: ReloadPaths): Promise<void> {
 }
 
 async function byMaster(paths: ReloadPaths, master: MasterSocket, end: Instant): Promise<number> {
-  const before = await stateOf(paths, master, Math.min(end, paths.now() + masterGrace));
+  const before = await awaitMasterState(paths, master, Math.min(end, paths.now() + masterGrace));
   // Before 2.7 nothing is answered, and the connection may well break: what counts is what follows.
   const answer = await master.ask("reload", paths.timeout).catch(() => "");
   if (/^Success=0.*\n?.*still in progress/m.test(answer)) {
@@ -89,7 +89,7 @@ async function byMaster(paths: ReloadPaths, master: MasterSocket, end: Instant):
 }
 
 /** Asks until `end`: a master is away for a moment after each reload, also after one by another program. */
-async function stateOf(paths: ReloadPaths, master: MasterSocket, end: Instant) {
+async function awaitMasterState(paths: ReloadPaths, master: MasterSocket, end: Instant) {
   for (;;) {
     try {
       return await master.state();

@@ -2,7 +2,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { OperatorError } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
 import type { Step } from "../model.js";
-import { addressesIn, fieldOf, processOf } from "./answers.js";
+import { fieldOf, processOf, serverPlacesIn } from "./answers.js";
 import type { RuntimeSocket } from "./sockets.js";
 
 type Socket = Pick<RuntimeSocket, "ask" | "path">;
@@ -77,7 +77,7 @@ async function move(
   const refused = refusalsIn(commands, answers);
   answers = answers.slice(commands.length);
   for (;;) {
-    const servers = answers.filter((one) => !one.startsWith("Can't find")).flatMap(addressesIn);
+    const servers = answers.filter((one) => !one.startsWith("Can't find")).flatMap(serverPlacesIn);
     const there = new Set(servers.map(({ ip, name, port }) => addressCommand(name, ip, port)));
     const waiting = commands.filter((command) => !there.has(command));
     if (waiting.length === 0 || performance.now() > end) return { refused, waiting };

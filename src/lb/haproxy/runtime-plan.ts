@@ -87,7 +87,7 @@ function planPool(
   });
   const running = new Set(served.map((server) => server.name));
   const missing = pool.lines.filter((line) => !running.has(line.name));
-  const lack = pool.dynamic === undefined ? lackOf(pool, missing) : refusalOf(pool, missing);
+  const lack = pool.dynamic === undefined ? lackOf(pool, missing) : whyNotAdded(pool, missing);
   const reload = lack ?? (held.length > 0 ? deadlockOf(pool, slots) : undefined);
   return { steps, reload, waits, lookAgain, drains: [...clocks] };
 }
@@ -147,7 +147,7 @@ function lackOf({ pool, lines }: PlannedPool, missing: readonly ServerLine[]): s
 }
 
 /** Servers that cannot be added with the options that they should have. */
-function refusalOf(pool: PlannedPool, missing: readonly ServerLine[]): string | undefined {
+function whyNotAdded(pool: PlannedPool, missing: readonly ServerLine[]): string | undefined {
   const defaults = pool.dynamic?.defaults ?? "";
   const [option] = missing.flatMap((line) => refusedOption(line, defaults) ?? []);
   if (option === undefined) return undefined;

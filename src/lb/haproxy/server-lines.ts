@@ -107,7 +107,7 @@ export function withCookie(options: string, value: string): string {
 }
 
 /** The line that a member has in a slot, or under a name of its own. */
-export function lineOf(
+export function lineOfServer(
   server: Server,
   place: Pick<ServerLine, "name" | "id" | "options">,
 ): ServerLine {
@@ -147,7 +147,7 @@ export function namedLines(
     }
     // The cookie is the same on every balancer, and nothing that clients could read.
     const own = sticky ? withCookie(options, shortHash(server.node)) : options;
-    return lineOf(server, { name, id, options: own });
+    return lineOfServer(server, { name, id, options: own });
   });
 }
 

@@ -1,6 +1,6 @@
 import type { Millis } from "../../base/units.js";
 import { type Pool, type ServedServer, type Server, serverKey } from "../model.js";
-import { lineOf, placeholder, type ServerLine, withCookie } from "./server-lines.js";
+import { lineOfServer, placeholder, type ServerLine, withCookie } from "./server-lines.js";
 
 /** More in one pool than this cost more than they help: 5,000 free ones take 37 MB. */
 const mostSlots = 5_000;
@@ -86,7 +86,7 @@ export function assignSlots(question: SlotQuestion): readonly ServerLine[] {
     const name = slotName(number);
     const place = { name, id: undefined, options: sticky ? withCookie(options, name) : options };
     const owner = owners.get(number);
-    if (owner !== undefined) return lineOf(owner, place);
+    if (owner !== undefined) return lineOfServer(owner, place);
     const slot = before.get(number);
     const empty = { ...place, ...placeholder, weight: undefined, disabled: true, node: undefined };
     if (slot === undefined) return empty;

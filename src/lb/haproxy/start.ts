@@ -44,7 +44,7 @@ export async function findStart(file: string): Promise<HaproxyStart> {
   const all = (await allProcesses()).filter(isHaproxy);
   const pids = new Set(all.map(({ pid }) => pid));
   for (const process of all.filter(({ parent }) => !pids.has(parent))) {
-    const start = await startOf(process);
+    const start = await startOfHaproxy(process);
     if (start !== undefined && (await loads(start))) return start;
   }
   const debian = await debianStart();
@@ -65,7 +65,7 @@ async function filesOf({ configurations }: HaproxyStart, file: string) {
 }
 
 /** undefined if it has ended, or has no command line. */
-async function startOf(entry: ProcessEntry): Promise<HaproxyStart | undefined> {
+async function startOfHaproxy(entry: ProcessEntry): Promise<HaproxyStart | undefined> {
   const { pid } = entry;
   const [words, cwd = "/", program, isHere = true, variables = process.env] = await Promise.all([
     argumentsOf(pid),

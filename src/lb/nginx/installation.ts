@@ -132,7 +132,7 @@ export interface NginxStart extends ProcessSearch {
 export async function findNginx(file: string, timeout: Millis): Promise<NginxStart> {
   const wanted = await behindLinks(realDisk, file);
   for (const entry of await allProcesses()) {
-    const start = await startOf(entry, timeout);
+    const start = await startOfMaster(entry, timeout);
     if (start?.mainFile && (await loadsFile(start.mainFile, wanted).catch(() => false)))
       return start;
   }
@@ -140,10 +140,13 @@ export async function findNginx(file: string, timeout: Millis): Promise<NginxSta
 }
 
 /** undefined if it is no master of an nginx on this very system. */
-async function startOf(process: ProcessEntry, timeout: Millis): Promise<NginxStart | undefined> {
+async function startOfMaster(
+  process: ProcessEntry,
+  timeout: Millis,
+): Promise<NginxStart | undefined> {
   if (!process.name.startsWith("nginx")) return undefined;
   const { pid } = process;
-  const title = (await titleOf(pid)) ?? "";
+  const title = (await processTitle(pid)) ?? "";
   // The title holds the command line: `nginx: master process /usr/sbin/nginx -c /srv/nginx.conf`.
   const [, words] = /^nginx: master process \S+(.*)/.exec(title) ?? [];
   const [program, isHere] = await Promise.all([linkOf(pid, "exe"), sharesPaths(pid)]);
@@ -163,12 +166,12 @@ export function serving(workers: readonly Worker[]): readonly Worker[] {
 
 /** The master and its workers; undefined if there is no such process, or it is no nginx. */
 export async function nginxProcesses(master: number): Promise<NginxProcesses | undefined> {
-  const [title, entry] = await Promise.all([titleOf(master), entryOf(master)]);
+  const [title, entry] = await Promise.all([processTitle(master), entryOf(master)]);
   // Its number may be another one's by now.
   if (entry === undefined || !title?.includes("nginx")) return undefined;
   const workers: Worker[] = [];
   for (const { pid, id } of await childrenOf(master)) {
-    const childTitle = await titleOf(pid);
+    const childTitle = await processTitle(pid);
     // Others are the keepers of caches, a new master, and children that have no title yet.
     if (!childTitle?.startsWith("nginx: worker process")) continue;
     workers.push({ pid, id, finishes: childTitle.includes("shutting down") });
@@ -176,6 +179,6 @@ export async function nginxProcesses(master: number): Promise<NginxProcesses | u
   return { master: { pid: master, id: entry.id }, workers };
 }
 
-async function titleOf(pid: number): Promise<string | undefined> {
+async function processTitle(pid: number): Promise<string | undefined> {
   return (await argumentsOf(pid))?.join(" ");
 }

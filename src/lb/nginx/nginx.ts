@@ -70,7 +70,7 @@ export class Nginx implements Proxy {
 
   async observe(): Promise<ProxyObservation> {
     try {
-      const text = await readText(this.#file);
+      const text = await textOrEmpty(this.#file);
       if (text !== this.#text) this.#manners.clear();
       this.#text = text;
       const { master } = await this.#installation(text);
@@ -237,7 +237,9 @@ export class Nginx implements Proxy {
 
   async #processes(master: number | string): Promise<NginxProcesses> {
     const text =
-      typeof master === "number" ? String(master) : (await readText(new KnownText(master))).trim();
+      typeof master === "number"
+        ? String(master)
+        : (await textOrEmpty(new KnownText(master))).trim();
     const found = /^[1-9]\d{0,9}$/.test(text) ? await nginxProcesses(Number(text)) : undefined;
     if (found !== undefined) return found;
     if (process.platform !== "linux") {
@@ -252,7 +254,7 @@ export class Nginx implements Proxy {
 }
 
 /** The content of a file, nothing if there is none. */
-async function readText(file: KnownText): Promise<string> {
+async function textOrEmpty(file: KnownText): Promise<string> {
   return (await file.read())?.text ?? "";
 }
 
