@@ -215,8 +215,7 @@ export class LoadBalancer {
 
   /** Ends what runs and waits for it; the proxies go on as they are. */
   async stop(): Promise<void> {
-    this.#virtualIp?.stop();
-    await Promise.all(this.#balancers.map((balancer) => balancer.stop()));
+    await Promise.all([this.#virtualIp, ...this.#balancers].map((part) => part?.stop()));
     await this.#statusFile?.stop();
     await this.#audit.written();
     try {

@@ -178,3 +178,16 @@ test.for([2, 3])("of %i balancers any sequence of faults leaves one holder", asy
     expect(group.serves).toBe(true);
   }
 });
+
+test("a balancer that stops while it takes the address says nothing after its stop", async () => {
+  const group = await settled();
+  const { virtualIp } = group.machine("lb2");
+  expect(virtualIp?.prefer("lb2")).toBe("takes 192.0.2.100");
+  // As an agent does whose new configuration has no address.
+  const reload = async (): Promise<void> => {
+    await virtualIp?.stop();
+    group.setTag("lb2", "vip", "");
+  };
+  await Promise.all([reload(), group.advance(1_000)]);
+  expect(group.machine("lb2").tags.get("vip")).toBe("");
+});

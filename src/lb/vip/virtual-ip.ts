@@ -38,6 +38,8 @@ export class VirtualIp {
   #asked: string | undefined;
   #isAsking = false;
   #isActing = false;
+  /** The last taking or dropping of the address. */
+  #move: Promise<void> | undefined;
   #isStopped = false;
   #moves = 0;
   #cancelTick: () => void = () => {};
@@ -76,8 +78,8 @@ export class VirtualIp {
     this.#verdict = verdict;
     if (isAnother) this.#since = this.#parts.host.wallClock();
     if (isNews) this.#parts.changed();
-    if (state === "taking") void this.#take(verdict);
-    else if (state === "dropping") void this.#drop(reason);
+    if (state === "taking") this.#move = this.#take(verdict);
+    else if (state === "dropping") this.#move = this.#drop(reason);
     else if (state !== "waiting") this.#claim(state, term);
   }
 
@@ -124,9 +126,11 @@ export class VirtualIp {
   }
 
   /** Decides nothing more; an address that is here stays, since the proxy goes on as well. */
-  stop(): void {
+  async stop(): Promise<void> {
     this.#isStopped = true;
     this.#cancelTick();
+    // A move that is under way still sets the tag, and must not do so after the caller has taken it back.
+    await this.#move;
     for (const cancel of this.#cancelRepeats) cancel();
   }
 

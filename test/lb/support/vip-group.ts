@@ -96,7 +96,7 @@ export class VipGroup {
   /** A new run of the agent: it knows nothing, and the address is where it was. */
   start(name: string): void {
     const machine = this.machine(name);
-    machine.virtualIp?.stop();
+    void machine.virtualIp?.stop();
     const { host } = this;
     machine.virtualIp = new VirtualIp({
       config: { ...config, settleTime: 1_000 },
@@ -129,14 +129,14 @@ export class VipGroup {
   crash(name: string): void {
     const machine = this.machine(name);
     machine.isAlive = false;
-    machine.virtualIp?.stop();
+    void machine.virtualIp?.stop();
     this.#record();
     this.#separate();
   }
 
   /** The agent is gone, the machine, its address and its proxy are not. */
   killAgent(name: string): void {
-    this.machine(name).virtualIp?.stop();
+    void this.machine(name).virtualIp?.stop();
     this.machine(name).virtualIp = undefined;
     for (const other of this.#machines) if (other.name !== name) this.#miss(other, name);
   }
