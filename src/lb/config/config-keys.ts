@@ -281,7 +281,7 @@ export const virtualIpKeys = {
     "The interface that it is put on.",
   ),
   port: required(integer("a port", 1, 65_535)).describe(
-    "Where the proxy serves, on this address and on the machine's own: its `bind` names no address. Those who do not have the address ask there whether it is served.",
+    "Where the proxy serves, on this address and on the machine's own: its `bind` names no address. Balancers that do not have the address ask there whether it is served.",
   ),
   checkPath: optional(
     urlPath,
@@ -294,7 +294,7 @@ export const virtualIpKeys = {
   ),
   checkTimeout: standard(duration(10, minutes(1)), 200).describe("How long an answer may take."),
   holdDown: standard(duration(0, minutes(10)), seconds(2)).describe(
-    "Who lost the address against its will comes last for so long, doubled with each loss within 5 minutes, up to a minute.",
+    "A balancer that lost the address against its will comes last for so long, doubled with each loss within 5 minutes, up to a minute.",
   ),
 };
 
