@@ -37,9 +37,8 @@ export class VirtualIp {
   #holderSilence = 0;
   #asked: string | undefined;
   #isAsking = false;
-  #isActing = false;
-  /** The last taking or dropping of the address. */
-  #move: Promise<void> | undefined;
+  /** While the address is put on the interface or taken off. */
+  #moving: Promise<void> | undefined;
   #isStopped = false;
   #moves = 0;
   #cancelTick: () => void = () => {};
@@ -64,7 +63,7 @@ export class VirtualIp {
 
   /** Something of what counts may have changed: the members, or the proxies. */
   reconsider(): void {
-    if (this.#isStopped || this.#isActing || this.#view === undefined) return;
+    if (this.#isStopped || this.#moving !== undefined || this.#view === undefined) return;
     const verdict = this.#election.decide(this.#parts.host.now(), {
       view: this.#view,
       isFit: this.#parts.isFit(),
@@ -78,8 +77,7 @@ export class VirtualIp {
     this.#verdict = verdict;
     if (isAnother) this.#since = this.#parts.host.wallClock();
     if (isNews) this.#parts.changed();
-    if (state === "taking") this.#move = this.#take(verdict);
-    else if (state === "dropping") this.#move = this.#drop(reason);
+    if (state === "taking" || state === "dropping") this.#moving = this.#move(verdict);
     else if (state !== "waiting") this.#claim(state, term);
   }
 
@@ -130,7 +128,7 @@ export class VirtualIp {
     this.#isStopped = true;
     this.#cancelTick();
     // A move that is under way still sets the tag, and must not do so after the caller has taken it back.
-    await this.#move;
+    await this.#moving;
     for (const cancel of this.#cancelRepeats) cancel();
   }
 
@@ -169,29 +167,28 @@ export class VirtualIp {
     this.#holderSilence = holderMark === undefined ? this.#holderSilence + 1 : 0;
   }
 
-  async #take({ term, reason }: ElectionVerdict): Promise<void> {
-    const { log } = this.#parts.host;
-    const from = this.#election.holder?.name;
-    this.#isActing = true;
+  async #move(verdict: ElectionVerdict): Promise<void> {
+    const isTaking = verdict.state === "taking";
+    const other = this.#election.holder?.name;
     try {
-      await this.#parts.address.add();
-      this.#election.took(term);
+      await (isTaking ? this.#take(verdict, other) : this.#drop(verdict, other));
       this.#trouble = undefined;
-      this.#claim("holds", term);
-      this.#note("taken", reason, from);
-      log.warn({ address: this.#ip, term, from, reason }, "address taken");
-      this.#announce();
     } catch (thrown) {
       this.#fail(thrown);
-      this.#election.failed(this.#parts.host.now());
-    } finally {
-      this.#isActing = false;
+      if (isTaking) this.#election.failed(this.#parts.host.now());
     }
-    this.reconsider();
+    this.#moving = undefined;
+    // What cannot be removed is tried again with the next check.
+    if (isTaking || !this.#parts.address.isHere()) this.reconsider();
   }
 
-  #announce(): void {
+  async #take({ term, reason }: ElectionVerdict, from: string | undefined): Promise<void> {
     const { address, host } = this.#parts;
+    await address.add();
+    this.#election.took(term);
+    this.#claim("holds", term);
+    this.#note("taken", reason, from);
+    host.log.warn({ address: this.#ip, term, from, reason }, "address taken");
     for (const cancel of this.#cancelRepeats) cancel();
     void address.announce();
     this.#cancelRepeats = repeats.map((delay) => host.after(delay, () => this.#announceAgain()));
@@ -203,23 +200,12 @@ export class VirtualIp {
     if (address.isHere() && this.#election.holder === undefined) void address.announce();
   }
 
-  async #drop(reason: string): Promise<void> {
-    const other = this.#election.holder?.name;
-    this.#isActing = true;
+  async #drop({ reason }: ElectionVerdict, to: string | undefined): Promise<void> {
     for (const cancel of this.#cancelRepeats) cancel();
-    try {
-      await this.#parts.address.remove();
-      this.#trouble = undefined;
-      this.#silence = undefined;
-      this.#note("dropped", reason, other);
-      this.#parts.host.log.warn({ address: this.#ip, to: other, reason }, "address dropped");
-    } catch (thrown) {
-      this.#fail(thrown);
-    } finally {
-      this.#isActing = false;
-    }
-    // What cannot be removed is tried again with the next check.
-    if (!this.#parts.address.isHere()) this.reconsider();
+    await this.#parts.address.remove();
+    this.#silence = undefined;
+    this.#note("dropped", reason, to);
+    this.#parts.host.log.warn({ address: this.#ip, to, reason }, "address dropped");
   }
 
   #fail(thrown: unknown): void {
