@@ -50,6 +50,7 @@ type Whereabouts = "left" | "unmatched" | "refused" | "replaced" | "moved" | "fa
 /** A member, and what is the same of it for every pool: checked once, when it is first asked for. */
 interface RosterMember {
   readonly member: LbMember;
+  readonly isSelf: boolean;
   readonly evicted: boolean;
   node?: Checked<string>;
   ip?: Checked<string>;
@@ -58,16 +59,10 @@ interface RosterMember {
 }
 
 /** The members of a view in one order, whatever order they came in; one per name. */
-export interface MemberIndex {
-  readonly byName: ReadonlyMap<string, RosterMember>;
-  readonly self: string;
-}
+type Roster = ReadonlyMap<string, RosterMember>;
 
 /** `evicted`: the names of those whose address another member has. */
-export function rosterOf(
-  { members, self }: View,
-  evicted: ReadonlySet<string> = new Set(),
-): MemberIndex {
+export function rosterOf({ members, self }: View, evicted?: ReadonlySet<string>): Roster {
   const sorted = [...members].sort(
     (one, other) =>
       compareTexts(one.name, other.name) ||
@@ -77,13 +72,13 @@ export function rosterOf(
   const byName = new Map<string, RosterMember>();
   for (const member of sorted) {
     if (member.status === "none" || byName.has(member.name)) continue;
-    const isEvicted = evicted.has(member.name);
+    const isEvicted = evicted?.has(member.name) ?? false;
     // The group finds it dead in a moment.
     const isDead = isEvicted && member.status === "alive";
     const judged: LbMember = isDead ? { ...member, status: "failed" } : member;
-    byName.set(member.name, { member: judged, evicted: isEvicted });
+    byName.set(member.name, { member: judged, isSelf: member.name === self, evicted: isEvicted });
   }
-  return { byName, self };
+  return byName;
 }
 
 /** At most so many refusals of one pool are told one by one. */
@@ -95,13 +90,13 @@ export class Candidates {
   readonly byKey = new Map<string, Candidate>();
   readonly refused: MemberRefusal[] = [];
   readonly #pool: PoolConfig;
-  readonly #roster: MemberIndex;
+  readonly #roster: Roster;
   /** What {@link whereabouts} says of members that match. */
   readonly #fates = new Map<string, "moved" | "replaced" | "refused">();
   /** Addresses of members that are alive. */
   readonly #taken = new Set<string>();
 
-  constructor(pool: PoolConfig, roster: MemberIndex) {
+  constructor(pool: PoolConfig, roster: Roster) {
     this.#pool = pool;
     this.#roster = roster;
     this.#fill(this.#dedupe(this.#matching()));
@@ -119,7 +114,7 @@ export class Candidates {
 
   /** What became of a member that has no candidate at the address where it had one. */
   whereabouts(node: string): Whereabouts {
-    const status = this.#roster.byName.get(node)?.member.status;
+    const status = this.#roster.get(node)?.member.status;
     if (status === undefined) return "vanished";
     const isGone = status === "failed" || status === "left";
     return this.#fates.get(node) ?? (isGone ? status : "unmatched");
@@ -128,9 +123,9 @@ export class Candidates {
   #matching(): readonly Candidate[] {
     const { includeSelf, select } = this.#pool;
     const matching: Candidate[] = [];
-    for (const one of this.#roster.byName.values()) {
+    for (const one of this.#roster.values()) {
       const { name, status, tags } = one.member;
-      if (status === "left" || (name === this.#roster.self && !includeSelf)) continue;
+      if (status === "left" || (one.isSelf && !includeSelf)) continue;
       if (!selects(select, tags)) continue;
       const read = readCandidate(this.#pool, one);
       if (read.fault === undefined) matching.push(read.value);

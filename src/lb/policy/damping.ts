@@ -1,5 +1,5 @@
 import { setNewest } from "../../base/collections.js";
-import { compareTexts } from "../../base/compare-texts.js";
+import { sortedByKey } from "../../base/compare-texts.js";
 import { numberIn } from "../../base/json-object.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { DampingConfig } from "../config/config.js";
@@ -56,13 +56,13 @@ export class Damping {
   /** Sorted by name. */
   members(now: Instant): readonly DampedMember[] {
     const members: DampedMember[] = [];
-    for (const [node, penalty] of this.#penalties) {
+    for (const [node, penalty] of sortedByKey(this.#penalties)) {
       const worth = this.#worth(now, penalty);
       const until = this.until(now, node);
       if (worth < negligible && until === undefined) this.#penalties.delete(node);
       else members.push({ node, penalty: worth, until });
     }
-    return members.sort((one, other) => compareTexts(one.node, other.node));
+    return members;
   }
 
   memory(now: Instant): unknown {

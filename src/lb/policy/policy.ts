@@ -79,7 +79,7 @@ export class Policy {
     const refused: MemberRefusal[] = [];
     const holds: Hold[] = [];
     const questions = new Map<string, ProbeQuestion>();
-    const deadlines = [this.#warmUp.deadline, this.#tenancy.deadline];
+    const deadlines = [this.#warmUp.deadline, ...this.#tenancy.deadlines];
     deadlines.push(...this.#overrides.expire(now));
     const flapped = new Set<string>();
     const { settleLimit } = this.#settle;

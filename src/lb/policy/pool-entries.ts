@@ -166,13 +166,9 @@ export class PoolEntries {
 
   #miss(entry: PoolEntry, look: Look, leavers: PoolEntry[]): void {
     const { now, candidates } = look;
-    const { loss } = entry;
-    // Whatever is done to the old server would be done to the new one.
-    if (candidates.isTaken(entry.endpoint)) {
-      this.depart(now, entry);
-      return;
-    }
-    const whereabouts = candidates.whereabouts(entry.endpoint.node);
+    const { endpoint, loss } = entry;
+    const isTaken = candidates.isTaken(endpoint);
+    const whereabouts = isTaken ? "replaced" : candidates.whereabouts(endpoint.node);
     if (whereabouts !== "vanished") entry.heard = true;
     switch (whereabouts) {
       case "vanished":
@@ -189,6 +185,7 @@ export class PoolEntries {
         leavers.push(entry);
         return;
       case "replaced":
+        // Whatever is done to the old server would be done to the new one.
         this.depart(now, entry);
         return;
       default:
@@ -196,21 +193,16 @@ export class PoolEntries {
     }
   }
 
-  #vanish(entry: PoolEntry, look: Look): void {
-    const { loss } = entry;
-    if (!entry.heard) {
-      if (loss?.phase === "released") this.depart(look.now, entry);
-      else if (look.now < look.heardBy) {
-        entry.loss = { ...newLoss("vanished", look.now), phase: "held" };
-      } else {
-        entry.heard = true;
-        entry.loss = newLoss("vanished", look.now);
-      }
-      return;
-    }
+  #vanish(entry: PoolEntry, { heardBy, now }: Look): void {
+    const { heard, loss } = entry;
     // The group forgets a member that failed long ago: that is the end of it.
-    if (loss?.reason === "failed") this.depart(look.now, entry);
-    else lose(entry, look.now, "vanished");
+    const isOver = heard ? loss?.reason === "failed" : loss?.phase === "released";
+    if (isOver) this.depart(now, entry);
+    else if (heard) lose(entry, now, "vanished");
+    else {
+      entry.heard = now >= heardBy;
+      entry.loss = { ...newLoss("vanished", now), phase: entry.heard ? "fresh" : "held" };
+    }
   }
 
   #welcome(candidate: Candidate, look: Look): void {

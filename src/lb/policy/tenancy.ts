@@ -1,3 +1,4 @@
+import { compareTexts } from "../../base/compare-texts.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import type { LbMember, View } from "../model.js";
 
@@ -44,10 +45,9 @@ export class Tenancy {
     return new Set(this.#evicted.keys());
   }
 
-  /** When one that is still alive is back. */
-  get deadline(): Instant | undefined {
-    const ends = [...this.#evicted.values()].filter(({ isFound }) => !isFound);
-    return ends.length === 0 ? undefined : Math.min(...ends.map(({ until }) => until));
+  /** When those that are still alive are back. */
+  get deadlines(): readonly Instant[] {
+    return [...this.#evicted.values()].filter(({ isFound }) => !isFound).map(({ until }) => until);
   }
 
   /** The member at each address; the others there are evicted. */
@@ -57,12 +57,10 @@ export class Tenancy {
       const address = addressOf(member);
       if (address === undefined || member.status !== "alive") continue;
       const other = tenants.get(address);
-      if (other === undefined) {
-        tenants.set(address, member.name);
-        continue;
-      }
-      const [later, former] = this.#inOrder(address, member.name, other);
-      tenants.set(address, later);
+      const isLater = other === undefined || this.#cameLater(address, member.name, other);
+      if (isLater) tenants.set(address, member.name);
+      const former = isLater ? other : member.name;
+      if (former === undefined) continue;
       // Of two that were both there at the first look it is not known who came later.
       if (!this.#tenants.has(address) || this.#evicted.has(former)) continue;
       this.#evicted.set(former, { address, until: now + foundOut, isFound: false });
@@ -70,13 +68,12 @@ export class Tenancy {
     return tenants;
   }
 
-  #inOrder(address: string, one: string, other: string): readonly [later: string, former: string] {
-    const rank = (name: string): number => {
+  #cameLater(address: string, one: string, other: string): boolean {
+    const seniority = (name: string): number => {
       if (this.#evicted.has(name)) return 2;
       return this.#tenants.get(address) === name ? 1 : 0;
     };
-    const isLater = rank(one) - rank(other) || (one < other ? -1 : 1);
-    return isLater < 0 ? [one, other] : [other, one];
+    return (seniority(one) - seniority(other) || compareTexts(one, other)) < 0;
   }
 }
 
