@@ -121,21 +121,20 @@ export function readShape<T>(shape: Shape<T>, object: JsonObject, place: ConfigP
   return Object.values(fields).includes(wrong) ? wrong : (fields as T);
 }
 
-/** Notes every key that is not among `known`, with the one that may have been meant. */
+/** Notes every key that is not among `known`, with the one that may have been meant. True if there is any. */
 export function refuseUnknown(
   object: JsonObject,
   known: readonly string[],
   place: ConfigPlace,
-): Decoded<undefined> {
-  let outcome: Decoded<undefined>;
-  for (const key of Object.keys(object)) {
-    if (known.includes(key)) continue;
+): boolean {
+  const unknown = Object.keys(object).filter((key) => !known.includes(key));
+  for (const key of unknown) {
     const near = suggest(key.slice(0, 100), known);
     const hint =
       near === undefined ? `; known are ${known.join(", ")}` : `, did you mean "${near}"?`;
-    outcome = place.key(key).refuse(`there is no such key${hint}`);
+    place.key(key).refuse(`there is no such key${hint}`);
   }
-  return outcome;
+  return unknown.length > 0;
 }
 
 /** An object with these keys and no others. */
@@ -145,7 +144,7 @@ export function object<T>(shape: Shape<T>): ValueKind<T> {
     read: (value, place) => {
       if (!isObject(value)) return place.refuse(`${shown(value)} is no object`);
       const fields = readShape(shape, value, place);
-      return refuseUnknown(value, keyNames(shape), place) === wrong ? wrong : fields;
+      return refuseUnknown(value, keyNames(shape), place) ? wrong : fields;
     },
   };
 }

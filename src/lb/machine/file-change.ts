@@ -1,3 +1,4 @@
+import { setNewest } from "../../base/collections.js";
 import { OperatorError, reasonOf, unlessFault } from "../../base/errors.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import type { Desired, Hold, ProxyObservation } from "../model.js";
@@ -21,7 +22,7 @@ export class FileChange {
   version: string | undefined;
   isChecking = false;
   readonly #parts: SyncParts;
-  readonly #shapes = new Set<string>();
+  readonly #shapes = new Map<string, true>();
   /** A hash of what we wrote, or found and left as it was. */
   #own: string | undefined;
   /** A hash of what the proxy was seen to serve. */
@@ -94,9 +95,7 @@ export class FileChange {
       this.isChecking = false;
     }
     this.#refusals = 0;
-    this.#shapes.add(shape);
-    const [oldest] = this.#shapes;
-    if (this.#shapes.size > maxShapes && oldest !== undefined) this.#shapes.delete(oldest);
+    setNewest(this.#shapes, shape, true, maxShapes);
   }
 
   #shapeOf(text: string): string {

@@ -59,11 +59,8 @@ function servedOf(server: ServedServer): NonNullable<ServerStatus["served"]> {
 
 /** All that looks like an address with a port, as `ip port`. */
 function addressesIn(text: string): ReadonlySet<string> {
-  const found = new Set<string>();
-  for (const [, six, four, port] of text.matchAll(
+  const found = text.matchAll(
     /(?:\[([\da-fA-F:.%]+)\]|((?:\d{1,3}\.){3}\d{1,3}|[\da-fA-F:]*::?[\da-fA-F.]+)):(\d{1,5})\b/g,
-  )) {
-    found.add(`${six ?? four} ${port}`);
-  }
-  return found;
+  );
+  return new Set(Array.from(found, ([, six, four, port]) => `${six ?? four} ${port}`));
 }
