@@ -15,9 +15,9 @@ import { askMembers, collectAnswers } from "../../rpc/ask-members.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { UsageError } from "../argv.js";
 import { ownName } from "../asking.js";
-import { type Arguments, type Command, flags, type Terminal } from "../command.js";
+import type { Arguments, Command, Terminal } from "../command.js";
 import { escapeControls } from "../output.js";
-import { rpcOptions, unlessInterrupted, withAgent } from "../rpc-options.js";
+import { clientFlags, unlessInterrupted, withAgent } from "../rpc-options.js";
 import { StatusLine } from "../status-line.js";
 
 /** The value of the tag `state`; `ready` is the same as no tag. */
@@ -53,13 +53,10 @@ function stateCommand(name: string, state: State, about: string): Command {
     usage: "[options] [NODE]",
     about,
     positionals: "member",
-    options: [
-      ...flags({
-        "-timeout DURATION": `How long the load balancers are waited for. Default ${formatDuration(defaultTimeout)}.`,
-        "-no-wait": "Only set the tag, and do not wait for the load balancers.",
-      }),
-      ...rpcOptions,
-    ],
+    options: clientFlags({
+      "-timeout DURATION": `How long the load balancers are waited for. Default ${formatDuration(defaultTimeout)}.`,
+      "-no-wait": "Only set the tag, and do not wait for the load balancers.",
+    }),
     run: async (args, terminal) => {
       if (args.positionals.length > 1) throw new UsageError("Name one node at most.");
       return await withAgent(args, terminal, (agent) =>

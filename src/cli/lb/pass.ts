@@ -8,8 +8,8 @@ import { statusOf } from "../../lb/report/read-status.js";
 import type { BalancerStatus } from "../../lb/report/status.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { UsageError } from "../argv.js";
-import { type Arguments, type Command, flags, type Terminal } from "../command.js";
-import { rpcOptions, withAgent } from "../rpc-options.js";
+import type { Arguments, Command, Terminal } from "../command.js";
+import { clientFlags, rpcOptions, withAgent } from "../rpc-options.js";
 import { lineLog, openBalancer, readView } from "./host.js";
 import { balancerOptions, lbConfig, lbFile, lbOptions, noBalancer, orTrouble } from "./options.js";
 
@@ -24,11 +24,10 @@ export const applyCommand: Command = {
     "Brings the proxies in step with the members that the agent knows, once, and says what was done. It is meant for event handlers: it gives heed to no event but reads all members, so that an event that was lost or came twice does no harm, and passes at the same time follow each other. The exit code is 0 if the proxies confirmed that they serve what they should.",
   options: [
     ...lbOptions,
-    ...flags({
+    ...clientFlags({
       "-timeout DURATION": `How long it may take, with the waiting for other passes; ${formatDuration(defaultLimit)} by default.`,
       "-q": "Say nothing unless something is wrong.",
     }),
-    ...rpcOptions,
   ],
   epilogue: `Behind an agent of Serf's or ours:
 
@@ -78,9 +77,8 @@ export const diffCommand: Command = {
   run: orTrouble(2, async (args, terminal) => {
     const all = await previews(args, terminal);
     for (const preview of all) terminal.out(await previewText(preview));
-    const isUnknown = all.some(({ observation }) => observation.trouble !== undefined);
     if (all.some(differs)) return 1;
-    return isUnknown ? 2 : 0;
+    return all.some(({ observation }) => observation.trouble !== undefined) ? 2 : 0;
   }),
 };
 

@@ -1,5 +1,5 @@
-import { occurrences } from "../../base/collections.js";
-import { compareTexts } from "../../base/compare-texts.js";
+import { groupBy, occurrences } from "../../base/collections.js";
+import { sortedByKey } from "../../base/compare-texts.js";
 import { escapeControls, escapeWord } from "../../base/escape-controls.js";
 import { parseAddressAnswer, parseStatusAnswers, type StatusAnswer } from "../../lb/questions.js";
 import {
@@ -13,7 +13,7 @@ import {
 } from "../../lb/report/read-status.js";
 import type { LbStatus } from "../../lb/report/status.js";
 import { type Arguments, type Command, flags, type Terminal } from "../command.js";
-import { formatOption, layOut, outputFormat, toJson } from "../output.js";
+import { formatOption, layOut, outputFormat, printer, toJson } from "../output.js";
 import { askAgent, rpcOptions, withAgent } from "../rpc-options.js";
 import { lbConfig, lbFile, lbOptions, noBalancer, orTrouble } from "./options.js";
 import { type Answers, askBalancers, askOptions, nobodyAnswers } from "./questioning.js";
@@ -48,17 +48,14 @@ async function statusHere(args: Arguments, terminal: Terminal): Promise<number> 
     // Only a terminal has an edge; a file or a pipe gets whole names.
     const width = (await terminal.screen())?.columns ?? Number.POSITIVE_INFINITY;
     terminal.out(statusText(status, now.toISOString(), width));
-    const note = stale === undefined ? keptBy(status, now) : `This may not be so now: ${stale}.`;
-    if (note !== "") terminal.out(`\n${note}\n`);
+    if (stale !== undefined) terminal.out(`\nThis may not be so now: ${stale}.\n`);
+    else if (status.keeper === null) {
+      const age = ageOf(status.at, now);
+      terminal.out(`\nNobody keeps this in step between passes; the last was ${age} ago.\n`);
+    }
   }
   if (stale !== undefined) return 2;
   return status.balancers.every(isWell) ? 0 : 1;
-}
-
-/** Says so if a single pass wrote it, or the process that kept it has ended. */
-function keptBy({ at, keeper }: LbStatus, now: Date): string {
-  if (keeper !== null) return "";
-  return `Nobody keeps this in step between passes; the last was ${ageOf(at, now)} ago.`;
 }
 
 async function statusThere(args: Arguments, terminal: Terminal): Promise<LbStatus> {
@@ -78,23 +75,22 @@ interface BalancerRow extends StatusAnswer {
 }
 
 async function statusOfAll(args: Arguments, terminal: Terminal): Promise<number> {
-  const format = outputFormat(args);
-  const asked = await withAgent(args, terminal, (agent) =>
+  const print = printer(args, terminal);
+  const { answers, silent } = await withAgent(args, terminal, (agent) =>
     askBalancers(agent, args, "lb-status", ""),
   );
-  const rows = asked.answers.flatMap(([from, payload]) =>
+  const rows = answers.flatMap(([from, payload]) =>
     parseStatusAnswers(payload).map((answer): BalancerRow => ({ member: from, ...answer })),
   );
   if (rows.length === 0) throw nobodyAnswers;
   const groups = groupsOf(rows);
-  const addresses = addressesOf(asked);
+  const addresses = addressesOf(answers);
   const isWhole =
-    asked.silent.length === 0 &&
+    silent.length === 0 &&
     groups.every(({ agrees }) => agrees) &&
     addresses.every(({ holders }) => holders.length === 1);
-  if (format === "json") {
-    terminal.out(`${toJson({ balancers: rows, silent: asked.silent, groups, addresses })}\n`);
-  } else terminal.out(`${textOfAll(rows, groups, asked)}${addresses.map(addressText).join("")}`);
+  const all = { balancers: rows, silent, groups, addresses };
+  print(all, () => `${textOfAll(rows, groups, silent)}${addresses.map(addressText).join("")}`);
   return isWhole && rows.every(({ ok, holds }) => ok && holds === 0) ? 0 : 1;
 }
 
@@ -108,9 +104,7 @@ interface Namesakes {
 }
 
 function groupsOf(rows: readonly BalancerRow[]): Namesakes[] {
-  const names = [...new Set(rows.map(({ balancer }) => balancer))].sort(compareTexts);
-  return names.map((balancer) => {
-    const own = rows.filter((row) => row.balancer === balancer);
+  return sortedByKey(groupBy(rows, ({ balancer }) => balancer)).map(([balancer, own]) => {
     const counts = occurrences(own.map(({ applied }) => applied ?? "none"));
     const agrees = own.every(
       ({ form, version }) =>
@@ -131,14 +125,12 @@ interface SharedAddress {
   readonly others: readonly { readonly member: string; readonly state: string }[];
 }
 
-function addressesOf(asked: Answers): SharedAddress[] {
-  const answers = asked.answers.flatMap(([member, payload]) => {
+function addressesOf(answers: Answers["answers"]): SharedAddress[] {
+  const stands = answers.flatMap(([member, payload]) => {
     const answer = parseAddressAnswer(payload);
     return answer === undefined ? [] : [{ member, ...answer }];
   });
-  const all = [...new Set(answers.map(({ address }) => address))].sort(compareTexts);
-  return all.map((address) => {
-    const own = answers.filter((one) => one.address === address);
+  return sortedByKey(groupBy(stands, ({ address }) => address)).map(([address, own]) => {
     const holders = own.flatMap(({ holds, member }) => (holds ? [member] : []));
     const others = own.flatMap(({ holds, member, state }) => (holds ? [] : [{ member, state }]));
     return { address, holders, others };
@@ -154,7 +146,7 @@ function addressText({ address, holders, others }: SharedAddress): string {
 function textOfAll(
   rows: readonly BalancerRow[],
   groups: readonly Namesakes[],
-  { silent }: Answers,
+  silent: readonly string[],
 ): string {
   const table = rows.map(({ member, balancer, version, applied, ok, holds, reason }) => [
     escapeWord(member),

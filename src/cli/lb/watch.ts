@@ -1,7 +1,7 @@
 import { OperatorError } from "../../base/errors.js";
 import { seconds } from "../../base/units.js";
-import { type Arguments, type Command, flags, type Terminal } from "../command.js";
-import { connectAgent, rpcOptions } from "../rpc-options.js";
+import type { Arguments, Command, Terminal } from "../command.js";
+import { clientFlags, connectAgent } from "../rpc-options.js";
 import { type LogLevel, lineLog, logLevels, openBalancer, processClock } from "./host.js";
 import { lbConfig, lbOptions, orTrouble } from "./options.js";
 import { Sidecar } from "./sidecar.js";
@@ -18,7 +18,7 @@ export const watchCommand: Command = {
     "Keeps the proxies in step with the members that an agent knows, until it is interrupted or terminated; the proxies go on as they are then. The agent may be one of Serf's: this needs nothing but its RPC. While the agent is away all servers stay and it is sought again. Its tag balancer tells the cluster that it may ask here whether a node is drained.",
   options: [
     ...lbOptions,
-    ...flags({
+    ...clientFlags({
       "-poll DURATION":
         "How often the members are read even without an event, 1s by default: agents tell of changes up to 3s late.",
       "-log-level LEVEL": {
@@ -26,7 +26,6 @@ export const watchCommand: Command = {
         help: "The least level of the log on stdout: trace, debug, info (the default), warn or err.",
       },
     }),
-    ...rpcOptions,
   ],
   run: orTrouble(1, watch),
 };
