@@ -4,14 +4,11 @@ import type { Member } from "../base/member.js";
 import type { Instant, Millis } from "../base/units.js";
 
 /** A member of the cluster as the load balancer's part sees it: from the agent, or over its RPC. */
-export interface LbMember {
-  readonly name: string;
+export interface LbMember extends Pick<Member, "name" | "status" | "tags"> {
   /** As text, without brackets. */
   readonly ip: string;
   /** With {@link ip} where only one member can be; undefined if it is not known. */
   readonly gossipPort?: number;
-  readonly tags: ReadonlyMap<string, string>;
-  readonly status: "none" | "alive" | "leaving" | "left" | "failed";
   /** A member suspects it, and that has not been refuted yet. Never known over RPC. */
   readonly suspected: boolean;
 }

@@ -8,18 +8,17 @@ export interface Ipv4Network {
 
 /** Reads `172.31.72.100/24` as the network around that address; undefined if it is none of IPv4. */
 export function parseNetwork(text: string): Ipv4Network | undefined {
-  const [ip = "", length = "", ...more] = text.split("/");
-  const number = numberOf(ip);
-  if (number === undefined || more.length > 0 || !/^\d{1,2}$/.test(length)) return undefined;
+  const [address = "", length = "", ...more] = text.split("/");
+  const ip = parseIp(address);
+  if (ip?.length !== 4 || more.length > 0 || !/^\d{1,2}$/.test(length)) return undefined;
   const prefix = Number(length);
   if (prefix < 1 || prefix > 32) return undefined;
-  const size = 2 ** (32 - prefix);
-  return { base: number - (number % size), prefix };
+  const number = ip.reduce((sum, byte) => sum * 256 + byte, 0);
+  return { base: number - (number % 2 ** (32 - prefix)), prefix };
 }
 
 export function isInNetwork(ip: string, { base, prefix }: Ipv4Network): boolean {
-  const number = numberOf(ip);
-  return number !== undefined && number >= base && number < base + 2 ** (32 - prefix);
+  return parseNetwork(`${ip}/${prefix}`)?.base === base;
 }
 
 /** One of the hosts of a network: the one at `share`, 0 to below 1, between the first and the last. */
@@ -28,10 +27,4 @@ export function hostIn({ base, prefix }: Ipv4Network, share: number): string {
   const hosts = Math.max(1, size - 2);
   const number = base + (size > 2 ? 1 : 0) + Math.floor(hosts * share);
   return [24, 16, 8, 0].map((shift) => Math.floor(number / 2 ** shift) % 256).join(".");
-}
-
-/** An address of IPv4 as a number. */
-function numberOf(text: string): number | undefined {
-  const ip = parseIp(text);
-  return ip?.length === 4 ? ip.reduce((sum, byte) => sum * 256 + byte, 0) : undefined;
 }
