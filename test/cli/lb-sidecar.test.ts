@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { Sidecar, type SidecarParts } from "../../src/cli/lb/sidecar.js";
+import { Sidecar, type SidecarParts } from "../../src/cli/lb/watch.js";
 import { until } from "../../src/kit/waiting.js";
 import type { LbOrder } from "../../src/lb/host.js";
 import type { View } from "../../src/lb/model.js";

@@ -1,10 +1,19 @@
-import { OperatorError } from "../../base/errors.js";
-import { seconds } from "../../base/units.js";
+import { asFault, ignoreFault, OperatorError } from "../../base/errors.js";
+import { balancerTag, memberEvents } from "../../base/member.js";
+import { type Millis, seconds } from "../../base/units.js";
+import type { LbHost } from "../../lb/host.js";
+import type { LoadBalancer } from "../../lb/load-balancer.js";
+import { type LbMember, lbMember } from "../../lb/model.js";
+import { type SettleConfig, WarmUp } from "../../lb/policy/warm-up.js";
+import { answerQuestion, lbQuestions } from "../../lb/questions.js";
+import { claimTag } from "../../lb/vip/claim.js";
+import type { RpcEvent } from "../../rpc/api.js";
+import type { RpcClient } from "../../rpc/client.js";
+import { inTime } from "../../system/timers.js";
 import type { Arguments, Command, Terminal } from "../command.js";
 import { clientFlags, connectAgent } from "../rpc-options.js";
-import { type LogLevel, lineLog, logLevels, openBalancer, processClock } from "./host.js";
+import { type LogLevel, lineLog, logLevels, openBalancer, processClock, selfOf } from "./host.js";
 import { lbConfig, lbOptions, orTrouble } from "./options.js";
-import { Sidecar } from "./sidecar.js";
 
 const defaultPoll = seconds(1);
 
@@ -58,4 +67,202 @@ function levelOf(args: Arguments): LogLevel {
   const level = logLevels.find((one) => one === given.toLowerCase());
   if (level === undefined) throw new OperatorError(`Unknown log level: ${given}`);
   return level;
+}
+
+/** Events only wake: what counts is the list of members, since an agent may merge or drop events. */
+const eventFilter = [...memberEvents, ...lbQuestions.map((name) => `query:${name}`)].join(",");
+
+/** Between two tries to reach the agent: doubled each time, up to the second. */
+const reconnectWaits: readonly [Millis, Millis] = [250, 5_000];
+
+/** What the end of the sidecar waits for at most: that the tag is taken off. */
+const farewell: Millis = 1_000;
+
+export interface SidecarParts extends SettleConfig, Pick<LbHost, "after" | "log" | "now"> {
+  readonly connect: () => Promise<RpcClient>;
+  readonly balancer: Pick<
+    LoadBalancer,
+    "drained" | "mayServeItself" | "names" | "order" | "status" | "update"
+  >;
+  /** How often the members are read without an event: Serf tells of changes up to 3 s late. */
+  readonly poll: Millis;
+}
+
+/**
+ * Keeps a load balancer in step with the members that an agent shows over its RPC; any agent that
+ * speaks Serf's protocol will do.
+ *
+ * While the agent is away the last view stays, marked as isolated, so that nothing is taken out. An agent
+ * that comes back may not have found its cluster yet: its list is not believed before it stands still, nor
+ * while it knows only itself. At the first start the load balancer waits for that by itself.
+ */
+export class Sidecar {
+  readonly #parts: SidecarParts;
+  #agent: RpcClient | undefined;
+  #self = "";
+  /** What the balancer claims of the address that moves; empty: nothing. */
+  #claim = "";
+  /** The last list that was believed; undefined if none ever was. */
+  #believed: readonly LbMember[] | undefined;
+  /** Until the list of an agent that came back is believed; undefined: it is. */
+  #warmUp: WarmUp | undefined;
+  #reading: Promise<void> | undefined;
+  #readAgain = false;
+  #warnedOfSolitude = false;
+  #isOver = false;
+
+  constructor(parts: SidecarParts) {
+    this.#parts = parts;
+  }
+
+  /** Resolves after `stopped` did, when the agent was told. */
+  async run(stopped: Promise<void>): Promise<void> {
+    const end = stopped.then(() => {
+      this.#isOver = true;
+    });
+    const [first, longest] = reconnectWaits;
+    for (let wait = first; !this.#isOver; wait = Math.min(wait * 2, longest)) {
+      const reason = await Promise.race([this.#visit().catch(troubleOf), end]);
+      if (this.#isOver) break;
+      if (this.#agent !== undefined) wait = first;
+      this.#parts.log.warn({ reason, retryMillis: wait }, "agent out of reach, the pools stay");
+      this.#agent = undefined;
+      if (this.#believed) this.#update(this.#believed, { isolated: true, joined: true });
+      await inTime(wait, end, this.#parts.after);
+    }
+    await this.#leave();
+  }
+
+  /** Tells the cluster what we claim of the address that moves; while the agent is away, later. */
+  async claim(text: string): Promise<void> {
+    this.#claim = text;
+    await this.#setTag(claimTag, text);
+  }
+
+  /** Follows the agent until it is lost; resolves with the reason. */
+  async #visit(): Promise<string> {
+    const { balancer, connect, log } = this.#parts;
+    const agent = await connect();
+    try {
+      if (this.#isOver) return "stopped";
+      // Before the first list, or what happens in between is missed.
+      await agent.stream(eventFilter, (event) => void this.#hear(agent, event));
+      const stats = await agent.stats();
+      this.#self = selfOf(stats);
+      this.#agent = agent;
+      this.#warmUp = this.#believed && new WarmUp(this.#parts);
+      log.info({ member: this.#self }, "following agent");
+      await this.#read(agent);
+      // Without this tag drains are not acknowledged, and nothing else is lost.
+      const names = balancer.names.join(",");
+      if (stats.get("tags")?.get(balancerTag) !== names) await this.#setTag(balancerTag, names);
+      await this.#setTag(claimTag, this.#claim);
+      const unpoll = this.#poll(agent);
+      return await agent.closed.finally(unpoll);
+    } finally {
+      agent.close();
+    }
+  }
+
+  async #setTag(tag: string, value: string): Promise<void> {
+    if (value === "") return;
+    await this.#agent?.setTags(new Map([[tag, value]]), []).catch((thrown: unknown) => {
+      this.#parts.log.warn({ reason: troubleOf(thrown) }, `tag ${tag} cannot be set`);
+    });
+  }
+
+  #poll(agent: RpcClient): () => void {
+    let isOver = false;
+    let cancel = (): void => {};
+    const next = (): void => {
+      // The agent may have been lost during the read.
+      if (isOver) return;
+      const { poll, settleTime } = this.#parts;
+      const wait = this.#warmUp === undefined ? poll : Math.min(poll, Math.max(50, settleTime / 4));
+      cancel = this.#parts.after(wait, () => {
+        void this.#read(agent).then(next);
+      });
+    };
+    next();
+    return () => {
+      isOver = true;
+      cancel();
+    };
+  }
+
+  async #hear(agent: RpcClient, event: RpcEvent): Promise<void> {
+    const { balancer, log, now } = this.#parts;
+    // Also for a query: a member that asks has just changed something.
+    await this.#read(agent);
+    if (event.kind !== "query") return;
+    const answer = answerQuestion(balancer, event.name, event.payload, now());
+    if (answer === undefined) return;
+    await agent.respond(event.id, Buffer.from(answer)).catch((thrown: unknown) => {
+      log.warn({ query: event.name, reason: troubleOf(thrown) }, "query cannot be answered");
+    });
+  }
+
+  /** Reads the members, and once more if that was asked for meanwhile. A failure ends the connection. */
+  #read(agent: RpcClient): Promise<void> {
+    this.#readAgain = true;
+    this.#reading ??= this.#readAll(agent).finally(() => {
+      this.#reading = undefined;
+    });
+    return this.#reading;
+  }
+
+  async #readAll(agent: RpcClient): Promise<void> {
+    do {
+      this.#readAgain = false;
+      try {
+        const members = await agent.members();
+        if (agent !== this.#agent) return;
+        this.#take(members.map(lbMember));
+      } catch (thrown) {
+        ignoreFault(thrown);
+        agent.close();
+        return;
+      }
+    } while (this.#readAgain);
+  }
+
+  #take(members: readonly LbMember[]): void {
+    this.#warmUp?.look(this.#parts.now(), { members, joined: true });
+    if (this.#warmUp?.endedAt !== undefined) this.#warmUp = undefined;
+    if (this.#warmUp !== undefined) return;
+    if (this.#parts.balancer.mayServeItself || members.length > 1) {
+      this.#believed = members;
+      this.#warnedOfSolitude = false;
+      this.#update(members, { isolated: false, joined: true });
+      return;
+    }
+    if (!this.#warnedOfSolitude) {
+      this.#parts.log.warn({ member: this.#self }, "agent knows nobody else, the pools stay");
+    }
+    this.#warnedOfSolitude = true;
+    const hasMembers = (this.#believed?.length ?? 0) > 0;
+    this.#update(this.#believed ?? members, { isolated: hasMembers, joined: hasMembers });
+  }
+
+  #update(members: readonly LbMember[], how: { isolated: boolean; joined: boolean }): void {
+    const { isolated, joined } = how;
+    const health = { isolated, awareness: 0 };
+    this.#parts.balancer.update({ self: this.#self, members, health, joined });
+  }
+
+  /** No member is to wait for the answers of a sidecar that is gone. */
+  async #leave(): Promise<void> {
+    const agent = this.#agent;
+    this.#agent = undefined;
+    if (agent === undefined) return;
+    if (this.#parts.balancer.names.length === 0) return agent.close();
+    const own = this.#claim === "" ? [balancerTag] : [balancerTag, claimTag];
+    await inTime(farewell, agent.setTags(new Map(), own).catch(troubleOf), this.#parts.after);
+    agent.close();
+  }
+}
+
+/** What an OperatorError says; any other error is thrown on. */
+function troubleOf(thrown: unknown): string {
+  return asFault(thrown).message;
 }
