@@ -268,13 +268,13 @@ async function openOwn(
 function turnOf(view: View, own: readonly string[], name: string): number {
   const known = view.members
     .filter(({ status, tags }) => status === "alive" && tags.has(balancerTag))
-    .flatMap((member) => namesOf(member).map((one) => `${member.name}\n${one}`));
+    .flatMap((member) => balancersOn(member).map((one) => `${member.name}\n${one}`));
   const all = new Set([...known, ...own.map((one) => `${view.self}\n${one}`)]);
   const mine = `${view.self}\n${name}`;
   return [...all].filter((one) => one < mine).length;
 }
 
-function namesOf(member: LbMember): readonly string[] {
+function balancersOn(member: LbMember): readonly string[] {
   return (member.tags.get(balancerTag) ?? "").split(",").slice(0, maxTurns);
 }
 

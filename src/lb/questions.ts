@@ -83,16 +83,16 @@ function statusLines({ balancers, virtualIp }: LbStatus): string | undefined {
   const room = Math.floor(answerBytes / Math.max(1, shares)) - 200;
   const lines = sorted.map(({ name, version, applied, ok, holds, reason }) => {
     const line = { balancer: name, version, applied, ok, holds: holds.length };
-    return { ...line, reason: reason && cut(reason, room) };
+    return { ...line, reason: reason && clipped(reason, room) };
   });
   return fitting(virtualIp === null ? lines : [addressLine(virtualIp), ...lines]);
 }
 
 function addressLine({ address, holder, state }: VirtualIpStatus): AddressAnswer {
-  return { address, holds: isHolding(state), state, holder: cut(holder ?? "", 130) };
+  return { address, holds: isHolding(state), state, holder: clipped(holder ?? "", 130) };
 }
 
-function cut(text: string, length: number): string {
+function clipped(text: string, length: number): string {
   const room = Math.max(40, length);
   return text.length <= room ? text : `${text.slice(0, room - 3)}...`;
 }
@@ -114,9 +114,9 @@ function carryOut(balancer: Answerer, text: string, now: Instant): string | unde
     const { balancer: name } = order;
     const known = balancer.status().balancers.some((one) => one.name === name);
     if (name !== undefined && !known) return undefined;
-    return cut(balancer.order(order), answerBytes);
+    return clipped(balancer.order(order), answerBytes);
   } catch (thrown) {
-    return cut(`${orderFailure}${asFault(thrown).message}`, answerBytes);
+    return clipped(`${orderFailure}${asFault(thrown).message}`, answerBytes);
   }
 }
 
@@ -132,7 +132,7 @@ export function isOverride(word: unknown): word is Admission | "none" {
 export function parseOrder(text: string, now: Instant): LbOrder {
   const value = parseObject(text);
   if (value === undefined) throw new OperatorError("an order is an object of JSON");
-  return { ...orderOf(value, now), balancer: textOf(value, "balancer") };
+  return { ...orderOf(value, now), balancer: textField(value, "balancer") };
 }
 
 function orderOf(value: Readonly<Record<string, unknown>>, now: Instant): LbOrder {
@@ -143,18 +143,18 @@ function orderOf(value: Readonly<Record<string, unknown>>, now: Instant): LbOrde
     case "apply":
       return { kind };
     case "accept":
-      return { kind, pool: textOf(value, "pool") };
+      return { kind, pool: textField(value, "pool") };
     case "forgive":
-      return { kind, node: nodeOf(value) };
+      return { kind, node: nodeField(value) };
     case "prefer":
-      return { kind, node: textOf(value, "node") };
+      return { kind, node: textField(value, "node") };
     case "override": {
       const { admission } = value;
       if (!isOverride(admission)) {
         throw new OperatorError("admission must be ready, drain, out or none");
       }
-      const order = { kind, node: nodeOf(value), admission } as const;
-      const length = textOf(value, "for");
+      const order = { kind, node: nodeField(value), admission } as const;
+      const length = textField(value, "for");
       return length === undefined ? order : { ...order, until: now + parseDuration(length) };
     }
     default:
@@ -164,13 +164,13 @@ function orderOf(value: Readonly<Record<string, unknown>>, now: Instant): LbOrde
   }
 }
 
-function nodeOf(value: Readonly<Record<string, unknown>>): string {
-  const node = textOf(value, "node");
+function nodeField(value: Readonly<Record<string, unknown>>): string {
+  const node = textField(value, "node");
   if (node === undefined) throw new OperatorError("node is missing");
   return node;
 }
 
-function textOf(value: Readonly<Record<string, unknown>>, key: string): string | undefined {
+function textField(value: Readonly<Record<string, unknown>>, key: string): string | undefined {
   const text = present(value, key);
   if (text === undefined || (typeof text === "string" && text !== "")) return text;
   throw new OperatorError(`${key} must be a text`);
@@ -178,7 +178,7 @@ function textOf(value: Readonly<Record<string, unknown>>, key: string): string |
 
 /** What a member answered to `lb-drained`; lines that are none of that are passed over. */
 export function parseDrainAnswers(payload: Bytes): DrainAnswer[] {
-  return linesOf(payload).flatMap(({ balancer, node, state: word, inUse }) => {
+  return jsonLines(payload).flatMap(({ balancer, node, state: word, inUse }) => {
     const state = urgency.find((one) => one === word);
     if (typeof balancer !== "string" || typeof node !== "string" || state === undefined) return [];
     return [{ balancer, node, state, inUse: Number.isSafeInteger(inUse) ? Number(inUse) : 0 }];
@@ -187,7 +187,7 @@ export function parseDrainAnswers(payload: Bytes): DrainAnswer[] {
 
 /** What a member answered to `lb-status`; lines that are none of that are passed over. */
 export function parseStatusAnswers(payload: Bytes): StatusAnswer[] {
-  return linesOf(payload).flatMap(({ balancer, version, applied, ok, holds, reason, v }) => {
+  return jsonLines(payload).flatMap(({ balancer, version, applied, ok, holds, reason, v }) => {
     if (typeof balancer !== "string" || typeof ok !== "boolean") return [];
     const text = (value: unknown): string | null => (typeof value === "string" ? value : null);
     const count = Number.isSafeInteger(holds) ? Number(holds) : 0;
@@ -199,7 +199,7 @@ export function parseStatusAnswers(payload: Bytes): StatusAnswer[] {
 
 /** What a member answered to `lb-status` of the address; undefined: it has none. */
 export function parseAddressAnswer(payload: Bytes): AddressAnswer | undefined {
-  for (const { address, holds, state, holder } of linesOf(payload)) {
+  for (const { address, holds, state, holder } of jsonLines(payload)) {
     if (typeof address !== "string" || typeof holds !== "boolean") continue;
     const text = (value: unknown): string => (typeof value === "string" ? value : "");
     return { address, holds, state: text(state), holder: text(holder) };
@@ -207,7 +207,7 @@ export function parseAddressAnswer(payload: Bytes): AddressAnswer | undefined {
   return undefined;
 }
 
-function linesOf(payload: Bytes): Readonly<Record<string, unknown>>[] {
+function jsonLines(payload: Bytes): Readonly<Record<string, unknown>>[] {
   const lines = new TextDecoder().decode(payload).split("\n");
   return lines.map(parseObject).filter((value) => value !== undefined);
 }

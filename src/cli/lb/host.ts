@@ -59,7 +59,7 @@ export function lineLog(least: LogLevel, write: (line: string) => void): Log {
     if (logLevels.indexOf(level) < logLevels.indexOf(least)) return;
     let line = `${timeOf(new Date())} [${level.toUpperCase()}] lb: ${message}`;
     for (const [key, value] of Object.entries(fields)) {
-      if (value !== undefined) line += ` ${key}=${textOf(value)}`;
+      if (value !== undefined) line += ` ${key}=${fieldText(value)}`;
     }
     write(`${escapeControls(line)}\n`);
   };
@@ -78,7 +78,7 @@ function timeOf(date: Date): string {
   return `${day} ${[date.getHours(), date.getMinutes(), date.getSeconds()].map(two).join(":")}`;
 }
 
-function textOf(value: unknown): string {
+function fieldText(value: unknown): string {
   if (value instanceof Error) return JSON.stringify(value.message);
   if (typeof value === "string") return /^[^\s"=]+$/.test(value) ? value : JSON.stringify(value);
   return typeof value === "object" ? JSON.stringify(value) : String(value);

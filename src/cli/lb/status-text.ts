@@ -33,11 +33,11 @@ function virtualIpText(status: VirtualIpStatus, now: string): string {
   const { address, interface: name, state, holder, rivals, term, since, reason, trouble } = status;
   const number = term === null ? "" : `, term ${term}`;
   const lines = [
-    `address ${address} on ${name ?? "no interface"}: ${state} for ${span(since, now)}`,
+    `address ${address} on ${name ?? "no interface"}: ${state} for ${timeSpan(since, now)}`,
     ...factLines({
       problem: trouble,
-      holder: holder === null ? "nobody" : `${shortened(holder)}${number}`,
-      also: rivals.length === 0 ? null : `${listed(rivals)}, and should not`,
+      holder: holder === null ? "nobody" : `${nodeText(holder)}${number}`,
+      also: rivals.length === 0 ? null : `${nodesText(rivals)}, and should not`,
       because: reason,
     }),
   ];
@@ -46,7 +46,7 @@ function virtualIpText(status: VirtualIpStatus, now: string): string {
 
 function balancerText(balancer: BalancerStatus, now: string, width: number): string {
   const { name, kind, condition, since, file, dryRun, reason, last, next, waits } = balancer;
-  const title = `${name} (${kind}): ${condition} for ${span(since, now)}${dryRun ? ", dry run" : ""}`;
+  const title = `${name} (${kind}): ${condition} for ${timeSpan(since, now)}${dryRun ? ", dry run" : ""}`;
   const facts = factLines({
     problem: reason,
     version: versionText(balancer, now),
@@ -56,15 +56,15 @@ function balancerText(balancer: BalancerStatus, now: string, width: number): str
     next: next && nextText(next, now),
     waits,
     held: balancer.holds.map((hold) => {
-      const whom = hold.nodes.length === 0 ? "" : ` [${listed(hold.nodes)}]`;
-      const rest = hold.until === null ? "" : `, for ${span(now, hold.until)}`;
+      const whom = hold.nodes.length === 0 ? "" : ` [${nodesText(hold.nodes)}]`;
+      const rest = hold.until === null ? "" : `, for ${timeSpan(now, hold.until)}`;
       return `${hold.pool}, ${hold.kind}: ${hold.reason}${whom}${rest}`;
     }),
     damped: balancer.damped.map(({ node, penalty, until }) => {
-      const rest = until === null ? "" : `, held out for ${span(now, until)}`;
+      const rest = until === null ? "" : `, held out for ${timeSpan(now, until)}`;
       return `${node}: penalty ${penalty.toFixed(1)}${rest}`;
     }),
-    refused: balancer.refused.map((one) => `${shortened(one.node)} in ${one.pool}: ${one.reason}`),
+    refused: balancer.refused.map((one) => `${nodeText(one.node)} in ${one.pool}: ${one.reason}`),
     "old ones": balancer.lingering === 0 ? null : `${balancer.lingering} still serve`,
     counts: countsText(balancer),
   });
@@ -85,7 +85,7 @@ function versionText(
 ): string {
   if (version === null) return "none wanted yet";
   if (version === applied) {
-    return `${version}, served${appliedAt === null ? "" : ` for ${span(appliedAt, now)}`}`;
+    return `${version}, served${appliedAt === null ? "" : ` for ${timeSpan(appliedAt, now)}`}`;
   }
   return `${version} wanted, ${written ?? "none"} in the file, ${applied ?? "none"} served wholly`;
 }
@@ -93,16 +93,16 @@ function versionText(
 function lastText(last: LastRound, now: string): string {
   const way = last.way === "none" ? "" : ` by ${last.way}`;
   const took = formatDuration(last.tookMillis);
-  return `${last.cause}: ${last.result}${way} in ${took}, ${span(last.at, now)} ago`;
+  return `${last.cause}: ${last.result}${way} in ${took}, ${timeSpan(last.at, now)} ago`;
 }
 
 function earlierError(last: LastRound, now: string): string | null {
   if (last.lastError === null || last.failedAt === null) return null;
-  return `${last.lastError}, ${span(last.failedAt, now)} ago`;
+  return `${last.lastError}, ${timeSpan(last.failedAt, now)} ago`;
 }
 
 function nextText(next: NextAction, now: string): string {
-  const when = next.at === null ? "" : `, in ${span(now, next.at)}`;
+  const when = next.at === null ? "" : `, in ${timeSpan(now, next.at)}`;
   return `${next.what}${when}, waits for ${next.waitsFor}`;
 }
 
@@ -140,7 +140,7 @@ const columns: readonly ServerColumn[] = [
     usual: "-",
     textOf: ({ served }) => (served === null ? "-" : String(served.inUse)),
   },
-  { title: "FOR", textOf: ({ since }, now) => span(since, now) },
+  { title: "FOR", textOf: ({ since }, now) => timeSpan(since, now) },
 ];
 
 function poolText({ name, servers, free }: PoolStatus, now: string, width: number): string[] {
@@ -163,16 +163,16 @@ function isServedAsUsual({ desired, inFile, served }: ServerStatus): boolean {
   return desired?.admission === "ready" && inFile && isUp;
 }
 
-function listed(nodes: readonly string[]): string {
-  return firstOf(nodes.map(shortened), 10);
+function nodesText(nodes: readonly string[]): string {
+  return firstOf(nodes.map(nodeText), 10);
 }
 
-function shortened(name: string): string {
+function nodeText(name: string): string {
   return name.length > 60 ? `${name.slice(0, 60)}...` : name;
 }
 
 /** From one ISO time to another, as `2m3s`; never negative. */
-function span(from: string, to: string): string {
+function timeSpan(from: string, to: string): string {
   const millis = Date.parse(to) - Date.parse(from);
   if (Number.isNaN(millis)) return "?";
   const rounded =

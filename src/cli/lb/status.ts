@@ -83,7 +83,7 @@ async function statusOfAll(args: Arguments, terminal: Terminal): Promise<number>
     parseStatusAnswers(payload).map((answer): BalancerRow => ({ member: from, ...answer })),
   );
   if (rows.length === 0) throw nobodyAnswers;
-  const groups = groupsOf(rows);
+  const groups = namesakesIn(rows);
   const addresses = addressesOf(answers);
   const isWhole =
     silent.length === 0 &&
@@ -103,7 +103,7 @@ interface Namesakes {
   readonly agrees: boolean;
 }
 
-function groupsOf(rows: readonly BalancerRow[]): Namesakes[] {
+function namesakesIn(rows: readonly BalancerRow[]): Namesakes[] {
   return sortedByKey(groupBy(rows, ({ balancer }) => balancer)).map(([balancer, own]) => {
     const counts = occurrences(own.map(({ applied }) => applied ?? "none"));
     const agrees = own.every(

@@ -9,6 +9,7 @@ import type { BalancerConfig, LbConfig, PoolConfig, ProxyConfig, ProxyKind } fro
 import { balancerKeys, maxBalancers, type poolKeys, proxyKeys, topKeys } from "./config-keys.js";
 import { isWord, oneOf } from "./config-kinds.js";
 import {
+  brief,
   ConfigPlace,
   type Decoded,
   type DecodedKeys,
@@ -17,7 +18,6 @@ import {
   list,
   readShape,
   refuseUnknown,
-  shown,
   type ValueKind,
   wrong,
 } from "./decode.js";
@@ -67,7 +67,7 @@ export function decodeLbConfig(value: unknown, where: string, folder = process.c
 
 function readConfig(value: unknown, place: ConfigPlace): Decoded<LbConfig> {
   if (!isObject(value))
-    return place.refuse(`${shown(value)} is no object, {"balancers": [...]} is one`);
+    return place.refuse(`${brief(value)} is no object, {"balancers": [...]} is one`);
   refuseUnknown(value, [...keyNames(topKeys), "balancers"], place);
   const top = readShape(topKeys, value, place);
   const given = present(value, "balancers");
@@ -94,7 +94,7 @@ function refuseDoubles<Field extends string>(
     const first = items.findIndex((other) => other[field] === item[field]);
     const at = place.item(index).key(field === "file" ? "config" : field);
     if (first < index)
-      at.refuse(`${shown(item[field])} is that of ${place.item(first).path} as well`);
+      at.refuse(`${brief(item[field])} is that of ${place.item(first).path} as well`);
   }
 }
 
@@ -102,7 +102,7 @@ const balancerKind: ValueKind<BalancerConfig> = {
   expects:
     'an object such as {"config": "/etc/haproxy/haproxy.cfg", "pools": [{"members": "role=web"}]}',
   read: (value, place) => {
-    if (!isObject(value)) return place.refuse(`${shown(value)} is no object`);
+    if (!isObject(value)) return place.refuse(`${brief(value)} is no object`);
     const common = readShape(balancerKeys, value, place);
     const kind = kindOf(value, place);
     if (kind === wrong) {
@@ -125,7 +125,7 @@ function kindOf(value: JsonObject, place: ConfigPlace): Decoded<ProxyKind> {
   const file = present(value, "config");
   if (typeof file !== "string") return wrong;
   const choice = kinds.map((kind) => `"${kind}"`).join(", ");
-  const fault = `is missing, and ${shown(file)} does not tell by name or content; one of ${choice} would be right`;
+  const fault = `is missing, and ${brief(file)} does not tell by name or content; one of ${choice} would be right`;
   return guessKind(resolve(place.folder, file)) ?? place.key("kind").refuse(fault);
 }
 
@@ -170,7 +170,7 @@ function poolOf(pool: PoolKeys, place: ConfigPlace): Decoded<PoolConfig> {
   const terms = select.terms.filter(({ negated }) => !negated);
   const name = pool.name ?? terms.flatMap(({ tag, values }) => [...(values ?? [tag])]).find(isWord);
   if (name === undefined) {
-    const fault = `is missing, and members ${shown(select.text)} gives none; a word would be right`;
+    const fault = `is missing, and members ${brief(select.text)} gives none; a word would be right`;
     return place.key("name").refuse(fault);
   }
   const path = probe?.type === "tcp" ? undefined : probe?.path;
@@ -182,7 +182,7 @@ const mostBytes = 16 * 1024 * 1024;
 
 /** Which proxy a configuration file is for, by its content or else its name; undefined if neither tells. */
 export function guessKind(file: string): ProxyKind | undefined {
-  const kind = kindOfText(textOf(file));
+  const kind = kindOfText(textIfReadable(file));
   if (kind !== undefined) return kind;
   const name = basename(file).toLowerCase();
   if (name.includes("haproxy")) return "haproxy";
@@ -203,7 +203,7 @@ export function kindOfText(text: string): ProxyKind | undefined {
 }
 
 /** Empty if the file cannot be read: the balancer reports that when it opens the file. */
-function textOf(path: string): string {
+function textIfReadable(path: string): string {
   try {
     const stats = statSync(path);
     // A pipe would be waited for.

@@ -4,7 +4,7 @@ import { attempt, unlessFault } from "../../base/errors.js";
 import { longestTimer, type Millis } from "../../base/units.js";
 import { parseSelector } from "../selector.js";
 import { parseNetwork } from "../vip/ipv4-network.js";
-import { list, refined, shown, type ValueKind, wrong } from "./decode.js";
+import { brief, list, refined, type ValueKind, wrong } from "./decode.js";
 
 /** What `false` turns off. */
 export function orOff<T>(kind: ValueKind<T>): ValueKind<T | undefined> {
@@ -42,7 +42,7 @@ export function real(
       if (typeof value === "number" && isRight(value)) return value;
       const isQuoted = typeof value === "string" && value !== "" && isRight(Number(value));
       const hint = isQuoted ? "; write it without quotes" : "";
-      return place.refuse(`${shown(value)} is no ${bare(expects)}${hint}`);
+      return place.refuse(`${brief(value)} is no ${bare(expects)}${hint}`);
     },
   };
 }
@@ -54,7 +54,7 @@ function bare(expects: string): string {
 export const toggle: ValueKind<boolean> = {
   expects: "true or false",
   read: (value, place) =>
-    typeof value === "boolean" ? value : place.refuse(`${shown(value)} is neither true nor false`),
+    typeof value === "boolean" ? value : place.refuse(`${brief(value)} is neither true nor false`),
 };
 
 /** One of a few words. */
@@ -65,7 +65,7 @@ export function oneOf<T extends string>(...words: readonly T[]): ValueKind<T> {
     expects,
     read: (value, place) => {
       const word = words.find((one) => one === value);
-      return word ?? place.refuse(`${shown(value)} is none of ${quoted.join(", ")}`);
+      return word ?? place.refuse(`${brief(value)} is none of ${quoted.join(", ")}`);
     },
   };
 }
@@ -78,15 +78,15 @@ export function duration(min: Millis, max: Millis = longestTimer): ValueKind<Mil
     expects: `a duration, ${range}`,
     read: (value, place) => {
       if (typeof value === "number") {
-        return place.refuse(`${shown(value)} has no unit; "${shown(value)}s" are seconds`);
+        return place.refuse(`${brief(value)} has no unit; "${brief(value)}s" are seconds`);
       }
       const millis =
         typeof value === "string" ? unlessFault(() => parseDuration(value)) : undefined;
       if (millis === undefined)
-        return place.refuse(`${shown(value)} is no duration, "1.5s" is one`);
+        return place.refuse(`${brief(value)} is no duration, "1.5s" is one`);
       return millis >= min && millis <= max
         ? millis
-        : place.refuse(`${shown(value)} is out of range, ${range}`);
+        : place.refuse(`${brief(value)} is out of range, ${range}`);
     },
   };
 }
@@ -100,12 +100,12 @@ export function text(expects: string, { empty = false } = {}): ValueKind<string>
     expects,
     read: (value, place) => {
       if (typeof value !== "string")
-        return place.refuse(`${shown(value)} is no string; ${expects} would be right`);
+        return place.refuse(`${brief(value)} is no string; ${expects} would be right`);
       if (value === "" && !empty) return place.refuse(`is empty; ${expects} would be right`);
       if (value.length > longestText)
         return place.refuse(`has ${value.length} characters, more than ${longestText}`);
       return /[\p{Cc}\p{Zl}\p{Zp}]/u.test(value)
-        ? place.refuse(`${shown(value)} has control characters or line ends in it`)
+        ? place.refuse(`${brief(value)} has control characters or line ends in it`)
         : value;
     },
   };
@@ -114,7 +114,7 @@ export function text(expects: string, { empty = false } = {}): ValueKind<string>
 /** The texts that pass a test; `fault` follows one that does not. */
 function checked(kind: ValueKind<string>, isRight: (text: string) => boolean, fault: string) {
   return refined(kind, (value, place) =>
-    isRight(value) ? value : place.refuse(`${shown(value)} ${fault}`),
+    isRight(value) ? value : place.refuse(`${brief(value)} ${fault}`),
   );
 }
 
@@ -147,7 +147,7 @@ export const argv: ValueKind<readonly string[]> = {
   read: (value, place) => {
     if (typeof value === "string") {
       return place.refuse(
-        `${shown(value)} is no list; there is no shell, write ["program", "argument"]`,
+        `${brief(value)} is no list; there is no shell, write ["program", "argument"]`,
       );
     }
     const words = list(text("an argument", { empty: true }), 1, 100).read(value, place);

@@ -23,7 +23,7 @@ export class ConfigPlace {
   }
 
   key(key: string): ConfigPlace {
-    const plain = /^[\w-]+$/.test(key) ? key : shown(key);
+    const plain = /^[\w-]+$/.test(key) ? key : brief(key);
     return this.#inner(this.path === "" ? plain : `${this.path}.${plain}`);
   }
 
@@ -43,7 +43,7 @@ export class ConfigPlace {
 }
 
 /** Anything of JSON on one line of bounded length. */
-export function shown(value: unknown): string {
+export function brief(value: unknown): string {
   if (Array.isArray(value)) return "a list";
   if (isObject(value)) return "an object";
   const whole = typeof value === "string" ? JSON.stringify(value.slice(0, 100)) : String(value);
@@ -142,7 +142,7 @@ export function object<T>(shape: Shape<T>): ValueKind<T> {
   return {
     expects: "an object",
     read: (value, place) => {
-      if (!isObject(value)) return place.refuse(`${shown(value)} is no object`);
+      if (!isObject(value)) return place.refuse(`${brief(value)} is no object`);
       const fields = readShape(shape, value, place);
       return refuseUnknown(value, keyNames(shape), place) ? wrong : fields;
     },
@@ -154,7 +154,7 @@ export function list<T>(kind: ValueKind<T>, min: number, max: number): ValueKind
   return {
     expects: `a list of ${min} to ${max}: ${kind.expects}`,
     read: (value, place) => {
-      if (!Array.isArray(value)) return place.refuse(`${shown(value)} is no list`);
+      if (!Array.isArray(value)) return place.refuse(`${brief(value)} is no list`);
       if (value.length < min || value.length > max) {
         return place.refuse(`has ${value.length} items, ${min} to ${max} would be right`);
       }

@@ -32,8 +32,8 @@ export class FileChange {
 
   constructor(parts: SyncParts) {
     this.#parts = parts;
-    this.#own = textOf(parts.notes.read("own"));
-    this.version = textOf(parts.notes.read("written"));
+    this.#own = notedText(parts.notes.read("own"));
+    this.version = notedText(parts.notes.read("written"));
   }
 
   /** The file was seen to be served as it is. */
@@ -214,7 +214,7 @@ export class FileChange {
   }
 }
 
-function textOf(value: unknown): string | undefined {
+function notedText(value: unknown): string | undefined {
   return typeof value === "string" ? value : undefined;
 }
 

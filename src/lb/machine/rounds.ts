@@ -83,7 +83,7 @@ export class Rounds {
     this.#parts.desired = desired;
     this.#report.decided(decision);
     if (workOf(before) === workOf(desired)) return;
-    const { servers, lessens } = difference(before, desired);
+    const { servers, lessens } = serverChanges(before, desired);
     this.#parts.governor.changed(now, servers);
     this.#cause = cause;
     if (lessens && !desired.frozen) this.#rescue();
@@ -225,7 +225,7 @@ function workOf({ frozen, pools, version }: Desired): string {
 }
 
 /** How many servers differ between two desired states, and whether one of them gets less than before. */
-function difference(before: Desired, after: Desired) {
+function serverChanges(before: Desired, after: Desired) {
   let servers = 0;
   let lessens = false;
   for (const pool of after.pools) {

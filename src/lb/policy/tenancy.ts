@@ -32,7 +32,7 @@ export class Tenancy {
     for (const [name, evicted] of this.#evicted) {
       const member = present.get(name);
       const isAlive = member?.status === "alive";
-      const stays = member !== undefined && addressOf(member) === evicted.address;
+      const stays = member !== undefined && gossipAddress(member) === evicted.address;
       if (!stays || (isAlive && evicted.isFound)) this.#evicted.delete(name);
       else if (!isAlive) evicted.isFound = true;
     }
@@ -54,7 +54,7 @@ export class Tenancy {
   #settle(now: Instant, members: Iterable<LbMember>): ReadonlyMap<string, string> {
     const tenants = new Map<string, string>();
     for (const member of members) {
-      const address = addressOf(member);
+      const address = gossipAddress(member);
       if (address === undefined || member.status !== "alive") continue;
       const other = tenants.get(address);
       const isLater = other === undefined || this.#cameLater(address, member.name, other);
@@ -77,6 +77,6 @@ export class Tenancy {
   }
 }
 
-function addressOf({ ip, gossipPort }: LbMember): string | undefined {
+function gossipAddress({ ip, gossipPort }: LbMember): string | undefined {
   return gossipPort === undefined ? undefined : `${ip} ${gossipPort}`;
 }

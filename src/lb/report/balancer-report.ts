@@ -253,24 +253,24 @@ export class RefusalLog {
 
   /** Those of `refused` that the log has to name now. */
   take(now: Instant, refused: readonly MemberRefusal[]): readonly MemberRefusal[] {
-    const present = new Set(refused.map(keyOf));
+    const present = new Set(refused.map(refusalKey));
     let recent = 0;
     for (const [key, { at }] of this.#told) {
       if (now - at < repeatPause) recent += 1;
       else if (!present.has(key)) this.#told.delete(key);
     }
     const fresh = refused.filter((refusal) => {
-      const told = this.#told.get(keyOf(refusal));
+      const told = this.#told.get(refusalKey(refusal));
       return told === undefined || (told.reason !== refusal.reason && now - told.at >= repeatPause);
     });
     const telling = fresh.slice(0, Math.max(0, mostTold - recent));
     for (const refusal of telling) {
-      this.#told.set(keyOf(refusal), { at: now, reason: refusal.reason });
+      this.#told.set(refusalKey(refusal), { at: now, reason: refusal.reason });
     }
     return telling;
   }
 }
 
-function keyOf({ pool, node }: MemberRefusal): string {
+function refusalKey({ pool, node }: MemberRefusal): string {
   return `${pool}\n${node}`;
 }

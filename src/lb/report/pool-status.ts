@@ -17,7 +17,7 @@ export class PoolTable {
 
   /** `at`: the wall clock now. */
   pools(at: string, desired: Desired, text?: string, observed?: ProxyObservation) {
-    if (text !== this.#text) this.#addresses = addressesIn(text ?? "");
+    if (text !== this.#text) this.#addresses = endpointsIn(text ?? "");
     else if (desired === this.#desired && observed === this.#observed) return this.#table;
     this.#desired = desired;
     this.#text = text;
@@ -58,7 +58,7 @@ function servedOf(server: ServedServer): NonNullable<ServerStatus["served"]> {
 }
 
 /** All that looks like an address with a port, as `ip port`. */
-function addressesIn(text: string): ReadonlySet<string> {
+function endpointsIn(text: string): ReadonlySet<string> {
   const found = text.matchAll(
     /(?:\[([\da-fA-F:.%]+)\]|((?:\d{1,3}\.){3}\d{1,3}|[\da-fA-F:]*::?[\da-fA-F.]+)):(\d{1,5})\b/g,
   );

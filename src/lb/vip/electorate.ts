@@ -21,7 +21,7 @@ export class Electorate {
     for (const name of this.#seen.keys()) if (!known.has(name)) this.#seen.delete(name);
     let well = 0;
     for (const member of members) {
-      if (isGone(member)) this.#seen.delete(member.name);
+      if (hasLeft(member)) this.#seen.delete(member.name);
       else if (member.name === self || !isDoubted(member)) {
         this.#seen.set(member.name, now);
         well += 1;
@@ -38,7 +38,7 @@ export class Electorate {
   }
 }
 
-function isGone({ status }: LbMember): boolean {
+function hasLeft({ status }: LbMember): boolean {
   return status === "left" || status === "leaving" || status === "none";
 }
 

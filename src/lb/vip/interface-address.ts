@@ -22,7 +22,7 @@ const nowhere = 9;
 let lastRead: ReturnType<typeof networkInterfaces> = {};
 
 /** The addresses of all interfaces; as they were the last time if no file descriptor is left for the question. */
-function ownAddresses() {
+function assignedAddresses() {
   try {
     lastRead = networkInterfaces();
   } catch {
@@ -136,17 +136,17 @@ export class InterfaceAddress {
   #neighbours(): Ipv4Network {
     if (this.#network.prefix < 31) return this.#network;
     const { interface: name } = this;
-    const all = ownAddresses().filter((one) => one.name === name);
+    const all = assignedAddresses().filter((one) => one.name === name);
     const networks = all.flatMap(({ cidr }) => parseNetwork(cidr ?? "") ?? []);
     return networks.find(({ prefix }) => prefix < 31) ?? this.#network;
   }
 
   #present() {
-    return ownAddresses().find(({ address }) => address === this.#ip);
+    return assignedAddresses().find(({ address }) => address === this.#ip);
   }
 
   #fitting(): string | undefined {
-    return ownAddresses().find(({ cidr, internal }) => {
+    return assignedAddresses().find(({ cidr, internal }) => {
       const network = internal ? undefined : parseNetwork(cidr ?? "");
       return network !== undefined && isInNetwork(this.#ip, network);
     })?.name;
