@@ -23,8 +23,7 @@ export function readConfigPaths(paths: readonly string[], refuse: Refuse): Layer
 
 function configFiles(path: string): string[] {
   if (!isDirectory(path)) return [path];
-  const names = reading(path, () => readdirSync(path));
-  return names
+  return reading(path, () => readdirSync(path))
     .filter((name) => name.endsWith(".json"))
     .sort((one, other) => Buffer.compare(Buffer.from(one), Buffer.from(other)))
     .map((name) => join(path, name))

@@ -113,8 +113,7 @@ function addressesIn(line: string): string[] {
 function readTags(text: string, fail: Fail): Map<string, unknown> {
   if (/^\s*\{/.test(text)) {
     const object = parseObject(text);
-    const tags = object && Object.entries(object);
-    if (tags?.every(([, value]) => typeof value === "string")) return new Map(tags);
+    if (object && isTexts(Object.values(object))) return new Map(Object.entries(object));
     return fail("expected a JSON object of strings, since it begins with {");
   }
   const tags = new Map<string, string>();

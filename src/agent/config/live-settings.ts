@@ -1,4 +1,3 @@
-import { formatDuration } from "../../base/duration.js";
 import { asFault, attempt, OperatorError } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 import { sameTags } from "../../serf/tags.js";
@@ -8,7 +7,7 @@ import { moreVerbose, parseLevel } from "../log/log-levels.js";
 import type { Logs } from "../log/logs.js";
 import type { TagKeeper } from "../tag-keeper.js";
 import type { Config } from "./config.js";
-import { type Option, options, type Settings } from "./settings.js";
+import { options, type Settings, writtenValue } from "./settings.js";
 
 /** What a reload reaches. */
 export interface ReloadedParts {
@@ -83,10 +82,11 @@ export function logReload(log: Log, before: Settings, after: Settings): void {
   // A role is told as the tag that it becomes.
   const changed = options.filter(({ field }) => field !== "role" && differs(field, before, after));
   for (const option of changed) {
-    const { field, reloadable } = option;
+    const { field, kind, reloadable } = option;
     if (reloadable !== true || field === "eventHandlers" || field === "tags") continue;
-    const [from, to] = [shown(option, before[field]), shown(option, after[field])];
-    log.info({ setting: option.name, from, to }, "setting changed");
+    const [from, to] = [before, after].map((one) => String(writtenValue(option, one[field])));
+    // An object is told by what is made of it.
+    log.info({ setting: option.name, ...(kind !== "object" && { from, to }) }, "setting changed");
   }
   if (differs("eventHandlers", before, after)) {
     const removed = without(before.eventHandlers, after.eventHandlers);
@@ -114,12 +114,6 @@ export function logTags(log: Log, before: Settings, after: Settings): void {
 function differs(field: keyof Settings, before: Settings, after: Settings): boolean {
   if (field === "tags") return !sameTags(before.tags, after.tags);
   return JSON.stringify(before[field]) !== JSON.stringify(after[field]);
-}
-
-/** An object is told by what is made of it. */
-function shown({ kind }: Option, value: unknown): string | undefined {
-  if (kind === "object") return undefined;
-  return kind === "duration" || kind === "limit" ? formatDuration(value as number) : String(value);
 }
 
 /** `list` without what `other` has as well; what is there twice has to be there twice in both. */

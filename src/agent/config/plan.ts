@@ -1,18 +1,12 @@
-import { type Address, formatIp, mapped } from "../../base/address.js";
+import { formatIp, mapped } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
-import type { Bytes } from "../../base/units.js";
 import { type SerfConfig, serfDefaults } from "../../serf/config.js";
 import { profiles, type Timing } from "../../swim/config.js";
 import { nodeNameFault } from "../../swim/member.js";
 import { openFilesLimit } from "../../system/processes.js";
-import { checkEncryptKey } from "../disk/keyring-file.js";
+import { keyringOfKey } from "../disk/keyring-file.js";
 import { metricServers } from "../metrics/metric-servers.js";
-import {
-  type AdvertiseChoice,
-  parseHttpAddress,
-  resolveAdvertise,
-  resolveBind,
-} from "../net/addresses.js";
+import { parseHttpAddress, resolveAdvertise, resolveBind } from "../net/addresses.js";
 import { connectionLimits } from "../net/connection-limits.js";
 import { isUnspecified } from "../net/ip-ranges.js";
 import { ownSeeds } from "../net/join-targets.js";
@@ -30,8 +24,13 @@ export async function planAgent(config: Config) {
   const { settings } = config;
   const { address: bind, chosenOf: boundTo, notice } = await resolveBind(settings);
   const advertise = await resolveAdvertise(settings.advertise);
-  const route = await routeOf(settings, bind, advertise);
-  checkEncryptKey(settings);
+  const seeds = [...settings.startJoin, ...settings.retryJoin];
+  // Where nothing else says which of this host's addresses the others are told: that on the way to them.
+  const isOpen = advertise.ip === undefined && isUnspecified(bind.ip);
+  const source = isOpen ? await addressTowards(seeds) : undefined;
+  const route = source && `Advertising '${formatIp(source)}', the address on the way to the seeds`;
+  // An `-encrypt` that is no key is refused before anything else happens.
+  keyringOfKey(settings.encryptKey);
   const timing = timingOf(settings);
   const faults: string[] = [];
   // As Serf, which never sends anything there, but does not say so.
@@ -39,17 +38,17 @@ export async function planAgent(config: Config) {
   const http = settings.httpAddr.map(parseHttpAddress);
   const dns = await dnsPlanOf(settings);
   const lb = await lbConfigOf(config);
-  const own = ownSeeds([...settings.startJoin, ...settings.retryJoin], bind);
-  const notices = [notice, route?.notice, ...own, ...faults].filter((one) => one !== undefined);
+  const notices = [notice, route, ...ownSeeds(seeds, bind), ...faults];
   const descriptors = openFilesLimit("self")?.soft ?? Number.POSITIVE_INFINITY;
   return {
     config,
     bind,
-    advertise: { ...advertise, ip: advertise.ip ?? route?.ip },
+    // In its long form, as every address that is chosen; see advertisedAddress.
+    advertise: source === undefined ? advertise : { ...advertise, ip: mapped(source) },
     /** The interface whose address is bound, whatever that is; undefined: the operator gave one, or all. */
     boundTo,
     /** True if the operator gave no address to advertise, neither by itself nor as the one that is bound. */
-    choosesAddress: advertise.ip === undefined && (boundTo !== undefined || isUnspecified(bind.ip)),
+    choosesAddress: isOpen || (advertise.ip === undefined && boundTo !== undefined),
     timing,
     metricServers: servers,
     http,
@@ -57,22 +56,8 @@ export async function planAgent(config: Config) {
     connections: connectionLimits(descriptors, http.length),
     lb,
     /** For the operator, in order. */
-    notices,
+    notices: notices.filter((one) => one !== undefined),
   };
-}
-
-/** Where nothing else says which of this host's addresses the others are told: that on the way to them. */
-async function routeOf(
-  { retryJoin, startJoin }: Settings,
-  bind: Address,
-  advertise: AdvertiseChoice,
-): Promise<{ ip: Bytes; notice: string } | undefined> {
-  if (advertise.ip !== undefined || !isUnspecified(bind.ip)) return undefined;
-  const ip = await addressTowards([...startJoin, ...retryJoin]);
-  if (ip === undefined) return undefined;
-  const notice = `Advertising '${formatIp(ip)}', the address on the way to the seeds`;
-  // As every address that is chosen, see advertisedAddress.
-  return { ip: mapped(ip), notice };
 }
 
 /** The timing of the profile. Throws {@link OperatorError} if there is none of that name. */

@@ -1,7 +1,6 @@
+import { formatDuration } from "../../base/duration.js";
 import type { Millis } from "../../base/units.js";
 import type { ValueHint } from "../../base/value-hint.js";
-
-type JsonObject = Readonly<Record<string, unknown>>;
 
 /** What a setting of each kind is, and how a later source of it goes with an earlier one. */
 interface KindValues {
@@ -22,7 +21,7 @@ interface KindValues {
   /** Merged by key. */
   readonly tags: ReadonlyMap<string, string>;
   /** As JSON has it; a later one replaces, whole. */
-  readonly object: JsonObject | undefined;
+  readonly object: Readonly<Record<string, unknown>> | undefined;
 }
 
 const empty: KindValues = {
@@ -62,6 +61,11 @@ interface SettingRow<Kind extends keyof KindValues> {
 
 type AnyRow = { [Kind in keyof KindValues]: SettingRow<Kind> }[keyof KindValues];
 
+/** A feature whose flag turns it off. */
+function onByDefault(key: string, flag: string): SettingRow<"toggle"> {
+  return { kind: "toggle", flag, key, default: true, negated: true };
+}
+
 /** Everything that an operator can set. {@link help} says what it is. */
 const rows = {
   bind: { kind: "text", flag: "bind ADDR", default: "0.0.0.0", value: "address" },
@@ -96,27 +100,9 @@ const rows = {
     value: ["lan", "wan", "local"],
   },
   protocol: { kind: "integer", flag: "protocol VERSION", default: 5 },
-  compression: {
-    kind: "toggle",
-    flag: "disable-compression",
-    key: "enable_compression",
-    default: true,
-    negated: true,
-  },
-  refusalDetection: {
-    kind: "toggle",
-    flag: "disable-refusal-detection",
-    key: "enable_refusal_detection",
-    default: true,
-    negated: true,
-  },
-  isolationCheck: {
-    kind: "toggle",
-    flag: "disable-isolation-check",
-    key: "enable_isolation_check",
-    default: true,
-    negated: true,
-  },
+  compression: onByDefault("enable_compression", "disable-compression"),
+  refusalDetection: onByDefault("enable_refusal_detection", "disable-refusal-detection"),
+  isolationCheck: onByDefault("enable_isolation_check", "disable-isolation-check"),
   broadcastTimeout: { kind: "duration", flag: "broadcast-timeout DURATION", default: 5_000 },
   rpcAddr: { kind: "text", flag: "rpc-addr ADDR", default: "127.0.0.1:7373", value: "address" },
   rpcAuth: { kind: "text", secret: true },
@@ -328,6 +314,13 @@ export const options = Object.entries(rows).map(([field, row]) => {
 /** True of command lines, in which quotes mean something. */
 export function takesCommands({ field }: Option): boolean {
   return field === "eventHandlers" || field === "checkExec";
+}
+
+/** A value as it could stand in a configuration file, unless it is a secret. */
+export function writtenValue({ kind, secret }: Option, value: unknown): unknown {
+  if (secret === true && value !== "") return "(hidden)";
+  if (kind === "duration" || kind === "limit") return formatDuration(value as number);
+  return value instanceof Map ? Object.fromEntries(value) : (value ?? null);
 }
 
 function snakeCase(name: string): string {

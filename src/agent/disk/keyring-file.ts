@@ -18,7 +18,7 @@ export function loadKeyring(
   settings: Pick<Settings, "encryptKey" | "keyringFile">,
 ): Keyring | undefined {
   const { encryptKey, keyringFile } = settings;
-  if (keyringFile === "") return encryptKey === "" ? undefined : singleKey(encryptKey);
+  if (keyringFile === "") return keyringOfKey(encryptKey);
   if (encryptKey !== "")
     throw new OperatorError("Encryption key not allowed while using a keyring");
   const keys = readKeys(keyringFile);
@@ -40,12 +40,9 @@ export function saveKeyring(path: string, keys: readonly Bytes[]): void {
   askingSystem(failure, () => replaceFile(path, text, "as before"));
 }
 
-/** Refuses an `-encrypt` that is no key, before anything else happens. Throws {@link OperatorError}. */
-export function checkEncryptKey({ encryptKey }: Pick<Settings, "encryptKey">): void {
-  if (encryptKey !== "") singleKey(encryptKey);
-}
-
-function singleKey(text: string): Keyring {
+/** The keyring of `-encrypt`, undefined without one. Throws {@link OperatorError} if `text` is no key. */
+export function keyringOfKey(text: string): Keyring | undefined {
+  if (text === "") return undefined;
   return withPrefix("Invalid encryption key", () => new Keyring([decodeKey(text)]));
 }
 

@@ -90,8 +90,7 @@ function flagsOf(option: Option): OptionSpec[] {
     repeatable: kind === "list" || kind === "tags",
     ...(value === undefined ? {} : { value }),
   };
-  const main = { ...shape, flag, help };
-  return alias === undefined ? [main] : [main, { ...shape, flag: alias.flag, help: alias.help }];
+  return [{ flag, help }, ...(alias ? [alias] : [])].map((names) => ({ ...shape, ...names }));
 }
 
 function flagKind({ kind }: Option): OptionKind {

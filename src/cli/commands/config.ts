@@ -1,9 +1,8 @@
 import type { Config } from "../../agent/config/config.js";
 import { checkConfig } from "../../agent/config/config-check.js";
-import { describeSource, type Source } from "../../agent/config/merge.js";
-import { type Option, options } from "../../agent/config/settings.js";
+import { defaultSource, describeSource, type Source } from "../../agent/config/merge.js";
+import { type Option, options, writtenValue } from "../../agent/config/settings.js";
 import { configuredScripts } from "../../agent/handlers/handler-spec.js";
-import { formatDuration } from "../../base/duration.js";
 import { defaultPath } from "../../system/paths.js";
 import { UsageError, unknownSubcommand } from "../argv.js";
 import type { Command, OptionSpec, Terminal } from "../command.js";
@@ -56,8 +55,8 @@ const showCommand: Command = {
     const print = printer(args, terminal);
     const { config, faults } = await checkConfig(givenToAgent(args, terminal));
     for (const line of [...config.warnings, ...faults]) terminal.err(`${escapeControls(line)}\n`);
-    const all = options.map((option) => listed(option, config));
-    print(Object.fromEntries(all.map(asJson)), () => `${layOut(all.flatMap(rowsOf))}\n`);
+    const all = options.map((option) => shownSetting(option, config));
+    print(Object.fromEntries(all.map(asJson)), () => `${layOut(all.flatMap(settingRows))}\n`);
     return faults.length === 0 ? 0 : 1;
   },
 };
@@ -77,42 +76,28 @@ export const configCommand: Command = {
   },
 };
 
-type ListedOption = ReturnType<typeof listed>;
+type ShownSetting = ReturnType<typeof shownSetting>;
 
-function listed(option: Option, { origins, settings }: Config) {
+function shownSetting(option: Option, { origins, settings }: Config) {
   const { field, name } = option;
-  return { name, value: shown(option, settings[field]), origin: origins[field] };
+  return { name, value: writtenValue(option, settings[field]), origin: origins[field] };
 }
 
-/** A value as it could stand in a configuration file, unless it is a secret. */
-function shown({ kind, secret }: Option, value: unknown): unknown {
-  if (secret === true && value !== "") return "(hidden)";
-  if (kind === "duration" || kind === "limit") return formatDuration(value as number);
-  return value instanceof Map ? Object.fromEntries(value) : (value ?? null);
+/** One line; of a list that is not empty one for each item, of tags one for each key. */
+function settingRows({ name, origin, value }: ShownSetting): string[][] {
+  if ("kind" in origin) return [row(name, value, origin)];
+  const items = Object.entries(value as object);
+  if (items.length === 0) return [row(name, value)];
+  if ("length" in origin) return items.map(([, item], index) => row(name, item, origin[index]));
+  return items.map(([key, text]) => row(`${name}.${key}`, text, origin.get(key)));
 }
 
-/** One line; of a list one for each item, of tags one for each key. */
-function rowsOf({ name, origin, value }: ListedOption): string[][] {
-  if (Array.isArray(value)) {
-    const sources = origin as readonly Source[];
-    if (value.length === 0) return [[name, "[]", "default"]];
-    return value.map((item, index) => row(name, item, sources[index]));
-  }
-  if (origin instanceof Map) {
-    const tags = Object.entries(value as Record<string, string>);
-    if (tags.length === 0) return [[name, "{}", "default"]];
-    return tags.map(([key, text]) => row(`${name}.${key}`, text, origin.get(key)));
-  }
-  return [row(name, value, origin as Source)];
-}
-
-function row(name: string, value: unknown, source: Source | undefined): string[] {
-  const from = source === undefined ? "default" : describeSource(source);
-  return [name, JSON.stringify(value), from].map(escapeControls);
+function row(name: string, value: unknown, source: Source = defaultSource): string[] {
+  return [name, JSON.stringify(value), describeSource(source)].map(escapeControls);
 }
 
 /** A single value has a `source`, a list or the tags have `sources` of the same shape. */
-function asJson({ name, origin, value }: ListedOption): [string, object] {
+function asJson({ name, origin, value }: ShownSetting): [string, object] {
   if (Array.isArray(origin)) return [name, { value, sources: origin }];
   if (origin instanceof Map) return [name, { value, sources: Object.fromEntries(origin) }];
   return [name, { value, source: origin }];
