@@ -57,11 +57,11 @@ export class EventHub {
   #isStopped = false;
 
   constructor(options: EventHubOptions) {
-    const { log, members, now } = options;
+    const { log, now } = options;
     this.journal = options.journal ?? new HandlerJournal({ log, now, wallClock: () => Date.now() });
     const host = { schedule, ...options, journal: this.journal };
     this.#context = { ...host, slots: new RunSlots(parallelRuns), runner: new ScriptRunner(host) };
-    this.stateHandlers = new StateHandlers(this.#context, members);
+    this.stateHandlers = new StateHandlers(this.#context);
   }
 
   /** What {@link stop} and removed handlers left undone is not counted. */

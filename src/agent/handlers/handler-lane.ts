@@ -40,6 +40,7 @@ const lossPeriod: Millis = seconds(10);
 export class HandlerLane {
   readonly #context: LaneContext;
   readonly #queue = new HandlerQueue();
+  readonly counts: QueueCounts = this.#queue;
   /** Also those that {@link retire} took away, of which one may still run. */
   readonly #scripts: ReadonlySet<string>;
   #handlers: readonly HandlerSpec[];
@@ -67,10 +68,6 @@ export class HandlerLane {
     return this.#working !== undefined;
   }
 
-  get counts(): QueueCounts {
-    return this.#queue;
-  }
-
   /** Members, messages and errands that wait. */
   get waiting(): number {
     return this.#queue.length + this.#errands.length;
@@ -94,8 +91,7 @@ export class HandlerLane {
   /** Runs an errand before the events that wait, and ends a rest for it. False if there is no room for it. */
   send(errand: Errand): boolean {
     if (this.#errands.length >= maxErrands || this.#stopped) return false;
-    const isTheNext = this.#rest?.run === errand.of;
-    if (isTheNext) this.#hurried.push(errand);
+    if (this.#rest?.run === errand.of) this.#hurried.push(errand);
     else this.#errands.push(errand);
     this.#rest?.end();
     this.#begin();

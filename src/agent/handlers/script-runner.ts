@@ -5,7 +5,7 @@ import type { Meter } from "../../base/meter.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
 import { type HandlerNews, handlerEnvironment, handlerInput } from "../../handler/handler-input.js";
 import { type ScriptResult, ScriptRun, slowAfter } from "../../handler/handler-runner.js";
-import type { QueryEvent, SerfEvent } from "../../serf/events.js";
+import type { SerfEvent } from "../../serf/events.js";
 import type { Environment } from "../../system/process-group.js";
 import { inTime, type Schedule } from "../../system/timers.js";
 import type { HandlerJournal } from "../journal/handler-journal.js";
@@ -117,20 +117,16 @@ export class ScriptRunner {
   }
 
   #conclude(script: string, news: HandlerNews, ended: ScriptResult): void {
-    const { journal, log } = this.#host;
+    const { journal, log, respond } = this.#host;
     const { failure, output, writtenBytes } = ended;
     if (writtenBytes > output.length) {
       log.debug({ script, writtenBytes, kept: output.length }, "script output was cut to its end");
     }
     log.debug({}, `Event '${news.kind}' script output: ${journal.textOf(ended)}`);
     if (failure !== undefined) log.error({}, `Error invoking script '${script}': ${failure}`);
-    else if (news.kind === "query" && output.length > 0) this.#respond(news, Buffer.from(output));
-  }
-
-  #respond(query: QueryEvent, output: Bytes): void {
-    const { log, respond } = this.#host;
-    const fault = attempt(() => respond(query.id, output));
+    if (failure !== undefined || news.kind !== "query" || output.length === 0) return;
+    const fault = attempt(() => respond(news.id, Buffer.from(output)));
     if (!(fault instanceof Error)) return;
-    log.warn({}, `Failed to respond to query '${query.name}': ${fault.message}`);
+    log.warn({}, `Failed to respond to query '${news.name}': ${fault.message}`);
   }
 }

@@ -7,6 +7,8 @@ import type { StateHandlerSpec } from "./handler-spec.js";
 import { type LaneContext, type Resting, restAfter } from "./lane-context.js";
 import type { HandlerHost } from "./script-runner.js";
 
+type StateContext = LaneContext & Pick<HandlerHost, "members">;
+
 /** One handler, and the list that its script knows. */
 interface StateLane {
   readonly spec: StateHandlerSpec;
@@ -31,8 +33,7 @@ const longestWait: Millis = 500;
  * no harm then, and a script that failed makes up for all that it missed.
  */
 export class StateHandlers {
-  readonly #context: LaneContext;
-  readonly #members: HandlerHost["members"];
+  readonly #context: StateContext;
   /** By filter and script. */
   #lanes = new Map<string, StateLane>();
   /** Ends of the runs that are under way, by script: none runs twice at a time, whatever its filters. */
@@ -41,9 +42,8 @@ export class StateHandlers {
   #cancel: () => void = () => {};
   #stopped = false;
 
-  constructor(context: LaneContext, members: HandlerHost["members"]) {
+  constructor(context: StateContext) {
     this.#context = context;
-    this.#members = members;
   }
 
   /** Handlers that stay go on where they are; a new one is run for the list as it is. */
@@ -81,7 +81,7 @@ export class StateHandlers {
    * first new run when it has ended; with undefined if there is none.
    */
   async repeat(script: string): Promise<number | undefined> {
-    if (this.#members() === undefined) return undefined;
+    if (this.#context.members() === undefined) return undefined;
     const [first] = await Promise.all(this.#lanesOf(script).map((lane) => this.#askFor(lane)));
     return first;
   }
@@ -122,10 +122,10 @@ export class StateHandlers {
 
   /** Runs the script once if it has to. True if it did: the list may have changed meanwhile. */
   async #step(lane: StateLane): Promise<boolean> {
-    const { runner, slots } = this.#context;
+    const { members, runner, slots } = this.#context;
     const { failed, spec } = lane;
     const askers = lane.askers.splice(0);
-    const list = lane.isStopped ? undefined : this.#members()?.filter((one) => matches(spec, one));
+    const list = lane.isStopped ? undefined : members()?.filter((one) => matches(spec, one));
     if (list === undefined) {
       for (const done of askers) done(undefined);
       return false;

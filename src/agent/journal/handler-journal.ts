@@ -1,3 +1,4 @@
+import { groupBy } from "../../base/collections.js";
 import type { Log } from "../../base/log.js";
 import type { Member } from "../../base/member.js";
 import { programOf } from "../../base/shell-words.js";
@@ -50,15 +51,11 @@ interface RunOutcome extends ScriptResult {
   readonly took: Millis;
 }
 
+const noRuns: HandlerCounts = { runs: 0, failures: 0, timeouts: 0, retries: 0, givenUp: 0 };
+
 /** What a handler has done since the agent's start. */
 class RunTally {
-  readonly counts = {
-    runs: 0,
-    failures: 0,
-    timeouts: 0,
-    retries: 0,
-    givenUp: 0,
-  } satisfies HandlerCounts;
+  readonly counts = { ...noRuns };
   readonly times = { sumMillis: 0, buckets: [...runTimeBounds, 0].fill(0) } satisfies RunTimes;
   lastSuccess: WallTime | undefined;
 
@@ -241,15 +238,10 @@ export class HandlerJournal {
   #put(record: RunRecord): void {
     this.#runs.set(record.id, record);
     if (this.#runs.size <= maxRuns) return;
-    const oldest = new Map<string, { id: number; count: number }>();
-    for (const { end, id, script } of this.#runs.values()) {
-      if (end === undefined) continue;
-      const known = oldest.get(script);
-      if (known === undefined) oldest.set(script, { id, count: 1 });
-      else known.count += 1;
-    }
-    const [most] = [...oldest.values()].sort((one, other) => other.count - one.count);
-    if (most !== undefined) this.#runs.delete(most.id);
+    const ended = this.runs().filter(({ end }) => end !== undefined);
+    const byScript = [...groupBy(ended, ({ script }) => script).values()];
+    const [most] = byScript.sort((one, other) => other.length - one.length);
+    if (most !== undefined) this.#runs.delete(most[0].id);
   }
 
   #putEnd(record: RunRecord, end: RunEnd): void {
@@ -264,22 +256,7 @@ export class HandlerJournal {
   }
 
   #replay(lines: readonly JournalLine[]): void {
-    for (const line of lines) {
-      switch (line.kind) {
-        case "head":
-          this.#nextId = Math.max(this.#nextId, line.nextId);
-          break;
-        case "begun":
-          this.#put(line.run);
-          this.#nextId = Math.max(this.#nextId, line.run.id + 1);
-          break;
-        case "ended":
-          this.#replayEnd(line.id, line.end);
-          break;
-        case "seen":
-          this.#present.set(line.script, new Set(line.present.slice(0, maxPresent)));
-      }
-    }
+    for (const line of lines) this.#replayLine(line);
     for (const record of this.runs()) {
       if (record.end === undefined) this.#put({ ...record, end: interruptedEnd });
     }
@@ -289,11 +266,20 @@ export class HandlerJournal {
       .sort((one, other) => one.id - other.id);
   }
 
-  #replayEnd(id: number, end: RunEnd): void {
-    const record = this.#runs.get(id);
-    if (record === undefined) return;
-    if (end.result === "ok") this.#watch(record.script);
-    this.#putEnd(record, end);
+  #replayLine(line: JournalLine): void {
+    if (line.kind === "head") {
+      this.#nextId = Math.max(this.#nextId, line.nextId);
+    } else if (line.kind === "begun") {
+      this.#put(line.run);
+      this.#nextId = Math.max(this.#nextId, line.run.id + 1);
+    } else if (line.kind === "seen") {
+      this.#present.set(line.script, new Set(line.present.slice(0, maxPresent)));
+    } else {
+      const record = this.#runs.get(line.id);
+      if (record === undefined) return;
+      if (line.end.result === "ok") this.#watch(record.script);
+      this.#putEnd(record, line.end);
+    }
   }
 }
 

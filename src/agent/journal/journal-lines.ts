@@ -59,15 +59,13 @@ export function isOfLaterRelease(head: string): boolean {
 export function parseJournalLine(text: string): JournalLine | undefined {
   const fields = parseObject(text);
   if (fields === undefined) return undefined;
-  if ("gossipdHandlerJournal" in fields) return readHead(fields);
+  const { gossipdHandlerJournal: form, nextId, present, script } = fields;
+  if (form === version && isCount(nextId)) return { kind: "head", nextId };
+  if (form !== undefined) return undefined;
   if ("run" in fields) return readBegun(fields);
   if ("ended" in fields) return readEnded(fields);
-  return "present" in fields ? readSeen(fields) : undefined;
-}
-
-function readHead({ gossipdHandlerJournal, nextId }: Fields): JournalLine | undefined {
-  if (gossipdHandlerJournal !== version || !isCount(nextId)) return undefined;
-  return { kind: "head", nextId };
+  if (typeof script !== "string" || !isTexts(present)) return undefined;
+  return { kind: "seen", script, present };
 }
 
 function readBegun(fields: Fields): JournalLine | undefined {
@@ -94,11 +92,6 @@ function readEnded(fields: Fields): JournalLine | undefined {
     output,
   };
   return { kind: "ended", id: ended, end };
-}
-
-function readSeen({ present, script }: Fields): JournalLine | undefined {
-  if (typeof script !== "string" || !isTexts(present)) return undefined;
-  return { kind: "seen", script, present };
 }
 
 function plainMember({ address, name, status, tags }: Member): object {

@@ -61,25 +61,16 @@ export const interruptedEnd: RunEnd = {
   output: "",
 };
 
+/** What stands for the end of a run that is under way. */
+const noEnd = { ...interruptedEnd, result: "running", failure: null } as const;
+
 /** A run as clients are told of it. */
 export function handlerRun(record: RunRecord): HandlerRun {
-  const { attempt, cause, count, end, event, filters, id, script } = record;
-  return {
-    id,
-    script,
-    filters,
-    event,
-    nodes: record.names.slice(0, maxNamed),
-    count,
-    startedAt: new Date(record.startedAt).toISOString(),
-    tookMillis: end?.tookMillis ?? null,
-    attempt,
-    cause,
-    result: end?.result ?? "running",
-    failure: end?.failure ?? null,
-    exitStatus: end?.exitStatus ?? null,
-    output: end?.output ?? "",
-  };
+  const { attempt, cause, count, end = noEnd, event, filters, id, names, script } = record;
+  const { exitStatus, failure, output, result, tookMillis } = end;
+  const subject = { id, script, filters, event, nodes: names.slice(0, maxNamed), count };
+  const time = { startedAt: new Date(record.startedAt).toISOString(), tookMillis };
+  return { ...subject, ...time, attempt, cause, result, failure, exitStatus, output };
 }
 
 export function handlerOf({ event, script }: Pick<RunRecord, "event" | "script">): HandlerName {

@@ -86,7 +86,7 @@ function handlersOf(...texts: string[]) {
         }),
     },
   };
-  const handlers = new StateHandlers(context, () => members);
+  const handlers = new StateHandlers({ ...context, members: () => members });
   handlers.replace(texts.map(spec));
   /** Lets what a promise holds up come to its end. */
   const settle = () => new Promise((resolve) => setImmediate(resolve));
