@@ -52,10 +52,8 @@ export function healthFile(env: NodeJS.ProcessEnv, served: Served, standing: () 
     writeIn(renewal);
     const facts = standing();
     const verdicts = [false, true].map((mustBeReady) => verdictOn(facts, mustBeReady));
-    const lines = [
-      `${Math.floor(uptime()) + validity} ${process.pid} ${stat[21]} ${stat[27]}`,
-      ...verdicts.map(({ code, text }) => `${code} ${text}`),
-    ];
+    const head = `${Math.floor(uptime()) + validity} ${process.pid} ${stat[21]} ${stat[27]}`;
+    const lines = [head, ...verdicts.map(({ code, text }) => `${code} ${text}`)];
     // Where nothing can be written, or the file is another user's, checks ask the agent.
     unlessRefused(() => {
       rmSync(temporary, { force: true });

@@ -2,7 +2,7 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { existsSync } from "node:fs";
 import { isatty } from "node:tty";
 import { deferred } from "../base/deferred.js";
-import { systemFault } from "../base/system-texts.js";
+import { systemCode, systemFault } from "../base/system-texts.js";
 import { longestTimer, type Millis, seconds } from "../base/units.js";
 import { findInPath, kindOfPath, placesOf } from "../system/paths.js";
 import { type Environment, ignores, signalGroup, signalProcess } from "../system/process-group.js";
@@ -217,17 +217,15 @@ export function spawnAtTerminal(
 
 /** A shell passes no variables on whose names it could not use itself, such as `discovery.type`: env does. */
 function hiddenVariables(environment: Environment): string[] {
-  const hidden = Object.entries(environment).filter(
-    ([name, value]) => value !== undefined && !/^[A-Za-z_]\w*$/.test(name),
-  );
-  return hidden.length === 0
-    ? []
-    : ["/usr/bin/env", ...hidden.map(([name, value]) => `${name}=${value}`)];
+  const hidden = Object.entries(environment)
+    .filter(([name, value]) => value !== undefined && !/^[A-Za-z_]\w*$/.test(name))
+    .map(([name, value]) => `${name}=${value}`);
+  return hidden.length === 0 ? [] : ["/usr/bin/env", ...hidden];
 }
 
 /** Why `program` could not be started, with a shell's status: 127 if there is none, 126 if it is none. */
 function notStarted(program: string, environment: Environment, thrown: unknown): Ending {
-  const { code = "" } = thrown as NodeJS.ErrnoException;
+  const code = systemCode(thrown);
   const found = placesOf(program, environment.PATH).find((path) => existsSync(path));
   const because = (status: 126 | 127, reason: string): Ending => ({
     kind: "not started",
@@ -235,8 +233,7 @@ function notStarted(program: string, environment: Environment, thrown: unknown):
     reason: `${JSON.stringify(program)}: ${reason}`,
   });
   if (code === "ENOENT" && found === undefined) {
-    const where = program.includes("/") ? "no such file" : "no such program in PATH";
-    return because(127, where);
+    return because(127, program.includes("/") ? "no such file" : "no such program in PATH");
   }
   // The system says the same of a program whose interpreter or loader is missing.
   if (code === "ENOENT") return because(126, `the interpreter that ${found} needs is missing`);

@@ -86,17 +86,12 @@ async function askCommand(
   child.closeOutput();
   const fault = end === undefined ? `no end in ${limit} ms` : faultOf(end);
   if (fault === undefined) return undefined;
-  const said = lastLine(tail);
-  return `${command.slice(0, 100)}: ${said === "" ? fault : `${fault}: ${said}`}`;
+  const said = Buffer.from(tail.bytes()).toString().trim().split("\n").at(-1)?.trim();
+  return `${command.slice(0, 100)}: ${said ? `${fault}: ${said}` : fault}`;
 }
 
 function faultOf({ fault, signal, status }: ChildEnd): Complaint {
   if (fault !== undefined) return systemFault(fault);
   if (signal !== null) return `ended by ${signal}`;
   return status === 0 ? undefined : `exit status ${status}`;
-}
-
-function lastLine(tail: OutputTail): string {
-  const lines = Buffer.from(tail.bytes()).toString().trim().split("\n");
-  return (lines.at(-1) ?? "").trim();
 }

@@ -9,11 +9,7 @@ export type ReadyCheck =
 /** More would be asked at once. */
 const maxChecks = 32;
 
-export interface CheckTexts {
-  readonly checkTcp: readonly string[];
-  readonly checkHttp: readonly string[];
-  readonly checkExec: readonly string[];
-}
+export type CheckTexts = Readonly<Record<`check${"Tcp" | "Http" | "Exec"}`, readonly string[]>>;
 
 /** Reads what an operator wants checked. Throws {@link OperatorError}. */
 export function parseChecks({ checkExec, checkHttp, checkTcp }: CheckTexts): readonly ReadyCheck[] {

@@ -167,9 +167,7 @@ function quoteIfNeeded(text: string): string {
 }
 
 /** Also those that have the rest of a line shown backwards. */
-const controls =
-  // biome-ignore lint/suspicious/noControlCharactersInRegex: these are what has to go
-  /[\u0000-\u001f\u007f-\u009f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]/g;
+const controls = /[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}]/gu;
 
 function escapeControls(text: string): string {
   return text.replace(controls, (character) => {

@@ -147,11 +147,8 @@ const maxPathBytes = 107;
 
 function socketPath(text: string): string {
   const path = text.slice("unix:".length);
-  if (!path.startsWith("/")) {
-    throw new OperatorError(`-http-addr ${text}: the path has to be absolute, as in unix:/path`);
-  }
-  if (Buffer.byteLength(path) > maxPathBytes || path.includes("\0")) {
-    throw new OperatorError(`-http-addr ${text}: the path has to be at most ${maxPathBytes} bytes`);
-  }
-  return path;
+  const isAbsolute = path.startsWith("/");
+  if (isAbsolute && Buffer.byteLength(path) <= maxPathBytes && !path.includes("\0")) return path;
+  const need = isAbsolute ? `at most ${maxPathBytes} bytes` : "absolute, as in unix:/path";
+  throw new OperatorError(`-http-addr ${text}: the path has to be ${need}`);
 }

@@ -128,7 +128,6 @@ export class Driver {
   }
 
   #carryOut(output: SerfOutput): void {
-    const { onEvent } = this.#parts;
     const { tcp } = this.#sockets;
     switch (output.kind) {
       case "packet":
@@ -144,7 +143,7 @@ export class Driver {
         tcp.close(output.stream);
         return;
       case "event":
-        onEvent(output.event);
+        this.#parts.onEvent(output.event);
         return;
       case "record":
         this.#parts.onRecord?.(output.record);

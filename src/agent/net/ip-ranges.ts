@@ -7,34 +7,18 @@ export interface IpRange {
   readonly bits: number;
 }
 
-const loopback = ranges("127.0.0.0/8", "::1/128");
-const linkLocal = ranges("169.254.0.0/16", "fe80::/10");
+export const isLoopback = among("127.0.0.0/8 ::1/128");
+export const isLinkLocal = among("169.254.0.0/16 fe80::/10");
 /** RFC 1918, RFC 6598 and RFC 4193. */
-const privateUse = ranges(
-  "10.0.0.0/8",
-  "172.16.0.0/12",
-  "192.168.0.0/16",
-  "100.64.0.0/10",
-  "fc00::/7",
-);
+export const isPrivate = among("10.0.0.0/8 172.16.0.0/12 192.168.0.0/16 100.64.0.0/10 fc00::/7");
 /** Never routed in the Internet: documentation and benchmarks (RFC 5737, RFC 3849, RFC 2544). */
-const reserved = ranges(
-  "192.0.2.0/24",
-  "198.51.100.0/24",
-  "203.0.113.0/24",
-  "198.18.0.0/15",
-  "2001:db8::/32",
-);
-
-export const isLoopback = (ip: Bytes): boolean => isIn(loopback, ip);
-export const isLinkLocal = (ip: Bytes): boolean => isIn(linkLocal, ip);
-export const isPrivate = (ip: Bytes): boolean => isIn(privateUse, ip);
+const isReserved = among("192.0.2.0/24 198.51.100.0/24 203.0.113.0/24 198.18.0.0/15 2001:db8::/32");
 /** Not confined to this host or its link. */
 export const isRouted = (ip: Bytes): boolean => !isLoopback(ip) && !isLinkLocal(ip);
 
 /** True if the address can be reached from the Internet. */
 export function isPublic(ip: Bytes): boolean {
-  return !isIn([...loopback, ...linkLocal, ...privateUse, ...reserved], ip);
+  return isRouted(ip) && !isPrivate(ip) && !isReserved(ip);
 }
 
 /** `0.0.0.0` or `::`: all addresses of the host. */
@@ -42,8 +26,10 @@ export function isUnspecified(ip: Bytes): boolean {
   return unmapped(ip).every((byte) => byte === 0);
 }
 
-function ranges(...texts: string[]): IpRange[] {
-  return texts.map(parseRange);
+/** Tells whether an address is in one of the networks, which have blanks between them. */
+function among(networks: string): (ip: Bytes) => boolean {
+  const ranges = networks.split(" ").map(parseRange);
+  return (ip) => isIn(ranges, ip);
 }
 
 /** Reads `10.0.0.0/8`, or one address. Throws {@link OperatorError}. */

@@ -40,8 +40,7 @@ export interface OwnAddressParts {
  * or when a container changes its network; one that the operator gave stays, and its loss is told.
  */
 export class OwnAddress {
-  readonly #parts: OwnAddressParts;
-  readonly #routes: RouteFinder;
+  readonly #parts: Required<OwnAddressParts>;
   #bound: Address;
   #looks = 0;
   /** Whether the host had the address at the last look; behind address translation it never has. */
@@ -51,8 +50,7 @@ export class OwnAddress {
   #cancel: (() => void) | undefined;
 
   constructor(parts: OwnAddressParts) {
-    this.#parts = parts;
-    this.#routes = parts.routes ?? systemRoutes;
+    this.#parts = { routes: systemRoutes, schedule, ...parts };
     this.#bound = parts.bound;
   }
 
@@ -83,8 +81,7 @@ export class OwnAddress {
   }
 
   #wait(): void {
-    const after = this.#parts.schedule ?? schedule;
-    this.#cancel = after(interval, () => void this.#look());
+    this.#cancel = this.#parts.schedule(interval, () => void this.#look());
   }
 
   async #look(): Promise<void> {
@@ -143,11 +140,11 @@ export class OwnAddress {
 
   /** On the way to the others; without members and seeds, any that others may reach. */
   async #choose(): Promise<Bytes | undefined> {
-    const { seeds } = this.#parts;
+    const { routes, seeds } = this.#parts;
     const others = this.#others().map(({ address }) => address);
-    if (others.length === 0 && seeds.length === 0) return addressToAdvertise(this.#routes.own());
-    const targets = others.length > 0 ? others : await this.#routes.lookUp(seeds, lookUpTime);
-    return await sourceTowards(targets, this.#routes);
+    if (others.length === 0 && seeds.length === 0) return addressToAdvertise(routes.own());
+    const targets = others.length > 0 ? others : await routes.lookUp(seeds, lookUpTime);
+    return await sourceTowards(targets, routes);
   }
 
   #move(ip: Bytes): void {
@@ -161,7 +158,7 @@ export class OwnAddress {
   }
 
   #has(ip: Bytes): boolean {
-    return this.#routes.own().some((one) => sameIp(one, ip));
+    return this.#parts.routes.own().some((one) => sameIp(one, ip));
   }
 
   #others(): readonly Member[] {

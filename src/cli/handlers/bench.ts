@@ -1,6 +1,6 @@
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { delimiter, isAbsolute, join, relative, resolve } from "node:path";
+import { delimiter, join, relative, resolve } from "node:path";
 import type { Member } from "../../base/member.js";
 import { shellQuoted } from "../../base/shell-words.js";
 import type { Millis } from "../../base/units.js";
@@ -130,8 +130,7 @@ function scriptTexts(script: string): string[] {
     if (!word.includes("/")) return [];
     try {
       const path = resolve(word);
-      const { size } = statSync(path);
-      return size <= maxScriptBytes ? [readFileSync(path, "utf8")] : [];
+      return statSync(path).size <= maxScriptBytes ? [readFileSync(path, "utf8")] : [];
     } catch {
       return [];
     }
@@ -145,16 +144,11 @@ function writtenOutside(words: string[], folders: readonly string[], at: number)
   return [...paths].filter((path) => {
     if (/^\/(proc|dev|sys)(\/|$)/.test(path) || path.includes("gossipd-handlers-test-"))
       return false;
-    if (folders.some((folder) => isIn(folder, path))) return false;
+    if (folders.some((folder) => !relative(folder, path).startsWith(".."))) return false;
     // Others write into shared folders all the time.
     if (kindOfPath(path) !== "file") return false;
     return (statSync(path, { throwIfNoEntry: false })?.mtimeMs ?? 0) >= at;
   });
-}
-
-function isIn(folder: string, path: string): boolean {
-  const way = relative(folder, path);
-  return way === "" || (!way.startsWith("..") && !isAbsolute(way));
 }
 
 /**

@@ -31,7 +31,9 @@ export function readMembers(path: string): readonly Member[] {
   const value = withPrefix(path, () => parseFirstJson(readTextFile(path, maxBytes)));
   const list = isObject(value) ? value.members : value;
   if (!Array.isArray(list)) throw new OperatorError(`${path}: expected a list of members`);
-  return list.map((one, index) => readMember(one, `${path}: member ${index + 1}`));
+  return list.map((one, index) =>
+    withPrefix(`${path}: member ${index + 1}`, () => readMember(one)),
+  );
 }
 
 export function sampleMember(name: string, ip: number[], tags: Record<string, string>): Member {
@@ -39,29 +41,29 @@ export function sampleMember(name: string, ip: number[], tags: Record<string, st
   return { name, address, tags: new Map(Object.entries(tags)), status: "alive", ...versions };
 }
 
-function readMember(value: unknown, where: string): Member {
-  if (!isObject(value)) throw new OperatorError(`${where}: expected an object`);
+function readMember(value: unknown): Member {
+  if (!isObject(value)) throw new OperatorError("expected an object");
   const { name, status: given = "alive", tags = {} } = value;
-  if (typeof name !== "string" || name === "") throw new OperatorError(`${where}: has no name`);
+  if (typeof name !== "string" || name === "") throw new OperatorError("has no name");
   const status = statuses.find((one) => one === given);
   if (status === undefined) {
-    throw new OperatorError(`${where}: status is none of alive, leaving, left and failed`);
+    throw new OperatorError("status is none of alive, leaving, left and failed");
   }
   if (!isObject(tags) || !isTexts(Object.values(tags))) {
-    throw new OperatorError(`${where}: tags is no object of texts`);
+    throw new OperatorError("tags is no object of texts");
   }
   const pairs = Object.entries(tags as Record<string, string>);
-  return { name, address: addressOf(value, where), tags: new Map(pairs), status, ...versions };
+  return { name, address: addressOf(value), tags: new Map(pairs), status, ...versions };
 }
 
-function addressOf({ addr, ip, port }: Record<string, unknown>, where: string): Member["address"] {
+function addressOf({ addr, ip, port }: Record<string, unknown>): Member["address"] {
   const text = [ip, addr].find((one) => typeof one === "string") ?? "";
   const [, bracketed, plain, behind] = /^(?:\[([^\]]+)\]|([^:]+)):(\d+)$/.exec(text) ?? [];
   const bytes = parseIp(bracketed ?? plain ?? text);
-  if (bytes === undefined) throw new OperatorError(`${where}: has no address (addr or ip)`);
+  if (bytes === undefined) throw new OperatorError("has no address (addr or ip)");
   const number = Number(behind ?? port ?? defaultPort);
   if (!Number.isInteger(number) || number < 0 || number > 65_535) {
-    throw new OperatorError(`${where}: port is none`);
+    throw new OperatorError("port is none");
   }
   return { ip: bytes, port: number };
 }

@@ -4,19 +4,16 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { systemCode } from "../../base/system-texts.js";
 import type { Bytes, Millis } from "../../base/units.js";
-import { ScriptRun } from "../../handler/handler-runner.js";
-import { type Environment, signalProcess } from "../../system/process-group.js";
+import { type RunOptions, ScriptRun } from "../../handler/handler-runner.js";
+import { signalProcess } from "../../system/process-group.js";
 import { allProcesses } from "../../system/processes.js";
 
 /** A pipe holds so much on Linux; more is given as the agent does, and then we cannot tell what was read. */
 const pipeBytes = 60_000;
 
-export interface TrialInput {
-  readonly script: string;
+type TrialInput = Pick<RunOptions, "script" | "environment" | "timeout"> & {
   readonly stdin: Bytes;
-  readonly environment: Environment;
-  readonly timeout: Millis;
-}
+};
 
 /** What came of one run. */
 export interface ScriptTrial {
