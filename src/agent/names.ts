@@ -56,7 +56,7 @@ export class Names implements AgentPart {
     const { DnsServer } = await lateModule(() => import("./net/dns-server.js"));
     const { Directory } = await lateModule(() => import("../dns/directory.js"));
     const zone = (): Zone => this.#zone(open.plan, Directory);
-    const allows = (ip: Bytes): boolean => isAllowed(open.plan, ip);
+    const allows = (ip: Bytes): boolean => mayAsk(open.plan, ip);
     const open = { server: new DnsServer({ log, now, schedule, zone, allows }), plan };
     this.#open = open;
     for (const address of plan.addresses) {
@@ -129,6 +129,6 @@ export class Names implements AgentPart {
   }
 }
 
-function isAllowed({ allow }: DnsPlan, ip: Bytes): boolean {
+function mayAsk({ allow }: DnsPlan, ip: Bytes): boolean {
   return allow.length === 0 ? isPrivate(ip) || isLinkLocal(ip) : isIn(allow, ip);
 }

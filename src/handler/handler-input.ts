@@ -78,7 +78,7 @@ export function inheritedEnvironment(own: Environment, rpcAddress: string): Envi
 
 /** What a script reads on stdin: the members, or the payload. */
 export function handlerInput(event: HandlerNews): Bytes {
-  if (event.kind === "user" || event.kind === "query") return endedLine(event.payload);
+  if (event.kind === "user" || event.kind === "query") return withNewline(event.payload);
   if (event.kind === "state" && event.json) return encodeText(membersAsJson(event.members));
   return encodeText(event.members.map(memberLine).join(""));
 }
@@ -109,7 +109,7 @@ function cleaned(text: string): string {
   return text.replaceAll("\t", "\\t").replaceAll("\n", "\\n");
 }
 
-function endedLine(payload: Bytes): Bytes {
+function withNewline(payload: Bytes): Bytes {
   if (payload.length === 0 || payload[payload.length - 1] === 0x0a) return payload;
   return Buffer.concat([payload, Buffer.from("\n")]);
 }

@@ -21,11 +21,15 @@ export async function askAll(
   environment: Environment,
 ): Promise<Complaint> {
   const limit = Math.min(timeout, longestTimer);
-  const faults = await Promise.all(checks.map((check) => ask(check, limit, environment)));
+  const faults = await Promise.all(checks.map((check) => runCheck(check, limit, environment)));
   return faults.find((fault) => fault !== undefined);
 }
 
-async function ask(check: ReadyCheck, limit: Millis, environment: Environment): Promise<Complaint> {
+async function runCheck(
+  check: ReadyCheck,
+  limit: Millis,
+  environment: Environment,
+): Promise<Complaint> {
   try {
     switch (check.kind) {
       case "tcp":
@@ -84,13 +88,13 @@ async function askCommand(
   // What it said last may still be in the pipe.
   await new Promise((resolve) => setImmediate(resolve));
   child.closeOutput();
-  const fault = end === undefined ? `no end in ${limit} ms` : faultOf(end);
+  const fault = end === undefined ? `no end in ${limit} ms` : complaintAbout(end);
   if (fault === undefined) return undefined;
   const said = Buffer.from(tail.bytes()).toString().trim().split("\n").at(-1)?.trim();
   return `${command.slice(0, 100)}: ${said ? `${fault}: ${said}` : fault}`;
 }
 
-function faultOf({ fault, signal, status }: ChildEnd): Complaint {
+function complaintAbout({ fault, signal, status }: ChildEnd): Complaint {
   if (fault !== undefined) return systemFault(fault);
   if (signal !== null) return `ended by ${signal}`;
   return status === 0 ? undefined : `exit status ${status}`;

@@ -191,7 +191,7 @@ export class Supervisor {
   #ended(ending: Ending): void {
     this.#cancel();
     this.#application = undefined;
-    const status = statusOf(ending);
+    const status = shellStatus(ending);
     this.#lastEnding = ending;
     const { log } = this.#host;
     const life = Math.round(this.#host.now() - this.#startedAt);
@@ -218,13 +218,13 @@ export class Supervisor {
   }
 
   #conclude(): void {
-    this.#status = this.#lastEnding === undefined ? 0 : statusOf(this.#lastEnding);
+    this.#status = this.#lastEnding === undefined ? 0 : shellStatus(this.#lastEnding);
     this.#host.over(this.#status);
   }
 }
 
 /** The status that a shell would have of it: 128 and the signal's number for one that was ended by a signal. */
-function statusOf(ending: Ending): number {
+function shellStatus(ending: Ending): number {
   return ending.kind === "signalled" ? 128 + system.signals[ending.signal] : ending.status;
 }
 

@@ -101,11 +101,11 @@ function readList(option: Option, text: string, fail: Fail): string[] {
       ? value
       : fail("expected a JSON array of strings, since it begins with [");
   }
-  return trimmed(text.split("\n").flatMap((line) => (isAddresses ? addressesIn(line) : line)));
+  return nonBlank(text.split("\n").flatMap((line) => (isAddresses ? splitAddresses(line) : line)));
 }
 
 /** A command that finds members to join has the rest of its line, commas and all. */
-function addressesIn(line: string): string[] {
+function splitAddresses(line: string): string[] {
   const at = line.search(/(?<![^,\s])exec=/);
   return at < 0 ? line.split(",") : [...line.slice(0, at).split(","), line.slice(at)];
 }
@@ -117,7 +117,7 @@ function readTags(text: string, fail: Fail): Map<string, unknown> {
     return fail("expected a JSON object of strings, since it begins with {");
   }
   const tags = new Map<string, string>();
-  for (const item of trimmed(text.split(/[,\n]/))) {
+  for (const item of nonBlank(text.split(/[,\n]/))) {
     const at = item.indexOf("=");
     if (at < 1) fail("expected key=value; a value with a comma needs a JSON object", item);
     tags.set(item.slice(0, at), item.slice(at + 1));
@@ -125,7 +125,7 @@ function readTags(text: string, fail: Fail): Map<string, unknown> {
   return tags;
 }
 
-function trimmed(items: readonly string[]): string[] {
+function nonBlank(items: readonly string[]): string[] {
   return items.map((item) => item.trim()).filter(Boolean);
 }
 

@@ -21,7 +21,7 @@ export function loadKeyring(
   if (keyringFile === "") return keyringOfKey(encryptKey);
   if (encryptKey !== "")
     throw new OperatorError("Encryption key not allowed while using a keyring");
-  const keys = readKeys(keyringFile);
+  const keys = readKeyringFile(keyringFile);
   if (keys.length === 0) throw new OperatorError("Keyring file contains no keys");
   const decoded = keys.map((key) =>
     withPrefix("Failed to decode key from keyring", () => decodeKey(key)),
@@ -46,7 +46,7 @@ export function keyringOfKey(text: string): Keyring | undefined {
   return withPrefix("Invalid encryption key", () => new Keyring([decodeKey(text)]));
 }
 
-function readKeys(path: string): readonly string[] {
+function readKeyringFile(path: string): readonly string[] {
   const text = askingSystem(`open ${path}`, () => readTextFile(path));
   const value = withPrefix("Failed to decode keyring file", () => parseFirstJson(text));
   if (isTexts(value)) return value;
@@ -58,13 +58,13 @@ function readKeys(path: string): readonly string[] {
  * in the words of Go's decoder, down to the byte that it stops at.
  */
 export function decodeKey(text: string): Bytes {
-  const fault = faultOf(Buffer.from(text).toString("latin1"));
+  const fault = firstIllegalByte(Buffer.from(text).toString("latin1"));
   if (fault !== undefined) throw new OperatorError(`illegal base64 data at input byte ${fault}`);
   return new Uint8Array(Buffer.from(text, "base64"));
 }
 
 /** Where Go's decoder, which takes four digits at a time, finds the first fault. `bytes` has a character for each. */
-function faultOf(bytes: string): number | undefined {
+function firstIllegalByte(bytes: string): number | undefined {
   const places = Array.from(bytes.matchAll(/[^\r\n]/g), ({ index }) => index);
   const text = bytes.replace(/[\r\n]/g, "");
   const digits = text.search(/[^A-Za-z0-9+/]|$/);

@@ -24,14 +24,14 @@ const longestWait: Millis = 60_000;
 /** Answers what clients ask about an agent's handlers. What comes back tells how they fare, in their order. */
 export function answerAboutHandlers(topics: TopicAnswers, of: Subject): () => HandlerState[] {
   const { journal } = of.hub;
-  const states = (): HandlerState[] => of.hub.scripts().map((script) => stateOf(of, script));
+  const states = (): HandlerState[] => of.hub.scripts().map((script) => handlerState(of, script));
   topics.on("handlers", () => ({ handlers: states(), journal: journal.path }));
   topics.on("handlers-log", (ask) => ({ runs: chosenRuns(journal, ask).map(handlerRun) }));
   topics.on("handlers-rerun", (ask) => rerun(of, ask));
   return states;
 }
 
-function stateOf({ hub, members }: Subject, configured: ConfiguredScript): HandlerState {
+function handlerState({ hub, members }: Subject, configured: ConfiguredScript): HandlerState {
   const { filters, hearsAll, kind, retries, script } = configured;
   const { journal } = hub;
   const { rest, waiting } = hub.conditionOf(configured);

@@ -87,9 +87,9 @@ export class HandlerJournal {
   readonly #runs = new Map<number, RunRecord>();
   /** By script, the members that it believes to be here. Only of those that hear of both joins and losses. */
   readonly #present = new Map<string, Set<string>>();
-  /** By {@link keyOf}. Only of those that are configured. */
+  /** By {@link tallyKey}. Only of those that are configured. */
   readonly #tallies = new Map<string, RunTally>();
-  /** By {@link keyOf}. */
+  /** By {@link tallyKey}. */
   #filters: ReadonlyMap<string, readonly string[]> = new Map();
   readonly #file: JournalFile | undefined;
   #nextId = 1;
@@ -144,7 +144,7 @@ export class HandlerJournal {
   /** The journal forgets the tallies and members of all other handlers; their runs stay. */
   setHandlers(handlers: readonly JournalledHandler[]): void {
     const named = handlers.map((one) => ({ ...one, script: this.nameOf(one.script) }));
-    this.#filters = new Map(named.map((one) => [keyOf(one), one.filters]));
+    this.#filters = new Map(named.map((one) => [tallyKey(one), one.filters]));
     const watched = new Set(named.filter((one) => one.hearsAll).map(({ script }) => script));
     for (const script of this.#present.keys()) {
       if (!watched.has(script)) this.#present.delete(script);
@@ -165,7 +165,7 @@ export class HandlerJournal {
     const record: RunRecord = {
       id: this.#nextId++,
       script: name,
-      filters: this.#filters.get(keyOf(handlerOf({ script: name, event }))) ?? [],
+      filters: this.#filters.get(tallyKey(handlerOf({ script: name, event }))) ?? [],
       event,
       names: named.map((member) => member.name),
       count: members.length,
@@ -198,7 +198,7 @@ export class HandlerJournal {
 
   /** The tally itself, which changes with later runs. */
   tallyOf({ kind, script }: HandlerName): RunTally {
-    const key = keyOf({ kind, script: this.nameOf(script) });
+    const key = tallyKey({ kind, script: this.nameOf(script) });
     const tally = this.#tallies.get(key) ?? new RunTally();
     this.#tallies.set(key, tally);
     return tally;
@@ -260,7 +260,7 @@ export class HandlerJournal {
     for (const record of this.runs()) {
       if (record.end === undefined) this.#put({ ...record, end: interruptedEnd });
     }
-    const lastOf = new Map(this.runs().map((record) => [keyOf(handlerOf(record)), record]));
+    const lastOf = new Map(this.runs().map((record) => [tallyKey(handlerOf(record)), record]));
     this.#unfinished = [...lastOf.values()]
       .filter(isUnfinished)
       .sort((one, other) => one.id - other.id);
@@ -284,7 +284,7 @@ export class HandlerJournal {
 }
 
 /** `script`: as {@link HandlerJournal.nameOf} has it. */
-function keyOf({ kind, script }: HandlerName): string {
+function tallyKey({ kind, script }: HandlerName): string {
   return `${kind} ${script}`;
 }
 

@@ -28,8 +28,8 @@ export function journalText(
   runs: readonly RunRecord[],
 ): string {
   return [
-    lineOf({ gossipdHandlerJournal: version, nextId }),
-    ...Array.from(present, ([script, names]) => lineOf({ script, present: [...names] })),
+    jsonLine({ gossipdHandlerJournal: version, nextId }),
+    ...Array.from(present, ([script, names]) => jsonLine({ script, present: [...names] })),
     ...runs.map((run) => begunLine(run) + (run.end ? endedLine(run.id, run.end) : "")),
   ].join("");
 }
@@ -37,15 +37,15 @@ export function journalText(
 export function begunLine(record: RunRecord): string {
   const { end: _end, message: _message, id, lost, startedAt, ...rest } = record;
   const start = { run: id, startedAt: new Date(startedAt).toISOString(), ...rest };
-  return lineOf(lost.length === 0 ? start : { ...start, lost: lost.map(plainMember) });
+  return jsonLine(lost.length === 0 ? start : { ...start, lost: lost.map(plainMember) });
 }
 
 export function endedLine(id: number, end: RunEnd): string {
-  return lineOf({ ended: id, ...end });
+  return jsonLine({ ended: id, ...end });
 }
 
 /** JSON with camelCase keys and ISO 8601 times, for other programs that read the file. */
-function lineOf(fields: Fields): string {
+function jsonLine(fields: Fields): string {
   return `${JSON.stringify(fields)}\n`;
 }
 
@@ -75,7 +75,7 @@ function readBegun(fields: Fields): JournalLine | undefined {
   if (!isCount(run) || !isCount(attempt) || !isCount(count) || Number.isNaN(startedAt)) return;
   if (typeof script !== "string" || typeof event !== "string" || cause === undefined) return;
   if (!isTexts(names) || !isTexts(filters) || !Array.isArray(lost)) return;
-  const members = lost.slice(0, maxLost).flatMap((one) => readMember(one) ?? []);
+  const members = lost.slice(0, maxLost).flatMap((one) => readLostMember(one) ?? []);
   const told = { id: run, script, filters, event, names, count, startedAt };
   return { kind: "begun", run: { ...told, attempt, cause, again: again === true, lost: members } };
 }
@@ -99,7 +99,7 @@ function plainMember({ address, name, status, tags }: Member): object {
   return { name, ip: formatIp(ip), port, status, tags: Object.fromEntries(tags) };
 }
 
-function readMember(value: unknown): Member | undefined {
+function readLostMember(value: unknown): Member | undefined {
   if (!isObject(value)) return undefined;
   const { ip, name, port, status, tags } = value;
   if (typeof name !== "string" || typeof ip !== "string" || !isCount(port)) return undefined;

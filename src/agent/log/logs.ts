@@ -126,7 +126,7 @@ export function formatLine(record: LogRecord): string {
 
 /** The line without time and level, for syslog, which has its own. */
 function formatText({ component, fields, message }: LogRecord): string {
-  let line = `${component}: ${escapeControls(message)}`;
+  let line = `${component}: ${escapeForLog(message)}`;
   for (const [key, value] of Object.entries(fields)) {
     if (value !== undefined) line += ` ${key}=${formatValue(value)}`;
   }
@@ -158,18 +158,18 @@ const two = (value: number): string => String(value).padStart(2, "0");
 function formatValue(value: unknown): string {
   if (value instanceof Error) return quoteIfNeeded(value.message);
   if (typeof value === "string") return quoteIfNeeded(value);
-  if (typeof value === "object") return escapeControls(JSON.stringify(value));
+  if (typeof value === "object") return escapeForLog(JSON.stringify(value));
   return String(value);
 }
 
 function quoteIfNeeded(text: string): string {
-  return /^[\w./:@+-]+$/.test(text) ? text : escapeControls(JSON.stringify(text));
+  return /^[\w./:@+-]+$/.test(text) ? text : escapeForLog(JSON.stringify(text));
 }
 
 /** Also those that have the rest of a line shown backwards. */
 const controls = /[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}]/gu;
 
-function escapeControls(text: string): string {
+function escapeForLog(text: string): string {
   return text.replace(controls, (character) => {
     if (character === "\n") return "\\n";
     if (character === "\t") return "\\t";

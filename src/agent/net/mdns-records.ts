@@ -90,7 +90,7 @@ export function peersIn(records: readonly DnsRecord[], service: string): Address
 function instanceLabels(nodeName: string): string {
   let left = maxInstanceBytes;
   const labels = nodeName.split(".").flatMap((part) => {
-    const label = cut(part, Math.min(maxLabelBytes, left - 1));
+    const label = leadingBytes(part, Math.min(maxLabelBytes, left - 1));
     left -= Buffer.byteLength(label) + 1;
     return label === "" ? [] : [label];
   });
@@ -98,7 +98,7 @@ function instanceLabels(nodeName: string): string {
 }
 
 /** The beginning of a text, whole characters only. */
-function cut(text: string, maxBytes: number): string {
+function leadingBytes(text: string, maxBytes: number): string {
   const room = new Uint8Array(Math.max(0, maxBytes));
   return text.slice(0, new TextEncoder().encodeInto(text, room).read);
 }

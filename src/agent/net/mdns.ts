@@ -112,7 +112,7 @@ export function finder({ advertised, cluster }: Announcement, ask: Ask): FindMem
 async function askOn(socket: Socket, way: Way, service: string, log: Log): Promise<void> {
   socket.bind(0);
   await once(socket, "listening");
-  prepare(socket, way, log);
+  prepareToSend(socket, way, log);
   const id = 1 + Math.floor(Math.random() * 65_535);
   const asked = { id, flags: 0, asked: question(service, "PTR"), name: service, answers: [] };
   const packet = writeMessage({ ...asked, maxBytes: maxPacketBytes });
@@ -178,11 +178,11 @@ function joinGroup(socket: Socket, way: Way, log: Log): void {
   const timer = setInterval(join, interfacesInterval);
   socket.on("close", () => clearInterval(timer));
   socket.setMulticastLoopback(true);
-  prepare(socket, way, log);
+  prepareToSend(socket, way, log);
 }
 
 /** For a socket that is bound, and is to send to the group. */
-function prepare(socket: Socket, way: Way, log: Log): void {
+function prepareToSend(socket: Socket, way: Way, log: Log): void {
   socket.on("error", (error) => noteTrouble(log, error));
   socket.setMulticastTTL(255);
   if (way.interface !== undefined) socket.setMulticastInterface(way.interface);

@@ -63,18 +63,18 @@ async function runSeedCommand(command: string): Promise<string[]> {
     isBound: true,
   });
   const end = await inTime(commandTimeout, child.ended);
-  if (end?.status === 0) return textOf(output).split(/\s+/).filter(Boolean);
+  if (end?.status === 0) return tailText(output).split(/\s+/).filter(Boolean);
   if (end === undefined) {
     child.signal("SIGKILL");
     child.closeOutput();
   }
   const { fault, signal, status } = await child.ended;
-  const said = textOf(errors).trim().split("\n").at(-1);
+  const said = tailText(errors).trim().split("\n").at(-1);
   const exit = signal ?? (fault ? systemReason(fault) : `exit status ${status}`);
   const parts = [`exec=${command}`, end === undefined ? "it took too long" : exit, said];
   throw new OperatorError(parts.filter(Boolean).join(": "));
 }
 
-function textOf(tail: OutputTail): string {
+function tailText(tail: OutputTail): string {
   return Buffer.from(tail.bytes()).toString();
 }

@@ -90,7 +90,7 @@ function fileState(path: string): FileState {
 }
 
 function changeOf(path: string, before?: FileState, after?: FileState): ChangedFile | undefined {
-  const texts = { before: textOf(before), after: textOf(after) };
+  const texts = { before: utf8Content(before), after: utf8Content(after) };
   if (before === undefined) return { path, change: "created", ...texts };
   if (after === undefined) return { path, change: "removed", ...texts };
   const isSame =
@@ -102,6 +102,6 @@ function changeOf(path: string, before?: FileState, after?: FileState): ChangedF
 }
 
 /** Undefined for what is no UTF-8. */
-function textOf(file: FileState | undefined): string | undefined {
+function utf8Content(file: FileState | undefined): string | undefined {
   return file?.content && isUtf8(file.content) ? new TextDecoder().decode(file.content) : undefined;
 }

@@ -32,7 +32,7 @@ export function readMembers(path: string): readonly Member[] {
   const list = isObject(value) ? value.members : value;
   if (!Array.isArray(list)) throw new OperatorError(`${path}: expected a list of members`);
   return list.map((one, index) =>
-    withPrefix(`${path}: member ${index + 1}`, () => readMember(one)),
+    withPrefix(`${path}: member ${index + 1}`, () => readListedMember(one)),
   );
 }
 
@@ -41,7 +41,7 @@ export function sampleMember(name: string, ip: number[], tags: Record<string, st
   return { name, address, tags: new Map(Object.entries(tags)), status: "alive", ...versions };
 }
 
-function readMember(value: unknown): Member {
+function readListedMember(value: unknown): Member {
   if (!isObject(value)) throw new OperatorError("expected an object");
   const { name, status: given = "alive", tags = {} } = value;
   if (typeof name !== "string" || name === "") throw new OperatorError("has no name");
@@ -53,10 +53,10 @@ function readMember(value: unknown): Member {
     throw new OperatorError("tags is no object of texts");
   }
   const pairs = Object.entries(tags as Record<string, string>);
-  return { name, address: addressOf(value), tags: new Map(pairs), status, ...versions };
+  return { name, address: readAddress(value), tags: new Map(pairs), status, ...versions };
 }
 
-function addressOf({ addr, ip, port }: Record<string, unknown>): Member["address"] {
+function readAddress({ addr, ip, port }: Record<string, unknown>): Member["address"] {
   const text = [ip, addr].find((one) => typeof one === "string") ?? "";
   const [, bracketed, plain, behind] = /^(?:\[([^\]]+)\]|([^:]+)):(\d+)$/.exec(text) ?? [];
   const bytes = parseIp(bracketed ?? plain ?? text);

@@ -68,7 +68,7 @@ function taskOf(args: Arguments, { env }: Terminal): BenchTask {
   const self = { ...(sampleMembers[0] as Member), name, tags: parseTagPairs(args.texts("tag")) };
   return {
     script,
-    told: toldOf(args.text("event") ?? "member-join", args.text("payload") ?? "", members),
+    told: newsOf(args.text("event") ?? "member-join", args.text("payload") ?? "", members),
     self,
     environment: env,
     folders: [...new Set([process.cwd(), ...args.texts("watch-dir").map((dir) => resolve(dir))])],
@@ -77,7 +77,7 @@ function taskOf(args: Arguments, { env }: Terminal): BenchTask {
   };
 }
 
-function toldOf(event: string, payload: string, members: readonly Member[]): HandlerNews {
+function newsOf(event: string, payload: string, members: readonly Member[]): HandlerNews {
   const sorted = members.toSorted(byName);
   if (event === "state" || event === "state+json") {
     const alive = sorted.filter(({ status }) => status === "alive");

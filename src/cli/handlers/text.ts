@@ -15,7 +15,7 @@ export function stateText(
 ): string {
   if (handlers.length === 0) return "This agent has no event handlers.\n";
   const blocks = troubleFirst(handlers, lastRunWasWell).map((state) => {
-    const rows = rowsOf(state, now).map(([what, text]) => [`  ${what}`, escapeControls(text)]);
+    const rows = handlerRows(state, now).map(([what, text]) => [`  ${what}`, escapeControls(text)]);
     return `${escapeControls(`${state.filters.join(",")}=${state.script}`)}\n${layOut(rows)}\n`;
   });
   const kept = journal ?? "in memory only (give the agent -handler-journal to keep it)";
@@ -58,7 +58,7 @@ export function outputText(output: string): string {
   return lines.map((line) => `    | ${escapeControls(line)}\n`).join("");
 }
 
-function rowsOf(state: HandlerState, now: number): [string, string][] {
+function handlerRows(state: HandlerState, now: number): [string, string][] {
   const { counts, lastRun, lastSuccessAt, seen } = state;
   const { failures, givenUp, retries, runs, timeouts } = counts;
   const rows: [string, string][] = [["now", nowText(state, now)]];
