@@ -6,8 +6,7 @@ import { deflateFrame, inflateFrame } from "../../src/wire/lzw.js";
 import { Reader } from "../../src/wire/msgpack-reader.js";
 import { Writer } from "../../src/wire/msgpack-writer.js";
 import { decodePacket, encodePacketMessage } from "../../src/wire/packet.js";
-import { StreamReader, sealStream } from "../../src/wire/stream.js";
-import { pushPullHeader } from "../../src/wire/stream-body.js";
+import { pushPullHeader, StreamReader, sealStream } from "../../src/wire/stream.js";
 import type { PacketMessage, StreamMessage } from "../../src/wire/swim-messages.js";
 import { hex, loadVectors, unhex } from "./vectors.js";
 
