@@ -63,8 +63,6 @@ export interface EncodedValues {
  * order, but others may stand between them or in place of them.
  */
 export class ListFinder {
-  /** How many values the last call of {@link find} found. */
-  found = 0;
   readonly #list: EncodedList;
   readonly #placeOf: (name: string) => number | undefined;
   /** Places where we know better, so that what is there has to be looked at; ascending. */
@@ -83,8 +81,8 @@ export class ListFinder {
     this.#changed = changed;
   }
 
-  /** How many bytes from `position` on are whole values of the list, at most `most` of them. */
-  find(bytes: Bytes, position: number, most: number): number {
+  /** How many values of the list begin at `position`, at most `most`, and how many bytes they take. */
+  find(bytes: Bytes, position: number, most: number): { count: number; size: number } {
     const list = this.#list;
     const first = this.#place;
     let beyond = Math.min(this.#reach(bytes.length - position), first + most);
@@ -93,8 +91,7 @@ export class ListFinder {
       beyond = first + ((beyond - first) >> 1);
     }
     this.#place = beyond;
-    this.found = beyond - first;
-    return list.startOf(beyond) - list.startOf(first);
+    return { count: beyond - first, size: list.startOf(beyond) - list.startOf(first) };
   }
 
   /** The value of `name` had to be read. */

@@ -1,10 +1,11 @@
 import { byName } from "../base/compare-texts.js";
+import { isString, lengthWidth } from "../base/msgpack-tags.js";
 import type { Bytes } from "../base/units.js";
 import type { ListFinder } from "./encoded-list.js";
 import { DecodeError } from "./errors.js";
 import { Scanner } from "./msgpack-scanner.js";
 import { readUnsigned } from "./plain-bytes.js";
-import { recentBytes, recentText } from "./recent-values.js";
+import { matchesAt, recentBytes, recentText } from "./recent-values.js";
 import { decodeText } from "./text.js";
 
 export const maxU8 = 0xff;
@@ -27,15 +28,19 @@ export interface Named {
  */
 export class StructFields<Field extends Named> {
   readonly declared: readonly Field[];
-  /** In the order in which they are written, by byte; `head` is the name as it is written. */
-  readonly written: readonly { readonly field: Field; readonly head: Bytes }[];
+  /** In the order in which they are written, by byte; `head` is `name` behind its type byte. */
+  readonly written: readonly {
+    readonly field: Field;
+    readonly head: Bytes;
+    readonly name: Bytes;
+  }[];
 
   constructor(declared: readonly Field[]) {
     this.declared = declared;
-    this.written = declared.toSorted(byName).map((field) => ({
-      field,
-      head: Uint8Array.of(0xa0 | field.name.length, ...Buffer.from(field.name)),
-    }));
+    this.written = declared.toSorted(byName).map((field) => {
+      const name = Uint8Array.from(Buffer.from(field.name));
+      return { field, head: Uint8Array.of(0xa0 | name.length, ...name), name };
+    });
   }
 
   /** The field whose name are the `length` bytes from `start` on; found at once if it is the `hint`-th one. */
@@ -43,8 +48,8 @@ export class StructFields<Field extends Named> {
     const { written } = this;
     let at = hint < written.length ? hint : 0;
     for (let tried = 0; tried < written.length; tried += 1) {
-      const { field, head } = written[at] as { readonly field: Field; readonly head: Bytes };
-      if (head.length === length + 1 && names(head, bytes, start)) return field;
+      const { field, name } = written[at] as (typeof written)[number];
+      if (matchesAt(name, bytes, start, start + length)) return field;
       at = at + 1 === written.length ? 0 : at + 1;
     }
     return undefined;
@@ -56,14 +61,6 @@ export function fieldsOf<Name extends string>(
   ...names: Name[]
 ): StructFields<{ readonly name: Name }> {
   return new StructFields(names.map((name) => ({ name })));
-}
-
-/** True if the name in `head` is what begins at `start`. */
-function names(head: Bytes, bytes: Bytes, start: number): boolean {
-  for (let index = 1; index < head.length; index += 1) {
-    if (bytes[start + index - 1] !== head[index]) return false;
-  }
-  return true;
 }
 
 /** How many fields follow {@link Reader.struct}. */
@@ -214,10 +211,10 @@ export class Reader {
 
   /** Passes over what comes next as far as it is {@link known}; how many values that were, at most `most`. */
   passKnown(most: number): number {
-    const { known } = this;
-    if (known === undefined) return 0;
-    this.position += known.find(this.#bytes, this.position, most);
-    return known.found;
+    if (this.known === undefined) return 0;
+    const { count, size } = this.known.find(this.#bytes, this.position, most);
+    this.position += size;
+    return count;
   }
 
   /** Passes over one value, whatever it is. */
@@ -265,29 +262,17 @@ export class Reader {
   /** Length of a text or byte string of any family; 0 for nil. */
   #textLength(tag: number): number {
     if ((tag & 0xe0) === 0xa0) return tag & 0x1f;
-    switch (tag) {
-      case 0xc0:
-        return 0;
-      case 0xc4:
-      case 0xd9:
-        return this.#byte();
-      case 0xc5:
-      case 0xda:
-        return this.#unsigned(2);
-      case 0xc6:
-      case 0xdb:
-        return this.#unsigned(4);
-      default:
-        throw unexpected("a text", tag);
-    }
+    if (tag === 0xc0) return 0;
+    const isBin = tag >= 0xc4 && tag <= 0xc6;
+    if (!isBin && !isString(tag)) throw unexpected("a text", tag);
+    return this.#unsigned(lengthWidth(tag));
   }
 
   /** -1 if `tag` begins no array. */
   #arrayLength(tag: number): number {
     let items = -1;
     if ((tag & 0xf0) === 0x90) items = tag & 0x0f;
-    else if (tag === 0xdc) items = this.#unsigned(2);
-    else if (tag === 0xdd) items = this.#unsigned(4);
+    else if (tag === 0xdc || tag === 0xdd) items = this.#unsigned(lengthWidth(tag));
     if (items > this.#bytes.length - this.position) throw truncated();
     return items;
   }
@@ -295,14 +280,13 @@ export class Reader {
   #mapLength(tag: number): number {
     let pairs: number;
     if ((tag & 0xf0) === 0x80) pairs = tag & 0x0f;
-    else if (tag === 0xde) pairs = this.#unsigned(2);
-    else if (tag === 0xdf) pairs = this.#unsigned(4);
+    else if (tag === 0xde || tag === 0xdf) pairs = this.#unsigned(lengthWidth(tag));
     else throw unexpected("a map", tag);
     if (2 * pairs > this.#bytes.length - this.position) throw truncated();
     return pairs;
   }
 
-  #unsigned(size: 2 | 4): number {
+  #unsigned(size: number): number {
     return readUnsigned(this.#bytes, this.#advance(size), size);
   }
 

@@ -73,9 +73,9 @@ export class StreamInput {
   /** Passes over the next values as far as they are `known`; how many that were, at most `most`. */
   passKnown(known: ListFinder | undefined, most: number): number {
     if (known === undefined || most === 0) return 0;
-    const size = known.find(this.bytes, this.position, most);
-    if (known.found > 0) this.skip(size);
-    return known.found;
+    const { count, size } = known.find(this.bytes, this.position, most);
+    if (count > 0) this.skip(size);
+    return count;
   }
 
   skip(size: number): void {
