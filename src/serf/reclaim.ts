@@ -5,7 +5,6 @@ import type { FormerPlace } from "../swim/local-member.js";
 import { isGone } from "../swim/member.js";
 import { NameContest, type Opinion, pollMembers } from "./name-contest.js";
 import type { SerfParts } from "./parts.js";
-import { Release } from "./release.js";
 import { isWorthAsking, type KnownRival, Rivals } from "./rivals.js";
 
 /** Waits before the members are asked (again) where they hold us, in gossip intervals. */
@@ -25,6 +24,15 @@ const maxAddressesAsked = 3;
 
 /** Members that are asked in full what they hold, when it was not enough to tell them. */
 const maxExchanges = 3;
+
+/** After how many gossip intervals a claim of ours is gossiped no more. */
+const fadeRounds = 4;
+
+/** Time for both copies of a leave to arrive, in gossip intervals. */
+const arrivalRounds = 2;
+
+/** So long at most Serf's agent collects changes of members before it tells its handlers. */
+const serfCoalescence: Millis = seconds(3);
 
 /** One attempt to get our name back. */
 interface Attempt {
@@ -53,15 +61,17 @@ interface Holdout {
 export class Reclaim {
   readonly #parts: SerfParts;
   readonly #rivals = new Rivals();
-  readonly #release: Release;
   readonly #nameContest: NameContest;
   #attempt: Attempt | undefined;
   /** When those that we left are told of us next, or were last. */
   #announcedAt: Instant = Number.NEGATIVE_INFINITY;
+  /** When we last claimed to be here: that is on its way for a while. */
+  #claimedAt: Instant = Number.NEGATIVE_INFINITY;
+  /** The incarnation in which members were last told that we left. */
+  #released: number | undefined;
 
   constructor(parts: SerfParts) {
     this.#parts = parts;
-    this.#release = new Release(parts);
     this.#nameContest = new NameContest(parts);
   }
 
@@ -75,7 +85,7 @@ export class Reclaim {
       return;
     }
     const { metOthersAt } = this.#parts.memberEvents;
-    const known = this.#rivals.note(now, rival, this.#release.incarnation, metOthersAt);
+    const known = this.#rivals.note(now, rival, this.#released, metOthersAt);
     if (this.#attempt !== undefined || this.#nameContest.isOpen) return;
     if (!isWorthAsking(now, known, swim.local.incarnation)) return;
     const attempt = { rival: known, polls: 0 };
@@ -125,7 +135,7 @@ export class Reclaim {
     rival.silentAt = now;
     swim.self.reassert(this.#rivals.held);
     swim.self.announce();
-    this.#release.claimedAt = now;
+    this.#claimedAt = now;
     const { incarnation } = swim.local;
     log.info({ incarnation }, `Nobody answers for us at ${formatAddress(rival.latest.address)}`);
     this.#pollLater(now, attempt);
@@ -206,7 +216,7 @@ export class Reclaim {
         if (answered) {
           over = true;
           this.#contest(then, this.#rivalAt(then, address, attempt));
-        } else if (waiting === 0) this.#releaseHoldouts(then, attempt, holdouts);
+        } else if (waiting === 0) this.#release(then, attempt, holdouts);
       });
     }
   }
@@ -219,8 +229,20 @@ export class Reclaim {
     );
   }
 
-  #releaseHoldouts(now: Instant, attempt: Attempt, holdouts: readonly Holdout[]): void {
-    if (!this.#parts.staying()) {
+  /**
+   * Makes members that run Serf believe that we are elsewhere: first that we left the place where they
+   * hold us, then that we are here. memberlist lets only a member that left move.
+   *
+   * Between the two lies as much time as Serf's agent collects changes of members. Of what it collected
+   * it tells the last, unless that is of the kind told before: of a leave and a join in one such window
+   * its handlers would hear nothing, and go on with the old address. We cannot
+   * know how quiet its group is: until then it gossips to our old address.
+   */
+  #release(now: Instant, attempt: Attempt, holdouts: readonly Holdout[]): void {
+    const { log, rounds, staying, swim, timers } = this.#parts;
+    const { local, self } = swim;
+    const { held } = this.#rivals;
+    if (!staying()) {
       this.#end(now, attempt);
       return;
     }
@@ -229,7 +251,29 @@ export class Reclaim {
       return { address, meta, versions };
     };
     const former = new Map(holdouts.map((holdout) => [holdout.from, placeOf(holdout.address)]));
-    this.#release.start(now, former, this.#rivals.held, (then) => this.#pollLater(then, attempt));
+    if (local.incarnation < held + 2) self.reassert(held);
+    // A claim that still is on its way would come right after the leave.
+    const releaseAt = Math.max(now, this.#claimedAt + rounds(fadeRounds));
+    const claimAt = releaseAt + rounds(arrivalRounds) + serfCoalescence;
+    // Nor may one come in between.
+    self.hiddenUntil = claimAt;
+    const release = (): void => {
+      for (const [name, place] of former) self.release(name, place);
+    };
+    timers.at(releaseAt, (then) => {
+      log.info({ members: former.size }, "members that hold us elsewhere are told that we left");
+      this.#released = local.incarnation - 1;
+      release();
+      // Either copy may get lost; a second one changes nothing.
+      timers.at(then + rounds(1), release);
+    });
+    timers.at(claimAt, (then) => {
+      self.reassert(local.incarnation - 1);
+      self.announceTo(former.keys());
+      this.#claimedAt = then;
+      timers.at(then + rounds(1), () => self.announceTo(former.keys()));
+      this.#pollLater(then, attempt);
+    });
   }
 
   #end(now: Instant, attempt: Attempt): void {

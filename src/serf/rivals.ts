@@ -31,17 +31,11 @@ export class Rivals {
   /** The highest incarnation that was claimed for us elsewhere, and not by us. */
   held = 0;
 
-  /** `released` is the incarnation that we gave away ourselves, `metOthersAt` when we first met a member. */
-  note(
-    now: Instant,
-    rival: Rival,
-    released: number | undefined,
-    metOthersAt?: Instant,
-  ): KnownRival {
+  /** `released` is the incarnation that we gave away ourselves, `metAt` when we first met a member. */
+  note(now: Instant, rival: Rival, released: number | undefined, metAt = now): KnownRival {
     const place = formatAddress(rival.address);
     if (rival.incarnation !== released) this.held = Math.max(this.held, rival.incarnation);
-    const isNew = now - (metOthersAt ?? now) < newcomerTime;
-    const younger = rival.source === "join" && isNew;
+    const younger = rival.source === "join" && now - metAt < newcomerTime;
     const known = this.#known.get(place);
     if (known !== undefined) {
       known.latest = rival;
