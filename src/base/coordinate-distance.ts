@@ -23,13 +23,3 @@ export function distanceNanos(one: Position, other: Position): number {
   const adjusted = raw + one.adjustment + other.adjustment;
   return Math.trunc((adjusted > 0 ? adjusted : raw) * 1e9);
 }
-
-export function difference(one: readonly number[], other: readonly number[]): number[] {
-  return one.map((part, index) => part - (other[index] as number));
-}
-
-export function magnitude(vec: readonly number[]): number {
-  let sum = 0;
-  for (const part of vec) sum += part * part;
-  return Math.sqrt(sum);
-}

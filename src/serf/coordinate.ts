@@ -1,4 +1,4 @@
-import { difference, distanceNanos, magnitude, rawDistance } from "../base/coordinate-distance.js";
+import { distanceNanos, rawDistance } from "../base/coordinate-distance.js";
 import type { Random } from "../base/random.js";
 import { type Millis, nanosPerMilli } from "../base/units.js";
 import type { CoordinateMessage } from "../wire/serf-codec.js";
@@ -193,15 +193,12 @@ function applyForce(
   random: Random,
 ): Coordinate {
   const { adjustment, error, vec: from } = coordinate;
-  const offset = difference(from, other.vec);
+  const offset = from.map((part, index) => part - (other.vec[index] as number));
   const distance = magnitude(offset);
   const isApart = distance > vivaldi.zeroThreshold;
   const direction = isApart ? offset : anyDirection(random);
   const toUnit = 1 / (isApart ? distance : magnitude(direction));
-  const vec: number[] = [];
-  for (let index = 0; index < from.length; index += 1) {
-    vec.push((from[index] as number) + (direction[index] as number) * toUnit * force);
-  }
+  const vec = from.map((part, index) => part + (direction[index] as number) * toUnit * force);
   let { height } = coordinate;
   if (isApart) {
     height = Math.max(((height + other.height) * force) / distance + height, vivaldi.heightMin);
@@ -213,4 +210,8 @@ function applyForce(
 function anyDirection(random: Random): readonly number[] {
   const any = origin.vec.map(() => random.next() - 0.5);
   return magnitude(any) > vivaldi.zeroThreshold ? any : origin.vec.with(0, 1);
+}
+
+function magnitude(vec: readonly number[]): number {
+  return Math.sqrt(vec.reduce((sum, part) => sum + part * part, 0));
 }
