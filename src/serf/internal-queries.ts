@@ -1,6 +1,6 @@
 import { type Address, sameAddress } from "../base/address.js";
 import { OperatorError } from "../base/errors.js";
-import type { Member, MemberStatus } from "../base/member.js";
+import { type Member, memberStatuses } from "../base/member.js";
 import type { Bytes, Instant } from "../base/units.js";
 import { askAtEach } from "../swim/asking.js";
 import { noBytes } from "../wire/plain-bytes.js";
@@ -15,9 +15,6 @@ const internalPrefix = "_serf_";
 
 /** Looks at one time; any further claimant is answered with what we hold. */
 const maxLooks = 16;
-
-/** In the order of their numbers on the wire. */
-const statuses: readonly MemberStatus[] = ["none", "alive", "leaving", "left", "failed"];
 
 export function isInternal(name: string): boolean {
   return name.startsWith(internalPrefix);
@@ -108,7 +105,8 @@ function conflictMember(member: Member, { ip, port }: Address): ConflictMember {
     ip,
     port,
     tags: member.tags,
-    status: statuses.indexOf(member.status),
+    // They are listed in the order of their numbers on the wire.
+    status: memberStatuses.indexOf(member.status),
     protocolMin: member.protocol.min,
     protocolMax: member.protocol.max,
     protocolCur: member.protocol.current,

@@ -2,8 +2,8 @@ import { oncePer } from "../base/collections.js";
 import type { Member, MemberStatus } from "../base/member.js";
 import type { Bytes, Instant } from "../base/units.js";
 import type { SwimMember } from "../swim/member.js";
+import { decodeTags } from "../wire/serf-codec.js";
 import type { LamportTime } from "../wire/serf-messages.js";
-import { decodeMemberTags } from "./tags.js";
 
 /** A leave that is true of a member if it goes under this incarnation: a higher one denies it. */
 export interface LeaveRumour {
@@ -29,7 +29,7 @@ export interface MembershipRecord {
 export function memberOf(peer: SwimMember, status: MemberStatus): Member {
   const { address, meta, name, versions } = peer;
   const { delegate, protocol } = rangesOf(versions);
-  return { name, address, tags: decodeMemberTags(meta), status, protocol, delegate };
+  return { name, address, tags: decodeTags(meta), status, protocol, delegate };
 }
 
 /** Members with equal versions share those bytes, and so these objects as well. */

@@ -2,6 +2,7 @@ import type { Address } from "../base/address.js";
 import type { Member } from "../base/member.js";
 import { intBelow } from "../base/random.js";
 import type { Bytes } from "../base/units.js";
+import { isIp } from "../wire/plain-bytes.js";
 import { encodeSerfMessage } from "../wire/serf-codec.js";
 import { flagAck, type QueryMessage, type RelayMessage } from "../wire/serf-messages.js";
 import type { SerfGround } from "./ground.js";
@@ -89,7 +90,7 @@ function pickHelpers({ config, membership, random }: ReplyParts, count: number):
 
 /** False if there is no such address. */
 function send({ log, swim }: SerfGround, to: Address, message: Bytes): boolean {
-  const valid = (to.ip.length === 4 || to.ip.length === 16) && to.port > 0;
+  const valid = isIp(to.ip) && to.port > 0;
   if (valid) swim.sendUser(to, message);
   else log.debug({ ip: to.ip.length, port: to.port }, "reply without a usable address dropped");
   return valid;

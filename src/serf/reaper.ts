@@ -39,15 +39,13 @@ function remind({ clocks, log, swim }: SerfParts, { address, name }: Member): vo
 /** So often that all members together try each failed one about once an interval. */
 function reconnect(parts: SerfParts, now: Instant): void {
   const { log, membership, random } = parts;
-  const failed = [...membership.failed.values()];
+  const failed = Array.from(membership.failed.values(), ({ member }) => member);
   if (failed.length === 0) return;
   if (random.next() > failed.length / Math.max(1, membership.here)) {
     log.debug({ failed: failed.length }, "forgoing reconnect for random throttling");
     return;
   }
-  const chosen = failed[intBelow(random, failed.length)];
-  if (chosen === undefined) return;
-  const { address, name } = chosen.member;
+  const { address, name } = failed[intBelow(random, failed.length)] as Member;
   log.info({}, `attempting reconnect to ${name} ${formatAddress(address)}`);
   parts.swim.join(now, [{ address, name }], () => {});
 }

@@ -87,20 +87,15 @@ export class RecentTimes<T> {
   /** Forgets times before `ltime`, oldest first, until `weight` fits; false if it never does. */
   #makeRoom(ltime: LamportTime, weight: number): boolean {
     while (this.#weight + weight > this.#capacity) {
-      const oldest = this.#oldest();
-      if (oldest === undefined || oldest.ltime >= ltime) return false;
+      let oldest: WeighedSlot<T> | undefined;
+      for (const slot of this.#slots) {
+        if (slot !== undefined && slot.ltime < (oldest?.ltime ?? ltime)) oldest = slot;
+      }
+      if (oldest === undefined) return false;
       this.#drop(oldest);
       this.#forgottenBefore = oldest.ltime + 1;
     }
     return true;
-  }
-
-  #oldest(): WeighedSlot<T> | undefined {
-    let oldest: WeighedSlot<T> | undefined;
-    for (const slot of this.#slots) {
-      if (slot !== undefined && (oldest === undefined || slot.ltime < oldest.ltime)) oldest = slot;
-    }
-    return oldest;
   }
 
   #drop(slot: WeighedSlot<T>): void {

@@ -122,11 +122,9 @@ export class SnapshotTally implements SnapshotState {
     if (record.kind === "alive") this.alive.set(record.name, record.address);
     else if (record.kind === "not-alive") this.alive.delete(record.name);
     else if (record.kind !== "leave") this[clocks[record.kind]] = record.ltime;
-    else if (!this.#rejoinAfterLeave) this.#forgetAll();
-  }
-
-  #forgetAll(): void {
-    this.alive.clear();
-    for (const kind of clockKinds) this[clocks[kind]] = 0;
+    else if (!this.#rejoinAfterLeave) {
+      this.alive.clear();
+      for (const kind of clockKinds) this[clocks[kind]] = 0;
+    }
   }
 }

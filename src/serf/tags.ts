@@ -1,7 +1,7 @@
 import { OperatorError } from "../base/errors.js";
 import type { Bytes } from "../base/units.js";
 import { maxMetaBytes } from "../wire/limits.js";
-import { decodeTags, encodeTags } from "../wire/serf-codec.js";
+import { encodeTags } from "../wire/serf-codec.js";
 
 /** Our own tags as alive claims carry them. Throws {@link OperatorError} if they are too long. */
 export function encodeOwnTags(tags: ReadonlyMap<string, string>, delegateVersion: number): Bytes {
@@ -10,15 +10,6 @@ export function encodeOwnTags(tags: ReadonlyMap<string, string>, delegateVersion
     throw new OperatorError(`Encoded length of tags exceeds limit of ${maxMetaBytes} bytes`);
   }
   return meta;
-}
-
-/** All members without tags share it: an empty map takes more than the rest of a member. */
-const noTags: ReadonlyMap<string, string> = new Map();
-
-/** The tags of a member; none if what it announces is no tag map. */
-export function decodeMemberTags(meta: Bytes): ReadonlyMap<string, string> {
-  const tags = decodeTags(meta);
-  return tags.size === 0 ? noTags : tags;
 }
 
 /** True if both hold the same tags, in whatever order. */

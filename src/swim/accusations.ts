@@ -206,7 +206,8 @@ function expire(parts: Parts, now: Instant, known: KnownMember, suspicion: Suspi
   const { config, counters, host, isolation } = parts;
   const { probeInterval } = config.timing;
   // The suspect may have refuted without our hearing it.
-  if (now < suspicion.latest && isolation.since(now - 2 * probeInterval)) {
+  const isCutOff = config.isolation === true && isolation.silentSince(now - 2 * probeInterval);
+  if (isCutOff && now < suspicion.latest) {
     const next = Math.min(suspicion.latest, now + probeInterval);
     host.timers.at(next, (then) => expire(parts, then, known, suspicion));
     return;

@@ -1,6 +1,6 @@
 import { formatAddress, sameAddress, sameBytes } from "../base/address.js";
 import type { Bytes, Instant } from "../base/units.js";
-import { noBytes } from "../wire/plain-bytes.js";
+import { isIp, noBytes } from "../wire/plain-bytes.js";
 import type { Alive } from "../wire/swim-messages.js";
 import type { Host } from "./host.js";
 import {
@@ -57,8 +57,7 @@ export function handleAlive(parts: Parts, now: Instant, received: Alive): void {
  */
 export function isSound({ node, ip, meta, versions }: Alive): boolean {
   const [min = 0, max = 0] = versions;
-  if (versions.length !== 6 || min < 1 || max < min) return false;
-  if (ip.length !== 4 && ip.length !== 16) return false;
+  if (versions.length !== 6 || min < 1 || max < min || !isIp(ip)) return false;
   return node.length > 0 && node.length + (meta?.length ?? 0) <= maxDescription;
 }
 

@@ -60,12 +60,9 @@ export class BroadcastQueue {
   add(message: Bytes, { finished, name }: BroadcastOptions = {}): void {
     const { length } = message;
     const broadcast = { message, length, name, finished, id: ++this.#lastId, transmits: 0 };
-    let replaced: Broadcast | undefined;
-    if (name !== undefined) {
-      replaced = this.#named.get(name);
-      if (replaced !== undefined) this.#remove(replaced);
-      this.#named.set(name, broadcast);
-    }
+    const replaced = name === undefined ? undefined : this.#named.get(name);
+    if (replaced !== undefined) this.#remove(replaced);
+    if (name !== undefined) this.#named.set(name, broadcast);
     this.#insert(broadcast);
     this.onAdd();
     replaced?.finished?.();

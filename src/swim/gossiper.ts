@@ -57,26 +57,22 @@ export class Gossiper {
 
   /** Something new is to be gossiped. */
   wake(): void {
+    const { config, host, thoroughness } = this.#parts;
     const due = this.#due;
     if (due === undefined) return;
-    this.#hurrySoon();
+    if (thoroughness.promptness && !this.#hurrying) {
+      this.#hurrying = true;
+      host.sendTimers.at(this.#latest, (now) => this.#hurry(now));
+    }
     if (!this.#asleep) return;
     this.#asleep = false;
     // `due` may lie in the past: the timer then tells us the time, and from that follows the next turn.
-    this.#parts.host.sendTimers.at(due, (now) => {
-      const { gossipInterval } = this.#parts.config.timing;
-      const turns = Math.ceil((now - due) / gossipInterval);
-      const next = due + turns * gossipInterval;
+    host.sendTimers.at(due, (now) => {
+      const { gossipInterval } = config.timing;
+      const next = due + Math.ceil((now - due) / gossipInterval) * gossipInterval;
       if (next <= now) this.#take(next, now);
-      else this.#parts.host.sendTimers.at(next, (then) => this.#take(next, then));
+      else host.sendTimers.at(next, (then) => this.#take(next, then));
     });
-  }
-
-  #hurrySoon(): void {
-    const { host, thoroughness } = this.#parts;
-    if (!thoroughness.promptness || this.#hurrying) return;
-    this.#hurrying = true;
-    host.sendTimers.at(this.#latest, (now) => this.#hurry(now));
   }
 
   #hurry(now: Instant): void {

@@ -44,7 +44,7 @@ export function createGround(config: SwimConfig, host: Host, delegate: Delegate)
     /** Claims to gossip, by the name of the member. */
     queue: new BroadcastQueue({ retransmitMult, population, capacity: maxBroadcasts }),
     acks: new PendingAcks(),
-    isolation: new Isolation(config.isolation === true),
+    isolation: new Isolation(),
     awareness: new Awareness(awarenessMaxMultiplier, (score) =>
       host.observe?.({ kind: "health", node: name, score }),
     ),

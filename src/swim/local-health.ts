@@ -38,24 +38,14 @@ export class Awareness {
  * when no member confirms, so the last survivor of a group finds the others' failure no later for it.
  *
  * Nothing of the kind is in Serf. Lifeguard's own measure of our health sees the same silence, but it only
- * stretches the probes that follow.
+ * stretches the probes that follow. Without {@link SwimConfig.isolation} the silence is only reported.
  */
 export class Isolation {
-  readonly #enabled: boolean;
   #heardAt: Instant = Number.NEGATIVE_INFINITY;
   /** The members that we began to suspect while we heard no member; each once at most. */
   #suspects: string[] = [];
 
-  constructor(enabled: boolean) {
-    this.#enabled = enabled;
-  }
-
-  /** True if isolation is enabled and we heard no member since `instant`. */
-  since(instant: Instant): boolean {
-    return this.#enabled && this.#heardAt < instant;
-  }
-
-  /** As {@link since}, whether isolation is enabled or not. */
+  /** True if we heard no member since `instant`. */
   silentSince(instant: Instant): boolean {
     return this.#heardAt < instant;
   }

@@ -77,13 +77,15 @@ export class Members {
   add(record: MemberRecord): void {
     this.#records.set(record.name, record);
     this.#ring.push(record);
-    this.#noteVersions(record.versions);
+    this.setVersions(record, record.versions);
     if (!isGone(record)) this.#here += 1;
   }
 
+  /** Equal ones are the same object (see alive-claims.ts). */
   setVersions(record: MemberRecord, versions: Bytes): void {
     record.versions = versions;
-    this.#noteVersions(versions);
+    this.#commonVersions ??= versions;
+    if (versions !== this.#commonVersions) this.#versionsDiffer = true;
   }
 
   /** Also stamps the change, if it is one. */
@@ -135,12 +137,6 @@ export class Members {
       if (accept(member)) picked.push(member);
     }
     return picked;
-  }
-
-  /** Equal ones are kept once (see alive-claims.ts). */
-  #noteVersions(versions: Bytes): void {
-    this.#commonVersions ??= versions;
-    if (versions !== this.#commonVersions) this.#versionsDiffer = true;
   }
 
   #beginRound(now: Instant, local: SwimMember, graceTime: Millis): void {

@@ -1,5 +1,6 @@
 import { type Address, formatAddress, sameAddress } from "../base/address.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../base/units.js";
+import { isIp } from "../wire/plain-bytes.js";
 import type { IndirectPing, Ping } from "../wire/swim-messages.js";
 import { deadClaim } from "./accusations.js";
 import { Conflicts } from "./inquiries.js";
@@ -42,7 +43,7 @@ export class Pings {
   /** Pings a member for another that got no answer from it (SWIM section 3.1). */
   relay(now: Instant, request: IndirectPing, from: Address): void {
     const { acks, config, counters, host, sender } = this.#parts;
-    if (this.#relays >= maxRelays || !isAddress(request.targetIp)) {
+    if (this.#relays >= maxRelays || !isIp(request.targetIp)) {
       counters.relaysRefused += 1;
       return;
     }
@@ -126,11 +127,7 @@ export class Pings {
 
 /** Where an answer goes: to the address that the ping gives, else to where it came from. */
 function answerTo({ sourceIp, sourcePort }: Ping | IndirectPing, from: Address): Address {
-  return isAddress(sourceIp) && sourcePort > 0 ? { ip: sourceIp, port: sourcePort } : from;
-}
-
-function isAddress(ip: Uint8Array): boolean {
-  return ip.length === 4 || ip.length === 16;
+  return isIp(sourceIp) && sourcePort > 0 ? { ip: sourceIp, port: sourcePort } : from;
 }
 
 /**

@@ -213,7 +213,7 @@ export class Prober {
 
   #conclude(now: Instant, probe: Probe): void {
     if (this.#current !== probe) return;
-    const { counters, host, isolation } = this.#parts;
+    const { config, counters, host, isolation } = this.#parts;
     const { target } = probe;
     const { name } = target;
     noteDelay(probe, now, probe.deadline - probe.sentAt);
@@ -228,7 +228,8 @@ export class Prober {
     if (!probe.accused) {
       host.log.info({ member: name }, `Suspect ${name} has failed, no acks received`);
     }
-    const source = isolation.since(probe.sentAt) ? "isolation" : "claim";
+    const isCutOff = config.isolation === true && isolation.silentSince(probe.sentAt);
+    const source = isCutOff ? "isolation" : "claim";
     this.#observe(now, probe, "lost");
     handleSuspect(this.#parts, now, suspectClaim(this.#parts, name, probe.incarnation), source);
     // Helpers that send no nack either: it may be our own network or machine that is at fault.

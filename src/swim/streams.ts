@@ -27,12 +27,7 @@ type Serve = (from: Address, message: StreamMessage, reply: SendReply) => void;
 export type SendReply = (message: SentStreamMessage) => void;
 
 /** A connection of ours that is open, or is being made. */
-export interface Dialled {
-  /** True once it stood: the other side's kernel took it, or a byte came. */
-  readonly stood: boolean;
-  /** True once it was ended by the other side, or broke. */
-  readonly ended: boolean;
-}
+export type Dialled = Readonly<Pick<OpenStream, "stood" | "ended">>;
 
 interface OpenStream {
   readonly stream: StreamId;
@@ -40,7 +35,9 @@ interface OpenStream {
   readonly reader: StreamReader;
   /** Present if and only if we dialled. */
   readonly done: ((now: Instant, outcome: StreamOutcome) => void) | undefined;
+  /** True once it stood: the other side's kernel took it, or a byte came. */
   stood: boolean;
+  /** True once it was ended by the other side, or broke. */
   ended: boolean;
   receivedBytes: number;
 }

@@ -11,6 +11,11 @@ export function plainBytes(bytes: Bytes): Bytes {
   return new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length);
 }
 
+/** False for bytes that a peer calls an address, and that are neither IPv4 nor IPv6. */
+export function isIp({ length }: Bytes): boolean {
+  return length === 4 || length === 16;
+}
+
 export function concat(pieces: readonly Bytes[]): Bytes {
   return plainBytes(Buffer.concat(pieces));
 }

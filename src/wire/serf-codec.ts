@@ -68,15 +68,18 @@ export function encodeTags(tags: ReadonlyMap<string, string>, delegateVersion: n
   return encode(tagMap, tags, tagsMarker);
 }
 
+/** All members without tags share it: an empty map takes more than the rest of a member. */
+const noTags: ReadonlyMap<string, string> = new Map();
+
 /**
  * The tags in a member's meta; if that has no marker, all of it is the role. Never throws: of a
  * broken map the tags before the fault count, as in Serf.
  */
-export function decodeTags(meta: Bytes): Map<string, string> {
+export function decodeTags(meta: Bytes): ReadonlyMap<string, string> {
   if (meta[0] !== tagsMarker) return new Map([["role", decodeText(meta)]]);
   const tags = new Map<string, string>();
   tryDecode((bytes) => tagMap.read(new Reader(bytes, 1), tags), meta);
-  return tags;
+  return tags.size === 0 ? noTags : tags;
 }
 
 /** The coordinate in a ping ack, in seconds. */

@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
-import { decodeMemberTags, encodeOwnTags, sameTags } from "../../src/serf/tags.js";
+import { encodeOwnTags, sameTags } from "../../src/serf/tags.js";
+import { decodeTags } from "../../src/wire/serf-codec.js";
 
 /** `ff`, a map of one, `a1 6b` and a raw16 string: 7 bytes around the value. */
 const longestValue = 512 - 7;
@@ -27,11 +28,11 @@ test.for([
   { meta: "ff80", tags: {} },
   { meta: "ff81a4726f6c65a3776562", tags: { role: "web" } },
 ])("meta $meta reads as $tags", ({ meta, tags }) => {
-  expect(Object.fromEntries(decodeMemberTags(Buffer.from(meta, "hex")))).toEqual(tags);
+  expect(Object.fromEntries(decodeTags(Buffer.from(meta, "hex")))).toEqual(tags);
 });
 
 test("meta that is no tag map means no tags", () => {
-  expect(decodeMemberTags(Buffer.from("ff93", "hex"))).toEqual(new Map());
+  expect(decodeTags(Buffer.from("ff93", "hex"))).toEqual(new Map());
 });
 
 test.for([
