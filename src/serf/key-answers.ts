@@ -43,9 +43,10 @@ export function changeKeys(
   const { keyring } = config;
   const asked = tryDecode(decodeSerfMessage, request ?? noBytes);
   if (asked instanceof DecodeError || asked.kind !== "key-request") {
-    return refuse(log, "Failed to decode key request");
+    return refuseRequest(log, "Failed to decode key request");
   }
-  if (keyring === undefined) return refuse(log, "No keyring to modify (encryption not enabled)");
+  if (keyring === undefined)
+    return refuseRequest(log, "No keyring to modify (encryption not enabled)");
   log.info({}, `Received ${change}-key query`);
   const before = keyring.keys();
   try {
@@ -54,7 +55,7 @@ export function changeKeys(
   } catch (thrown) {
     const { message } = asFault(thrown);
     keyring.restore(before);
-    return refuse(log, message, `${failures[change]}: ${message}`);
+    return refuseRequest(log, message, `${failures[change]}: ${message}`);
   }
   return encodeSerfMessage({ ...refusal, result: true });
 }
@@ -66,7 +67,7 @@ export function changeKeys(
 export function listKeys(parts: SerfGround, fits: (answer: Bytes) => boolean): Bytes | undefined {
   const { config, log } = parts;
   const { keyring } = config;
-  if (keyring === undefined) return refuse(log, "Keyring is empty (encryption not enabled)");
+  if (keyring === undefined) return refuseRequest(log, "Keyring is empty (encryption not enabled)");
   log.info({}, "Received list-keys query");
   const keys = keyring.keys().map(encodeBase64);
   const primaryKey = encodeBase64(keyring.primary);
@@ -87,7 +88,7 @@ export function listKeys(parts: SerfGround, fits: (answer: Bytes) => boolean): B
   return undefined;
 }
 
-function refuse(log: Log, message: string, logged = message): Bytes {
+function refuseRequest(log: Log, message: string, logged = message): Bytes {
   log.error({}, logged);
   return encodeSerfMessage({ ...refusal, message });
 }

@@ -109,7 +109,7 @@ export class MemberEvents {
     if (member.name !== config.name) this.metOthersAt ??= now;
     if (kind === "member-reap") coordinates.forget(member.name);
     recorder?.member(kind, member);
-    this.#seen.set(member.name, follow(this.#seen.get(member.name), step));
+    this.#seen.set(member.name, collectedAfter(this.#seen.get(member.name), step));
     this.#window.extend(now);
   }
 
@@ -213,7 +213,7 @@ function departure(how: "left" | "failed", member: Member): MemberChange {
   return { kind, member: { ...member, status: how } };
 }
 
-function follow(before: Collected | undefined, { kind, member }: MemberChange): Collected {
+function collectedAfter(before: Collected | undefined, { kind, member }: MemberChange): Collected {
   const { presence } = kinds[kind];
   const came = kind === "member-join" || before?.came === true;
   const isGone = presence === "left" || presence === "failed";

@@ -21,7 +21,7 @@ export type LeaveVerdict = "spread" | "ignore" | "refute";
 const defaultCapacity = 131_072;
 
 /**
- * All members that we know of, with what became of them: SWIM says who is there, intents say whether
+ * All members that we know of, with what became of them: SWIM says which are there, intents say whether
  * a member goes on purpose.
  */
 export class Membership {

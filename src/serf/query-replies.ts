@@ -54,13 +54,13 @@ export function sendAck(parts: ReplyParts, query: QueryOrigin): void {
 
 /** Passes on what a member asked us to. */
 export function forwardReply(parts: SerfGround, relay: RelayMessage): void {
-  send(parts, { ip: relay.destIp, port: relay.destPort }, relay.message);
+  sendIfReachable(parts, { ip: relay.destIp, port: relay.destPort }, relay.message);
 }
 
 function sendReply(parts: ReplyParts, query: QueryOrigin, message: Bytes): void {
   const { config, log, membership } = parts;
   const { ip, port, relayFactor, sourceNode } = query;
-  if (!send(parts, { ip, port }, message)) return;
+  if (!sendIfReachable(parts, { ip, port }, message)) return;
   if (relayFactor === 0 || membership.size < relayFactor + 1) return;
   const destination = { destIp: ip, destPort: port, destZone: "", destNode: sourceNode };
   const relay = encodeSerfMessage({ kind: "relay", ...destination, message });
@@ -69,7 +69,8 @@ function sendReply(parts: ReplyParts, query: QueryOrigin, message: Bytes): void 
     log.warn({}, `relayed response exceeds limit of ${limit} bytes`);
     return;
   }
-  for (const helper of pickHelpers(parts, relayFactor)) send(parts, helper.address, relay);
+  for (const helper of pickHelpers(parts, relayFactor))
+    sendIfReachable(parts, helper.address, relay);
 }
 
 function pickHelpers({ config, membership, random }: ReplyParts, count: number): Member[] {
@@ -89,7 +90,7 @@ function pickHelpers({ config, membership, random }: ReplyParts, count: number):
 }
 
 /** False if there is no such address. */
-function send({ log, swim }: SerfGround, to: Address, message: Bytes): boolean {
+function sendIfReachable({ log, swim }: SerfGround, to: Address, message: Bytes): boolean {
   const valid = isIp(to.ip) && to.port > 0;
   if (valid) swim.sendUser(to, message);
   else log.debug({ ip: to.ip.length, port: to.port }, "reply without a usable address dropped");

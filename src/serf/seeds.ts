@@ -11,7 +11,7 @@ import type { SerfParts } from "./parts.js";
 export interface SeedSource {
   /** As an operator knows it. */
   readonly text: string;
-  /** Says who is there now, or why that is not known; `done` is called once, at once or in a later input. */
+  /** Says which members are there now, or why that is not known; `done` is called once, at once or in a later input. */
   find(now: Instant, done: (now: Instant, found: readonly JoinTarget[] | string) => void): void;
 }
 
@@ -35,7 +35,7 @@ export interface SeedPlan {
 type Done = (now: Instant) => void;
 
 /** Asks one source or calls one target; `done` is called once, at once or in a later input. */
-type Step<Item> = (now: Instant, item: Item, done: Done) => void;
+type SeedStep<Item> = (now: Instant, item: Item, done: Done) => void;
 
 /** A source or a target that is silent for so long does not keep us from the next any more. */
 const headStart: Millis = 250;
@@ -140,7 +140,7 @@ export class Seeds {
     this.#cost = 0;
     const order = [...awaited, ...others];
     shuffle(this.#parts.random, order);
-    const ask: Step<SeedSource> = (then, source, next) => this.#ask(then, source, next);
+    const ask: SeedStep<SeedSource> = (then, source, next) => this.#ask(then, source, next);
     this.#inTurn(now, order, ask, (then) => this.#conclude(then));
   }
 
@@ -162,7 +162,8 @@ export class Seeds {
       const reached = this.#plan.awaited.includes(source) ? this.#reached : undefined;
       const targets = [...found];
       shuffle(this.#parts.random, targets);
-      const call: Step<JoinTarget> = (at, target, next) => this.#call(at, target, reached, next);
+      const call: SeedStep<JoinTarget> = (at, target, next) =>
+        this.#call(at, target, reached, next);
       this.#inTurn(then, targets, call, done);
     });
   }
@@ -273,7 +274,7 @@ export class Seeds {
   }
 
   /** Runs `step` for one after the other; the next does not wait for long. */
-  #inTurn<Item>(now: Instant, items: readonly Item[], step: Step<Item>, end: Done): void {
+  #inTurn<Item>(now: Instant, items: readonly Item[], step: SeedStep<Item>, end: Done): void {
     for (const [place, item] of items.entries()) {
       let isPast = false;
       let isWaiting = false;

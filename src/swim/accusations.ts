@@ -33,7 +33,7 @@ export function judgeSuspect(claim: Suspect, { known, local }: ClaimContext): Su
   return local ? "refute" : "accept";
 }
 
-/** memberlist state.go, deadNode. Whether it means failed or left is {@link departureOf}'s to say. */
+/** memberlist state.go, deadNode. Whether it means failed or left is {@link stateAfter}'s to say. */
 export function judgeDead(claim: Dead, { known, local, leaving }: ClaimContext): DeadVerdict {
   if (known === undefined || claim.incarnation < known.incarnation) return "ignore";
   if (isGone(known)) return "ignore";
@@ -41,7 +41,7 @@ export function judgeDead(claim: Dead, { known, local, leaving }: ClaimContext):
 }
 
 /** A member that says of itself that it is dead has left. */
-export function departureOf(claim: Dead): "dead" | "left" {
+export function stateAfter(claim: Dead): "dead" | "left" {
   return claim.from === claim.node ? "left" : "dead";
 }
 
@@ -63,7 +63,7 @@ export function handleSuspect(
 ): void {
   const known = parts.members.get(claim.node);
   if (known === undefined) return;
-  const verdict = judgeSuspect(claim, contextOf(parts, known));
+  const verdict = judgeSuspect(claim, claimContext(parts, known));
   if (verdict === "accept") beginSuspicion(parts, now, parts.members.own(known), claim, source);
   else if (verdict === "confirm") confirm(parts, now, known, claim);
   else if (verdict === "refute") refute(parts, claim, source === "exchange");
@@ -81,14 +81,14 @@ export function handleDead(
   const { from, incarnation, node } = claim;
   const held = members.get(node);
   if (held === undefined) return;
-  const verdict = judgeDead(claim, contextOf(parts, held));
+  const verdict = judgeDead(claim, claimContext(parts, held));
   if (verdict === "refute") refute(parts, claim, false);
   if (verdict !== "accept") return;
   const known = members.own(held);
   counters.deadClaims += 1;
   sender.spread(claim, claim.node, finished);
   const confirmations = known.suspicion?.agreeing ?? 0;
-  const departure = departureOf(claim);
+  const departure = stateAfter(claim);
   known.incarnation = incarnation;
   known.suspicion = undefined;
   members.setState(known, departure, now);
@@ -130,7 +130,7 @@ export function declareDead(
   handleDead(parts, now, deadClaim(parts, known), why);
 }
 
-function contextOf({ local, self }: Parts, known: KnownMember): ClaimContext {
+function claimContext({ local, self }: Parts, known: KnownMember): ClaimContext {
   return { known, local: known.name === local.name, leaving: self.leaving };
 }
 

@@ -44,9 +44,9 @@ export function handleAlive(parts: Parts, now: Instant, received: Alive): void {
   // The claim that we believed last is no news of a member that is here, whatever its incarnation is by now.
   if (held?.believed === received && !isGone(held)) return;
   const claim = received.port === 0 ? { ...received, port: config.bindPort } : received;
-  if (!isSound(claim)) refuse(parts, claim, "alive claim is unsound");
+  if (!isSound(claim)) refuseClaim(parts, claim, "alive claim is unsound");
   else if (config.validateNames === true && nodeNameFault(claim.node) !== undefined) {
-    refuse(parts, claim, "member name is not valid");
+    refuseClaim(parts, claim, "member name is not valid");
   } else weigh(parts, now, claim);
 }
 
@@ -103,8 +103,8 @@ function weigh(parts: Parts, now: Instant, claim: Alive): void {
     case "ignore":
       return;
     case "introduce":
-      if (members.full) refuse(parts, claim, "member table is full");
-      else introduce(parts, now, claim);
+      if (members.full) refuseClaim(parts, claim, "member table is full");
+      else addNewcomer(parts, now, claim);
       return;
     case "accept":
       if (known !== undefined) believe(parts, now, known, claim);
@@ -129,12 +129,12 @@ function weigh(parts: Parts, now: Instant, claim: Alive): void {
   }
 }
 
-function refuse(parts: Parts, claim: Alive, why: string): void {
+function refuseClaim(parts: Parts, claim: Alive, why: string): void {
   parts.counters.claimsRefused += 1;
   parts.host.log.debug({ member: claim.node }, why);
 }
 
-function introduce(parts: Parts, now: Instant, claim: Alive): void {
+function addNewcomer(parts: Parts, now: Instant, claim: Alive): void {
   const { local, members, surge } = parts;
   const { ip, meta = noBytes, node: name, port } = claim;
   surge?.noteArrival(now);

@@ -30,7 +30,7 @@ export class Pings {
   answerPacket(now: Instant, ping: Ping, from: Address): void {
     if (!this.#isMeant(now, ping, from)) return;
     const { delegate, sender } = this.#parts;
-    const caller = answerTo(ping, from);
+    const caller = returnAddress(ping, from);
     sender.send(caller, { kind: "ack", seq: ping.seq, payload: delegate.ackPayload() });
     this.#compareViews(now, ping.sourceNode, caller);
   }
@@ -49,7 +49,7 @@ export class Pings {
     }
     this.#relays += 1;
     counters.pingsRelayed += 1;
-    const asker = answerTo(request, from);
+    const asker = returnAddress(request, from);
     let open = true;
     const end = (): void => {
       open = false;
@@ -126,7 +126,7 @@ export class Pings {
 }
 
 /** Where an answer goes: to the address that the ping gives, else to where it came from. */
-function answerTo({ sourceIp, sourcePort }: Ping | IndirectPing, from: Address): Address {
+function returnAddress({ sourceIp, sourcePort }: Ping | IndirectPing, from: Address): Address {
   return isIp(sourceIp) && sourcePort > 0 ? { ip: sourceIp, port: sourcePort } : from;
 }
 

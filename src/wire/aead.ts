@@ -26,7 +26,7 @@ const overheads = [boxOverheadBytes + blockBytes, boxOverheadBytes];
  * Seals `plain` with the primary key as box version 1. `nonce` has 12 bytes and is never used again
  * with this key; `data` is authenticated with it but not part of the box.
  */
-export function seal(keyring: Keyring, nonce: Bytes, plain: Bytes, data: Bytes): Bytes {
+export function sealBox(keyring: Keyring, nonce: Bytes, plain: Bytes, data: Bytes): Bytes {
   assert(nonce.length === nonceBytes, "a nonce has 12 bytes");
   const cipher = createCipheriv(algorithmOf(keyring.primary), keyring.primary, nonce);
   cipher.setAAD(data);
@@ -40,7 +40,7 @@ export function seal(keyring: Keyring, nonce: Bytes, plain: Bytes, data: Bytes):
 }
 
 /** What a box of version 0 or 1 holds; every key of the ring is tried, the primary first. */
-export function open(keyring: Keyring, box: Bytes, data: Bytes): Bytes {
+export function openBox(keyring: Keyring, box: Bytes, data: Bytes): Bytes {
   const version = box[0];
   if (version === undefined) throw new AuthenticationError("Cannot decrypt empty payload");
   const overhead = overheads[version];

@@ -1,7 +1,7 @@
 import { crc32 } from "node:zlib";
 import { assert } from "../base/errors.js";
 import type { Bytes } from "../base/units.js";
-import { boxOverheadBytes, open, seal } from "./aead.js";
+import { boxOverheadBytes, openBox, sealBox } from "./aead.js";
 import { DecodeError } from "./errors.js";
 import type { Keyring } from "./keyring.js";
 import { maxLabelBytes, maxPacketBytes } from "./limits.js";
@@ -46,7 +46,7 @@ export function openPacket(datagram: Bytes, secrets: PacketSecrets): Bytes {
   if (start === undefined) throw new DecodeError("truncated", "datagram ends in its label");
   let frame = plainBytes(datagram).subarray(start);
   if (secrets.keyring !== undefined) {
-    frame = open(secrets.keyring, frame, encodeText(secrets.label));
+    frame = openBox(secrets.keyring, frame, encodeText(secrets.label));
   }
   if (frame[0] !== messageTypes.checksum || frame.length < checksumBytes) return frame;
   const inner = frame.subarray(checksumBytes);
@@ -65,7 +65,7 @@ export function sealPacket(frame: Bytes, sealing: PacketSealing): Bytes {
   }
   if (sealing.checksum) packet = addChecksum(packet);
   if (sealing.keyring !== undefined) {
-    packet = seal(sealing.keyring, sealing.nonce(), packet, encodeText(sealing.label));
+    packet = sealBox(sealing.keyring, sealing.nonce(), packet, encodeText(sealing.label));
   }
   return addLabel(sealing.label, packet);
 }

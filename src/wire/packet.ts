@@ -72,15 +72,15 @@ function enter(walk: PacketWalk, frame: Bytes, depth: number): void {
       return;
     }
     if (depth === maxPacketDepth) throw new DecodeError("limit", "frames are nested too deeply");
-    if (type === messageTypes.compound) readParts(walk, frame, depth);
-    else readCompressed(walk, frame, depth);
+    if (type === messageTypes.compound) enterParts(walk, frame, depth);
+    else enterCompressed(walk, frame, depth);
   } catch (error) {
     if (!(error instanceof DecodeError)) throw error;
     walk.faults.push(error);
   }
 }
 
-function readParts(walk: PacketWalk, frame: Bytes, depth: number): void {
+function enterParts(walk: PacketWalk, frame: Bytes, depth: number): void {
   const { parts, cut } = unpackCompound(frame);
   for (const { end, start } of parts) {
     if (walk.faults.length >= maxPacketFaults) return;
@@ -94,7 +94,7 @@ function readParts(walk: PacketWalk, frame: Bytes, depth: number): void {
   if (cut) throw new DecodeError("truncated", "compound ends within a part");
 }
 
-function readCompressed(walk: PacketWalk, frame: Bytes, depth: number): void {
+function enterCompressed(walk: PacketWalk, frame: Bytes, depth: number): void {
   const limit = walk.inflatableBytes;
   // One that fails uses up the budget: what it has cost by then cannot be told.
   walk.inflatableBytes = 0;

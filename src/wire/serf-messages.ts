@@ -7,10 +7,10 @@ import { maxLtime } from "./msgpack-reader.js";
 import { noBytes } from "./plain-bytes.js";
 import { type FieldLayout, type Layout, MessageTable, Struct, type ValueOf } from "./struct.js";
 import {
+  arrayOf,
   bool,
   bounded,
   ip,
-  listOf,
   ltime,
   nanoseconds,
   orNil,
@@ -72,7 +72,7 @@ const filter: Layout<Bytes> = {
   },
 };
 
-const someFilters = listOf(filter);
+const someFilters = arrayOf(filter);
 
 /** No filters are nil, and an empty list means the same. */
 const filters: FieldLayout<readonly Bytes[] | undefined> = {
@@ -149,7 +149,7 @@ const conflictResponse: Layout<ConflictResponse> = {
 type KeyRequest = ValueOf<typeof keyRequest>;
 const keyRequest = new Struct({ kind: "key-request", key: ["Key", payload] });
 
-const texts = listOf(text);
+const texts = arrayOf(text);
 
 export type KeyResponse = ValueOf<typeof keyResponse>;
 const keyResponse = new Struct({
@@ -223,14 +223,14 @@ const bufferedEvent = new Struct({ name: ["Name", text], payload: ["Payload", pa
 export type EventSlot = ValueOf<typeof eventSlot>;
 const eventSlot = new Struct({
   ltime: ["LTime", ltime],
-  events: ["Events", listOf(bufferedEvent, maxBufferedEvents)],
+  events: ["Events", arrayOf(bufferedEvent, maxBufferedEvents)],
 });
 
 const slot = orNil(eventSlot);
 
 /** 512 from a stock agent. */
 const slots: FieldLayout<readonly (EventSlot | undefined)[]> = {
-  ...listOf(slot),
+  ...arrayOf(slot),
   /** The events of all slots together are bounded too. */
   read(reader) {
     const count = bounded(reader.array() ?? 0, maxEventSlots);
@@ -250,7 +250,7 @@ const pushPull = new Struct({
   kind: "push-pull",
   ltime: ["LTime", ltime],
   statusLtimes: ["StatusLTimes", statusLtimes],
-  leftMembers: ["LeftMembers", listOf(text, maxPushPullMembers)],
+  leftMembers: ["LeftMembers", arrayOf(text, maxPushPullMembers)],
   eventLtime: ["EventLTime", ltime],
   events: ["Events", slots],
   queryLtime: ["QueryLTime", ltime],

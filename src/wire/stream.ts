@@ -1,5 +1,5 @@
 import type { Bytes } from "../base/units.js";
-import { boxOverheadBytes, open, seal } from "./aead.js";
+import { boxOverheadBytes, openBox, sealBox } from "./aead.js";
 import type { ListFinder } from "./encoded-list.js";
 import { addLabel, labelHeaderBytes, type PacketSealing, type PacketSecrets } from "./envelope.js";
 import { AuthenticationError, DecodeError, tryDecode } from "./errors.js";
@@ -114,7 +114,7 @@ function* readStream(secrets: StreamSecrets, findKnown?: FindKnown): Reading<Str
     throw new AuthenticationError("Encryption is configured but remote state is not encrypted");
   }
   if (type === messageTypes.compressed) return yield* readCompressed(input, start);
-  return yield* readBody(input, type, findKnown);
+  return yield* readStreamBody(input, type, findKnown);
 }
 
 function* readBox(input: StreamInput, keyring: Keyring, label: string): Reading<StreamMessage> {
@@ -122,7 +122,7 @@ function* readBox(input: StreamInput, keyring: Keyring, label: string): Reading<
   if (size > maxStreamBoxBytes) {
     throw new DecodeError("limit", `Remote node state is larger than limit (${size})`, true);
   }
-  const plain = open(keyring, yield* input.take(size), boxData(size, label));
+  const plain = openBox(keyring, yield* input.take(size), boxData(size, label));
   return readWhole(plain[0] === messageTypes.compressed ? inflate(plain) : plain);
 }
 
@@ -150,13 +150,13 @@ function inflate(frame: Bytes): Bytes {
 function readWhole(frame: Bytes): StreamMessage {
   const type = frame[0];
   if (type === undefined) throw new DecodeError("truncated", "frame is empty");
-  const message = readBody(new StreamInput(frame.subarray(1)), type).next().value;
+  const message = readStreamBody(new StreamInput(frame.subarray(1)), type).next().value;
   if (message === undefined) throw new DecodeError("truncated", "frame ends within its message");
   return message;
 }
 
 /** The message that follows its `type` byte; it has views into the input. */
-function* readBody(
+function* readStreamBody(
   input: StreamInput,
   type: number,
   findKnown?: FindKnown,
@@ -166,7 +166,7 @@ function* readBody(
       const header = pushPullHeader.read(yield* input.value());
       if (header.members > maxPushPullMembers) throw tooMany("members in a push/pull");
       if (header.userStateBytes > maxUserStateBytes) throw tooMany("bytes of user state");
-      const members = yield* readMembers(input, header.members, findKnown?.());
+      const members = yield* readPushedMembers(input, header.members, findKnown?.());
       const userState = yield* input.take(header.userStateBytes);
       return { kind: "push-pull", join: header.join, members, userState };
     }
@@ -187,7 +187,7 @@ function* readBody(
 }
 
 /** Reads `count` members, and leaves out those that are `known`. */
-function* readMembers(
+function* readPushedMembers(
   input: StreamInput,
   count: number,
   known?: ListFinder,
@@ -224,17 +224,17 @@ function boxData(size: number, label: string): Bytes {
 /** All bytes that carry one message over a stream; the caller owns them. */
 export function sealStream(message: SentStreamMessage, sealing: StreamSealing): Bytes {
   const { compression, keyring, label, dialled, nonce } = sealing;
-  let frame = encodeBody(message);
+  let frame = encodeStreamBody(message);
   if (compression) frame = deflateFrame(frame);
   if (keyring !== undefined) {
     const size = boxOverheadBytes + frame.length;
-    frame = concat([boxHeader(size), seal(keyring, nonce(), frame, boxData(size, label))]);
+    frame = concat([boxHeader(size), sealBox(keyring, nonce(), frame, boxData(size, label))]);
   }
   return addLabel(dialled ? label : "", frame);
 }
 
 /** The frame of one message, type byte included. */
-function encodeBody(message: SentStreamMessage): Bytes {
+function encodeStreamBody(message: SentStreamMessage): Bytes {
   switch (message.kind) {
     case "push-pull": {
       const { join, members, userState } = message;

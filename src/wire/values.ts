@@ -120,7 +120,7 @@ export function orNil<Value>(layout: Layout<Value>): FieldLayout<Value | undefin
 }
 
 /** At most `most` values; without it, as many as the bytes hold. */
-export function listOf<Item>(
+export function arrayOf<Item>(
   item: Layout<Item>,
   most = Number.POSITIVE_INFINITY,
 ): FieldLayout<readonly Item[]> {

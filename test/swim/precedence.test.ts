@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { mapped } from "../../src/base/address.js";
-import { departureOf, judgeDead, judgeSuspect } from "../../src/swim/accusations.js";
+import { judgeDead, judgeSuspect, stateAfter } from "../../src/swim/accusations.js";
 import { isSound, judgeAlive } from "../../src/swim/alive-claims.js";
 import { refutingIncarnation } from "../../src/swim/local-member.js";
 import type { SwimMember } from "../../src/swim/member.js";
@@ -182,8 +182,8 @@ describe("a dead claim (3.5)", () => {
 
   test("25: means left if the member says it itself, else dead", () => {
     const dead = { kind: "dead", node: "m5", incarnation: 5 } as const;
-    expect(departureOf({ ...dead, from: "m5" })).toBe("left");
-    expect(departureOf({ ...dead, from: "m6" })).toBe("dead");
+    expect(stateAfter({ ...dead, from: "m5" })).toBe("left");
+    expect(stateAfter({ ...dead, from: "m6" })).toBe("dead");
   });
 });
 

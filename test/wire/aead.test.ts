@@ -1,6 +1,6 @@
 import { createCipheriv } from "node:crypto";
 import { describe, expect, test } from "vitest";
-import { boxOverheadBytes, open, seal } from "../../src/wire/aead.js";
+import { boxOverheadBytes, openBox, sealBox } from "../../src/wire/aead.js";
 import { addLabel, openPacket, sealPacket } from "../../src/wire/envelope.js";
 import { AuthenticationError, DecodeError } from "../../src/wire/errors.js";
 import { Keyring } from "../../src/wire/keyring.js";
@@ -40,11 +40,11 @@ function sealVersion0(key: Uint8Array, nonce: Uint8Array, padded: Uint8Array): U
 
 describe("a sealed box", () => {
   test.for(vectors)("$name is opened", (vector) => {
-    expect(hex(open(keyringOf(vector), boxOf(vector), unhex(vector.aad)))).toBe(vector.plain);
+    expect(hex(openBox(keyringOf(vector), boxOf(vector), unhex(vector.aad)))).toBe(vector.plain);
   });
 
   test.for(vectors.filter(({ version }) => version === 1))("$name is sealed", (vector) => {
-    const box = seal(
+    const box = sealBox(
       keyringOf(vector),
       unhex(vector.nonce),
       unhex(vector.plain),
@@ -90,11 +90,11 @@ describe("a sealed box", () => {
   test("is opened with any key of the ring, and sealed with the first", () => {
     const others = [new Uint8Array(16).fill(1), new Uint8Array(32).fill(2)];
     const ring = new Keyring([...others, unhex(vector.key)]);
-    expect(hex(open(ring, boxOf(vector), new Uint8Array(0)))).toBe(vector.plain);
-    const box = seal(ring, unhex(vector.nonce), unhex(vector.plain), new Uint8Array(0));
-    expect(() => open(keyringOf(vector), box, new Uint8Array(0))).toThrow(AuthenticationError);
+    expect(hex(openBox(ring, boxOf(vector), new Uint8Array(0)))).toBe(vector.plain);
+    const box = sealBox(ring, unhex(vector.nonce), unhex(vector.plain), new Uint8Array(0));
+    expect(() => openBox(keyringOf(vector), box, new Uint8Array(0))).toThrow(AuthenticationError);
     ring.use(unhex(vector.key));
-    expect(hex(seal(ring, unhex(vector.nonce), unhex(vector.plain), new Uint8Array(0)))).toBe(
+    expect(hex(sealBox(ring, unhex(vector.nonce), unhex(vector.plain), new Uint8Array(0)))).toBe(
       vector.out,
     );
   });
@@ -104,11 +104,11 @@ describe("a sealed box", () => {
     for (let bit = 8; bit < 8 * box.length; bit += 1) {
       const changed = Uint8Array.from(box);
       changed[bit >> 3] = (changed[bit >> 3] as number) ^ (1 << (bit & 7));
-      expect(() => open(keyringOf(vector), changed, new Uint8Array(0))).toThrow(
+      expect(() => openBox(keyringOf(vector), changed, new Uint8Array(0))).toThrow(
         AuthenticationError,
       );
     }
-    expect(() => open(keyringOf(vector), box, Uint8Array.of(0))).toThrow(AuthenticationError);
+    expect(() => openBox(keyringOf(vector), box, Uint8Array.of(0))).toThrow(AuthenticationError);
   });
 
   test.for([
@@ -118,15 +118,20 @@ describe("a sealed box", () => {
     { box: `00${"01".repeat(43)}`, message: "Payload is too small to decrypt: 44" },
     { box: "01".repeat(29), message: "No installed keys could decrypt the message" },
   ])("of $box.length hex digits is refused: $message", ({ box, message }) => {
-    const attempt = (): unknown => open(keyringOf(vector), unhex(box), new Uint8Array(0));
+    const attempt = (): unknown => openBox(keyringOf(vector), unhex(box), new Uint8Array(0));
     expect(attempt).toThrow(AuthenticationError);
     expect(attempt).toThrow(message);
   });
 
   test("of version 1 may hold nothing", () => {
-    const box = seal(keyringOf(vector), unhex(vector.nonce), new Uint8Array(0), new Uint8Array(0));
+    const box = sealBox(
+      keyringOf(vector),
+      unhex(vector.nonce),
+      new Uint8Array(0),
+      new Uint8Array(0),
+    );
     expect(box.length).toBe(boxOverheadBytes);
-    expect(open(keyringOf(vector), box, new Uint8Array(0)).length).toBe(0);
+    expect(openBox(keyringOf(vector), box, new Uint8Array(0)).length).toBe(0);
   });
 
   test.for([
@@ -138,7 +143,7 @@ describe("a sealed box", () => {
   ])("of version 0 whose last byte is $padding keeps $left bytes of 32", ({ padding, left }) => {
     const padded = new Uint8Array(32).fill(padding);
     const box = sealVersion0(unhex(vector.key), unhex(vector.nonce), padded);
-    const attempt = (): Uint8Array => open(keyringOf(vector), box, new Uint8Array(0));
+    const attempt = (): Uint8Array => openBox(keyringOf(vector), box, new Uint8Array(0));
     if (left === undefined) expect(attempt).toThrow(DecodeError);
     else expect(attempt().length).toBe(left);
   });

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { open } from "../../src/wire/aead.js";
+import { openBox } from "../../src/wire/aead.js";
 import { packCompound } from "../../src/wire/compound.js";
 import { openPacket, sealPacket } from "../../src/wire/envelope.js";
 import { deflateFrame, inflateFrame } from "../../src/wire/lzw.js";
@@ -120,7 +120,7 @@ describe("a captured stream", () => {
     const bytes = unhex(capture.hex);
     const keyring = keyringOf(capture);
     const frame =
-      keyring === undefined ? bytes : open(keyring, bytes.subarray(5), bytes.subarray(0, 5));
+      keyring === undefined ? bytes : openBox(keyring, bytes.subarray(5), bytes.subarray(0, 5));
     const inner = unhex(capture.inner);
     expect(hex(inflateFrame(frame, inner.length))).toBe(capture.inner);
     expect(hex(deflateFrame(inner))).toBe(hex(frame));

@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { seal } from "../../src/wire/aead.js";
+import { sealBox } from "../../src/wire/aead.js";
 import { addLabel } from "../../src/wire/envelope.js";
 import { AuthenticationError, DecodeError } from "../../src/wire/errors.js";
 import { Keyring } from "../../src/wire/keyring.js";
@@ -139,7 +139,7 @@ interface Refusal {
 
 const box = (plain: string): string => {
   const length = (29 + plain.length / 2).toString(16).padStart(8, "0");
-  return `0a${length}${hex(seal(keyring, nonce(), unhex(plain), unhex(`0a${length}`)))}`;
+  return `0a${length}${hex(sealBox(keyring, nonce(), unhex(plain), unhex(`0a${length}`)))}`;
 };
 
 const refusals: Refusal[] = [
