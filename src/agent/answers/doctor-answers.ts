@@ -9,6 +9,7 @@ import type { ApplicationState, Setup } from "../../observe/setup.js";
 import type { Keyring } from "../../wire/keyring.js";
 import { decodeText, encodeText } from "../../wire/text.js";
 import { type Insight, type Responder, roomFor } from "./insight.js";
+import { probeLate } from "./path-check.js";
 
 /** What an agent knows that asks and is asked how members are reached. */
 export interface DoctorParts extends Responder {
@@ -67,9 +68,7 @@ export function answerDoctor({ peers, topics }: Insight, parts: DoctorParts): vo
 
   async function reachOf(node: string): Promise<Reach | null> {
     const member = members().find(({ name }) => name === node);
-    if (member === undefined) return null;
-    const { probeReach, probeTimeout } = await lateModule(() => import("./reach-probe.js"));
-    return await probeReach({ address: member.address, keyring, timeout: probeTimeout });
+    return member === undefined ? null : (await probeLate(member.address, keyring)).reach;
   }
 
   async function withApplication(answer: ReachAnswer, skip: number, room: number): Promise<Bytes> {

@@ -10,7 +10,7 @@ import type { Topics } from "../../observe/topics.js";
 import type { Serf } from "../../serf/serf.js";
 import { memberPredicate } from "./member-list.js";
 
-export interface MemberInfosParts {
+interface MemberInfosParts {
   readonly serf: Pick<Serf, "local" | "member" | "members" | "rtt" | "suspicions">;
   readonly chronicle: Pick<Chronicle, "lastRoundTrip" | "since">;
   readonly now: () => Instant;
@@ -20,46 +20,29 @@ export interface MemberInfosParts {
 }
 
 /** What the agent knows of the members, with what it measured and heard of them. */
-export class MemberInfos {
-  readonly #parts: MemberInfosParts;
-
-  constructor(parts: MemberInfosParts) {
-    this.#parts = parts;
-  }
+export function memberInfos({ chronicle, coordinates, now, serf, wallClock }: MemberInfosParts) {
+  return { matching, describe, counts };
 
   /** Sorted by name. Throws {@link OperatorError} if `ask` is not what it has to be. */
-  matching(ask: Partial<Topics["members"]["ask"]>): readonly MemberInfo[] {
+  function matching(ask: Partial<Topics["members"]["ask"]>): readonly MemberInfo[] {
     const isWanted = memberPredicate({
       name: patternOf("name", ask.name),
       status: patternOf("status", ask.status),
       tags: tagPatternsOf(ask.tags),
     });
-    return this.#describeAll(this.#parts.serf.members().filter(isWanted));
+    return describe(serf.members().filter(isWanted));
   }
 
-  /** The members of an event as they are now; one that is forgotten as the event has it. */
-  describe(members: readonly Member[]): readonly MemberInfo[] {
-    const known = members.map(({ name }) => this.#parts.serf.member(name));
-    const infos = this.#describeAll(known.filter((member) => member !== undefined));
-    const byName = new Map(infos.map((info) => [info.name, info]));
-    return members.map((member) => byName.get(member.name) ?? bareInfo(member));
-  }
-
-  counts(): MemberCounts {
-    const { serf } = this.#parts;
-    const counts = { alive: 0, leaving: 0, left: 0, failed: 0, suspected: 0 };
-    for (const { status } of serf.members()) if (status !== "none") counts[status] += 1;
-    for (const _ of serf.suspicions()) counts.suspected += 1;
-    return counts;
-  }
-
-  #describeAll(members: readonly Member[]): MemberInfo[] {
-    const { chronicle, coordinates, now, serf, wallClock } = this.#parts;
+  /** The members as they are now; one that the agent has forgotten since an event as that event has it. */
+  function describe(members: readonly Member[]): readonly MemberInfo[] {
     const self = serf.local.name;
     const suspicions = new Map(Array.from(serf.suspicions(), (one) => [one.node, one]));
-    const lost = this.#lostProbes();
-    return members.map((member) => {
-      const { name } = member;
+    const probes = chronicle.since(0).flatMap(({ deed }) => (deed.kind === "probe" ? deed : []));
+    const lost = occurrences(probes.flatMap((one) => (one.outcome === "lost" ? one.node : [])));
+    return members.map((given) => {
+      const { name } = given;
+      const member = serf.member(name);
+      if (member === undefined) return bareInfo(given);
       const suspicion = suspicions.get(name);
       const rtt = coordinates && name !== self ? serf.rtt(self, name) : undefined;
       const last = chronicle.lastRoundTrip(name);
@@ -76,11 +59,11 @@ export class MemberInfos {
     });
   }
 
-  #lostProbes(): ReadonlyMap<string, number> {
-    const deeds = this.#parts.chronicle.since(0).map(({ deed }) => deed);
-    return occurrences(
-      deeds.flatMap((one) => (one.kind === "probe" && one.outcome === "lost" ? one.node : [])),
-    );
+  function counts(): MemberCounts {
+    const found = { alive: 0, leaving: 0, left: 0, failed: 0, suspected: 0 };
+    for (const { status } of serf.members()) if (status !== "none") found[status] += 1;
+    for (const _ of serf.suspicions()) found.suspected += 1;
+    return found;
   }
 }
 

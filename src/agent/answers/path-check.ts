@@ -89,7 +89,8 @@ export function pathCheck(context: PathContext, probe = probeLate): AgentPart {
   }
 }
 
-async function probeLate(address: Address, keyring: Keyring | undefined): Promise<ProbedPath> {
+/** Loads the code for a probe with the first one. */
+export async function probeLate(address: Address, keyring: Keyring | undefined) {
   const { probePath, probeTimeout } = await lateModule(() => import("./reach-probe.js"));
   return await probePath({ address, keyring, timeout: probeTimeout });
 }

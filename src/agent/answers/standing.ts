@@ -6,19 +6,19 @@ import type { AgentContext } from "../context.js";
 import { LoopWatch } from "../metrics/loop-watch.js";
 import { now } from "../net/driver.js";
 import type { AgentPart } from "../part.js";
-import { isoTime, MemberInfos } from "./member-infos.js";
+import { isoTime, memberInfos } from "./member-infos.js";
 import { packageVersion } from "./package-version.js";
 import { isRpcOpen } from "./rpc-listener.js";
 
 /** How the agent's member and its process do, how they are set up, and what the agent knows of the others. */
 export class Standing implements AgentPart {
-  readonly infos: MemberInfos;
+  readonly infos: ReturnType<typeof memberInfos>;
   readonly loop: LoopWatch;
   readonly #context: AgentContext;
   readonly #startedAt = Date.now();
 
   constructor(context: AgentContext) {
-    this.infos = new MemberInfos({ ...context, now, wallClock: Date.now });
+    this.infos = memberInfos({ ...context, now, wallClock: Date.now });
     this.loop = new LoopWatch((stall) => {
       context.chronicle.note({ kind: "stalled", node: context.serf.local.name, ...stall });
     });

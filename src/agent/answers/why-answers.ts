@@ -1,3 +1,4 @@
+import { firstIndex } from "../../base/collections.js";
 import { parseJson } from "../../base/json-object.js";
 import type { Bytes } from "../../base/units.js";
 import type { Chronicle, WallTime } from "../../observe/chronicle.js";
@@ -42,11 +43,7 @@ export function answerWhy(parts: WhyAnswersParts, payload: Bytes, from: string):
 
 /** How many of `items` one page has; those that do not fit even alone go with the page before. */
 function takenOf(items: readonly Item[], fits: (some: readonly Item[]) => boolean): number {
-  let [least, most] = [0, Math.min(items.length, maxItems)];
-  while (least < most) {
-    const middle = Math.ceil((least + most) / 2);
-    if (fits(items.slice(0, middle))) least = middle;
-    else most = middle - 1;
-  }
-  return Math.max(least, Math.min(1, items.length));
+  const most = Math.min(items.length, maxItems);
+  const leftOut = firstIndex(0, most, (count) => fits(items.slice(0, most - count)));
+  return Math.max(most - leftOut, Math.min(1, items.length));
 }

@@ -84,7 +84,7 @@ export class Metrics implements Meter {
     const { clock, startedAt } = this.#options;
     const running = startOf(clock());
     const over = this.#intervals.filter(({ start }) => start < running);
-    return formatDump(over, startedAt);
+    return over.map((one) => formatInterval(one, startedAt)).join("");
   }
 
   /** Sends what waits, and nothing more. */
@@ -162,26 +162,20 @@ function aggregateOf(table: Map<string, Aggregate>, name: string): Aggregate | u
 }
 
 /**
- * Intervals as go-metrics writes them on a signal: kinds in its order, names
+ * An interval as go-metrics writes it on a signal: kinds in its order, names
  * sorted where go-metrics takes them as they come.
  *
  * `startedAt` is when the process began, in milliseconds since 1970: Go adds its monotonic clock.
  */
-function formatDump(intervals: readonly MetricInterval[], startedAt: number): string {
-  let text = "";
-  for (const { start, gauges, counters, samples } of intervals) {
-    const head = `[${goTime(start)}]`;
-    for (const [name, value] of sortedByKey(gauges)) {
-      text += `${head}[G] '${name}': ${value.toFixed(3)}\n`;
-    }
-    for (const [name, aggregate] of sortedByKey(counters)) {
-      text += `${head}[C] '${name}': ${formatAggregate(aggregate, startedAt)}\n`;
-    }
-    for (const [name, aggregate] of sortedByKey(samples)) {
-      text += `${head}[S] '${name}': ${formatAggregate(aggregate, startedAt)}\n`;
-    }
-  }
-  return text;
+function formatInterval({ counters, gauges, samples, start }: MetricInterval, startedAt: number) {
+  const head = `[${goTime(start)}]`;
+  const lines = <Value>(kind: string, table: Map<string, Value>, say: (value: Value) => string) =>
+    sortedByKey(table).map(([name, value]) => `${head}[${kind}] '${name}': ${say(value)}\n`);
+  return [
+    ...lines("G", gauges, (value) => value.toFixed(3)),
+    ...lines("C", counters, (counter) => formatAggregate(counter, startedAt)),
+    ...lines("S", samples, (sample) => formatAggregate(sample, startedAt)),
+  ].join("");
 }
 
 /** Values that are all the same have no more to tell than their number and sum. */

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { MemberInfos } from "../../../src/agent/answers/member-infos.js";
+import { memberInfos } from "../../../src/agent/answers/member-infos.js";
 import { OperatorError } from "../../../src/base/errors.js";
 import { Chronicle } from "../../../src/observe/chronicle.js";
 import { type ClusterNode, SerfCluster } from "../../support/serf-cluster.js";
@@ -18,7 +18,7 @@ function group(coordinates = true) {
   );
   for (const other of others) cluster.join(other, first);
   cluster.run(20_000);
-  const infos = new MemberInfos({
+  const infos = memberInfos({
     serf: first.serf,
     chronicle,
     now: () => cluster.now,
@@ -77,7 +77,7 @@ describe("a member is described", () => {
 
   test("so that JSON carries it, whatever its tags are called", () => {
     const { serf } = new SerfCluster().add("x", { tags: new Map([["__proto__", "y"]]) });
-    const own = new MemberInfos({
+    const own = memberInfos({
       serf,
       chronicle: new Chronicle(() => 0),
       now: () => 0,
