@@ -3,6 +3,7 @@ import { readFileSync } from "node:fs";
 import { getRequestListener, RequestError } from "@hono/node-server";
 import { bodyLimit } from "hono/body-limit";
 import { Hono } from "hono/tiny";
+import { groupBy } from "../base/collections.js";
 import { InvariantError, OperatorError, reasonOf } from "../base/errors.js";
 import { lateModule } from "../base/late-module.js";
 import { changingRoutes } from "./changing.js";
@@ -86,8 +87,8 @@ export function openApp({ host, limits }: HttpSite): (exchange: HttpExchange) =>
     }
     app.on(method, path, (c) => answer(c, parameters ? readParameters(c, parameters) : {}));
   }
-  for (const path of new Set(routes.map((route) => route.path))) {
-    const methods = routes.filter((one) => one.path === path).map(({ method }) => method);
+  for (const [path, atPath] of groupBy(routes, (route) => route.path)) {
+    const methods = atPath.map(({ method }) => method);
     app.all(path, (c) => {
       c.env.outgoing.setHeader("allow", methods.includes("GET") ? ["HEAD", ...methods] : methods);
       throw new Refusal(405, `${path} takes ${methods.join(" and ")} only`);

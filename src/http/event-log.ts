@@ -9,10 +9,8 @@ import type { HttpHost } from "./host.js";
 /** Members in one event; of more there are several, so that no event is too long for its readers. */
 const membersPerEvent = 50;
 
-type DeedEvent = "suspicion" | "handler" | "balancer";
-
 /** Which event tells of a deed; all others `deed`. */
-const eventOf: { readonly [Kind in Deed["kind"]]?: DeedEvent } = {
+const eventOf: { readonly [Kind in Deed["kind"]]?: "suspicion" | "handler" | "balancer" } = {
   suspected: "suspicion",
   confirmed: "suspicion",
   cleared: "suspicion",

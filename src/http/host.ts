@@ -55,16 +55,10 @@ export interface HttpHost {
   follow(sink: (entry: Entry) => void): Unsubscribe;
   /** The members as they are now, with what was measured of them. */
   describe(members: readonly Member[]): readonly MemberInfo[];
-  readiness(): AgentReadiness;
+  readiness(): { readonly joined: boolean; readonly settled: boolean; readonly leaving: boolean };
   /** Undefined: nothing is balanced. */
   lbStatus(): LbStatus | undefined;
   /** Carries an order out, which is a text of JSON; says in one line what was done. Throws OperatorError. */
   lbOrder(order: string): string;
   metrics(): Promise<{ readonly contentType: string; readonly text: string }>;
-}
-
-export interface AgentReadiness {
-  readonly joined: boolean;
-  readonly settled: boolean;
-  readonly leaving: boolean;
 }

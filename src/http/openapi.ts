@@ -1,6 +1,6 @@
-import { memberEvents } from "../base/member.js";
+import { memberEvents, memberStatuses } from "../base/member.js";
 import { admissions } from "../lb/model.js";
-import { noCounts } from "../lb/report/status.js";
+import { conditions, noCounts } from "../lb/report/status.js";
 import { deedKinds } from "../observe/why/deed-rows.js";
 import { eventFields, queryFields, rerunFields } from "./changing.js";
 import { refusalCodes } from "./refusal.js";
@@ -120,7 +120,7 @@ const schemas = {
     address: said("ip:port", text),
     ip: text,
     port: integer,
-    status: oneOf("none", "alive", "leaving", "left", "failed"),
+    status: oneOf(...memberStatuses),
     tags: pairs,
     protocol: ref("VersionRange"),
     delegate: ref("VersionRange"),
@@ -296,7 +296,7 @@ const schemas = {
     kind: text,
     file: text,
     dryRun: flag,
-    condition: oneOf("warming up", "paused", "working", "waiting", "in step", "failed"),
+    condition: oneOf(...conditions),
     since: time,
     ok: flag,
     reason: orNull(text),

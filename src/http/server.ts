@@ -34,17 +34,6 @@ export interface HttpServerOptions {
   readonly load?: () => Promise<{ readonly openApp: typeof openApp }>;
 }
 
-/** For metrics. */
-export interface HttpFigures {
-  readonly connections: number;
-  /** Event streams that are open. */
-  readonly streams: number;
-  /** Event streams whose reader was too slow. */
-  readonly streamsCut: number;
-  /** Answers by the first digit of their status: `2xx`. */
-  readonly answers: Readonly<Record<string, number>>;
-}
-
 /**
  * The agent's HTTP server. Until the first request comes, nothing is loaded of what answers it: on most
  * machines none ever comes, and Hono with its adapter takes 4 MB.
@@ -73,7 +62,8 @@ export class HttpServer {
     ];
   }
 
-  get figures(): HttpFigures {
+  /** For metrics. `streamsCut`: their reader was too slow. `answers`: by the class of their status, as `2xx`. */
+  get figures() {
     const { cut, size } = this.#site.streams;
     const connections = this.#site.connections.size;
     return { connections, streams: size, streamsCut: cut, answers: { ...this.#answers } };

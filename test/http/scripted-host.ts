@@ -2,7 +2,7 @@ import { onTestFinished } from "vitest";
 import { bareInfo } from "../../src/agent/answers/member-infos.js";
 import { OperatorError } from "../../src/base/errors.js";
 import type { Member } from "../../src/base/member.js";
-import type { AgentReadiness, HttpHost, HttpLimits } from "../../src/http/host.js";
+import type { HttpHost, HttpLimits } from "../../src/http/host.js";
 import { HttpServer } from "../../src/http/server.js";
 import { type LbStatus, noCounts } from "../../src/lb/report/status.js";
 import type { Entry } from "../../src/observe/chronicle.js";
@@ -208,7 +208,7 @@ export class ScriptedHost implements HttpHost {
   names: readonly string[] = [];
   token = "right";
   lb: LbStatus | undefined = balanced;
-  ready: AgentReadiness = { joined: true, settled: true, leaving: false };
+  ready = { joined: true, settled: true, leaving: false };
   readonly #sinks = new Set<(entry: Entry) => void>();
   #seq = 0;
 
@@ -236,7 +236,7 @@ export class ScriptedHost implements HttpHost {
     return members.map(bareInfo);
   }
 
-  readiness(): AgentReadiness {
+  readiness() {
     return this.ready;
   }
 

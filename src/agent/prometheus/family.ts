@@ -1,5 +1,5 @@
 import type { Instant } from "../../base/units.js";
-import type { HttpFigures } from "../../http/server.js";
+import type { HttpServer } from "../../http/server.js";
 import type { LbStatus } from "../../lb/report/status.js";
 import type { Chronicle } from "../../observe/chronicle.js";
 import type { HandlerState } from "../../observe/handler-run.js";
@@ -86,6 +86,6 @@ export interface MetricSource {
   readonly rpc: { readonly counters: Readonly<RpcCounters>; readonly connections: number };
   readonly balancing: { readonly status: LbStatus | undefined };
   readonly loop: { delays(): LoopDelays };
-  readonly http: { readonly figures: HttpFigures } | undefined;
+  readonly http: Pick<HttpServer, "figures"> | undefined;
   readonly names: { readonly figures: DnsFigures | undefined };
 }
