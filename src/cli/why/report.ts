@@ -43,18 +43,15 @@ export function writeReport(report: WhyReport, format: "text" | "json", all: boo
 }
 
 function textReport(report: WhyReport, explanation: Explanation, words: Words, all: boolean) {
-  const parts = [
-    headline(report, words),
-    ...causes(report, explanation, words),
-    ...timeline(explanation, words, all),
-    whoAnswered(report, words),
-  ];
-  return parts.map((part) => `${part}\n`).join("\n");
+  const parts = [headline(report, words), causes(report, explanation, words)];
+  if (explanation.rows.length > 0) parts.push(timeline(explanation, words, all));
+  return `${[...parts, whoAnswered(report, words)].join("\n\n")}\n`;
 }
 
 function jsonReport(report: WhyReport, { episodes, rows }: Explanation, words: Words): string {
   const { address, hearing, node, now, since, status } = report;
-  const whole = {
+  const { accounts, recordless, silent } = hearing;
+  const json = {
     node,
     status: status ?? null,
     address: address ?? null,
@@ -74,15 +71,11 @@ function jsonReport(report: WhyReport, { episodes, rows }: Explanation, words: W
       text: sayRow(row, words),
       deed: row.deed,
     })),
-    answered: hearing.accounts.map(({ from, reach, whole: complete }) => ({
-      name: from,
-      reach: iso(reach),
-      whole: complete,
-    })),
-    recordless: hearing.recordless,
-    silent: hearing.silent,
+    answered: accounts.map(({ from, reach, whole }) => ({ name: from, reach: iso(reach), whole })),
+    recordless,
+    silent,
   };
-  return `${toJson(whole)}\n`;
+  return `${toJson(json)}\n`;
 }
 
 function iso(at: WallTime): string {
@@ -95,9 +88,9 @@ function headline({ address, node, status }: WhyReport, words: Words): string {
   return `${name} is ${escapeControls(status)}, at ${address ?? "an unknown address"}.`;
 }
 
-function causes(report: WhyReport, { episodes }: Explanation, words: Words): string[] {
+function causes(report: WhyReport, { episodes }: Explanation, words: Words): string {
   const [newest, ...before] = episodes;
-  if (newest === undefined) return [nothingSeen(report)];
+  if (newest === undefined) return nothingSeen(report);
   const { advice, because, confidence, summary } = newest.verdict;
   const lines = [
     `Why: ${summary} (${confidence})`,
@@ -112,7 +105,7 @@ function causes(report: WhyReport, { episodes }: Explanation, words: Words): str
       lines.push(`  ${when(one, words)}: ${said} (${sure})`);
     }
   }
-  return [lines.map(escapeControls).join("\n")];
+  return lines.map(escapeControls).join("\n");
 }
 
 function nothingSeen({ hearing, since, status }: WhyReport): string {
@@ -130,8 +123,7 @@ function when({ episode }: Explained, words: Words): string {
   return `${begin} to ${words.clock(episode.end)} (${words.span(episode.end - episode.begin)})`;
 }
 
-function timeline({ rows }: Explanation, words: Words, all: boolean): string[] {
-  if (rows.length === 0) return [];
+function timeline({ rows }: Explanation, words: Words, all: boolean): string {
   const shown = all ? rows : rows.slice(-shownRows);
   const left = rows.length - shown.length;
   const cells = shown.map((row) => [
@@ -140,7 +132,7 @@ function timeline({ rows }: Explanation, words: Words, all: boolean): string[] {
     escapeControls(sayRow(row, words)),
   ]);
   const head = left === 0 ? "Time line:" : `Time line (-all shows ${left} earlier ones):`;
-  return [`${head}\n${layOut(cells)}`];
+  return `${head}\n${layOut(cells)}`;
 }
 
 /** At least the first name; the others as far as there is room, so that long ones leave some to the words. */
@@ -155,9 +147,8 @@ function teller(who: readonly string[], words: Words): string {
 function whoAnswered({ hearing, since }: WhyReport, words: Words): string {
   const { accounts, recordless, silent } = hearing;
   const some = (names: readonly string[]): string => words.names(names);
-  const lines = [
-    `Asked for the last ${formatDuration(since)}. Answered: ${some(accounts.map(({ from }) => from))}.`,
-  ];
+  const answered = some(accounts.map(({ from }) => from));
+  const lines = [`Asked for the last ${formatDuration(since)}. Answered: ${answered}.`];
   if (recordless.length > 0) {
     lines.push(`Keep no records (Serf, or an older gossipd): ${some(recordless)}.`);
   }

@@ -12,15 +12,6 @@ export function isAge(value: unknown): value is Millis {
   return typeof value === "number" && value >= 0 && value <= longestAge;
 }
 
-/** What is asked. The same for all members, whatever they answered before. */
-export interface WhyQuestion {
-  readonly node: string;
-  /** Milliseconds before now. */
-  readonly within: Millis;
-  /** An answer has one page of what a member has to tell; 0 is the first, with what tells most. */
-  readonly page: number;
-}
-
 /** A member tells at most so many pages; it leaves its oldest and least telling records out. */
 export const maxPages = 8;
 

@@ -1,14 +1,7 @@
 import { isCount, isObject } from "../../base/json-object.js";
 import type { Millis } from "../../base/units.js";
 import type { RoundTrip, WallTime } from "../chronicle.js";
-import {
-  type Account,
-  type Fact,
-  isAge,
-  type Loss,
-  maxPages,
-  type WhyQuestion,
-} from "./account.js";
+import { type Account, type Fact, isAge, type Loss, maxPages } from "./account.js";
 import { readDeed } from "./deed-rows.js";
 import type { Item } from "./telling.js";
 
@@ -97,8 +90,11 @@ function readItem(item: readonly unknown[], node: string, now: WallTime): Item |
   return { kind: "fact", fact: { seq: first, at, deed, times, until } };
 }
 
-/** Undefined if it is no question of ours. */
-export function readQuestion(value: unknown): WhyQuestion | undefined {
+/**
+ * Undefined if it is no question of ours. All members get the same one, whatever they answered before. `within`:
+ * milliseconds before now. `page`: of what a member has to tell; 0 is the first, with what tells most.
+ */
+export function readQuestion(value: unknown) {
   if (!isObject(value)) return undefined;
   const { node, page, within } = value;
   if (!isName(node) || !isCount(page) || page >= maxPages) return undefined;

@@ -77,9 +77,12 @@ export class Evidence {
     );
   }
 
-  /** The members with which `account` had this trouble as well. */
-  alsoMissed(account: Account | undefined, how: Loss["how"]): string[] {
-    return this.lossesOf(account).flatMap((loss) => (loss.how === how ? loss.node : []));
+  /** The members with which `account` had these troubles as well, in the order of the troubles. */
+  alsoMissed(account: Account | undefined, ...troubles: readonly Loss["how"][]): string[] {
+    const losses = this.lossesOf(account);
+    return troubles.flatMap((how) =>
+      losses.filter((one) => one.how === how).map(({ node }) => node),
+    );
   }
 
   /** The members whose pings it answered in time between two moments. */

@@ -141,16 +141,17 @@ export const left: Rule = (evidence, words, name) => {
 export const joined: Rule = (evidence, words, name) => {
   const { episode } = evidence;
   if (!episode.seen.every(isArrival)) return undefined;
-  const who = tellers(evidence.all("appeared"));
-  const again = evidence.all("appeared").some(({ deed }) => deed.before !== undefined);
+  const arrivals = evidence.all("appeared");
+  const again = arrivals.some(({ deed }) => deed.before !== undefined);
+  const how =
+    arrivals.length === 0
+      ? "its agent was started"
+      : `${words.names(tellers(arrivals))} saw it come`;
   return {
     cause: "joined",
     confidence: "certain",
     summary: `${name} ${again ? "came back" : "joined"}.`,
-    because:
-      who.length === 0
-        ? [`its agent was started at ${words.clock(episode.begin)}`]
-        : [`${words.names(who)} saw it come at ${words.clock(episode.begin)}`],
+    because: [`${how} at ${words.clock(episode.begin)}`],
   };
 };
 

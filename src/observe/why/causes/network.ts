@@ -122,9 +122,7 @@ export const hostGone: Rule = (evidence, words, name) => {
 
 /** The members that at least half of `losers` lost as well, at about the same time. */
 function matesOf(evidence: Evidence, losers: readonly Account[]): string[] {
-  const losses = losers.flatMap((account) => evidence.lossesOf(account));
-  const lost = losses.filter(({ how }) => how === "lost" || how === "told");
-  const counts = occurrences(lost.map(({ node }) => node));
+  const counts = occurrences(losers.flatMap((one) => evidence.alsoMissed(one, "lost", "told")));
   const others = new Set(tellers(losers));
   // A member that it lost itself was not on its side; each may have been cut off alone.
   for (const node of evidence.alsoMissed(evidence.own, "lost")) others.add(node);

@@ -161,10 +161,7 @@ function ofOne(
 ): Ruling {
   const [name, other] = [words.name(evidence.node), words.name(only)];
   const because = reasons(troubled, words);
-  const elsewhere = [
-    ...evidence.alsoMissed(evidence.account(only), "helped"),
-    ...evidence.alsoMissed(evidence.account(only), "lost"),
-  ];
+  const elsewhere = evidence.alsoMissed(evidence.account(only), "helped", "lost");
   if (elsewhere.length > 1) {
     return {
       cause: "accuser",
