@@ -108,7 +108,7 @@ export class PageFeed {
       await this.#askAll(stream);
       this.#wait = firstWait;
       this.#update({ connection: { kind: "live" } });
-      this.#keepAsking(stream);
+      this.#keepAsking(stream).catch((error: unknown) => stream.abort(error));
       for (;;) {
         clearTimeout(silence);
         silence = setTimeout(() => stream.abort(new Error("it fell silent")), longestSilence);
@@ -133,16 +133,13 @@ export class PageFeed {
     }, confirmAfter);
   }
 
-  #keepAsking(stream: AbortController): void {
-    const every = this.#state.members.size > many ? askEveryOfMany : askEvery;
-    setTimeout(() => {
+  async #keepAsking(stream: AbortController): Promise<void> {
+    for (;;) {
+      const every = this.#state.members.size > many ? askEveryOfMany : askEvery;
+      await new Promise((resolve) => setTimeout(resolve, every));
       if (stream.signal.aborted) return;
-      const asked = document.hidden ? Promise.resolve() : this.#ask(stream);
-      asked.then(
-        () => this.#keepAsking(stream),
-        (error: unknown) => stream.abort(error),
-      );
-    }, every);
+      if (!document.hidden) await this.#ask(stream);
+    }
   }
 
   /** All that the agent knows, and what it has on record that we do not have. */

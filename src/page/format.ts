@@ -40,10 +40,7 @@ export function span(millis: number): string {
 
 /** `14:03:07`, in the reader's own zone and always of 24 hours. */
 export function clockTime(at: number): string {
-  const date = new Date(at);
-  return [date.getHours(), date.getMinutes(), date.getSeconds()]
-    .map((part) => String(part).padStart(2, "0"))
-    .join(":");
+  return new Date(at).toTimeString().slice(0, 8);
 }
 
 /** `22 Dec 2026`, in the reader's own zone. */
