@@ -1,8 +1,8 @@
 import type { RpcQuestion } from "../rpc/api.js";
 import { queryWithin } from "../rpc/ask-members.js";
 import { shownPayload } from "./event-log.js";
-import { byDefault, field, readBody, readText } from "./inputs.js";
-import { ask, requireBalancer, withProgram } from "./reading.js";
+import { byDefault, field, readFields, readJsonText } from "./inputs.js";
+import { askTopic, requireBalancer, withProgram } from "./reading.js";
 import { Refusal } from "./refusal.js";
 import { json, missing, post, type Route, type RouteContext } from "./route.js";
 import { flag, record, ref, response, text } from "./schema.js";
@@ -51,7 +51,7 @@ export const changingRoutes: readonly Route[] = [
     takes: ref("UserEventRequest"),
     gives: response("It is on its way.", record({ sent: { ...flag, const: true } })),
     async answer(c) {
-      const read = await readBody(c, eventFields);
+      const read = await readFields(c, eventFields);
       c.env.site.host.api.userEvent(read("name"), payloadOf(read), read("coalesce"));
       return json(c, { sent: true });
     },
@@ -78,7 +78,7 @@ export const changingRoutes: readonly Route[] = [
     gives: response("What was done, in one line.", record({ done: text })),
     alsoGives: missing,
     async answer(c) {
-      const order = await readText(c);
+      const order = await readJsonText(c);
       requireBalancer(c);
       return json(c, { done: c.env.site.host.lbOrder(order) });
     },
@@ -89,11 +89,11 @@ export const changingRoutes: readonly Route[] = [
     takes: ref("RerunRequest"),
     gives: response("What it was told.", ref("Rerun")),
     async answer(c) {
-      const read = await readBody(c, rerunFields);
+      const read = await readFields(c, rerunFields);
       const [id, script, wait] = [read("id"), read("script"), read("waitMillis")];
       const which = { ...(id !== undefined && { id }), ...(script !== undefined && { script }) };
       stayOpen(c, wait);
-      const { run, ...rerun } = await ask(c, "handlers-rerun", { ...which, wait });
+      const { run, ...rerun } = await askTopic(c, "handlers-rerun", { ...which, wait });
       return json(c, { ...withProgram(rerun), run: run && withProgram(run) });
     },
   }),
@@ -112,7 +112,7 @@ function payloadOf(read: (key: "payload" | "payloadBase64") => string | undefine
 
 /** Collects answers until the query is over, or the client goes away. */
 async function runQuery(c: RouteContext): Promise<object> {
-  const read = await readBody(c, queryFields);
+  const read = await readFields(c, queryFields);
   const question: RpcQuestion = {
     timeout: read("timeoutMillis"),
     name: read("name"),

@@ -81,16 +81,16 @@ export function isCalledRightly({ headers, socket }: Caller, named: readonly str
     .replace(/:\d*$/, "")
     .replace(/^\[(.*)\]$/, "$1");
   if (isOfMachine(name) || named.some((one) => one.toLowerCase() === name)) return true;
-  if (isLoopback(socket.localAddress)) return false;
+  if (isLoopbackText(socket.localAddress)) return false;
   return !isBrowser(headers) || isOfNetwork(name);
 }
 
 function isOfMachine(name: string): boolean {
   const isLocal = name === "localhost" || name.endsWith(".localhost");
-  return isLocal || name === hostname().toLowerCase() || isLoopback(name);
+  return isLocal || name === hostname().toLowerCase() || isLoopbackText(name);
 }
 
-function isLoopback(ip = ""): boolean {
+function isLoopbackText(ip = ""): boolean {
   return ip === "::1" || /^(?:::ffff:)?127(?:\.\d{1,3}){3}$/.test(ip);
 }
 

@@ -27,7 +27,7 @@ export const parameter = {
     schema: said(about, { ...integer, minimum: 0 }),
     read([sent = ""], key) {
       if (/^\d{1,16}$/.test(sent) && isCount(Number(sent))) return Number(sent);
-      throw wrong(key, `a whole number from 0 to ${Number.MAX_SAFE_INTEGER}`);
+      throw hasToBe(key, `a whole number from 0 to ${Number.MAX_SAFE_INTEGER}`);
     },
   }),
   pairs: (about: string): Parameter<Readonly<Record<string, string>>> => ({
@@ -42,16 +42,16 @@ export const field = {
     isRequired: true,
     read(sent = "", key) {
       if (isText(sent) && sent !== "") return sent;
-      throw wrong(key, sent === "" ? "a text that is not empty" : "a text");
+      throw hasToBe(key, sent === "" ? "a text that is not empty" : "a text");
     },
   }),
-  text: (about?: string) => optional(said(about, text), "a text", isText),
-  flag: (about?: string) => optional(said(about, flag), "true or false", isFlag),
-  texts: (about: string) => optional(said(about, list(text)), "a list of texts", isTexts),
-  pairs: (about: string) => optional(said(about, pairs), "an object of texts", isPairs),
+  text: (about?: string) => optionalField(said(about, text), "a text", isText),
+  flag: (about?: string) => optionalField(said(about, flag), "true or false", isFlag),
+  texts: (about: string) => optionalField(said(about, list(text)), "a list of texts", isTexts),
+  pairs: (about: string) => optionalField(said(about, pairs), "an object of texts", isPairs),
   count(bounds: { readonly minimum: number; readonly maximum?: number }, about?: string) {
     const { minimum, maximum = Number.MAX_SAFE_INTEGER } = bounds;
-    return optional(
+    return optionalField(
       said(about, { ...integer, ...bounds }),
       `a whole number from ${minimum} to ${maximum}`,
       (sent): sent is number => isCount(sent) && sent >= minimum && sent <= maximum,
@@ -89,20 +89,20 @@ export function readParameters<Values>(
 }
 
 /** Refuses a body with unknown fields; the function that it gives reads one field. */
-export async function readBody<Values>(
+export async function readFields<Values>(
   c: RouteContext,
   table: FieldTable<Values>,
 ): Promise<<Key extends keyof Values & string>(key: Key) => Values[Key]> {
-  const body = parseJson(await readText(c));
+  const body = parseJson(await readJsonText(c));
   if (body === undefined) throw new Refusal(400, "the body is no JSON");
-  if (!isObject(body)) throw wrong("the body", "an object of JSON");
+  if (!isObject(body)) throw hasToBe("the body", "an object of JSON");
   if (Object.keys(body).some((key) => !Object.hasOwn(table, key))) {
     throw new Refusal(400, "the body has a field that is not known", hintAt(Object.keys(table)));
   }
   return (key) => table[key].read(present(body, key), key);
 }
 
-export async function readText(c: RouteContext): Promise<string> {
+export async function readJsonText(c: RouteContext): Promise<string> {
   const type = c.env.incoming.headers["content-type"] ?? "";
   if (!/^application\/json *(?:;|$)/i.test(type)) {
     throw new Refusal(415, "the body has to be JSON", "Send Content-Type: application/json.");
@@ -112,14 +112,14 @@ export async function readText(c: RouteContext): Promise<string> {
   return bytes.toString();
 }
 
-function optional<Value>(
+function optionalField<Value>(
   schema: Schema,
   what: string,
   fits: (sent: unknown) => sent is Value,
 ): BodyField<Value | undefined> {
   const read = (sent: unknown, key: string): Value | undefined => {
     if (sent === undefined || fits(sent)) return sent;
-    throw wrong(key, what);
+    throw hasToBe(key, what);
   };
   return { schema, read };
 }
@@ -131,7 +131,7 @@ const isPairs = (sent: unknown): sent is Record<string, string> =>
 
 function splitPair(pair: string, key: string): [string, string] {
   const split = pair.indexOf("=");
-  if (split < 1) throw wrong(key, "KEY=VALUE");
+  if (split < 1) throw hasToBe(key, "KEY=VALUE");
   return [pair.slice(0, split), pair.slice(split + 1)];
 }
 
@@ -139,6 +139,6 @@ function hintAt(known: readonly string[]): string {
   return known.length === 0 ? "There are none here." : `Known: ${known.join(", ")}.`;
 }
 
-function wrong(key: string, what: string): Refusal {
+function hasToBe(key: string, what: string): Refusal {
   return new Refusal(400, `${key} has to be ${what}`);
 }

@@ -23,7 +23,7 @@ export const readingRoutes: readonly Route[] = [
     },
     gives: response("All that pass the filters.", list(ref("MemberInfo"))),
     async answer(c, { tag: tags = {}, ...filter }) {
-      const { members } = await ask(c, "members", { ...filter, tags });
+      const { members } = await askTopic(c, "members", { ...filter, tags });
       return json(c, members);
     },
   }),
@@ -31,7 +31,7 @@ export const readingRoutes: readonly Route[] = [
     summary: "This agent",
     parameters: {},
     gives: response("How it does.", ref("SelfInfo")),
-    answer: async (c) => json(c, await ask(c, "self", {})),
+    answer: async (c) => json(c, await askTopic(c, "self", {})),
   }),
   get("/v1/resolve", "resolve", {
     summary: "What DNS answers of a name, and why",
@@ -39,7 +39,7 @@ export const readingRoutes: readonly Route[] = [
       name: parameter.text("Such as web, _web._tcp or db1.node; the domain may be missing."),
     },
     gives: response("Whether or not the agent answers DNS.", ref("Resolution")),
-    answer: async (c, { name = "" }) => json(c, await ask(c, "resolve", { name })),
+    answer: async (c, { name = "" }) => json(c, await askTopic(c, "resolve", { name })),
   }),
   get("/v1/events", "events", {
     summary: "What happens, as it happens (server-sent events)",
@@ -72,7 +72,7 @@ export const readingRoutes: readonly Route[] = [
     },
     gives: response("As far as it is kept.", record({ entries: list(ref("Entry")) })),
     async answer(c, { after = 0, ...filter }) {
-      const { entries } = await ask(c, "chronicle", filter);
+      const { entries } = await askTopic(c, "chronicle", filter);
       return json(c, { entries: entries.filter(({ seq }) => seq > after).map(timed) });
     },
   }),
@@ -91,7 +91,7 @@ export const readingRoutes: readonly Route[] = [
     parameters: {},
     gives: response("In the order of the configuration.", ref("Handlers")),
     async answer(c) {
-      const { handlers, journal } = await ask(c, "handlers", {});
+      const { handlers, journal } = await askTopic(c, "handlers", {});
       return json(c, { handlers: handlers.map(withPrograms), journal });
     },
   }),
@@ -105,7 +105,7 @@ export const readingRoutes: readonly Route[] = [
     },
     gives: response("Those that are meant.", record({ runs: list(ref("HandlerRun")) })),
     async answer(c, filter) {
-      const { runs } = await ask(c, "handlers-log", filter);
+      const { runs } = await askTopic(c, "handlers-log", filter);
       return json(c, { runs: runs.map(withProgram) });
     },
   }),
@@ -136,7 +136,7 @@ export const readingRoutes: readonly Route[] = [
 ];
 
 /** The agent takes topics by name, without their types. */
-export function ask<Name extends TopicName>(
+export function askTopic<Name extends TopicName>(
   c: RouteContext,
   topic: Name,
   what: Topics[Name]["ask"],

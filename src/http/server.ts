@@ -88,7 +88,7 @@ export class HttpServer {
       this.#take(incoming, outgoing);
     });
     server.on("clientError", answerClientError);
-    const where = await open(server, address);
+    const where = await listenAt(server, address);
     server.on("error", (error) => {
       host.log.error({ reason: reasonOf(error) }, "http client could not be accepted");
     });
@@ -178,7 +178,7 @@ export class HttpServer {
 }
 
 /** Resolves with where it listens. */
-async function open(server: Server, address: HttpAddress): Promise<string> {
+async function listenAt(server: Server, address: HttpAddress): Promise<string> {
   if (address.kind === "unix") {
     const { path } = address;
     await yieldStaleSocket(path);
@@ -196,7 +196,7 @@ function answerClientError(error: NodeJS.ErrnoException, socket: Duplex): void {
     socket.destroy();
     return;
   }
-  const { body, status } = refusalOf(error.code);
+  const { body, status } = clientErrorRefusal(error.code);
   const text = JSON.stringify(body);
   const head = [
     `HTTP/1.1 ${status} ${STATUS_CODES[status] ?? ""}`,
@@ -207,7 +207,7 @@ function answerClientError(error: NodeJS.ErrnoException, socket: Duplex): void {
   socket.end(`${head.join("\r\n")}\r\n\r\n${text}`, () => socket.destroy());
 }
 
-function refusalOf(code: string | undefined): Refusal {
+function clientErrorRefusal(code: string | undefined): Refusal {
   switch (code) {
     case "HPE_HEADER_OVERFLOW":
       return new Refusal(431, "the headers of the request are too long");

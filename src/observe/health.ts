@@ -13,14 +13,14 @@ export interface HealthFacts {
 
 /** Whether an agent is well, as an exit code and one line; with `mustBeReady` also whether it takes traffic. */
 export function verdictOn(facts: HealthFacts, mustBeReady: boolean): { code: 0 | 1; text: string } {
-  const fault = faultOf(facts, mustBeReady);
+  const fault = healthFault(facts, mustBeReady);
   const words = fault === undefined ? `healthy: ${describeHealth(facts)}` : `not ${fault}`;
   const text = `${escapeControls(facts.name)} is ${escapeControls(words)}`;
   return { code: fault === undefined ? 0 : 1, text };
 }
 
 /** What stands after "NAME is not"; undefined if all is well. */
-function faultOf({ self, state }: HealthFacts, mustBeReady: boolean): string | undefined {
+function healthFault({ self, state }: HealthFacts, mustBeReady: boolean): string | undefined {
   if (self?.joined === false) return "healthy: nobody whom it is to join has answered yet";
   if (state === "starting") {
     return "healthy: its state is starting, the application has not passed its checks";

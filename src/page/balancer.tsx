@@ -1,9 +1,9 @@
 import type { JSX } from "preact";
 import { useEffect, useRef } from "preact/hooks";
 import type { BalancerStatus } from "../lb/report/status.js";
-import { ago, counted, shortened, shown, span } from "./format.js";
+import { abridged, ago, howMany, printable, span } from "./format.js";
 import { memo, useAgentNow } from "./hooks.js";
-import { differingOf, PoolTable } from "./pool.js";
+import { differingOf, PoolServers } from "./pool.js";
 import { memberNames } from "./words.js";
 
 interface BalancerProps {
@@ -44,26 +44,26 @@ export const BalancerCard = memo(function BalancerCard(props: BalancerProps): JS
     <details
       ref={card}
       class="card balancer"
-      aria-label={`Balancer ${shown(name)}`}
+      aria-label={`Balancer ${printable(name)}`}
       data-balancer={name}
     >
       <summary>
-        <h2>Balancer {shown(name)}</h2>
+        <h2>Balancer {printable(name)}</h2>
         <span class={`pill ${ok ? tone : "bad"}`} data-condition={condition}>
           {differing > 0 ? `${differing} not as wanted` : conditionWords[condition]}
         </span>
         <small>
-          {shown(kind)}, {counted(servers, "server")}
+          {printable(kind)}, {howMany(servers, "server")}
           {dryRun && ", dry run: nothing is written"}
           {appliedAt !== null && `, confirmed ${ago(now - Date.parse(appliedAt))}`}
         </small>
       </summary>
       <Notices balancer={balancer} now={now} />
       {byTrouble.map((pool) => (
-        <PoolTable key={pool.name} pool={pool} known={known} chosen={chosen} now={now} />
+        <PoolServers key={pool.name} pool={pool} known={known} chosen={chosen} now={now} />
       ))}
       <p class="nothing">
-        {pools.length === 0 && "It has no pools yet. "}Written to {shown(file)}
+        {pools.length === 0 && "It has no pools yet. "}Written to {printable(file)}
       </p>
     </details>
   );
@@ -76,7 +76,7 @@ function Notices({ balancer, now }: { balancer: BalancerStatus; now: number }): 
   const add = (tone: string, title: string, text: string) =>
     notices.push(
       <li class={tone}>
-        <b>{title}</b> <span>{shown(text)}</span>
+        <b>{title}</b> <span>{printable(text)}</span>
       </li>,
     );
   const left = (until: string) => span(Date.parse(until) - now);
@@ -98,10 +98,10 @@ function Notices({ balancer, now }: { balancer: BalancerStatus; now: number }): 
     add("warn", "Damped", `${node} comes and goes: held out for ${left(until)}`);
   }
   for (const { pool, node, reason: why } of refused.slice(0, mostNotices)) {
-    add("warn", "Refused", `${shortened(node, 60)} in ${pool}: ${why}`);
+    add("warn", "Refused", `${abridged(node, 60)} in ${pool}: ${why}`);
   }
   if (lingering > 0) {
-    const old = counted(lingering, "process", "processes");
+    const old = howMany(lingering, "process", "processes");
     add("info", "Old ones", `${old} of earlier configurations still serve their last connections`);
   }
   return notices.length === 0 ? null : <ul class="notices">{notices}</ul>;

@@ -1,6 +1,6 @@
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
-import { shown, span } from "./format.js";
+import { printable, span } from "./format.js";
 import { useNow } from "./hooks.js";
 import type { LinkState } from "./state.js";
 
@@ -23,7 +23,7 @@ export function Bar({ name, connection, onRetry, onLegend }: BarProps): JSX.Elem
       <h1>
         <Mark />
         gossipd
-        {name !== undefined && <span class="of clip">{shown(name)}</span>}
+        {name !== undefined && <span class="of clip">{printable(name)}</span>}
       </h1>
       <Liveness connection={connection} onRetry={onRetry} />
       <ThemeButton />
@@ -68,7 +68,7 @@ function ThemeButton(): JSX.Element {
     }
   }, [theme]);
   const title = `Light or dark: ${themeTitles[theme]}`;
-  const change = () => setTheme(after(theme));
+  const change = () => setTheme(themeAfter(theme));
   return (
     <button type="button" class="round" aria-label={title} title={title} onClick={change}>
       <svg class="icon" viewBox="-10 -10 20 20" aria-hidden="true">
@@ -104,7 +104,7 @@ function Liveness({ connection, onRetry }: Pick<BarProps, "connection" | "onRetr
 }
 
 /** First the one that is not shown now, so that every press changes something. */
-function after(theme: Theme): Theme {
+function themeAfter(theme: Theme): Theme {
   const dark = matchMedia("(prefers-color-scheme: dark)").matches;
   const order: Theme[] = dark ? ["system", "light", "dark"] : ["system", "dark", "light"];
   return order[order.indexOf(theme) + 1] ?? "system";

@@ -5,7 +5,7 @@
 import type { JSX } from "preact";
 import { useMemo } from "preact/hooks";
 import type { MemberInfo } from "../observe/member-info.js";
-import { duration, shortened, shown } from "./format.js";
+import { abridged, printable, timeTaken } from "./format.js";
 import { memo, useActions, useSize } from "./hooks.js";
 import { StandingIcon } from "./inline.js";
 import { cellsFor, type Detail, lanesOf, mostLetters } from "./lanes.js";
@@ -53,11 +53,11 @@ export const Board = memo(function Board(props: BoardProps): JSX.Element {
     >
       {width > 0 &&
         lanes.map(({ value, members: those }) => (
-          <div key={value} class="lane" role="group" aria-label={titleOf(tag, value)}>
+          <div key={value} class="lane" role="group" aria-label={laneName(tag, value)}>
             {tag !== undefined && (
               <div class="title" aria-hidden="true">
-                <b class="clip" title={shown(value)}>
-                  {titleOf(tag, value)}
+                <b class="clip" title={printable(value)}>
+                  {laneName(tag, value)}
                 </b>
                 <small>{summaryOf(those)}</small>
               </div>
@@ -71,7 +71,7 @@ export const Board = memo(function Board(props: BoardProps): JSX.Element {
                   detail={cells.detail}
                   own={member.name === self}
                   chosen={member.name === chosen}
-                  note={noteOf(member, member.name === self)}
+                  note={cellNote(member, member.name === self)}
                 />
               ))}
             </div>
@@ -81,9 +81,9 @@ export const Board = memo(function Board(props: BoardProps): JSX.Element {
   );
 });
 
-function titleOf(tag: string | undefined, value: string): string {
-  if (value !== "") return shown(value);
-  return tag === undefined ? "All" : `no ${shown(tag)}`;
+function laneName(tag: string | undefined, value: string): string {
+  if (value !== "") return printable(value);
+  return tag === undefined ? "All" : `no ${printable(tag)}`;
 }
 
 function summaryOf(members: readonly MemberInfo[]): string {
@@ -92,12 +92,12 @@ function summaryOf(members: readonly MemberInfo[]): string {
   return suspected > 0 ? `${suspected} suspected of ${members.length}` : String(members.length);
 }
 
-function noteOf(member: MemberInfo, own: boolean): string {
+function cellNote(member: MemberInfo, own: boolean): string {
   const standing = standingOf(member);
   if (standing !== "alive") return standing;
   if (own) return "this agent";
   const rtt = rttOf(member);
-  return rtt === undefined ? "alive" : duration(rtt);
+  return rtt === undefined ? "alive" : timeTaken(rtt);
 }
 
 /** Where an arrow leads; up and down to the nearest one of the next row that has any. */
@@ -144,15 +144,15 @@ const Cell = memo(function Cell(props: CellProps): JSX.Element {
       id={chosen ? "chosen-member" : undefined}
       role="option"
       aria-selected={chosen}
-      aria-label={`${shown(name)}, ${standing}`}
-      title={`${shown(name)} · ${note}`}
+      aria-label={`${printable(name)}, ${standing}`}
+      title={`${printable(name)} · ${note}`}
       class={`cell ${standing}${isDot ? " dot" : ""}${own ? " own" : ""}`}
       data-member={name}
       data-standing={standing}
       onClick={() => choose(name)}
     >
       {!isDot && detail !== "small" && <StandingIcon standing={standing} />}
-      {!isDot && <span class="clip">{shortened(shown(name), mostLetters)}</span>}
+      {!isDot && <span class="clip">{abridged(printable(name), mostLetters)}</span>}
       {detail === "full" && <small class="clip">{note}</small>}
     </div>
   );

@@ -18,7 +18,7 @@ export function whyAdvice(agent: AgentFacts, member: string): Advice | undefined
   if (rpc === "" || /^-|\p{C}/u.test(member)) return undefined;
   const address = rpc === "127.0.0.1:7373" ? "" : ` -rpc-addr=${shellWord(rpc)}`;
   return {
-    where: isLoopback(rpc) ? `On the machine of ${name}:` : `Where ${rpc} can be reached:`,
+    where: isOnLoopback(rpc) ? `On the machine of ${name}:` : `Where ${rpc} can be reached:`,
     command: `gossipd why${address} ${shellWord(member)}`,
     hints: rpcAuth ? ["The agent asks for its rpc_auth: export SERF_RPC_AUTH before."] : [],
   };
@@ -30,7 +30,7 @@ export function joinAdvice({ address, encrypted, profile, rpc }: AgentFacts): Ad
   const key = encrypted
     ? ["The gossip is encrypted: export GOSSIPD_ENCRYPT_KEY with the same key before."]
     : [];
-  if (!isLoopback(address)) {
+  if (!isOnLoopback(address)) {
     return {
       where: "On another machine:",
       command: `gossipd agent${timing} -join=${shellWord(address)}`,
@@ -48,7 +48,7 @@ export function joinAdvice({ address, encrypted, profile, rpc }: AgentFacts): Ad
   };
 }
 
-function isLoopback(address: string): boolean {
+function isOnLoopback(address: string): boolean {
   return /^(?:127\.|localhost:|\[::1\]:)/.test(address);
 }
 

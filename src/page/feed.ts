@@ -100,7 +100,7 @@ export class PageFeed {
     let silence = setTimeout(() => stream.abort(new Error("it does not answer")), longestAnswer);
     try {
       const answer = await fetch("v1/events", { signal: stream.signal, cache: "no-store" });
-      if (!answer.ok || answer.body === null) throw await refusalOf(answer);
+      if (!answer.ok || answer.body === null) throw await refusalIn(answer);
       const reader = new EventStreamReader();
       const decoder = new TextDecoder();
       const pieces = answer.body.getReader();
@@ -171,7 +171,7 @@ export class PageFeed {
   async #get<Body>(path: string, { signal }: AbortController): Promise<Body> {
     const within = AbortSignal.any([signal, AbortSignal.timeout(longestAnswer)]);
     const answer = await fetch(path, { signal: within, cache: "no-store" });
-    if (!answer.ok) throw await refusalOf(answer);
+    if (!answer.ok) throw await refusalIn(answer);
     // The header has whole seconds.
     const ahead = Date.parse(answer.headers.get("date") ?? "") + 500 - Date.now();
     if (!Number.isNaN(ahead)) this.#update({ clockAhead: Math.abs(ahead) < 3_000 ? 0 : ahead });
@@ -197,7 +197,7 @@ function orNone(error: unknown): undefined {
   if (!(error instanceof NotFound)) throw error;
 }
 
-async function refusalOf(answer: Response): Promise<Error> {
+async function refusalIn(answer: Response): Promise<Error> {
   const body: { error?: { message?: string } } | null = await answer.json().catch(() => null);
   const message = body?.error?.message ?? `it answered ${answer.status}`;
   return answer.status === 404 ? new NotFound(message) : new Error(message);

@@ -1,10 +1,10 @@
 /** `0.4 ms`, `12 ms`, `1.4 s`, `2 min 3 s`, `3 h 20 min`, `2 d 4 h`. */
-export function duration(millis: number): string {
+export function timeTaken(millis: number): string {
   if (!Number.isFinite(millis) || millis < 0) return "–";
-  if (millis < 9.95) return `${trimmed(millis)} ms`;
+  if (millis < 9.95) return `${oneDecimal(millis)} ms`;
   if (millis < 999.5) return `${Math.round(millis)} ms`;
   const seconds = millis / 1_000;
-  if (seconds < 9.95) return `${trimmed(seconds)} s`;
+  if (seconds < 9.95) return `${oneDecimal(seconds)} s`;
   const whole = Math.round(seconds);
   if (whole < 60) return `${whole} s`;
   if (whole < 3_600) return two(whole, 60, "min", "s");
@@ -19,7 +19,7 @@ function two(count: number, per: number, large: string, small: string): string {
   return rest === 0 ? whole : `${whole} ${rest} ${small}`;
 }
 
-function trimmed(value: number): string {
+function oneDecimal(value: number): string {
   return String(Number(value.toFixed(1)));
 }
 
@@ -53,7 +53,7 @@ export function dayOf(at: number): string {
 }
 
 /** `1 member`, `1,000 members`. */
-export function counted(count: number, one: string, many = `${one}s`): string {
+export function howMany(count: number, one: string, many = `${one}s`): string {
   return `${thousands(count)} ${count === 1 ? one : many}`;
 }
 
@@ -62,7 +62,7 @@ export function thousands(count: number): string {
 }
 
 /** Shortened in its middle, since the ends of a name tell most: `web-3…eu-1`. */
-export function shortened(text: string, atMost: number): string {
+export function abridged(text: string, atMost: number): string {
   const letters = [...text];
   if (letters.length <= atMost) return text;
   const kept = atMost - 1;
@@ -74,6 +74,6 @@ export function shortened(text: string, atMost: number): string {
  * Control characters and those that turn the direction of what follows, which a hostile name can hold, as
  * the sign for a character that cannot be shown.
  */
-export function shown(text: string): string {
+export function printable(text: string): string {
   return text.replace(/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu, "\u{fffd}");
 }

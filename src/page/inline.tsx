@@ -1,6 +1,6 @@
 import type { ComponentProps, JSX } from "preact";
 import { sortedByKey } from "../base/compare-texts.js";
-import { shortened, shown } from "./format.js";
+import { abridged, printable } from "./format.js";
 import { useActions } from "./hooks.js";
 import type { ShownStatus } from "./members.js";
 import type { Part } from "./words.js";
@@ -8,7 +8,7 @@ import type { Part } from "./words.js";
 /** A sentence in which the reader can choose members. */
 export function Sentence({ parts }: { parts: readonly Part[] }): (JSX.Element | string)[] {
   return parts.map((part) =>
-    typeof part === "string" ? shown(part) : <MemberName name={part.member} />,
+    typeof part === "string" ? printable(part) : <MemberName name={part.member} />,
   );
 }
 
@@ -16,7 +16,7 @@ export function MemberName({ name, atMost }: { name: string; atMost?: number }):
   const { choose } = useActions();
   return (
     <button type="button" class="name" onClick={() => choose(name)}>
-      {shortened(shown(name), atMost ?? name.length)}
+      {abridged(printable(name), atMost ?? name.length)}
     </button>
   );
 }
@@ -31,8 +31,8 @@ export function TagButtons({ tags }: { tags: Readonly<Record<string, string>> })
     };
     return (
       <button key={key} type="button" class="tag" tabIndex={-1} onClick={search}>
-        <span>{shown(key)}</span>
-        {shown(value)}
+        <span>{printable(key)}</span>
+        {printable(value)}
       </button>
     );
   });

@@ -3,7 +3,7 @@ import { useEffect, useLayoutEffect, useMemo, useRef, useState } from "preact/ho
 import { BalancerCard } from "./balancer.js";
 import { Bar } from "./bar.js";
 import { PageFeed } from "./feed.js";
-import { shown } from "./format.js";
+import { printable } from "./format.js";
 import { ClockAhead, ReaderActions, useNarrow } from "./hooks.js";
 import { Legend } from "./legend.js";
 import { MemberDetails } from "./member-details.js";
@@ -12,7 +12,7 @@ import { MembersCard } from "./members-card.js";
 import { findingsOf, Overview } from "./overview.js";
 import type { PageState } from "./state.js";
 import { Timeline } from "./timeline.js";
-import { plain } from "./words.js";
+import { plainText } from "./words.js";
 
 function App({ state, onRetry }: { state: PageState; onRetry: () => void }): JSX.Element {
   const [chosen, choose] = useState<string>();
@@ -24,7 +24,7 @@ function App({ state, onRetry }: { state: PageState; onRetry: () => void }): JSX
   const { self, lb, connection, happenings, members: watched } = state;
   const members = useMemo(() => Array.from(watched.values(), ({ info }) => info), [watched]);
   const [first] = findingsOf(state, members);
-  const headline = shown(plain(first?.parts ?? []));
+  const headline = printable(plainText(first?.parts ?? []));
   const member = chosen === undefined ? undefined : watched.get(chosen);
   const searchFor = (text: string) => setSearch({ text, standings: [] });
   const actions = useMemo(() => ({ choose, searchFor }), []);
@@ -49,7 +49,7 @@ function App({ state, onRetry }: { state: PageState; onRetry: () => void }): JSX
     return () => removeEventListener("keydown", onKeyDown);
   });
 
-  const name = shown(self?.name ?? "");
+  const name = printable(self?.name ?? "");
   const isWell = first?.tone === "good";
   useEffect(() => {
     if (name !== "") document.title = `${isWell ? "" : `${headline} · `}${name} · gossipd`;
@@ -99,7 +99,7 @@ function App({ state, onRetry }: { state: PageState; onRetry: () => void }): JSX
         {headline}
       </p>
       <p class="hidden" role="status">
-        {member !== undefined && `${shown(member.info.name)}, ${standingOf(member.info)}`}
+        {member !== undefined && `${printable(member.info.name)}, ${standingOf(member.info)}`}
       </p>
       {legend && <Legend onClose={() => setLegend(false)} />}
     </ReaderActions>

@@ -2,7 +2,7 @@ import type { ComponentChildren, JSX } from "preact";
 import { useContext } from "preact/hooks";
 import type { SelfInfo } from "../observe/member-info.js";
 import { CopyableCommand, whyAdvice } from "./commands.js";
-import { ago, counted, duration, shown, span } from "./format.js";
+import { ago, howMany, printable, span, timeTaken } from "./format.js";
 import { ClockAhead, useActions, useNow } from "./hooks.js";
 import { Sentence, StandingIcon, TagButtons } from "./inline.js";
 import { standingOf } from "./members.js";
@@ -24,12 +24,12 @@ export function MemberDetails(props: { member: WatchedMember; self: SelfInfo }):
   const isSelf = name === self.name;
   const advice = isSelf ? undefined : whyAdvice(self, name);
   return (
-    <section class="card details" aria-label={`Member ${shown(name)}`} data-details={name}>
+    <section class="card details" aria-label={`Member ${printable(name)}`} data-details={name}>
       <header>
         <h2>
           <StandingIcon standing={standing} />
-          <span class="clip" title={shown(name)}>
-            {shown(name)}
+          <span class="clip" title={printable(name)}>
+            {printable(name)}
           </span>
         </h2>
         <button
@@ -43,45 +43,45 @@ export function MemberDetails(props: { member: WatchedMember; self: SelfInfo }):
         </button>
       </header>
       <dl>
-        <Fact title="Status">
+        <Term title="Status">
           <span class={`standing ${standing}`}>{standing}</span>
           {suspectedBy.length > 0 && (
             <>
               {" by "}
-              <Sentence parts={namesOf(suspectedBy)} />
+              <Sentence parts={commaList(suspectedBy)} />
               {suspectedSince !== null && ` for ${span(agentNow - Date.parse(suspectedSince))}`}
             </>
           )}
-        </Fact>
-        <Fact title="Address">
+        </Term>
+        <Term title="Address">
           <code>{address}</code>
-        </Fact>
+        </Term>
         {isSelf ? (
-          <Fact title="Health">{self.health === 0 ? "good" : "slow itself"}</Fact>
+          <Term title="Health">{self.health === 0 ? "good" : "slow itself"}</Term>
         ) : (
           <>
-            <Fact title="Round trip">
-              {lastRttMillis === null ? "not measured lately" : duration(lastRttMillis)}
-              {rttMillis !== null && <small> estimated {duration(rttMillis)}</small>}
-              <Curve times={times} />
-            </Fact>
-            <Fact title="Last answer">
+            <Term title="Round trip">
+              {lastRttMillis === null ? "not measured lately" : timeTaken(lastRttMillis)}
+              {rttMillis !== null && <small> estimated {timeTaken(rttMillis)}</small>}
+              <RttCurve times={times} />
+            </Term>
+            <Term title="Last answer">
               {lastAckedAt === null
                 ? "no ping of this agent lately"
                 : ago(agentNow - Date.parse(lastAckedAt))}
               {lostProbes > 0 && (
-                <span class="warn"> {counted(lostProbes, "ping")} without an answer</span>
+                <span class="warn"> {howMany(lostProbes, "ping")} without an answer</span>
               )}
-            </Fact>
+            </Term>
           </>
         )}
-        <Fact title="Tags">
+        <Term title="Tags">
           {Object.keys(tags).length === 0 ? "none" : <TagButtons tags={tags} />}
-        </Fact>
+        </Term>
         {change !== undefined && (
-          <Fact title="Changed">
-            {shown(change.words)} <small>{ago(now - change.at)}</small>
-          </Fact>
+          <Term title="Changed">
+            {printable(change.words)} <small>{ago(now - change.at)}</small>
+          </Term>
         )}
       </dl>
       {advice !== undefined && <CopyableCommand advice={advice} />}
@@ -89,7 +89,7 @@ export function MemberDetails(props: { member: WatchedMember; self: SelfInfo }):
   );
 }
 
-function Fact({ title, children }: { title: string; children: ComponentChildren }): JSX.Element {
+function Term({ title, children }: { title: string; children: ComponentChildren }): JSX.Element {
   return (
     <>
       <dt>{title}</dt>
@@ -98,12 +98,12 @@ function Fact({ title, children }: { title: string; children: ComponentChildren 
   );
 }
 
-function namesOf(names: readonly string[]): readonly Part[] {
+function commaList(names: readonly string[]): readonly Part[] {
   return names.flatMap((member, index) => (index === 0 ? [{ member }] : [", ", { member }]));
 }
 
 /** Round-trip times since the page was opened, the newest at the right. */
-function Curve({ times }: { times: readonly number[] }): JSX.Element | null {
+function RttCurve({ times }: { times: readonly number[] }): JSX.Element | null {
   if (times.length < 2) return null;
   const most = Math.max(...times);
   const step = width / (times.length - 1);
@@ -118,7 +118,7 @@ function Curve({ times }: { times: readonly number[] }): JSX.Element | null {
       height={height}
       viewBox={`-3 0 ${width + 6} ${height}`}
       role="img"
-      aria-label={`The last ${times.length} round trips, at most ${duration(most)}`}
+      aria-label={`The last ${times.length} round trips, at most ${timeTaken(most)}`}
     >
       <polygon points={`0,${height} ${line} ${width},${height}`} />
       <polyline points={line} />

@@ -6,7 +6,7 @@
 import type { ComponentChildren, JSX } from "preact";
 import { useEffect, useMemo, useState } from "preact/hooks";
 import type { MemberInfo } from "../observe/member-info.js";
-import { ago, duration, shown } from "./format.js";
+import { ago, printable, timeTaken } from "./format.js";
 import { memo, useActions, useAgentNow, useSize } from "./hooks.js";
 import { StandingIcon, TagButtons } from "./inline.js";
 import { rttOf, type SortColumn, type Sorting, sorted, standingOf } from "./members.js";
@@ -157,24 +157,24 @@ const Row = memo(function Row(props: RowProps): JSX.Element {
       style={{ transform: `translateY(${top}px)` }}
       onClick={() => choose(name)}
     >
-      <div role="gridcell" class="name" title={shown(name)}>
+      <div role="gridcell" class="name" title={printable(name)}>
         <StandingIcon standing={standing} />
-        <span class="clip">{shown(name)}</span>
+        <span class="clip">{printable(name)}</span>
         {own && <span class="badge">this agent</span>}
       </div>
-      <Cell kind={`standing ${standing}`}>{standing}</Cell>
-      <Cell kind="role">{shown(role)}</Cell>
-      <Cell kind="address">{address}</Cell>
-      <Cell kind="rtt">{rtt !== undefined && <span>{duration(rtt)}</span>}</Cell>
-      <Cell kind="heard">{answered}</Cell>
-      <Cell kind="tags">
+      <GridCell kind={`standing ${standing}`}>{standing}</GridCell>
+      <GridCell kind="role">{printable(role)}</GridCell>
+      <GridCell kind="address">{address}</GridCell>
+      <GridCell kind="rtt">{rtt !== undefined && <span>{timeTaken(rtt)}</span>}</GridCell>
+      <GridCell kind="heard">{answered}</GridCell>
+      <GridCell kind="tags">
         <TagButtons tags={others} />
-      </Cell>
+      </GridCell>
     </div>
   );
 });
 
-function Cell({ kind, children }: { kind: string; children: ComponentChildren }): JSX.Element {
+function GridCell({ kind, children }: { kind: string; children: ComponentChildren }): JSX.Element {
   return (
     <div role="gridcell" class={kind}>
       {children}

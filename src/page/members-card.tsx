@@ -3,7 +3,7 @@ import { useMemo, useState } from "preact/hooks";
 import type { MemberInfo, SelfInfo } from "../observe/member-info.js";
 import { Board } from "./board.js";
 import { CopyableCommand, joinAdvice } from "./commands.js";
-import { counted, shown, thousands } from "./format.js";
+import { howMany, printable, thousands } from "./format.js";
 import { useNarrow } from "./hooks.js";
 import { StandingIcon, Toggle } from "./inline.js";
 import { arrangingTags } from "./lanes.js";
@@ -11,10 +11,10 @@ import { MemberList } from "./member-list.js";
 import {
   countStandings,
   everyone,
-  fits,
   isNarrow,
   type Search,
   type ShownStatus,
+  searchTest,
   standings,
 } from "./members.js";
 
@@ -40,7 +40,7 @@ export function MembersCard(props: MembersProps): JSX.Element {
   const tags = useMemo(() => arrangingTags(members), [members]);
   const tag = tags.includes(wantedTag) ? wantedTag : undefined;
   const found = useMemo(
-    () => (isNarrow(search) ? members.filter(fits(search)) : members),
+    () => (isNarrow(search) ? members.filter(searchTest(search)) : members),
     [members, search],
   );
   const counts = countStandings(members);
@@ -52,7 +52,7 @@ export function MembersCard(props: MembersProps): JSX.Element {
   return (
     <section class="card members" aria-label="Members">
       <header>
-        <h2>{counted(members.length, "member")}</h2>
+        <h2>{howMany(members.length, "member")}</h2>
         <fieldset class="counts" aria-label="Show members by status">
           {standings
             .filter((standing) => standing !== "alive" && counts[standing] > 0)
@@ -88,7 +88,7 @@ export function MembersCard(props: MembersProps): JSX.Element {
               <option value="">by name</option>
               {tags.map((one) => (
                 <option key={one} value={one}>
-                  by {shown(one)}
+                  by {printable(one)}
                 </option>
               ))}
             </select>
@@ -104,7 +104,7 @@ export function MembersCard(props: MembersProps): JSX.Element {
       </header>
       {found !== members && (
         <p class="found">
-          {thousands(found.length)} of {counted(members.length, "member")}
+          {thousands(found.length)} of {howMany(members.length, "member")}
           <button type="button" class="quiet" onClick={() => onSearch(everyone)}>
             Show all
           </button>

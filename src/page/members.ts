@@ -36,15 +36,15 @@ export function isNarrow({ text, standings }: Search): boolean {
 }
 
 /** A test for one search; `role=web` asks for a tag, all other words occur in name, address or a tag. */
-export function fits({ text, standings }: Search): (member: MemberInfo) => boolean {
+export function searchTest({ text, standings }: Search): (member: MemberInfo) => boolean {
   const words = text.toLowerCase().split(/\s+/).filter(Boolean);
   return (member) => {
     if (standings.length > 0 && !standings.includes(standingOf(member))) return false;
-    return words.every((word) => holds(member, word));
+    return words.every((word) => hasWord(member, word));
   };
 }
 
-function holds({ name, address, tags }: MemberInfo, word: string): boolean {
+function hasWord({ name, address, tags }: MemberInfo, word: string): boolean {
   const equals = word.indexOf("=");
   if (equals > 0) {
     const [key, value] = [word.slice(0, equals), word.slice(equals + 1)];

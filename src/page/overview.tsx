@@ -2,13 +2,13 @@ import type { JSX } from "preact";
 import type { ServerStatus } from "../lb/report/status.js";
 import type { Entry } from "../observe/chronicle.js";
 import type { MemberInfo, SelfInfo } from "../observe/member-info.js";
-import { ago, counted, shortened, shown, span, thousands } from "./format.js";
+import { abridged, ago, howMany, printable, span, thousands } from "./format.js";
 import { useAgentNow } from "./hooks.js";
 import { Sentence } from "./inline.js";
 import { standingOf } from "./members.js";
 import { differingOf } from "./pool.js";
 import type { PageState } from "./state.js";
-import { failureCause, memberNames, members as named, type Part } from "./words.js";
+import { failureCause, memberNames, memberParts, type Part } from "./words.js";
 
 interface OverviewProps {
   readonly state: PageState;
@@ -43,7 +43,7 @@ export function Overview({ state, self, members }: OverviewProps): JSX.Element {
       })}
       <p class="vitals">
         <span>
-          As <b>{shown(name)}</b> sees it
+          As <b>{printable(name)}</b> sees it
         </span>
         {facts.map((fact) => (
           <span key={fact}>{fact}</span>
@@ -54,7 +54,7 @@ export function Overview({ state, self, members }: OverviewProps): JSX.Element {
 }
 
 /** One line on how the cluster does. */
-interface Finding {
+interface Headline {
   readonly tone: "good" | "warn" | "bad";
   readonly parts: readonly Part[];
 }
@@ -72,12 +72,12 @@ export function findingsOf(
   { happenings, lb, self }: Known,
   members: readonly MemberInfo[],
   now?: number,
-): readonly Finding[] {
+): readonly Headline[] {
   const when = (at: number | undefined) =>
     now === undefined || at === undefined ? "" : ` ${ago(now - at)}`;
   const those = (standing: string) => members.filter((one) => standingOf(one) === standing);
-  const findings: Finding[] = [];
-  const add = (tone: Finding["tone"], ...parts: readonly Part[]) => findings.push({ tone, parts });
+  const findings: Headline[] = [];
+  const add = (tone: Headline["tone"], ...parts: readonly Part[]) => findings.push({ tone, parts });
 
   if (self?.isolated === true) add("bad", "This agent hears no other member: it may be cut off");
   else if (self?.joined === false) add("warn", "This agent has not found the others yet");
@@ -88,19 +88,19 @@ export function findingsOf(
     const alone = failures.length === 1;
     const cause = alone && last.cause !== "" ? `: ${last.cause}` : "";
     const begin = alone || when(last.at) === "" ? " failed" : " failed, the last one";
-    add("bad", ...named(names), `${begin}${when(last.at)}${cause}`);
+    add("bad", ...memberParts(names), `${begin}${when(last.at)}${cause}`);
   }
   const { address, trouble } = lb?.virtualIp ?? {};
-  if (trouble) add("bad", `Shared address ${address}: ${shortened(trouble, 160)}`);
+  if (trouble) add("bad", `Shared address ${address}: ${abridged(trouble, 160)}`);
   for (const { name, ok, pools, process, reason } of lb?.balancers ?? []) {
     const differing = differingOf(pools, process !== null);
     const [one] = differing;
-    if (!ok) add("bad", `Balancer ${name}: ${shortened(reason ?? "it failed", 160)}`);
+    if (!ok) add("bad", `Balancer ${name}: ${abridged(reason ?? "it failed", 160)}`);
     else if (differing.length === 1 && one) add("warn", `Balancer ${name} `, ...mismatch(one));
     else if (one) {
       const nodes = [...new Set(differing.map(({ node }) => node))].filter(Boolean);
-      const servers = counted(differing.length, "server");
-      add("warn", `Balancer ${name} has ${servers} not as wanted: `, ...named(nodes));
+      const servers = howMany(differing.length, "server");
+      add("warn", `Balancer ${name} has ${servers} not as wanted: `, ...memberParts(nodes));
     }
   }
   const suspects = those("suspected");
@@ -108,14 +108,14 @@ export function findingsOf(
   if (suspect !== undefined) {
     const by = suspects.length === 1 ? `, say ${memberNames(suspect.suspectedBy)}` : "";
     const verb = suspects.length === 1 ? " does not answer" : " do not answer";
-    add("warn", ...named(suspects.map(({ name }) => name)), `${verb}${by}`);
+    add("warn", ...memberParts(suspects.map(({ name }) => name)), `${verb}${by}`);
   }
   for (const { at, failure, script } of failedHandlers(happenings, now)) {
-    add("warn", `Handler ${script} failed${when(at)}: ${shortened(failure, 160)}`);
+    add("warn", `Handler ${script} failed${when(at)}: ${abridged(failure, 160)}`);
   }
   const leaving = those("leaving").map(({ name }) => name);
   if (leaving.length > 0) {
-    add("good", ...named(leaving), leaving.length === 1 ? " is leaving" : " are leaving");
+    add("good", ...memberParts(leaving), leaving.length === 1 ? " is leaving" : " are leaving");
   }
   if (findings.length > 0) return findings;
   const alive = those("alive").length;

@@ -2,7 +2,7 @@ import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import { formatHostPort } from "../base/address.js";
 import type { PoolStatus, ServerStatus } from "../lb/report/status.js";
-import { counted, shown, span } from "./format.js";
+import { howMany, printable, span } from "./format.js";
 import { memo } from "./hooks.js";
 import { MemberName } from "./inline.js";
 
@@ -38,7 +38,7 @@ interface PoolProps {
 const atOnce = 6;
 
 /** Each server of a pool as it is wanted, beside what the proxy has of it; what differs comes first. */
-export function PoolTable({ pool, known, chosen, now }: PoolProps): JSX.Element {
+export function PoolServers({ pool, known, chosen, now }: PoolProps): JSX.Element {
   const [most, setMost] = useState(atOnce);
   const { name, servers, free } = pool;
   const differs = (server: ServerStatus) => Number(matchOf(server, known) === "differs");
@@ -48,9 +48,9 @@ export function PoolTable({ pool, known, chosen, now }: PoolProps): JSX.Element 
     <div class="pool" data-pool={name}>
       <table>
         <caption>
-          {shown(name)}{" "}
+          {printable(name)}{" "}
           <small>
-            {counted(servers.length, "server")}
+            {howMany(servers.length, "server")}
             {free > 0 && `, room for ${free} more without a reload`}
             {!known && <b class="warn"> · the proxy does not say what it serves</b>}
           </small>
@@ -124,7 +124,7 @@ const Server = memo(function Server(props: ServerProps): JSX.Element {
         <code>{formatHostPort(ip, port)}</code>
       </td>
       <td>
-        <State
+        <StateNote
           state={desired?.admission ?? "gone"}
           notes={[
             desired === null || desired.cause === "alive" ? "" : desired.cause,
@@ -137,7 +137,7 @@ const Server = memo(function Server(props: ServerProps): JSX.Element {
         <span class="hidden">{title}</span>
       </td>
       <td>
-        <State
+        <StateNote
           state={served?.state === "maint" ? "out" : (served?.state ?? "absent")}
           notes={[
             served?.name ?? "",
@@ -152,11 +152,11 @@ const Server = memo(function Server(props: ServerProps): JSX.Element {
   );
 });
 
-function State({ state, notes }: { state: string; notes: readonly string[] }): JSX.Element {
+function StateNote({ state, notes }: { state: string; notes: readonly string[] }): JSX.Element {
   return (
     <span class={`state ${state}`}>
       <i aria-hidden="true" />
-      {state} <small>{shown(notes.filter(Boolean).join(", "))}</small>
+      {state} <small>{printable(notes.filter(Boolean).join(", "))}</small>
     </span>
   );
 }

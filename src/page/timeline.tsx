@@ -1,7 +1,7 @@
 import type { JSX } from "preact";
 import { useContext, useMemo, useState } from "preact/hooks";
 import { type Entry, entriesAbout } from "../observe/chronicle.js";
-import { ago, clockTime, counted, dayOf, shortened, shown, span as spanWords } from "./format.js";
+import { abridged, ago, clockTime, dayOf, howMany, printable, span } from "./format.js";
 import { ClockAhead, memo, useActions, useNow } from "./hooks.js";
 import { Sentence, Toggle } from "./inline.js";
 import type { PageState } from "./state.js";
@@ -41,7 +41,7 @@ export const Timeline = memo(function Timeline(props: TimelineProps): JSX.Elemen
         <h2>What happened</h2>
         {about !== undefined && (
           <button type="button" class="about" title="Show all" onClick={() => choose(undefined)}>
-            {shortened(shown(about), 24)} <span aria-hidden="true">✕</span>
+            {abridged(printable(about), 24)} <span aria-hidden="true">✕</span>
           </button>
         )}
         <label class="steps">
@@ -69,7 +69,7 @@ export const Timeline = memo(function Timeline(props: TimelineProps): JSX.Elemen
             key={happening.seq}
             happening={happening}
             words={words}
-            note={noteOf(happening, members, clockAhead)}
+            note={changeOf(happening, members, clockAhead)}
             day={dayBefore(rows[index - 1]?.happening, happening)}
           />
         ))}
@@ -94,7 +94,7 @@ function aboutMember(happenings: readonly Entry[], about: string | undefined): r
 }
 
 /** What was seen to change, where the record says only that something did. */
-function noteOf({ at, deed }: Entry, members: PageState["members"], clockAhead: number): string {
+function changeOf({ at, deed }: Entry, members: PageState["members"], clockAhead: number): string {
   if (deed.kind !== "told" || deed.event !== "member-update" || deed.nodes.length !== 1) return "";
   const change = members.get(deed.nodes[0] ?? "")?.change;
   if (change === undefined || Math.abs(change.at + clockAhead - at) > 15_000) return "";
@@ -148,27 +148,27 @@ const spans = [5, 15, 60, 360, 1_440].map((minutes) => minutes * 60_000);
 /** The shortest span that holds all that is on record, or the longest there is. */
 export function spanOf(happenings: readonly Entry[], now: number): number {
   const age = now - (happenings[0]?.at ?? now);
-  return spans.find((span) => span >= age) ?? (spans.at(-1) as number);
+  return spans.find((one) => one >= age) ?? (spans.at(-1) as number);
 }
 
-/** The last `span` milliseconds in `count` equal parts, the oldest first. */
+/** The last `reach` milliseconds in `count` equal parts, the oldest first. */
 export function timeSlotsOf(
   happenings: readonly Entry[],
   now: number,
-  span: number,
+  reach: number,
   count: number,
 ) {
-  const width = span / count;
+  const width = reach / count;
   // Slots begin at fixed times, or all of them would change with every second.
   const end = (Math.floor(now / width) + 1) * width;
   const slots = Array.from({ length: count }, (_, index) => ({
-    from: end - span + index * width,
+    from: end - reach + index * width,
     counts: { bad: 0, warn: 0, good: 0, info: 0, quiet: 0 },
     total: 0,
   }));
   for (const { at, deed } of happenings) {
     // What came since `now` belongs to the newest.
-    const slot = slots[Math.min(count - 1, Math.floor((at - (end - span)) / width))];
+    const slot = slots[Math.min(count - 1, Math.floor((at - (end - reach)) / width))];
     if (slot === undefined) continue;
     slot.counts[describeDeed(deed, "").tone] += 1;
     slot.total += 1;
@@ -183,8 +183,8 @@ const tones: readonly Tone[] = ["bad", "warn", "good", "info", "quiet"];
 /** How much happened when, the newest at the right. `now`: by the agent's clock. */
 const ActivityStrip = memo((props: { happenings: readonly Entry[]; now: number }) => {
   const { happenings, now } = props;
-  const span = spanOf(happenings, now);
-  const slots = timeSlotsOf(happenings, now, span, slotCount);
+  const reach = spanOf(happenings, now);
+  const slots = timeSlotsOf(happenings, now, reach, slotCount);
   const most = Math.max(4, ...slots.map(({ total }) => total));
   return (
     <figure class="activity">
@@ -192,7 +192,7 @@ const ActivityStrip = memo((props: { happenings: readonly Entry[]; now: number }
         viewBox={`0 0 ${slotCount} ${height}`}
         preserveAspectRatio="none"
         role="img"
-        aria-label={`${counted(happenings.length, "entry", "entries")} in the last ${spanWords(span)}`}
+        aria-label={`${howMany(happenings.length, "entry", "entries")} in the last ${span(reach)}`}
       >
         {slots.map(({ from, counts, total }, index) => {
           const x = index + 0.1;
@@ -200,7 +200,7 @@ const ActivityStrip = memo((props: { happenings: readonly Entry[]; now: number }
           return (
             <g key={from}>
               {total > 0 && (
-                <title>{`${clockTime(from)}: ${counted(total, "entry", "entries")}`}</title>
+                <title>{`${clockTime(from)}: ${howMany(total, "entry", "entries")}`}</title>
               )}
               <rect class="empty" x={x} y={height - 1} width={0.8} height={1} />
               {tones.map((tone) => {
@@ -216,7 +216,7 @@ const ActivityStrip = memo((props: { happenings: readonly Entry[]; now: number }
         })}
       </svg>
       <figcaption>
-        <span>{spanWords(span)} ago</span>
+        <span>{span(reach)} ago</span>
         <span>now</span>
       </figcaption>
     </figure>

@@ -1,5 +1,5 @@
 import type { Deed, DeedOf } from "../observe/deed.js";
-import { counted, duration } from "./format.js";
+import { howMany, timeTaken } from "./format.js";
 
 /** What a reader looks for in the time line. */
 export const topics = ["Members", "Suspicions", "Pings", "Handlers", "Balancer", "Agent"] as const;
@@ -30,12 +30,12 @@ const rows: { readonly [Kind in Deed["kind"]]: (deed: DeedOf<Kind>, self: string
     return say("Suspicions", "warn", [at(by), " suspects ", at(node)], cause);
   },
   confirmed({ by, confirmations, node }) {
-    const cause = counted(confirmations, "confirmation");
+    const cause = howMany(confirmations, "confirmation");
     return say("Suspicions", "warn", [at(by), " suspects ", at(node), " too"], cause);
   },
   cleared({ after, node, why }) {
     const how = why === "refuted" ? "it refuted" : "we were cut off and hear again";
-    const cause = `${how} after ${duration(after)}`;
+    const cause = `${how} after ${timeTaken(after)}`;
     return say("Suspicions", "good", [at(node), " is no longer suspected"], cause);
   },
   accused: ({ by, of }) =>
@@ -45,7 +45,7 @@ const rows: { readonly [Kind in Deed["kind"]]: (deed: DeedOf<Kind>, self: string
     const failed = (...cause: Part[]) => say("Members", "bad", [at(node), " failed"], ...cause);
     if (why === "refused") return failed("its host refuses connections: the process is gone");
     if (why === "told") return failed("told by ", by === self ? "ourselves" : at(by));
-    const agreed = confirmations > 0 ? `, with ${counted(confirmations, "confirmation")}` : "";
+    const agreed = confirmations > 0 ? `, with ${howMany(confirmations, "confirmation")}` : "";
     return failed(`nobody refuted the suspicion in time${agreed}`);
   },
   appeared({ address, before, from, node }) {
@@ -66,7 +66,7 @@ const rows: { readonly [Kind in Deed["kind"]]: (deed: DeedOf<Kind>, self: string
     return say("Members", "bad", ["Two agents have the name ", at(node)], cause);
   },
   told({ count, event, nodes }) {
-    const what = [...members(nodes, count), ` ${toldWords[event]}`];
+    const what = [...memberParts(nodes, count), ` ${toldWords[event]}`];
     if (event === "member-update") return say("Members", "info", what, "its tags");
     if (event === "member-reap") {
       return say("Members", "info", what, "gone for so long that it is not awaited");
@@ -74,19 +74,19 @@ const rows: { readonly [Kind in Deed["kind"]]: (deed: DeedOf<Kind>, self: string
     return say("Handlers", "quiet", ["Told handlers: ", ...what], event);
   },
   handler({ count, event, failure, nodes, script, took }) {
-    const whom = count > 0 ? [" of ", ...members(nodes, count)] : [];
-    const cause = [`for ${event}`, ...whom, `, took ${duration(took)}`];
+    const whom = count > 0 ? [" of ", ...memberParts(nodes, count)] : [];
+    const cause = [`for ${event}`, ...whom, `, took ${timeTaken(took)}`];
     if (failure === undefined) return say("Handlers", "info", [`Handler ${script} ran`], ...cause);
     return say("Handlers", "bad", [`Handler ${script} failed`], `${failure}; `, ...cause);
   },
   applied({ balancer, cause, count, failure, nodes, took, way }) {
-    const why = count > 0 ? [cause, " (", ...members(nodes, count), ")"] : [cause];
+    const why = count > 0 ? [cause, " (", ...memberParts(nodes, count), ")"] : [cause];
     if (failure !== undefined) {
       return say("Balancer", "bad", [`Balancer ${balancer}: not applied`], `${failure}; `, ...why);
     }
     const what = [`Balancer ${balancer} ${wayWords[way]}`];
     const tone = way === "none" ? "quiet" : "info";
-    return say("Balancer", tone, what, ...why, `, took ${duration(took)}`);
+    return say("Balancer", tone, what, ...why, `, took ${timeTaken(took)}`);
   },
   health({ score }) {
     if (score === 0) return say("Agent", "good", ["This agent is in good health again"]);
@@ -94,7 +94,7 @@ const rows: { readonly [Kind in Deed["kind"]]: (deed: DeedOf<Kind>, self: string
     return say("Agent", "warn", [`This agent's health score is ${score}`], cause);
   },
   stalled: ({ how, took }) =>
-    say("Agent", "warn", [`This agent stood still for ${duration(took)}`], stallWords[how]),
+    say("Agent", "warn", [`This agent stood still for ${timeTaken(took)}`], stallWords[how]),
   started: ({ address }) => say("Agent", "info", ["This agent started"], `as ${address}`),
   leaving: () => say("Agent", "info", ["This agent began to leave"], "on purpose"),
 };
@@ -112,11 +112,11 @@ export function describeDeed<Kind extends Deed["kind"]>(
 
 function probe(deed: DeedOf<"probe">): DeedWords {
   const { delay, helpers, nacks, node, outcome, took, tcp, unheard } = deed;
-  const asked = members(helpers);
+  const asked = memberParts(helpers);
   const only = (how: string, ...cause: Part[]) =>
     say("Pings", "warn", [at(node), ` answered only ${how}`], ...cause);
   if (outcome === "late") {
-    return say("Pings", "quiet", ["Late answer from ", at(node)], `after ${duration(took)}`);
+    return say("Pings", "quiet", ["Late answer from ", at(node)], `after ${timeTaken(took)}`);
   }
   if (outcome === "helped") {
     return only("through others", "the direct ping was lost; asked ", ...asked);
@@ -126,7 +126,7 @@ function probe(deed: DeedOf<"probe">): DeedWords {
   if (helpers.length > 0) cause.push("; asked ", ...asked);
   if (nacks > 0) cause.push(`, ${nacks === 1 ? "one" : nacks} got no answer either`);
   if (tcp !== "untried") cause.push(`; ${tcpWords[tcp]}`);
-  if (delay !== undefined) cause.push(`; our own timers came ${duration(delay)} late`);
+  if (delay !== undefined) cause.push(`; our own timers came ${timeTaken(delay)} late`);
   return say("Pings", "warn", ["No answer from ", at(node)], ...cause);
 }
 
@@ -179,8 +179,8 @@ function at(member: string): Part {
 }
 
 /** `a, b and 3 more`, of which the named ones can be looked at. */
-export function members(names: readonly string[], count = names.length): Part[] {
-  if (names.length === 0) return [counted(count, "member")];
+export function memberParts(names: readonly string[], count = names.length): Part[] {
+  if (names.length === 0) return [howMany(count, "member")];
   const shown = names.slice(0, count > 3 ? 2 : 3);
   const rest = count - shown.length;
   const parts = shown.flatMap((name, index): Part[] => {
@@ -191,9 +191,9 @@ export function members(names: readonly string[], count = names.length): Part[] 
 }
 
 /** As one line of plain text. */
-export function plain(parts: readonly Part[]): string {
+export function plainText(parts: readonly Part[]): string {
   return parts.map((part) => (typeof part === "string" ? part : part.member)).join("");
 }
 
-/** {@link members} as plain text. */
-export const memberNames = (names: readonly string[]): string => plain(members(names));
+/** {@link memberParts} as plain text. */
+export const memberNames = (names: readonly string[]): string => plainText(memberParts(names));

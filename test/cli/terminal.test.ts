@@ -1,7 +1,7 @@
 import { stripVTControlCharacters } from "node:util";
 import { describe, expect, test } from "vitest";
 import { tableLines } from "../../src/cli/live/table.js";
-import { readKeys } from "../../src/cli/live/tty-screen.js";
+import { pressedKeys } from "../../src/cli/live/tty-screen.js";
 import { hasColours } from "../../src/cli/standard-output.js";
 import { until } from "../../src/kit/waiting.js";
 import { Bench } from "../rpc/bench.js";
@@ -31,7 +31,7 @@ test.for([
   ["\u001b[1;5C\u001b[200~", []],
   ["é\u0000", ["é"]],
 ] as const)("%j are the keys %j", ([text, keys]) => {
-  expect(readKeys(text)).toEqual(keys);
+  expect(pressedKeys(text)).toEqual(keys);
 });
 
 test("a table is cut where the terminal ends", () => {

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import type { Deed } from "../../src/observe/deed.js";
 import type { Account, Loss } from "../../src/observe/why/account.js";
-import { explain } from "../../src/observe/why/explain.js";
+import { tellWhy } from "../../src/observe/why/explain.js";
 import type { Verdict } from "../../src/observe/why/verdict.js";
 import type { TroubledProbe } from "../../src/swim/observation.js";
 import { plainWords } from "./witnesses.js";
@@ -26,7 +26,7 @@ function account(
 }
 
 function why(...accounts: readonly Account[]): Verdict | undefined {
-  return explain("web", accounts, plainWords).episodes[0]?.verdict;
+  return tellWhy("web", accounts, plainWords).episodes[0]?.verdict;
 }
 
 const probe = (over: Partial<TroubledProbe>): Deed => ({
@@ -216,7 +216,7 @@ test("what happened long before has a cause of its own", () => {
   if (first === undefined) throw new Error("no fact");
   const later = { ...first, seq: 9, at: first.at + long, until: first.at + long };
   const accounts = [{ ...before, facts: [...before.facts, later] }];
-  const causes = explain("web", accounts, plainWords).episodes.map(({ verdict }) => verdict.cause);
+  const causes = tellWhy("web", accounts, plainWords).episodes.map(({ verdict }) => verdict.cause);
   expect(causes).toEqual(["process-gone", "path"]);
 });
 

@@ -4,8 +4,8 @@ import type { Millis } from "../../src/base/units.js";
 import { Chronicle } from "../../src/observe/chronicle.js";
 import type { Deed } from "../../src/observe/deed.js";
 import type { Account } from "../../src/observe/why/account.js";
-import { accountOf, readAnswer, whyDictionary } from "../../src/observe/why/answer.js";
-import { type Explanation, explain } from "../../src/observe/why/explain.js";
+import { accountOf, readWhyAnswer, whyDictionary } from "../../src/observe/why/answer.js";
+import { type Explanation, tellWhy } from "../../src/observe/why/explain.js";
 import type { Item } from "../../src/observe/why/telling.js";
 import { type Verdict, Words } from "../../src/observe/why/verdict.js";
 import { unpackJson } from "../../src/rpc/packed-json.js";
@@ -89,7 +89,7 @@ export class Witnesses {
       for (let page = 0; ; page += 1) {
         const question = encodeText(JSON.stringify({ node, within: 3_600_000, page }));
         const bytes = answerWhy(parts, question, "asker") ?? new Uint8Array(0);
-        const answer = readAnswer(unpackJson(bytes, dictionary), node, this.cluster.now);
+        const answer = readWhyAnswer(unpackJson(bytes, dictionary), node, this.cluster.now);
         if (answer === undefined) throw new Error(`${name} gave no answer`);
         if (page === 0) reach = this.cluster.now - answer.reach;
         items.push(...answer.items);
@@ -99,7 +99,7 @@ export class Witnesses {
   }
 
   explain(node: string, witnesses: Iterable<string>): Explanation {
-    return explain(node, this.accountsOf(node, witnesses), plainWords);
+    return tellWhy(node, this.accountsOf(node, witnesses), plainWords);
   }
 
   /** The cause of what happened to `node` last, as `witnesses` tell. */

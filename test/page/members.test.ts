@@ -1,10 +1,10 @@
 import { describe, expect, test } from "vitest";
 import type { MemberInfo } from "../../src/observe/member-info.js";
 import {
-  fits,
   isNarrow,
   type ShownStatus,
   type SortColumn,
+  searchTest,
   sorted,
   standingOf,
 } from "../../src/page/members.js";
@@ -41,7 +41,7 @@ describe("a search", () => {
     ["2", ["suspected"], ["db-2"]],
     ["nobody", [], []],
   ])("for %j of %j finds %j", ([text, standings, names]) => {
-    const found = members.filter(fits({ text, standings }));
+    const found = members.filter(searchTest({ text, standings }));
     expect(found.map(({ name }) => name)).toEqual(names);
   });
 

@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import type { ServerStatus } from "../../src/lb/report/status.js";
 import type { Entry } from "../../src/observe/chronicle.js";
 import { EventStreamReader } from "../../src/page/feed.js";
-import { ago, duration, shortened, shown } from "../../src/page/format.js";
+import { abridged, ago, printable, timeTaken } from "../../src/page/format.js";
 import { differingOf, type Match, matchOf } from "../../src/page/pool.js";
 import { spanOf, timeSlotsOf } from "../../src/page/timeline.js";
 import { memberNames } from "../../src/page/words.js";
@@ -81,7 +81,7 @@ test.for<[number, string]>([
   [100 * 3_600_000, "4 d 4 h"],
   [Number.NaN, "–"],
 ])("%d ms are %s", ([millis, text]) => {
-  expect(duration(millis)).toBe(text);
+  expect(timeTaken(millis)).toBe(text);
 });
 
 test("texts are short and show no character that is none", () => {
@@ -89,9 +89,9 @@ test("texts are short and show no character that is none", () => {
   expect(ago(3 * 60_000)).toBe("3 min ago");
   expect(memberNames(["a", "b", "c", "d"])).toBe("a, b and 2 more");
   expect(memberNames(["a", "b"])).toBe("a and b");
-  expect(shortened("a-very-long-name-of-a-member", 12)).toBe("a-very-…mber");
-  expect([...shortened("👍".repeat(20), 5)].length).toBe(5);
-  expect(shown("a\u202eb\u0007")).toBe("a\u{fffd}b\u{fffd}");
+  expect(abridged("a-very-long-name-of-a-member", 12)).toBe("a-very-…mber");
+  expect([...abridged("👍".repeat(20), 5)].length).toBe(5);
+  expect(printable("a\u202eb\u0007")).toBe("a\u{fffd}b\u{fffd}");
 });
 
 test("the strip holds what lies in its span, and grows with what is on record", () => {

@@ -4,7 +4,7 @@ import type { Deed } from "../../src/observe/deed.js";
 import type { MemberInfo, SelfInfo } from "../../src/observe/member-info.js";
 import { findingsOf } from "../../src/page/overview.js";
 import { nothingKnown, type PageState } from "../../src/page/state.js";
-import { plain } from "../../src/page/words.js";
+import { plainText } from "../../src/page/words.js";
 import { balancerStatus, serverStatus } from "../support/balancer-status.js";
 import { memberInfo } from "../support/scripted-agent.js";
 
@@ -31,7 +31,7 @@ function said(
 ): readonly string[] {
   const happenings = past.map(([ago, deed], seq) => ({ seq, at: now - ago * 1_000, deed }));
   const findings = findingsOf({ ...nothingKnown, self, happenings, ...state }, members, now);
-  return findings.map(({ parts, tone }) => `${tone}: ${plain(parts)}`);
+  return findings.map(({ parts, tone }) => `${tone}: ${plainText(parts)}`);
 }
 
 function balanced(parts: Partial<BalancerStatus>): Partial<PageState> {
@@ -115,5 +115,5 @@ test("a handler that failed is told until it runs well, for an hour", () => {
 test("without a time the words stay the same", () => {
   const happenings = [{ seq: 1, at: 1, deed: { ...gone, node: "b", why: "refused" } as const }];
   const [first] = findingsOf({ ...nothingKnown, self, happenings }, [a, failed(b)]);
-  expect(plain(first?.parts ?? [])).toBe("b failed: its host refuses connections");
+  expect(plainText(first?.parts ?? [])).toBe("b failed: its host refuses connections");
 });

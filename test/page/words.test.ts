@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import type { Deed } from "../../src/observe/deed.js";
-import { describeDeed, plain } from "../../src/page/words.js";
+import { describeDeed, plainText } from "../../src/page/words.js";
 
 const lost = {
   kind: "probe",
@@ -132,9 +132,9 @@ const told: readonly (readonly [Deed, string])[] = [
 
 test.for(told)("%# %o is told in words", ([deed, words]) => {
   const { what, cause } = describeDeed(deed, "edge");
-  expect([plain(what), plain(cause)].filter(Boolean).join(": ")).toBe(words);
+  expect([plainText(what), plainText(cause)].filter(Boolean).join(": ")).toBe(words);
 });
 
 test("a deed of a newer agent is told by its kind", () => {
-  expect(plain(describeDeed({ kind: "teleported" } as never, "edge").what)).toBe("teleported");
+  expect(plainText(describeDeed({ kind: "teleported" } as never, "edge").what)).toBe("teleported");
 });

@@ -27,7 +27,7 @@ export function packReport(
   skip: number,
   room: number,
 ): Bytes {
-  const all = findings.filter(({ result }) => result === "fail").map(shortened);
+  const all = findings.filter(({ result }) => result === "fail").map(briefFault);
   const packed = (faults: readonly ApplicationFault[]): Bytes =>
     encodeText(JSON.stringify({ ...answer, application: { count: all.length, faults } }));
   const [first, ...rest] = all.slice(skip);
@@ -42,17 +42,17 @@ export function packReport(
   return best;
 }
 
-function shortened({ about, cause, found, remedy }: Finding): ApplicationFault {
+function briefFault({ about, cause, found, remedy }: Finding): ApplicationFault {
   return {
-    about: cut(about),
-    found: cut(found),
-    cause: cause === null ? null : cut(cause),
+    about: briefText(about),
+    found: briefText(found),
+    cause: cause === null ? null : briefText(cause),
     // Half a command is worse than none.
     remedy: remedy.filter((line) => line.length <= maxText).slice(0, maxRemedies),
   };
 }
 
-function cut(text: string): string {
+function briefText(text: string): string {
   return text.length <= maxText ? text : `${text.slice(0, maxText - 1)}…`;
 }
 

@@ -2,7 +2,7 @@ import { firstIndex } from "../../base/collections.js";
 import { parseJson } from "../../base/json-object.js";
 import type { Bytes } from "../../base/units.js";
 import type { Chronicle, WallTime } from "../../observe/chronicle.js";
-import { readQuestion, whyDictionary, writeAnswer } from "../../observe/why/answer.js";
+import { readWhyQuestion, whyDictionary, writeAnswer } from "../../observe/why/answer.js";
 import { type Item, itemsAbout } from "../../observe/why/telling.js";
 import { packJson } from "../../rpc/packed-json.js";
 import { decodeText, encodeText } from "../../wire/text.js";
@@ -23,7 +23,7 @@ const maxItems = 128;
  * fits into an answer.
  */
 export function answerWhy(parts: WhyAnswersParts, payload: Bytes, from: string): Bytes | undefined {
-  const question = readQuestion(parseJson(decodeText(payload)));
+  const question = readWhyQuestion(parseJson(decodeText(payload)));
   if (question === undefined) return undefined;
   const { chronicle, self, wallClock } = parts;
   const { node, page, within } = question;

@@ -31,7 +31,7 @@ export function openSinks({ statsd, statsite }: ReturnType<typeof metricServers>
   return sinks.filter((sink) => sink !== undefined);
 }
 
-function parseServer(key: string, text: string): ServerAddress | undefined {
+function parseServer(key: string, text: string): MetricServer | undefined {
   if (text === "") return undefined;
   return withPrefix(`Invalid ${key}`, () => {
     const { host, port } = splitRpcAddress(text);
@@ -44,7 +44,7 @@ function parseServer(key: string, text: string): ServerAddress | undefined {
 }
 
 /** Where metrics are sent. */
-export interface ServerAddress {
+export interface MetricServer {
   readonly host: string;
   /** Undefined if `host` is a name. */
   readonly ip: string | undefined;
@@ -128,7 +128,7 @@ const retryAfter = seconds(10);
 const outage = minutes(1);
 
 /** A statsd server: lines in UDP packets, which get lost while it is not there. */
-export function openStatsd({ host, ip, port }: ServerAddress, log: Log): ServerSink {
+export function openStatsd({ host, ip, port }: MetricServer, log: Log): ServerSink {
   const sink = new ServerSink(maxPacketBytes);
   let lastTrouble = Number.NEGATIVE_INFINITY;
   const complain = (error: Error | null): void => {
@@ -175,7 +175,7 @@ const firstRetry: Millis = seconds(1);
 const longestRetry: Millis = seconds(30);
 
 /** A statsite server: lines on a TCP connection that is made anew whenever it breaks. */
-export function openStatsite(address: ServerAddress, log: Log, wait = firstRetry): ServerSink {
+export function openStatsite(address: MetricServer, log: Log, wait = firstRetry): ServerSink {
   const { host, ip, port } = address;
   const server = formatHostPort(host, port);
   const sink = new ServerSink(chunkBytes);

@@ -82,7 +82,7 @@ export class Metrics implements Meter {
   /** What was measured in the intervals that are over, as text. */
   dump(): string {
     const { clock, startedAt } = this.#options;
-    const running = startOf(clock());
+    const running = intervalStart(clock());
     const over = this.#intervals.filter(({ start }) => start < running);
     return over.map((one) => formatInterval(one, startedAt)).join("");
   }
@@ -93,7 +93,7 @@ export class Metrics implements Meter {
   }
 
   #current(time: number): MetricInterval {
-    const start = startOf(time);
+    const start = intervalStart(time);
     const last = this.#intervals.at(-1);
     if (last?.start === start) return last;
     const fresh = { start, gauges: new Map(), counters: new Map(), samples: new Map() };
@@ -109,7 +109,7 @@ export class Metrics implements Meter {
 }
 
 /** Intervals begin at whole multiples of their length. */
-function startOf(time: number): number {
+function intervalStart(time: number): number {
   return time - (time % interval);
 }
 

@@ -37,7 +37,7 @@ export const topCommand: Command = {
   epilogue: `Keys: q, escape or ctrl-c quits, s sorts otherwise, arrows, page keys, home
 and end scroll. Colours are left out if NO_COLOR is set.`,
   run: async (args, terminal) => {
-    let order = orderOf(args);
+    let order = sortOrderOf(args);
     const interval = args.duration("interval") ?? defaultInterval;
     if (interval < shortestInterval) throw new UsageError("-interval must be 200ms or more.");
     const format = outputFormat(args);
@@ -69,7 +69,7 @@ and end scroll. Colours are left out if NO_COLOR is set.`,
 };
 
 /** Throws OperatorError. */
-function orderOf(args: Arguments): SortOrder {
+function sortOrderOf(args: Arguments): SortOrder {
   const given = args.text("sort") ?? "trouble";
   const order = orders.find((one) => one === given);
   if (order !== undefined) return order;

@@ -48,7 +48,7 @@ export function tableLines(
   const texts = columns.map((_, index) => all.map((row) => row[index]?.text ?? ""));
   const fullWidths = texts.map((column) => Math.max(...column.map(widthOf)));
   const widths = fitted(columns, fullWidths, width);
-  const shortTexts = texts.map((column, index) => shortened(column, widths[index] ?? 0));
+  const shortTexts = texts.map((column, index) => shortenColumn(column, widths[index] ?? 0));
   return all.map((row, line) => {
     let left = width;
     const cells: string[] = [];
@@ -82,18 +82,18 @@ function fitted(columns: readonly Column[], widths: readonly number[], width: nu
 }
 
 /** Each with at most `width` code points. What the long ones end with alike, such as a domain, goes first. */
-function shortened(texts: readonly string[], width: number): readonly string[] {
+function shortenColumn(texts: readonly string[], width: number): readonly string[] {
   const [first = [], ...others] = texts
     .map((text) => Array.from(text))
     .filter(({ length }) => length > width);
   let alike = 0;
   const isAlike = (one: readonly string[]): boolean => one.at(-1 - alike) === first.at(-1 - alike);
   while (others.length > 0 && alike < first.length && others.every(isAlike)) alike += 1;
-  return texts.map((text) => shorten(text, width, alike));
+  return texts.map((text) => shortenCell(text, width, alike));
 }
 
 /** Without the middle of what stands before its last `alike` code points: that tells names apart. */
-function shorten(text: string, width: number, alike: number): string {
+function shortenCell(text: string, width: number, alike: number): string {
   const characters = Array.from(text);
   if (characters.length <= width) return text;
   const own = characters.slice(0, characters.length - alike);

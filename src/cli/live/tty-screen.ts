@@ -40,11 +40,11 @@ export function ttyScreen(): Screen | undefined {
     get rows() {
       return stdout.rows || 24;
     },
-    open,
+    open: takeOver,
   };
 }
 
-function open({ onKey, onResize }: ScreenUser): () => void {
+function takeOver({ onKey, onResize }: ScreenUser): () => void {
   const { stdin, stdout } = process;
   let isOpen = true;
   const close = (): void => {
@@ -64,7 +64,7 @@ function open({ onKey, onResize }: ScreenUser): () => void {
     onResize();
   };
   const takeKeys = (text: string): void => {
-    for (const key of readKeys(text)) onKey(key);
+    for (const key of pressedKeys(text)) onKey(key);
   };
   const end = (signal: NodeJS.Signals): void => {
     close();
@@ -80,7 +80,7 @@ function open({ onKey, onResize }: ScreenUser): () => void {
 }
 
 /** The keys in what came from a terminal at once; sequences that we do not know are left out. */
-export function readKeys(text: string): string[] {
+export function pressedKeys(text: string): string[] {
   return (text.match(sequence) ?? []).flatMap((part) => {
     const [name] = Object.entries(sequencesOf).find(([, sent]) => sent.includes(part)) ?? [];
     if (name !== undefined) return [name];

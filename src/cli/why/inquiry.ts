@@ -2,7 +2,7 @@ import { sortedByKey } from "../../base/compare-texts.js";
 import type { Millis } from "../../base/units.js";
 import type { WallTime } from "../../observe/chronicle.js";
 import { type Account, maxPages, whyQuery } from "../../observe/why/account.js";
-import { accountOf, readAnswer, whyDictionary } from "../../observe/why/answer.js";
+import { accountOf, readWhyAnswer, whyDictionary } from "../../observe/why/answer.js";
 import type { Item } from "../../observe/why/telling.js";
 import { askMembers } from "../../rpc/ask-members.js";
 import type { RpcClient } from "../../rpc/client.js";
@@ -80,7 +80,7 @@ export async function hearMembers(
 
   function take(page: number, from: string, payload: Uint8Array): void {
     const now = Date.now();
-    const answer = readAnswer(unpackJson(payload, dictionary), node, now);
+    const answer = readWhyAnswer(unpackJson(payload, dictionary), node, now);
     if (answer === undefined) return;
     const { items, more, reach } = answer;
     const teller = tellers.get(from);

@@ -1,7 +1,7 @@
 import { formatDuration } from "../../base/duration.js";
 import type { Millis } from "../../base/units.js";
 import type { WallTime } from "../../observe/chronicle.js";
-import { type Explained, type Explanation, explain } from "../../observe/why/explain.js";
+import { type Explained, type Explanation, tellWhy } from "../../observe/why/explain.js";
 import { sayRow } from "../../observe/why/timeline.js";
 import { Words } from "../../observe/why/verdict.js";
 import { clockText, escapeControls, escapeWord, layOut, toJson } from "../output.js";
@@ -33,7 +33,7 @@ export function writeReport(report: WhyReport, format: "text" | "json", all: boo
     format === "json"
       ? new Words({ name: (name) => name, clock: iso })
       : new Words({ name: escapeWord, clock: (at) => clockText(at, now) });
-  const explanation = explain(node, hearing.accounts, words);
+  const explanation = tellWhy(node, hearing.accounts, words);
   const [newest] = explanation.episodes;
   const write = format === "json" ? jsonReport : textReport;
   return {

@@ -102,24 +102,24 @@ function parseTags(tags: unknown): ReadonlyMap<string, string> | undefined {
 /** The first members that fit, at least one. */
 function listPage(rest: readonly ViewEntry[], room: number): string {
   const page: string[] = [];
-  let left = room - bytesOf('{"entries":[],"more":false}');
+  let left = room - utf8Length('{"entries":[],"more":false}');
   for (const entry of rest) {
-    const text = listed(entry, page.length === 0 ? left : Number.POSITIVE_INFINITY);
-    left -= bytesOf(text) + 1;
+    const text = entryJson(entry, page.length === 0 ? left : Number.POSITIVE_INFINITY);
+    left -= utf8Length(text) + 1;
     if (left < 0 && page.length > 0) break;
     page.push(text);
   }
   return `{"entries":[${page.join(",")}],"more":${page.length < rest.length}}`;
 }
 
-function listed({ name, address, status, tags }: ViewEntry, room: number): string {
+function entryJson({ name, address, status, tags }: ViewEntry, room: number): string {
   const head = [name, address, status, tagsDigest(tags)];
   const whole = JSON.stringify([...head, Object.fromEntries(tags)]);
-  return bytesOf(whole) <= room ? whole : JSON.stringify(head);
+  return utf8Length(whole) <= room ? whole : JSON.stringify(head);
 }
 
 /** Of a text in UTF-8. */
-function bytesOf(text: string): number {
+function utf8Length(text: string): number {
   let bytes = 0;
   for (const character of text) {
     const code = character.codePointAt(0) ?? 0;

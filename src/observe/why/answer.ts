@@ -61,7 +61,7 @@ function writeItem(item: Item, node: string, now: WallTime): readonly unknown[] 
 }
 
 /** `now`: when the answer came. Undefined if it is none. What cannot be read of it is left out. */
-export function readAnswer(value: unknown, node: string, now: WallTime): WhyAnswer | undefined {
+export function readWhyAnswer(value: unknown, node: string, now: WallTime): WhyAnswer | undefined {
   if (!isObject(value) || value.v !== 1 || !isAge(value.reach) || !Array.isArray(value.items)) {
     return undefined;
   }
@@ -94,7 +94,7 @@ function readItem(item: readonly unknown[], node: string, now: WallTime): Item |
  * Undefined if it is no question of ours. All members get the same one, whatever they answered before. `within`:
  * milliseconds before now. `page`: of what a member has to tell; 0 is the first, with what tells most.
  */
-export function readQuestion(value: unknown) {
+export function readWhyQuestion(value: unknown) {
   if (!isObject(value)) return undefined;
   const { node, page, within } = value;
   if (!isName(node) || !isCount(page) || page >= maxPages) return undefined;

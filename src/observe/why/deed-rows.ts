@@ -36,7 +36,7 @@ const yes = (value: unknown): value is true => value === true;
 const names = (value: unknown): value is readonly string[] =>
   Array.isArray(value) && value.length <= maxNamed && value.every(text);
 
-function oneOf<const T extends string>(...words: readonly T[]): FieldCheck<T> {
+function among<const T extends string>(...words: readonly T[]): FieldCheck<T> {
   return (value): value is T => words.some((word) => word === value);
 }
 
@@ -48,11 +48,11 @@ const rows: { readonly [K in Deed["kind"]]: DeedRow<DeedOf<K>> } = {
   probe: {
     fields: {
       node: text,
-      outcome: oneOf("late", "helped", "tcp", "lost"),
+      outcome: among("late", "helped", "tcp", "lost"),
       took: time,
       helpers: names,
       nacks: count,
-      tcp: oneOf("acked", "silent", "closed", "refused", "unreachable", "untried"),
+      tcp: among("acked", "silent", "closed", "refused", "unreachable", "untried"),
       unheard: flag,
       heard: maybe(yes),
       delay: maybe(time),
@@ -81,7 +81,7 @@ const rows: { readonly [K in Deed["kind"]]: DeedRow<DeedOf<K>> } = {
   cleared: {
     fields: {
       node: text,
-      why: oneOf("refuted", "we were cut off"),
+      why: among("refuted", "we were cut off"),
       incarnation: count,
       after: time,
     },
@@ -94,9 +94,9 @@ const rows: { readonly [K in Deed["kind"]]: DeedRow<DeedOf<K>> } = {
   gone: {
     fields: {
       node: text,
-      state: oneOf("failed", "left"),
+      state: among("failed", "left"),
       by: text,
-      why: oneOf("timeout", "refused", "told"),
+      why: among("timeout", "refused", "told"),
       incarnation: count,
       confirmations: count,
     },
@@ -107,7 +107,7 @@ const rows: { readonly [K in Deed["kind"]]: DeedRow<DeedOf<K>> } = {
     fields: {
       node: text,
       address: text,
-      before: maybe(oneOf("failed", "left")),
+      before: maybe(among("failed", "left")),
       from: maybe(text),
       incarnation: count,
     },
@@ -140,7 +140,7 @@ const rows: { readonly [K in Deed["kind"]]: DeedRow<DeedOf<K>> } = {
       node: text,
       by: text,
       exchanged: maybe(yes),
-      of: oneOf("suspect", "dead"),
+      of: among("suspect", "dead"),
       incarnation: count,
     },
     say: ({ by, node, of }, words) =>
@@ -156,7 +156,7 @@ const rows: { readonly [K in Deed["kind"]]: DeedRow<DeedOf<K>> } = {
     repeated: ({ node, score }) => `${score} ${node}`,
   },
   told: {
-    fields: { event: oneOf(...memberEvents), nodes: names, count },
+    fields: { event: among(...memberEvents), nodes: names, count },
     say: (deed) => `tells handlers and streams: ${deed.event}${sayCount(deed.count)}`,
     weight: () => 1,
     shared: ({ event }) => event,
@@ -178,7 +178,7 @@ const rows: { readonly [K in Deed["kind"]]: DeedRow<DeedOf<K>> } = {
   applied: {
     fields: {
       balancer: text,
-      way: oneOf("none", "runtime", "reload"),
+      way: among("none", "runtime", "reload"),
       took: time,
       cause: text,
       nodes: names,
@@ -191,7 +191,7 @@ const rows: { readonly [K in Deed["kind"]]: DeedRow<DeedOf<K>> } = {
     weight: ({ failure }) => (failure === undefined ? 2 : 1),
   },
   stalled: {
-    fields: { node: text, how: oneOf("paused", "busy", "clock"), took: time },
+    fields: { node: text, how: among("paused", "busy", "clock"), took: time },
     say: ({ how, node, took }, words) =>
       `${words.name(node)} ${stalled[how]} for ${words.span(took)} until then`,
   },

@@ -51,7 +51,7 @@ export interface Explanation {
 }
 
 /** What `accounts` say together of `node`. */
-export function explain(node: string, accounts: readonly Account[], words: Words): Explanation {
+export function tellWhy(node: string, accounts: readonly Account[], words: Words): Explanation {
   const episodes = episodesOf(node, accounts)
     .map((episode) => ({ episode, verdict: causeOf(new Evidence(node, episode, accounts), words) }))
     .reverse();

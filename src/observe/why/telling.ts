@@ -35,7 +35,7 @@ export function itemsAbout(node: string, self: string, chronicle: Chronicle, sin
   const roundTrips = chronicle.roundTrips(node).filter(({ at }) => at >= since);
   const about = new Set(entriesAbout(entries, node));
   const told = entries.filter((entry) => about.has(entry) || isOwn(entry.deed, self));
-  const facts = condense(told.map((entry) => ({ ...entry, deed: trimmed(entry.deed, node) })));
+  const facts = condense(told.map((entry) => ({ ...entry, deed: fitToTell(entry.deed, node) })));
   const moments = facts.filter(({ deed }) => weightOf(deed) === 0).map(({ at }) => at);
   const ranked = facts.toSorted(
     (one, other) => weightOf(one.deed) - weightOf(other.deed) || other.seq - one.seq,
@@ -61,12 +61,12 @@ function weightOf(deed: Deed): number {
 }
 
 /** Without what is too long for an answer, or does not concern other members. */
-function trimmed(deed: Deed, node: string): Deed {
+function fitToTell(deed: Deed, node: string): Deed {
   if (!("nodes" in deed)) return deed;
   const nodes = deed.nodes.includes(node) ? [node] : [];
   if (deed.kind === "told") return { ...deed, nodes };
   const failure = deed.failure?.slice(0, maxText);
-  if (deed.kind === "handler") return { ...deed, nodes, script: programOf(deed.script), failure };
+  if (deed.kind === "handler") return { ...deed, nodes, script: programName(deed.script), failure };
   return { ...deed, nodes, cause: deed.cause.slice(0, maxText), failure };
 }
 
@@ -74,7 +74,7 @@ function trimmed(deed: Deed, node: string): Deed {
 const assignments = /^\s*(?:[A-Za-z_]\w*=(?:"(?:[^"\\]|\\.)*"|'[^']*'|\\.|[^\s"'\\])*\s+)*/su;
 
 /** The program alone: variables and arguments may be secrets, and an answer goes over the network. */
-function programOf(script: string): string {
+function programName(script: string): string {
   const [word = ""] = script.replace(assignments, "").split(/\s+/, 1);
   return word.slice(word.lastIndexOf("/") + 1).slice(0, maxText);
 }

@@ -5,7 +5,7 @@ import { answerWhy, type WhyAnswersParts } from "../../../src/agent/answers/why-
 import { Chronicle } from "../../../src/observe/chronicle.js";
 import type { Deed } from "../../../src/observe/deed.js";
 import { maxPages } from "../../../src/observe/why/account.js";
-import { readAnswer, whyDictionary } from "../../../src/observe/why/answer.js";
+import { readWhyAnswer, whyDictionary } from "../../../src/observe/why/answer.js";
 import type { Item } from "../../../src/observe/why/telling.js";
 import { packJson, unpackJson } from "../../../src/rpc/packed-json.js";
 import { encodeText } from "../../../src/wire/text.js";
@@ -36,7 +36,7 @@ class Teller {
     const answer =
       bytes === undefined
         ? undefined
-        : readAnswer(unpackJson(bytes, dictionary), "web", this.now + 500_000);
+        : readWhyAnswer(unpackJson(bytes, dictionary), "web", this.now + 500_000);
     return {
       bytes: bytes?.length ?? 0,
       more: answer?.more ?? false,
@@ -221,13 +221,13 @@ describe("an answer of anybody", () => {
       ["started", 1, age, { node: "web", address: "x" }],
       ["stalled", 2, 5, { node: "web", how: "paused", took: age }],
     ]);
-    expect(readAnswer({ v: 1, reach: 1, items }, "web", Date.now())).toEqual({
+    expect(readWhyAnswer({ v: 1, reach: 1, items }, "web", Date.now())).toEqual({
       reach: 1,
       more: false,
       items: [],
     });
     const reach = Number.MAX_SAFE_INTEGER;
-    expect(readAnswer({ v: 1, reach, items: [] }, "web", Date.now())).toBeUndefined();
+    expect(readWhyAnswer({ v: 1, reach, items: [] }, "web", Date.now())).toBeUndefined();
   });
 
   test("is packed with the same dictionary by all releases", () => {
@@ -237,7 +237,7 @@ describe("an answer of anybody", () => {
 
   test("with another dictionary begins with a byte by which it is passed over", () => {
     const packed = packJson('{"v":1,"more":true,"reach":1,"items":[]}', dictionary);
-    expect(readAnswer(unpackJson(packed, dictionary), "web", 0)).toBeDefined();
+    expect(readWhyAnswer(unpackJson(packed, dictionary), "web", 0)).toBeDefined();
     for (let number = 0; number < 32; number += 1) {
       const marked = Buffer.concat([Buffer.of((number << 3) | 0b110), packed]);
       expect(unpackJson(marked, dictionary)).toBeUndefined();
@@ -247,13 +247,13 @@ describe("an answer of anybody", () => {
   test("is read without a throw, whatever it is", () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 300 }), (junk) => {
-        expect(readAnswer(unpackJson(junk, dictionary), "web", 0)).toBeUndefined();
+        expect(readWhyAnswer(unpackJson(junk, dictionary), "web", 0)).toBeUndefined();
       }),
     );
     fc.assert(
       fc.property(fc.json(), fc.array(fc.array(fc.jsonValue())), (json, items) => {
-        readAnswer(JSON.parse(json), "web", 0);
-        readAnswer({ v: 1, reach: 1, items }, "web", 0);
+        readWhyAnswer(JSON.parse(json), "web", 0);
+        readWhyAnswer({ v: 1, reach: 1, items }, "web", 0);
       }),
     );
   });
@@ -268,7 +268,7 @@ describe("an answer of anybody", () => {
       ["__proto__", 6, 5, {}],
       ["-", "x".repeat(500), 5, "lost"],
     ];
-    const answer = readAnswer({ v: 1, reach: 1, items }, "web", 100);
+    const answer = readWhyAnswer({ v: 1, reach: 1, items }, "web", 100);
     expect(answer?.items).toHaveLength(1);
     expect(answer?.items).toMatchObject([{ fact: { at: 95, deed: suspected("web", "b") } }]);
   });

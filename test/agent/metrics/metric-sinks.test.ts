@@ -3,14 +3,14 @@ import { once } from "node:events";
 import { type AddressInfo, createServer, type Socket } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
 import {
+  type MetricServer,
   openStatsd,
   openStatsite,
-  type ServerAddress,
 } from "../../../src/agent/metrics/metric-servers.js";
 import { until } from "../../../src/kit/waiting.js";
 import { RecordedLog } from "../../support/recorded-log.js";
 
-function at(ip: string, port: number): ServerAddress {
+function at(ip: string, port: number): MetricServer {
   return { host: ip, ip, port };
 }
 
