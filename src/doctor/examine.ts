@@ -67,10 +67,7 @@ async function gather(parts: readonly ExaminedPart[], timeout: number): Promise<
   return { findings: [...findings], cutOff: [...open].map(([title]) => title) };
 }
 
-function* examinedParts(
-  examination: Examination,
-  contact: Contact | undefined,
-): Generator<ExaminedPart> {
+function* examinedParts(examination: Examination, contact?: Contact): Generator<ExaminedPart> {
   const { env, folder, keepalived, plan, services, tries } = examination;
   const { application, members, runs, self, setup } = contact ?? {};
   const ownPath = env.PATH ?? systemFolders;

@@ -77,15 +77,15 @@ async function examineGroups(
     const all = servers.length;
     if (all === 0) return pool.fail(`${fails} it has ${instead}`, { cause: emptyCause, remedy });
     const own = rest.splice(0, all);
-    const up = own.filter(({ answers }) => answers).length;
+    const up = own.filter(([first]) => first?.result === "ok").length;
     const untried = own.length < all ? `; ${all - own.length} were not tried` : "";
     if (up > 0) return pool.ok(`${up} of ${all} servers accept connections${untried}`);
     if (untried) return pool.skip(`the file has too many servers to try all${untried}`);
-    const faults = own.map(({ findings }) => findings.find(({ result }) => result === "fail"));
+    const faults = own.map((findings) => findings.find(({ result }) => result === "fail"));
     const cause = [...new Set(faults.flatMap((fault) => fault?.found ?? []))].join("; ");
     return pool.fail(`${fails} none of its ${all} servers accepts connections`, { cause });
   });
-  return [...examined.flatMap(({ findings }) => findings), ...pools];
+  return [...examined.flat(), ...pools];
 }
 
 function explainRefusal(words: string, binary: string, text: string, question: ProxyQuestion) {

@@ -30,12 +30,6 @@ export interface ServerDeps {
   readonly ownPorts: ReadonlySet<number>;
 }
 
-interface Examined {
-  readonly answers: boolean;
-  /** The first fault is why it does not answer. */
-  readonly findings: Found;
-}
-
 const dialTimeout = 2_000;
 
 /** Doctor connects to at most so many servers at once. */
@@ -50,12 +44,12 @@ type DialResult = "answers" | "refused" | "silent" | "unreachable" | "closed";
 /** A connection stays open this long to see whether it is cut; services that speak first or wait are well. */
 const lookLonger = 60;
 
-/** Connects to the first {@link mostServers} servers, and says of each in order why it does not answer. */
+/** Connects to the first {@link mostServers} servers. Says of each in order that it is well, or first why it is not. */
 export async function examineServers(
   servers: readonly ServerPlace[],
   deps: ServerDeps,
-): Promise<readonly Examined[]> {
-  const examined: Examined[] = [];
+): Promise<readonly Found[]> {
+  const examined: Found[] = [];
   const listeners = await readListeners();
   const around = { ...deps, listeners, known: new Set(servers.map(({ port }) => port)) };
   const looked = servers.slice(0, mostServers);
@@ -80,20 +74,19 @@ interface ServerLook extends Around, ServerPlace {
   readonly findings: Findings;
 }
 
-async function examineServer(server: ServerPlace, around: Around): Promise<Examined> {
+async function examineServer(server: ServerPlace, around: Around): Promise<Found> {
   const { host, name, port, where } = server;
   const findings = new Findings("backend", `server ${name} at ${formatHostPort(host, port)}`);
   const ip = canonicalIp(host) ?? (await lookup(host).catch(() => undefined))?.address;
   if (ip === undefined) {
-    findings.fail(`the name ${host} is not known`, {
+    return findings.fail(`the name ${host} is not known`, {
       cause: "HAProxy looks names up when it starts, and refuses to start without",
       remedy: `write the address in ${where}; gossipd members shows it`,
     });
-    return { answers: false, findings: findings.all };
   }
   const dialled = port === 0 ? "refused" : await dial(ip, port);
   const look = { ...around, ...server, ip, owner: ownerAt(ip, around), findings };
-  return { answers: dialled === "answers", findings: await explainDialResult(dialled, look) };
+  return explainDialResult(dialled, look);
 }
 
 /** The member that a server belongs to. */

@@ -34,7 +34,7 @@ const nobody: ServerDeps = {
 async function examined(host: string, port: number, deps: Partial<ServerDeps> = {}) {
   const server = { name: "web/one", where: "line 9 of x.cfg", host, port };
   const [examined] = await examineServers([server], { ...nobody, ...deps });
-  return examined?.findings ?? [];
+  return examined ?? [];
 }
 
 const web1 = (over: object = {}): Partial<ServerDeps> => ({
