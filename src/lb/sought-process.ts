@@ -4,13 +4,8 @@ import { entryOf, type ProcessEntry } from "../system/processes.js";
 /** The pause before the next search for a process that was not found doubles each time, up to the last. */
 const [firstPause, lastPause]: readonly [Millis, Millis] = [seconds(1), minutes(1)];
 
-export interface ProcessSearch {
-  /** undefined: none was found. */
-  readonly process: ProcessEntry | undefined;
-}
-
-/** What is known of a process, for as long as it runs; then another one is looked for. */
-export class SoughtProcess<Known extends ProcessSearch> {
+/** What is known of a process, for as long as it runs; then another one is looked for. A search may find none. */
+export class SoughtProcess<Known extends { readonly process: ProcessEntry | undefined }> {
   readonly #seek: () => Promise<Known>;
   readonly #now: () => Instant;
   #known: Known | undefined;

@@ -182,10 +182,8 @@ function locate(text: string, pools: readonly string[], options: MarkerOptions):
       `${file} has no place for the servers of ${missing.join(", ")}: add the lines ${pairs.join(", then ")} where they belong`,
     );
   }
-  for (const name of optional) {
-    const block = found.get(name);
-    if (block !== undefined && !pools.includes(name)) picked.push(block);
-  }
+  const parts = optional.filter((name) => !pools.includes(name));
+  picked.push(...parts.flatMap((name) => found.get(name) ?? []));
   return picked.sort((one, other) => one.begin.start - other.begin.start);
 }
 

@@ -58,9 +58,8 @@ export function notAmong(lines: Binds, others: Binds): Binds {
   const left = others.map(formOf);
   return lines.filter((line) => {
     const index = left.indexOf(formOf(line));
-    if (index < 0) return true;
-    left.splice(index, 1);
-    return false;
+    if (index >= 0) left.splice(index, 1);
+    return index < 0;
   });
 }
 

@@ -143,8 +143,7 @@ function knownSlots({ pool, lines, served, rest }: SlotQuestion): readonly Known
     const node = pool.servers.find((one) => one.ip === ip && one.port === port)?.node;
     // One that no member needs may have been left out on purpose.
     if (node === undefined && isUnused(server, 0)) continue;
-    const former = node;
-    slots.set(number, { number, ip, port, weight, node, former, free: false, unchangedFor });
+    slots.set(number, { number, ip, port, weight, node, former: node, free: false, unchangedFor });
   }
   return [...slots.values()].sort((one, other) => ascending(one.number, other.number));
 }

@@ -13,7 +13,6 @@ import {
 import type { NginxConfig } from "../config/config.js";
 import { behindLinks, KnownText, realDisk } from "../file/disk.js";
 import { programFailure, runProgram } from "../run-program.js";
-import type { ProcessSearch } from "../sought-process.js";
 import { loadsFile } from "./includes.js";
 
 /** Where an nginx has its things. */
@@ -121,7 +120,9 @@ async function readBuild(binary: string, timeout: Millis): Promise<Build | undef
 }
 
 /** How a running nginx was started, as far as that changes what a file means. */
-export interface NginxStart extends ProcessSearch {
+export interface NginxStart {
+  /** Its master; undefined: none was found. */
+  readonly process: ProcessEntry | undefined;
   /** undefined: another one is in its place by now. */
   readonly program: string | undefined;
   /** Its main file; undefined: not known. */
@@ -140,10 +141,7 @@ export async function findNginx(file: string, timeout: Millis): Promise<NginxSta
 }
 
 /** undefined if it is no master of an nginx on this very system. */
-async function startOfMaster(
-  process: ProcessEntry,
-  timeout: Millis,
-): Promise<NginxStart | undefined> {
+async function startOfMaster(process: ProcessEntry, timeout: Millis) {
   if (!process.name.startsWith("nginx")) return undefined;
   const { pid } = process;
   const title = (await processTitle(pid)) ?? "";
