@@ -7,7 +7,7 @@ import { Cluster } from "./cluster.js";
 import type { DemoStep } from "./expectation.js";
 import { startHaproxy } from "./haproxy.js";
 import { Interactive } from "./interactive.js";
-import { startLoad } from "./load.js";
+import { type RequestOutcome, startLoad } from "./load.js";
 import type { DemoProxy, Listen } from "./load-balancer.js";
 import { followFile } from "./news.js";
 import { startNginx } from "./nginx.js";
@@ -34,12 +34,12 @@ export const firstNodes = ["web1", "web2", "web3"] as const;
 
 /**
  * One run: starts everything and shows it. Resolves with the exit code; throws OperatorError if something
- * does not start. `atEnd` is given what has to be undone, however the demo ends.
+ * does not start. `ended` is raised however the demo ends.
  */
 export async function runDemo(
   options: DemoOptions,
   workshop: Workshop,
-  atEnd: (undo: () => void) => void,
+  ended: AbortSignal,
 ): Promise<number> {
   const isDistinct = await hasManyAddresses();
   if (!isDistinct) tell("demo", "only 127.0.0.1 here: nodes differ by their ports");
@@ -47,18 +47,14 @@ export async function runDemo(
   const listen = { ip, port: await freePort(ip), statusPort: await freePort(ip) };
   const proxy = await startLoadBalancer(options.proxy, workshop, listen);
   tell("balancer", `${proxy.title} is on http://${ip}:${listen.port}`);
-  atEnd(followFile(proxy.written));
+  followFile(proxy.written, ended);
   const cluster = new Cluster(workshop, isDistinct);
   await cluster.startBalancerAgent(proxy);
-  const stage = new Stage(cluster, proxy);
-  atEnd(() => stage.close());
+  const stage = new Stage(cluster, proxy, ended);
   await stage.open(firstNodes);
-  const stopLoad = startLoad({
-    ...listen,
-    ...clients,
-    onOutcome: (one) => stage.handleOutcome(one),
-  });
-  atEnd(stopLoad);
+  const onOutcome = (outcome: RequestOutcome) => stage.handleOutcome(outcome);
+  const stopLoad = startLoad({ ...listen, ...clients, onOutcome });
+  ended.addEventListener("abort", stopLoad);
 
   const scripted = options.script || !process.stdin.isTTY;
   if (scripted && !options.script) {
@@ -66,8 +62,8 @@ export async function runDemo(
   }
   const interactive = scripted ? undefined : new Interactive(cluster, stage);
   const clearStatus = keepStatus(() => statusLine(cluster, stage, interactive));
-  atEnd(clearStatus);
-  if (interactive) await interactive.run(process.stdin, atEnd);
+  ended.addEventListener("abort", clearStatus);
+  if (interactive) await interactive.run(process.stdin, ended);
   else await runScript(stage, scriptedSteps(workshop.hasOwnAgent));
   clearStatus();
   await stopLoad();

@@ -46,15 +46,12 @@ export function settleBound(kind: DemoStep["kind"], members: number): Millis {
 
 /** How `served` differs from `expected`, a sentence for each address; none if they are equal. */
 export function differences(expected: ExpectedServers, served: readonly string[]): string[] {
-  const found: string[] = [];
   const known = new Set(expected.values());
-  for (const [name, address] of expected) {
-    if (!served.includes(address)) found.push(`${name} (${address}) is missing`);
-  }
-  for (const address of served) {
-    if (!known.has(address)) found.push(`${address} should not be there`);
-  }
-  return found;
+  const missing = [...expected].filter(([, address]) => !served.includes(address));
+  return [
+    ...missing.map(([name, address]) => `${name} (${address}) is missing`),
+    ...served.filter((one) => !known.has(one)).map((one) => `${one} should not be there`),
+  ];
 }
 
 /** At most this many sentences are kept of what went wrong. */

@@ -25,8 +25,9 @@ export async function startHaproxy(
     leadsGroup: true,
   });
   await child.becomes("is ready", () => existsSync(stats) && existsSync(pidFile), startBound);
+  const build = execFileSync(program, ["-v"], { encoding: "utf8" });
   return {
-    title: `HAProxy ${versionOf(program)}`,
+    title: `HAProxy ${/version (\d[\d.]*)/.exec(build)?.[1] ?? ""}`,
     handler: "handlers/haproxy.sh",
     env: {
       HAPROXY_CFG: config,
@@ -92,11 +93,6 @@ backend web
   # gossipd begin
   # gossipd end
 `;
-}
-
-function versionOf(program: string): string {
-  const text = execFileSync(program, ["-v"], { encoding: "utf8" });
-  return /version (\d[\d.]*)/.exec(text)?.[1] ?? "";
 }
 
 /** The answer of a stats socket, on a connection of its own: an old one may lead to an old worker. */

@@ -1,7 +1,8 @@
 import type { ReadStream } from "node:tty";
+import { deferred } from "../base/deferred.js";
 import { reasonOf } from "../base/errors.js";
 import type { Millis } from "../base/units.js";
-import { pause } from "../kit/waiting.js";
+import { within } from "../system/timers.js";
 import type { Cluster } from "./cluster.js";
 import type { DemoStep } from "./expectation.js";
 import { formatSeconds } from "./report.js";
@@ -11,20 +12,7 @@ import type { Stage } from "./stage.js";
 /** A digit chooses a node, so there are no more nodes than these. */
 const nodeNames = Array.from("123456789", (digit) => `web${digit}`);
 
-/** What a key asks for: a step, another choice, the end, or nothing that can be done. */
-type KeyWish =
-  | { readonly kind: "step"; readonly step: DemoStep }
-  | { readonly kind: "choose"; readonly name: string }
-  | { readonly kind: "help" }
-  | { readonly kind: "quit" }
-  | { readonly kind: "impossible"; readonly why: string };
-
-/** What the meaning of a key depends on. */
-type DemoSituation = Pick<Cluster, "running" | "gone"> & {
-  readonly chosen: string | undefined;
-  /** The name for the next node that is added; undefined if each number has a node, or one that may return. */
-  readonly nextName: string | undefined;
-};
+type Nodes = Pick<Cluster, "running" | "gone">;
 
 /** The keys, explained. */
 const keyLines = [
@@ -47,10 +35,10 @@ export class Interactive {
   /** The step that is going on, and those that wait for it. */
   readonly #waiting: DemoStep[] = [];
   #steps: Promise<void> = Promise.resolve();
-  readonly #cluster: Cluster;
-  readonly #stage: Stage;
+  readonly #cluster: Nodes;
+  readonly #stage: Pick<Stage, "perform">;
 
-  constructor(cluster: Cluster, stage: Stage) {
+  constructor(cluster: Nodes, stage: Pick<Stage, "perform">) {
     this.#cluster = cluster;
     this.#stage = stage;
   }
@@ -61,33 +49,50 @@ export class Interactive {
     return running.find((name) => name === this.#chosen) ?? running[0];
   }
 
-  /** Resolves when the user quits. `onTerminal` gets what gives the terminal back, for an early end. */
-  async run(input: ReadStream, onTerminal: (restore: () => void) => void): Promise<void> {
+  /** Resolves when the user quits, also by Ctrl-C or Ctrl-D. Gives the terminal back when the demo has `ended`. */
+  async run(input: ReadStream, ended: AbortSignal): Promise<void> {
     showKeys();
-    await new Promise<void>((resolve) => {
-      onTerminal(readKeys(input, (key) => this.#handle(key, resolve)));
+    const quit = deferred();
+    input.setRawMode(true).setEncoding("utf8").resume();
+    ended.addEventListener("abort", () => input.pause().setRawMode(false));
+    input.on("data", (text: string) => {
+      for (const key of text) {
+        if (["q", "\x03", "\x04"].includes(key)) quit.resolve();
+        else this.press(key);
+      }
     });
-    await Promise.race([this.#steps, pause(quitBound)]);
+    await quit.promise;
+    await within(quitBound, this.#steps);
   }
 
-  #handle(key: string, quit: () => void): void {
+  /** Does what `key` asks for, or says why that cannot be done. Other keys mean nothing. */
+  press(key: string): void {
     const { running, gone } = this.#cluster;
-    const awaited = this.#waiting.filter(({ kind }) => kind === "add").map(({ name }) => name);
-    const taken = new Set([...running, ...gone, ...awaited]);
-    const nextName = nodeNames.find((name) => !taken.has(name));
-    const wish = readWish(key, { running, gone, chosen: this.chosen, nextName });
-    if (wish === undefined) return;
-    if (wish.kind === "quit") quit();
-    else if (wish.kind === "help") showKeys();
-    else if (wish.kind === "choose") this.#chosen = wish.name;
-    else if (wish.kind === "step") this.#enqueue(wish.step);
-    else tell("you", `cannot: ${wish.why}`);
+    if (key === "h" || key === "?") showKeys();
+    else if (key === "a") {
+      const awaited = this.#waiting.filter(({ kind }) => kind === "add").map(({ name }) => name);
+      const free = nodeNames.find((name) => ![...running, ...gone, ...awaited].includes(name));
+      this.#enqueue("add", free, "no number is free: return a node that is gone");
+    } else if (key === "r") {
+      this.#enqueue("return", gone.at(-1), "nobody is gone who could return: stop a node first");
+    } else if (key === "s" || key === "k") {
+      const why = "one must remain: without any, there is nothing to show";
+      this.#enqueue(
+        key === "s" ? "stop" : "kill",
+        running.length < 2 ? undefined : this.chosen,
+        why,
+      );
+    } else if (running.includes(`web${key}`)) this.#chosen = `web${key}`;
+    else if (nodeNames.includes(`web${key}`)) tell("you", `cannot: web${key} does not run`);
   }
 
-  #enqueue(step: DemoStep): void {
-    if (this.#waiting.length >= waitingLimit) return;
+  /** Without a `name` there is no node for the step, and the user is told `whyNot`. */
+  #enqueue(kind: DemoStep["kind"], name: string | undefined, whyNot: string): void {
+    if (name === undefined) tell("you", `cannot: ${whyNot}`);
+    if (name === undefined || this.#waiting.length >= waitingLimit) return;
+    const step = { kind, name };
     this.#waiting.push(step);
-    tell("you", `${step.kind} ${step.name}`);
+    tell("you", `${kind} ${name}`);
     this.#steps = this.#steps.then(async () => {
       await this.#perform(step);
       this.#waiting.shift();
@@ -112,37 +117,4 @@ export class Interactive {
 
 function showKeys(): void {
   for (const line of keyLines) tell("keys", line);
-}
-
-/** Hands each key to `onKey` as it is pressed; returns what gives the terminal back. */
-function readKeys(input: ReadStream, onKey: (key: string) => void): () => void {
-  const handle = (text: string) => {
-    for (const key of text) onKey(key);
-  };
-  input.setRawMode(true);
-  input.setEncoding("utf8").on("data", handle).resume();
-  return () => {
-    input.off("data", handle).pause();
-    input.setRawMode(false);
-  };
-}
-
-/** What the user wants with `key`; undefined if the key means nothing. Ctrl-C and Ctrl-D quit. */
-export function readWish(key: string, situation: DemoSituation): KeyWish | undefined {
-  const { running, gone, chosen, nextName } = situation;
-  const step = (kind: DemoStep["kind"], name: string | undefined, why: string): KeyWish =>
-    name === undefined ? { kind: "impossible", why } : { kind: "step", step: { kind, name } };
-  if (["q", "\x03", "\x04"].includes(key)) return { kind: "quit" };
-  if (key === "h" || key === "?") return { kind: "help" };
-  if (key === "a") return step("add", nextName, "no number is free: return a node that is gone");
-  if (key === "r") {
-    return step("return", gone.at(-1), "nobody is gone who could return: stop a node first");
-  }
-  if (key === "s" || key === "k") {
-    const why = "one must remain: without any, there is nothing to show";
-    return step(key === "s" ? "stop" : "kill", running.length < 2 ? undefined : chosen, why);
-  }
-  const name = `web${key}`;
-  if (running.includes(name)) return { kind: "choose", name };
-  return nodeNames.includes(name) ? { kind: "impossible", why: `${name} does not run` } : undefined;
 }

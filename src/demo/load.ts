@@ -84,16 +84,9 @@ export class RequestTally {
 
   add(outcome: RequestOutcome): void {
     this.slowest = Math.max(this.slowest, outcome.took);
-    if (outcome.kind === "answered") {
-      this.answered += 1;
-      count(this.answeredBy, outcome.by);
-    } else {
-      this.lost += 1;
-      count(this.lostBecause, outcome.why);
-    }
+    this[outcome.kind] += 1;
+    const [counts, key] =
+      outcome.kind === "answered" ? [this.answeredBy, outcome.by] : [this.lostBecause, outcome.why];
+    counts.set(key, (counts.get(key) ?? 0) + 1);
   }
-}
-
-function count(map: Map<string, number>, key: string): void {
-  map.set(key, (map.get(key) ?? 0) + 1);
 }

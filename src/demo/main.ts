@@ -25,14 +25,10 @@ async function main(args: readonly string[]): Promise<void> {
 
 /** A signal ends the demo in order, a second one at once; whatever ends it, it leaves nothing behind. */
 async function runAndTidy(options: DemoOptions): Promise<void> {
-  /** The last first. At most one for each part of the demo. */
-  const undos: (() => void)[] = [];
-  const undoAll = () => {
-    mute();
-    for (const undo of undos.splice(0)) undo();
-  };
+  const ending = new AbortController();
+  ending.signal.addEventListener("abort", mute);
   const end = () => {
-    undoAll();
+    ending.abort();
     return stopAll(endBound);
   };
   let signals = 0;
@@ -45,14 +41,14 @@ async function runAndTidy(options: DemoOptions): Promise<void> {
   }
   const workshop = new Workshop(options.agent);
   process.once("exit", () => {
-    undoAll();
+    ending.abort();
     killAll();
     workshop.remove();
   });
   // The reader has gone (`| head`).
   process.stdout.once("error", () => process.exit(1));
   try {
-    process.exitCode = await runDemo(options, workshop, (undo) => undos.unshift(undo));
+    process.exitCode = await runDemo(options, workshop, ending.signal);
   } catch (error) {
     // What fails because a signal is ending the demo is not worth a word.
     if (signals === 0) throw error;

@@ -38,16 +38,16 @@ export function readComplaint(line: string): string | undefined {
 
 /** The lines that one text has and the other has not, without the blanks around them. */
 export function lineChanges(before: string, now: string) {
-  const old = linesOf(before);
-  const fresh = linesOf(now);
+  const trimmedLines = (text: string): string[] => text.match(/\S(.*\S)?/g) ?? [];
+  const [old, fresh] = [trimmedLines(before), trimmedLines(now)];
   return {
     added: fresh.filter((line) => !old.includes(line)),
     removed: old.filter((line) => !fresh.includes(line)),
   };
 }
 
-/** Follows the file that a handler writes, and tells the user of each change. Returns what ends it. */
-export function followFile(file: string): () => void {
+/** Follows the file that a handler writes, and tells the user of each change until the demo has `ended`. */
+export function followFile(file: string, ended: AbortSignal): void {
   let before = readOrEmpty(file);
   const timer = setInterval(() => {
     const now = readOrEmpty(file);
@@ -57,14 +57,7 @@ export function followFile(file: string): () => void {
     for (const line of added) tell("handler", paint(`+ ${line}`, "green"));
     before = now;
   }, lookEvery);
-  return () => clearInterval(timer);
-}
-
-function linesOf(text: string): string[] {
-  return text
-    .split("\n")
-    .map((line) => line.trim())
-    .filter((line) => line !== "");
+  ended.addEventListener("abort", () => clearInterval(timer));
 }
 
 function readOrEmpty(file: string): string {

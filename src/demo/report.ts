@@ -47,10 +47,8 @@ export class Phase {
  */
 export function phaseOf(outcome: RequestOutcome, phases: readonly Phase[]): Phase | undefined {
   const ended = outcome.began + outcome.took;
-  const first = Math.max(
-    0,
-    phases.findLastIndex((phase) => phase.watch.began <= outcome.began),
-  );
+  const begun = phases.findLastIndex((phase) => phase.watch.began <= outcome.began);
+  const first = Math.max(0, begun);
   const crash = (phase: Phase) => !phase.planned && phase.watch.began <= ended;
   return phases.slice(first).find(crash) ?? phases[first];
 }
@@ -58,18 +56,6 @@ export function phaseOf(outcome: RequestOutcome, phases: readonly Phase[]): Phas
 /** `3.4 s`, or a dash. */
 export function formatSeconds(time: Millis | undefined): string {
   return time === undefined ? "-" : `${(time / 1_000).toFixed(1)} s`;
-}
-
-/** The rows padded to columns, the first to the left and the others to the right. */
-function table(rows: readonly (readonly string[])[]): string[] {
-  const width = (column: number) => Math.max(...rows.map((row) => row[column]?.length ?? 0));
-  return rows.map((row) =>
-    row
-      .map((cell, column) =>
-        column === 0 ? cell.padEnd(width(column)) : cell.padStart(width(column)),
-      )
-      .join("   "),
-  );
 }
 
 /** The outcome of a run, a line for each phase and a column for each web node. */
@@ -84,7 +70,11 @@ export function summary(phases: readonly Phase[]): string[] {
     `${Math.round(phase.tally.slowest)} ms`,
     String(phase.tally.lost),
   ]);
-  return table([head, ...rows]);
+  const lines = [head, ...rows];
+  const width = (column: number) => Math.max(...lines.map((line) => line[column]?.length ?? 0));
+  const padded = (cell: string, column: number) =>
+    column === 0 ? cell.padEnd(width(column)) : cell.padStart(width(column));
+  return lines.map((line) => line.map(padded).join("   "));
 }
 
 /** How it went: what was wrong, phase by phase, or that nothing was. */

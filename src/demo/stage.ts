@@ -29,11 +29,13 @@ export class Stage {
   readonly #lastAnswer = new Map<string, Instant>();
   readonly #cluster: Cluster;
   readonly #proxy: DemoProxy;
-  #observing = true;
+  /** Once it is raised, the balancer may serve what it likes, and requests may get lost. */
+  readonly #ended: AbortSignal;
 
-  constructor(cluster: Cluster, proxy: DemoProxy) {
+  constructor(cluster: Cluster, proxy: DemoProxy, ended: AbortSignal) {
     this.#cluster = cluster;
     this.#proxy = proxy;
+    this.#ended = ended;
   }
 
   /** Starts the first nodes, all at once, and looks at the balancer from then on. */
@@ -50,7 +52,7 @@ export class Stage {
   }
 
   handleOutcome(outcome: RequestOutcome): void {
-    if (!this.#observing) return;
+    if (this.#ended.aborted) return;
     phaseOf(outcome, this.phases)?.add(outcome);
     this.#recent.add(outcome);
     if (outcome.kind === "answered") this.#lastAnswer.set(outcome.by, performance.now());
@@ -61,11 +63,6 @@ export class Stage {
     const taken = this.#recent;
     this.#recent = new RequestTally();
     return taken;
-  }
-
-  /** From now on the balancer may serve what it likes, and requests may get lost. */
-  close(): void {
-    this.#observing = false;
   }
 
   /** One phase: the outcome of `steps` is expected from the moment at which they begin, all at once. */
@@ -87,10 +84,10 @@ export class Stage {
   }
 
   async #observe(): Promise<void> {
-    while (this.#observing) {
+    while (!this.#ended.aborted) {
       const served = await this.#proxy.served();
       const phase = this.phases.at(-1);
-      if (!this.#observing || phase === undefined) return;
+      if (this.#ended.aborted || phase === undefined) return;
       const known = phase.watch.faults.length;
       phase.watch.observe(performance.now(), served);
       for (const fault of phase.watch.faults.slice(known)) tell("WRONG", fault);

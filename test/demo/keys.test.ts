@@ -1,0 +1,69 @@
+import { PassThrough } from "node:stream";
+import type { ReadStream } from "node:tty";
+import { afterEach, expect, test, vi } from "vitest";
+import type { DemoStep } from "../../src/demo/expectation.js";
+import { Interactive } from "../../src/demo/interactive.js";
+
+const nodes = { running: ["web1", "web3"], gone: ["web2"] };
+
+afterEach(() => vi.restoreAllMocks());
+
+/** The demo's keys before a stage on which no step ever ends. */
+function keyboard(cluster = nodes) {
+  const write = vi.spyOn(process.stdout, "write").mockReturnValue(true);
+  const steps: DemoStep[] = [];
+  const interactive = new Interactive(cluster, {
+    perform: (step) => new Promise(() => steps.push(step)),
+  });
+  const press = async (keys: string) => {
+    for (const key of keys) interactive.press(key);
+    await Promise.resolve();
+  };
+  return { interactive, press, steps, said: () => write.mock.calls.map(([text]) => text).join("") };
+}
+
+test.for([
+  { keys: "a", step: { kind: "add", name: "web4" } },
+  { keys: "3s", step: { kind: "stop", name: "web3" } },
+  { keys: "3k", step: { kind: "kill", name: "web3" } },
+  { keys: "31k", step: { kind: "kill", name: "web1" } },
+  { keys: "r", step: { kind: "return", name: "web2" } },
+])("the keys $keys mean $step", async ({ keys, step }) => {
+  const { press, steps } = keyboard();
+  await press(keys);
+  expect(steps).toEqual([step]);
+});
+
+test.for([
+  { keys: "2", cluster: nodes, text: /cannot: web2 does not run/ },
+  { keys: "r", cluster: { ...nodes, gone: [] }, text: /cannot: nobody is gone/ },
+  { keys: "k", cluster: { ...nodes, running: ["web1"] }, text: /cannot: one must remain/ },
+  {
+    keys: "a",
+    cluster: { running: Array.from("13456789", (digit) => `web${digit}`), gone: ["web2"] },
+    text: /cannot: no number is free/,
+  },
+  { keys: "h", cluster: nodes, text: /this help/ },
+  { keys: "x", cluster: nodes, text: /^$/ },
+])("the key $keys does nothing, and the user reads $text", async ({ cluster, keys, text }) => {
+  const { press, said, steps } = keyboard(cluster);
+  await press(keys);
+  expect(said()).toMatch(text);
+  expect(steps).toEqual([]);
+});
+
+test.for(["q", "\x03", "\x04"])("%j quits, and the end gives the terminal back", async (key) => {
+  const modes: boolean[] = [];
+  const input: PassThrough = Object.assign(new PassThrough(), {
+    setRawMode: (isRaw: boolean) => {
+      modes.push(isRaw);
+      return input;
+    },
+  });
+  const ending = new AbortController();
+  const running = keyboard().interactive.run(input as unknown as ReadStream, ending.signal);
+  input.write(key);
+  await running;
+  ending.abort();
+  expect(modes).toEqual([true, false]);
+});
