@@ -1,7 +1,6 @@
 import { sortedByKey } from "../base/compare-texts.js";
 import { introduce } from "../base/errors.js";
-import type { Member } from "../base/member.js";
-import { balancerTag } from "../base/member.js";
+import { balancerTag, type Member } from "../base/member.js";
 import { firstOf } from "../base/phrases.js";
 import { type Millis, seconds } from "../base/units.js";
 import { parseStatusAnswers, type StatusAnswer } from "../lb/questions.js";
@@ -120,23 +119,19 @@ export async function balancersApplied(agent: RpcClient): Promise<ConditionState
   const balancers = [...answers].flatMap(([member, payload]) =>
     parseStatusAnswers(payload).map((answer) => ({ member, answer })),
   );
-  const waiting = balancers.filter(({ answer }) => !isApplied(answer));
-  const [first] = waiting;
-  if (first !== undefined) {
-    const words = `${first.answer.balancer} on ${first.member}: ${whyNotApplied(first.answer)}`;
-    const more = waiting.length === 1 ? "" : ` and ${waiting.length - 1} more`;
-    return { holds: false, words: escapeControls(words + more) };
-  }
+  const waiting = balancers.flatMap(({ member, answer }) => {
+    const why = whyNotApplied(answer);
+    return why === undefined ? [] : `${answer.balancer} on ${member}: ${why}`;
+  });
+  if (waiting.length > 0) return { holds: false, words: escapeControls(firstOf(waiting, 1)) };
   const noun = balancers.length === 1 ? "load balancer has" : "load balancers have";
   return { holds: balancers.length > 0, words: `${balancers.length} ${noun} applied it` };
 }
 
-function isApplied({ applied, holds, ok, version }: StatusAnswer): boolean {
-  return ok && holds === 0 && version !== null && applied === version;
-}
-
-function whyNotApplied({ holds, ok, reason, version }: StatusAnswer): string {
+/** Undefined if the balancer serves what it wants. */
+function whyNotApplied({ applied, holds, ok, reason, version }: StatusAnswer): string | undefined {
   if (!ok) return reason ?? "failed";
   if (holds > 0) return `${holds} held`;
-  return version === null ? "it does not know the members yet" : "not applied yet";
+  if (version === null) return "it does not know the members yet";
+  return holds === 0 && applied === version ? undefined : "not applied yet";
 }

@@ -3,7 +3,7 @@ import { parseTagPairs, UsageError } from "../argv.js";
 import { type Arguments, type Command, flags, type Terminal } from "../command.js";
 import { membersJson, membersText, readListing } from "../members/list.js";
 import { formatAmong } from "../output.js";
-import { clientFlags, connectAgent } from "../rpc-options.js";
+import { clientFlags, withAgent } from "../rpc-options.js";
 
 const formats = ["text", "json", "csv", "hosts", "env", "template"] as const;
 
@@ -106,9 +106,9 @@ async function listMembers(
   // A member that is gone has no place in a table of hosts, unless asked for.
   const status = given === "hosts" && filter.status === "" ? "alive" : filter.status;
   const showsHolds = given === "text" || given === "json";
-  const agent = await connectAgent(args, terminal);
-  const reading = readListing(agent, { ...filter, status }, showsHolds);
-  const listing = await reading.finally(() => agent.close());
+  const listing = await withAgent(args, terminal, (agent) =>
+    readListing(agent, { ...filter, status }, showsHolds),
+  );
   const format = formatAmong(formats, given);
   if (format === "text") terminal.out(membersText(listing, args.isOn("detailed")));
   else if (format === "json") terminal.out(membersJson(listing));

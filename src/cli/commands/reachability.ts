@@ -26,15 +26,14 @@ export const reachabilityCommand: Command = {
     "-early":
       "End as soon as all live members have confirmed, instead of waiting for those who should not. Not in Serf.",
   }),
-  run: async (args, terminal) => {
-    return await withAgent(args, terminal, async (agent) => {
+  run: (args, terminal) =>
+    withAgent(args, terminal, (agent) => {
       const stopped = interrupted(terminal).then(() => {
         terminal.out("Test interrupted\n");
         return 1;
       });
-      return await Promise.race([examine(agent, args, terminal), stopped]);
-    });
-  },
+      return Promise.race([examine(agent, args, terminal), stopped]);
+    }),
 };
 
 async function examine(agent: RpcClient, args: Arguments, terminal: Terminal): Promise<number> {

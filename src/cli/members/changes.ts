@@ -18,11 +18,8 @@ export function memberChanges(before: readonly Member[], after: readonly Member[
   return sortedByKey(new Map([...old, ...present])).flatMap(([name, member]) => {
     const known = old.get(name);
     if (known === undefined) {
-      return {
-        member,
-        what: "new",
-        words: `new, ${member.status} at ${formatAddress(member.address)}`,
-      };
+      const words = `new, ${member.status} at ${formatAddress(member.address)}`;
+      return { member, what: "new", words };
     }
     if (!present.has(name)) {
       return { member, what: "gone", words: `gone from the list, was ${member.status}` };

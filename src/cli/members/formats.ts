@@ -158,9 +158,11 @@ export async function renderMembers(
 ): Promise<string> {
   if (given === undefined)
     throw new OperatorError("-format template needs -template TEXT or @FILE");
-  const [name, text] = given.startsWith("@")
-    ? [given.slice(1), readTemplate(given.slice(1))]
-    : ["-template", given.replace(/\\n/g, "\n").replace(/\\t/g, "\t")];
+  const path = given.startsWith("@") ? given.slice(1) : undefined;
+  const text =
+    path === undefined
+      ? given.replace(/\\n/g, "\n").replace(/\\t/g, "\t")
+      : withPrefix(`-template=${given}: cannot be read`, () => readTextFile(path));
   const { Liquid } = await import("liquidjs");
   const engine = new Liquid({
     strictVariables: true,
@@ -185,29 +187,18 @@ export async function renderMembers(
     const output = String(engine.renderSync(engine.parse(text), { members: members.map(modelOf) }));
     return output === "" || output.endsWith("\n") ? output : `${output}\n`;
   } catch (thrown) {
-    throw new OperatorError(`${name}, ${faultIn(thrown)}`, { cause: thrown });
+    throw new OperatorError(`${path ?? "-template"}, ${faultIn(thrown)}`, { cause: thrown });
   }
 }
 
-function modelOf({ name, address, status, tags }: Member): object {
-  const { ip, port } = address;
-  return {
-    name,
-    address: formatAddress(address),
-    ip: formatIp(ip),
-    port,
-    status,
-    tags: toObject(tags),
-  };
+function modelOf({ name, address: at, status, tags }: Member): object {
+  const [address, ip] = [formatAddress(at), formatIp(at.ip)];
+  return { name, address, ip, port: at.port, status, tags: toObject(tags) };
 }
 
 function printed(value: unknown): string {
   if (typeof value === "string") return value;
   return value === undefined || value === null ? "" : (JSON.stringify(value) ?? "");
-}
-
-function readTemplate(path: string): string {
-  return withPrefix(`-template=@${path}: cannot be read`, () => readTextFile(path));
 }
 
 /** The line and what is wrong, without Liquid's excerpt of the lines around it. */
