@@ -2,35 +2,27 @@ import type { Position } from "../base/coordinate-distance.js";
 import type { Member } from "../base/member.js";
 import type { Bytes, Millis } from "../base/units.js";
 
-/** A record of an event stream as a client sees it. */
+/** What user events and queries have in common. */
+interface NamedPayload {
+  readonly ltime: number;
+  readonly name: string;
+  readonly payload: Bytes;
+}
+
+/** A record of an event stream as a client sees it. The `id` is for the respond command, on this connection. */
 export type RpcEvent =
   | { readonly kind: "member"; readonly event: string; readonly members: readonly Member[] }
-  | {
-      readonly kind: "user";
-      readonly ltime: number;
-      readonly name: string;
-      readonly payload: Bytes;
-      readonly coalesce: boolean;
-    }
-  | {
-      readonly kind: "query";
-      /** For the respond command; of this connection. */
-      readonly id: number;
-      readonly ltime: number;
-      readonly name: string;
-      readonly payload: Bytes;
-    };
+  | ({ readonly kind: "user"; readonly coalesce: boolean } & NamedPayload)
+  | ({ readonly kind: "query"; readonly id: number } & NamedPayload);
 
 /**
  * One record of an event stream as the agent gives it to the server. The id of a query is the
  * agent's own here, for {@link RpcApi.respond}; the server hands out ids of its own per connection.
+ * Answers are taken for `expiresIn` from now on.
  */
 export type StreamRecord =
   | Exclude<RpcEvent, { kind: "query" }>
-  | (Extract<RpcEvent, { kind: "query" }> & {
-      /** How long answers are taken from now on, in milliseconds. */
-      readonly expiresIn: number;
-    });
+  | (Extract<RpcEvent, { kind: "query" }> & { readonly expiresIn: Millis });
 
 export interface MemberFilter {
   /** Regular expressions, each matched as `^RE$`; empty means any. */

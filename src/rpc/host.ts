@@ -18,12 +18,7 @@ export interface RpcHost {
 }
 
 /** What a server did so far. */
-export interface RpcCounters {
-  accepted: number;
-  refused: number;
-  requests: number;
-  droppedRecords: number;
-}
+export type RpcCounters = Record<"accepted" | "refused" | "requests" | "droppedRecords", number>;
 
 /** What one client, and all of them together, may take from an agent. */
 export const rpcLimits = {

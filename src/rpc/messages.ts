@@ -1,7 +1,6 @@
 import { oncePer } from "../base/collections.js";
 import { OperatorError } from "../base/errors.js";
-import type { Member } from "../base/member.js";
-import { memberStatuses } from "../base/member.js";
+import { type Member, memberStatuses } from "../base/member.js";
 import { type Millis, nanosPerMilli } from "../base/units.js";
 import type { QueryRecord, RpcCoordinate, RpcEvent, RpcQuestion, Stats } from "./api.js";
 import {
