@@ -1,4 +1,5 @@
 import { formatIp, parseIp, unmapped } from "../base/address.js";
+import { groupBy } from "../base/collections.js";
 import { balancerTag } from "../base/member.js";
 import type { Bytes } from "../base/units.js";
 import type { LbMember } from "../lb/model.js";
@@ -69,7 +70,7 @@ export class Directory {
   readonly #naming: Naming;
   readonly #view: DnsView;
   readonly #byName = new Map<string, LbMember>();
-  readonly #byRole = new Map<string, LbMember[]>();
+  readonly #byRole: ReadonlyMap<string | undefined, readonly LbMember[]>;
   /** At most one for each name that there is. Keys that are no names of roles or their values begin with a dot. */
   readonly #groups = new Map<string, FoundGroup>();
   #byTag: ReadonlyMap<string, readonly LbMember[]> | undefined;
@@ -82,9 +83,8 @@ export class Directory {
     for (const member of view.members) {
       const name = member.name.toLowerCase();
       if (this.#byName.get(name)?.status !== "alive") this.#byName.set(name, member);
-      const role = member.tags.get("role");
-      if (role !== undefined) addTo(this.#byRole, role.toLowerCase(), member);
     }
+    this.#byRole = groupBy(view.members, ({ tags }) => tags.get("role")?.toLowerCase());
   }
 
   /** `name` in any case, without the dot at its end. */
@@ -219,9 +219,8 @@ export class Directory {
   #reverse(name: string): NameLookup {
     const ip = reversedIp(name);
     const names = ip && this.#addresses().get(hexOf(ip));
-    return names === undefined || names.length === 0
-      ? { kind: "foreign" }
-      : { kind: "reverse", names };
+    if (names === undefined || names.length === 0) return { kind: "foreign" };
+    return { kind: "reverse", names };
   }
 
   #group(key: string, members: readonly LbMember[] | undefined): FoundGroup | undefined {
@@ -305,7 +304,6 @@ function reversedIp(name: string): Bytes | undefined {
   const [, ipv4] = /^((?:\d{1,3}\.){4})in-addr\.arpa$/.exec(name) ?? [];
   if (ipv4 !== undefined) return parseIp(ipv4.slice(0, -1).split(".").reverse().join("."));
   const [, ipv6] = /^((?:[\da-f]\.){32})ip6\.arpa$/.exec(name) ?? [];
-  return ipv6 === undefined
-    ? undefined
-    : Buffer.from(ipv6.replaceAll(".", "").split("").reverse().join(""), "hex");
+  if (ipv6 === undefined) return undefined;
+  return Buffer.from(ipv6.split(".").reverse().join(""), "hex");
 }

@@ -78,19 +78,15 @@ export interface Choice {
 /** The places behind a name, sorted once for all clients. */
 export class PlaceGroup {
   readonly places: readonly DnsPlace[];
-  readonly #choices = new Map<PlaceType, Choice>();
+  readonly #choices: Partial<Record<PlaceType, Choice>> = {};
 
   constructor(places: readonly DnsPlace[]) {
     this.places = places;
   }
 
   of(type: PlaceType): Choice {
-    let choice = this.#choices.get(type);
-    if (choice === undefined) {
-      choice = this.#choose(type);
-      this.#choices.set(type, choice);
-    }
-    return choice;
+    this.#choices[type] ??= this.#choose(type);
+    return this.#choices[type];
   }
 
   /** Two records that say the same are one; then it counts as well if either member is. */
