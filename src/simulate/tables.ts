@@ -95,26 +95,15 @@ function alarmTable(results: readonly SizeResult[]): ReportTable {
   return {
     title: "False alarms",
     note: "Members that were here and well and were declared failed, and to how many members that was told; those that stood still or left on purpose apart, with the number of members that were told.",
-    columns: [
-      "members",
-      "declared failed",
-      "told to",
-      "refuted after",
-      "max",
-      "never",
-      "stalled ones",
-      "leaving ones",
-    ],
-    rows: results.map(({ excusedAlarms, falseAlarms: { believedFor, members, views }, nodes }) => [
-      count(nodes),
-      count(members),
-      count(views),
-      believedFor.count === 0 ? none : time(believedFor.median),
-      believedFor.count === 0 ? none : time(believedFor.max),
-      count(believedFor.missing),
-      excused(excusedAlarms.stalledMembers, excusedAlarms.stalledViews),
-      excused(excusedAlarms.leavingMembers, excusedAlarms.leavingViews),
-    ]),
+    ...rowForEach(results, ({ excusedAlarms, falseAlarms: { believedFor, members, views } }) => ({
+      "declared failed": count(members),
+      "told to": count(views),
+      "refuted after": believedFor.count === 0 ? none : time(believedFor.median),
+      max: believedFor.count === 0 ? none : time(believedFor.max),
+      never: count(believedFor.missing),
+      "stalled ones": excused(excusedAlarms.stalledMembers, excusedAlarms.stalledViews),
+      "leaving ones": excused(excusedAlarms.leavingMembers, excusedAlarms.leavingViews),
+    })),
   };
 }
 
@@ -127,15 +116,22 @@ function costTable(results: readonly SizeResult[]): ReportTable {
   return {
     title: "The simulation itself",
     note: "Virtual time is that of one run; processor time and memory are those of all runs of the size.",
-    columns: ["members", "runs", "virtual time", "processor time", "memory"],
-    rows: results.map(({ cost, nodes, seeds, virtualTime }) => [
-      count(nodes),
-      count(seeds.length),
-      range(virtualTime, time),
-      time(cost.cpu),
-      memory(cost.memoryBytes),
-    ]),
+    ...rowForEach(results, ({ cost, seeds, virtualTime }) => ({
+      runs: count(seeds.length),
+      "virtual time": range(virtualTime, time),
+      "processor time": time(cost.cpu),
+      memory: memory(cost.memoryBytes),
+    })),
   };
+}
+
+/** A row for each size: its number of members, then its `cells`, whose keys are the heads of the columns. */
+function rowForEach(
+  results: readonly SizeResult[],
+  cells: (of: SizeResult) => Record<string, string>,
+) {
+  const records = results.map((result) => ({ members: count(result.nodes), ...cells(result) }));
+  return { columns: Object.keys(records[0] ?? {}), rows: records.map(Object.values) };
 }
 
 /** Tables for a terminal: figures end at the same place in each column. */
