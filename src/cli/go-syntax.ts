@@ -18,8 +18,8 @@ function topLevel(value: unknown): string {
 
 /** `value` is what the codecs encode; of these only empty bytes are nil. */
 function literal(value: unknown): string {
-  if (typeof value === "string") return quote(value);
-  if (typeof value === "number" || typeof value === "bigint") return integer(value);
+  if (typeof value === "string") return goQuoted(value);
+  if (typeof value === "number" || typeof value === "bigint") return goInteger(value);
   if (typeof value !== "object") return String(value);
   if (value === null || value instanceof Uint8Array) return `[]uint8{${goBytes(value ?? [])}}`;
   if (Array.isArray(value)) return `[]interface {}{${value.map(literal).join(", ")}}`;
@@ -29,7 +29,7 @@ function literal(value: unknown): string {
 }
 
 /** Integers beyond one byte's positive half come as unsigned ones, which Go prints in hex here. */
-function integer(value: number | bigint): string {
+function goInteger(value: number | bigint): string {
   return value <= 127 ? String(value) : `0x${value.toString(16)}`;
 }
 
@@ -38,7 +38,7 @@ function goBytes(bytes: Iterable<number>): string {
 }
 
 /** A string literal of Go, in which only letters, marks, numbers, punctuation, symbols and blanks stand as they are. */
-export function quote(text: string): string {
+export function goQuoted(text: string): string {
   const escaped = text.replace(/[\\"]|[^\p{L}\p{M}\p{N}\p{P}\p{S} ]/gu, (character) => {
     const code = character.codePointAt(0) ?? 0;
     const hex = code.toString(16);

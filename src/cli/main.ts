@@ -163,7 +163,7 @@ async function runCommand(
     if (command.tail !== "application" && asksForHelp(argv)) throw new HelpWanted();
     return await command.run(parseArguments(command, argv), terminal);
   } catch (thrown) {
-    if (!(thrown instanceof HelpWanted)) return await explain(thrown, command, terminal);
+    if (!(thrown instanceof HelpWanted)) return await printMistake(thrown, command, terminal);
     const { commandHelp } = await import("./help.js");
     terminal.out(commandHelp(terminal.program, command));
     return 0;
@@ -171,7 +171,7 @@ async function runCommand(
 }
 
 /** Prints what is wrong where Serf does: wrong flags go to stderr, all else to stdout, where scripts look. */
-async function explain(thrown: unknown, command: Command, terminal: Terminal): Promise<number> {
+async function printMistake(thrown: unknown, command: Command, terminal: Terminal): Promise<1> {
   if (thrown instanceof FlagError) {
     terminal.err(`${thrown.message}\n`);
     const flags = command.options.map(({ flag }) => ({ name: flag }));

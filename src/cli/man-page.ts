@@ -21,23 +21,23 @@ ${sections.join("")}`;
 
 function commandSection({ command, summary }: Subcommand): string {
   const { about, epilogue, name, options, usage } = command;
-  const more = epilogue === undefined ? "" : `.PP\n.nf\n${plain(epilogue.trimEnd())}\n.fi\n`;
-  return `.SS ${plain(`gossipd ${name} ${usage}`)}
-${plain(`${summary}.`)}
+  const more = epilogue === undefined ? "" : `.PP\n.nf\n${roffText(epilogue.trimEnd())}\n.fi\n`;
+  return `.SS ${roffText(`gossipd ${name} ${usage}`)}
+${roffText(`${summary}.`)}
 .PP
-${plain(about)}
+${roffText(about)}
 ${options.map(optionParagraph).join("")}${more}`;
 }
 
 function optionParagraph(option: OptionSpec): string {
   const { flag, help, kind, placeholder = "VALUE", repeatable } = option;
-  const value = kind === "switch" ? "" : ` \\fI${plain(placeholder)}\\fR`;
+  const value = kind === "switch" ? "" : ` \\fI${roffText(placeholder)}\\fR`;
   const repeat = repeatable === true ? " May be given several times." : "";
-  return `.TP\n\\fB${plain(`-${flag}`)}\\fR${value}\n${plain(help + repeat)}\n`;
+  return `.TP\n\\fB${roffText(`-${flag}`)}\\fR${value}\n${roffText(help + repeat)}\n`;
 }
 
 /** Text as it is: no line of it is a request, and hyphens can be copied into a shell. */
-function plain(text: string): string {
+function roffText(text: string): string {
   return text
     .replaceAll("\\", "\\e")
     .replaceAll("-", "\\-")

@@ -81,22 +81,22 @@ export const simulateOptions = flags({
 /** The runs that the flags ask for. Throws {@link OperatorError}. */
 export function readJob(args: Arguments): Job {
   const counts = nodesOf(args);
-  const seed = integer(args, "seed", 0, largestSeed);
-  const repeat = integer(args, "repeat", 1, mostRepetitions);
-  const profile = word(args, "profile", profileNames, "lan");
+  const seed = integerFlag(args, "seed", 0, largestSeed);
+  const repeat = integerFlag(args, "repeat", 1, mostRepetitions);
+  const profile = wordFlag(args, "profile", profileNames, "lan");
   const common = {
     profile,
-    conditions: conditionsOf(args, profile),
+    conditions: networkConditions(args, profile),
     refusals: !args.isOn("disable-refusal-detection"),
     compression: args.switched("compress") ?? Math.max(...counts) <= mostCompressingNodes,
-    steady: duration(args, "steady", seconds(30), 1_000),
-    killSpread: duration(args, "kill-within", 0),
-    stallTime: duration(args, "stall-for", seconds(10)),
-    watch: args.duration("watch") === undefined ? undefined : duration(args, "watch", 0),
+    steady: durationFlag(args, "steady", seconds(30), 1_000),
+    killSpread: durationFlag(args, "kill-within", 0),
+    stallTime: durationFlag(args, "stall-for", seconds(10)),
+    watch: args.duration("watch") === undefined ? undefined : durationFlag(args, "watch", 0),
   };
   const sizes = counts.map((nodes) => ({
     ...fatesOf(args, nodes),
-    start: word(args, "start", starts, nodes <= mostColdNodes ? "cold" : "settled"),
+    start: wordFlag(args, "start", starts, nodes <= mostColdNodes ? "cold" : "settled"),
   }));
   const others = Array.from({ length: repeat - 1 }, (_, index) => seed + index + 1);
   return { common, sizes, seeds: [seed, ...others] };
@@ -107,16 +107,17 @@ function nodesOf(args: Arguments): number[] {
   return texts.map((text) => {
     const nodes = /^\d{1,7}$/.test(text) ? Number(text) : 0;
     if (nodes >= fewestNodes && nodes <= mostNodes) return nodes;
-    throw wrong(args, "nodes", `numbers from ${fewestNodes} to ${mostNodes} separated by commas`);
+    const range = `from ${fewestNodes} to ${mostNodes}`;
+    throw wrongFlag(args, "nodes", `numbers ${range} separated by commas`);
   });
 }
 
-function conditionsOf(args: Arguments, profile: ProfileName) {
+function networkConditions(args: Arguments, profile: ProfileName) {
   const { jitter, latency, tail } =
-    networks[word(args, "network", networkNames, networkOf[profile])];
+    networks[wordFlag(args, "network", networkNames, networkOf[profile])];
   return {
-    latency: duration(args, "latency", latency),
-    jitter: duration(args, "jitter", jitter),
+    latency: durationFlag(args, "latency", latency),
+    jitter: durationFlag(args, "jitter", jitter),
     tail,
     loss: lossOf(args),
     duplication: 0,
@@ -129,17 +130,17 @@ function lossOf(args: Arguments): number {
   const text = args.text("loss") ?? "0";
   const share = shareOf(text) ?? (/^(0|0?\.\d+)$/.test(text) ? Number(text) : undefined);
   if (share !== undefined && share <= 1) return share;
-  throw wrong(args, "loss", "a share from 0% to 100%");
+  throw wrongFlag(args, "loss", "a share from 0% to 100%");
 }
 
 function fatesOf(args: Arguments, nodes: number) {
   const fates = {
     nodes,
     // The smallest groups have no member to spare.
-    killed: members(args, "kill", nodes, nodes < 3 ? 0 : 1),
-    hostsLost: members(args, "kill-hosts", nodes, 0),
-    leaving: members(args, "leave", nodes, nodes < 5 ? 0 : 1),
-    stalled: members(args, "stall", nodes, 0),
+    killed: membersFlag(args, "kill", nodes, nodes < 3 ? 0 : 1),
+    hostsLost: membersFlag(args, "kill-hosts", nodes, 0),
+    leaving: membersFlag(args, "leave", nodes, nodes < 5 ? 0 : 1),
+    stalled: membersFlag(args, "stall", nodes, 0),
   };
   const gone = fates.killed + fates.hostsLost + fates.leaving + fates.stalled;
   if (nodes - gone < 2) {
@@ -156,12 +157,12 @@ function fatesOf(args: Arguments, nodes: number) {
 }
 
 /** A share of the members, at least one if it is any, or so many. */
-function members(args: Arguments, flag: string, nodes: number, usual: number): number {
+function membersFlag(args: Arguments, flag: string, nodes: number, usual: number): number {
   const text = args.text(flag);
   if (text === undefined) return usual;
   if (/^\d{1,7}$/.test(text)) return Number(text);
   const share = shareOf(text);
-  if (share === undefined || share > 1) throw wrong(args, flag, shareOrCount);
+  if (share === undefined || share > 1) throw wrongFlag(args, flag, shareOrCount);
   return share === 0 ? 0 : Math.max(1, Math.round(share * nodes));
 }
 
@@ -171,19 +172,19 @@ function shareOf(text: string): number | undefined {
   return digits === undefined ? undefined : Number(digits) / 100;
 }
 
-function duration(args: Arguments, flag: string, usual: Millis, least: Millis = 0): Millis {
+function durationFlag(args: Arguments, flag: string, usual: Millis, least: Millis = 0): Millis {
   const given = args.duration(flag) ?? usual;
   if (given >= least && given <= hours(24)) return given;
-  throw wrong(args, flag, `a time from ${least / 1_000}s to 24h`);
+  throw wrongFlag(args, flag, `a time from ${least / 1_000}s to 24h`);
 }
 
-function integer(args: Arguments, flag: string, least: number, most: number): number {
+function integerFlag(args: Arguments, flag: string, least: number, most: number): number {
   const given = args.integer(flag) ?? 1;
   if (given >= least && given <= most) return given;
-  throw wrong(args, flag, `a number from ${least} to ${most}`);
+  throw wrongFlag(args, flag, `a number from ${least} to ${most}`);
 }
 
-function word<Word extends string>(
+function wordFlag<Word extends string>(
   args: Arguments,
   flag: string,
   words: readonly Word[],
@@ -192,9 +193,9 @@ function word<Word extends string>(
   const text = args.text(flag);
   const found = text === undefined ? usual : words.find((one) => one === text);
   if (found !== undefined) return found;
-  throw wrong(args, flag, `${words.slice(0, -1).join(", ")} or ${words.at(-1)}`);
+  throw wrongFlag(args, flag, `${words.slice(0, -1).join(", ")} or ${words.at(-1)}`);
 }
 
-function wrong(args: Arguments, flag: string, right: string): OperatorError {
+function wrongFlag(args: Arguments, flag: string, right: string): OperatorError {
   return new OperatorError(`-${flag}=${args.text(flag)}: has to be ${right}`);
 }

@@ -92,11 +92,11 @@ function disagreement(members: readonly Member[], digests: ReadonlyMap<string, D
   );
   if (names.length === 0) return undefined;
   const verb = names.length === 1 ? "sees" : "see";
-  return { holds: false, words: `${listed(names)} ${verb} other members than the agent` };
+  return { holds: false, words: `${firstNames(names)} ${verb} other members than the agent` };
 }
 
 /** `a, b and 3 more`. */
-function listed(names: readonly string[]): string {
+function firstNames(names: readonly string[]): string {
   return firstOf(names.map(escapeWord), maxNamed);
 }
 
@@ -114,7 +114,7 @@ export async function balancersApplied(agent: RpcClient): Promise<ConditionState
   const answers = await askPeers(agent, { name: "lb-status", ...whom });
   const silent = asked.filter((name) => !answers.has(name));
   if (silent.length > 0) {
-    return { holds: false, words: `no answer from the load balancers on ${listed(silent)}` };
+    return { holds: false, words: `no answer from the load balancers on ${firstNames(silent)}` };
   }
   const balancers = [...answers].flatMap(([member, payload]) =>
     parseStatusAnswers(payload).map((answer) => ({ member, answer })),

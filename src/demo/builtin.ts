@@ -62,7 +62,7 @@ function forward(
   const [backend, ...others] = turns;
   if (backend === undefined) {
     incoming.resume();
-    refuse(response, 503, "no backend");
+    answerError(response, 503, "no backend");
     return;
   }
   const outgoing = request({
@@ -79,7 +79,7 @@ function forward(
   outgoing.once("timeout", () => outgoing.destroy(new Error("no answer")));
   outgoing.once("error", (error: NodeJS.ErrnoException) => {
     if (error.syscall === "connect") forward(others, incoming, response);
-    else refuse(response, 502, error.message);
+    else answerError(response, 502, error.message);
   });
   // A client that goes away takes its request with it.
   response.once("close", () => {
@@ -94,7 +94,7 @@ function passBack(answer: IncomingMessage, response: ServerResponse): void {
   answer.once("error", () => response.destroy());
 }
 
-function refuse(response: ServerResponse, status: number, why: string): void {
+function answerError(response: ServerResponse, status: number, why: string): void {
   if (response.headersSent) response.destroy();
   else response.writeHead(status, { "content-type": "text/plain" }).end(`${why}\n`);
 }

@@ -16,7 +16,7 @@ export async function startHaproxy(
   const stats = workshop.file("stats.sock");
   const master = workshop.file("master.sock");
   const pidFile = workshop.file("haproxy.pid");
-  writeFileSync(config, configuration(listen, stats));
+  writeFileSync(config, haproxyConfig(listen, stats));
   // The handler reloads by the master socket, which takes socat, or by a signal to the master.
   const socket = workshop.find("socat") === undefined ? [] : ["-S", `${master},mode,600`];
   const args = ["-W", "-f", config, "-p", pidFile, ...socket];
@@ -58,7 +58,7 @@ export function readServersState(text: string): string[] {
 }
 
 /** What makes reloads and crashes harmless: see the comments. The handler owns the marked lines. */
-function configuration({ ip, port }: Listen, stats: string): string {
+function haproxyConfig({ ip, port }: Listen, stats: string): string {
   return `global
   stats socket ${stats} mode 600 level admin expose-fd listeners
   hard-stop-after 30s

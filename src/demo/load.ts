@@ -39,7 +39,8 @@ export function startLoad(options: LoadOptions): () => Promise<void> {
     const agent = new Agent({ keepAlive: index >= fresh, maxSockets: 1 });
     for (let turn = 1; running; turn += 1) {
       const began = performance.now();
-      const fate = await ask({ host, port, agent, method: turn % 4 === 0 ? "POST" : "GET" });
+      const method = turn % 4 === 0 ? "POST" : "GET";
+      const fate = await fateOfRequest({ host, port, agent, method });
       onOutcome({ ...fate, began, took: performance.now() - began });
       await sleep(pause * (0.5 + Math.random()));
     }
@@ -51,7 +52,7 @@ export function startLoad(options: LoadOptions): () => Promise<void> {
   };
 }
 
-function ask(options: RequestOptions): Promise<RequestFate> {
+function fateOfRequest(options: RequestOptions): Promise<RequestFate> {
   const lost = (why: string): RequestFate => ({ kind: "lost", why: `${options.method} ${why}` });
   return requestOnce(options, patience).then(
     ({ body, status }) =>

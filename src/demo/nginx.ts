@@ -17,7 +17,7 @@ export async function startNginx(
   const pidFile = workshop.file("nginx.pid");
   // What the program was built with is printed on stderr.
   const build = spawnSync(program, ["-V"], { encoding: "utf8" }).stderr;
-  writeFileSync(config, configuration(listen, workshop, pidFile, build));
+  writeFileSync(config, nginxConfig(listen, workshop, pidFile, build));
   const args = ["-p", workshop.folder, "-e", "stderr", "-c", config];
   const child = new Program("nginx", [program, ...args], { leadsGroup: true });
   await child.becomes("is ready", () => existsSync(pidFile), startBound);
@@ -42,14 +42,14 @@ function followWorkers(listen: Listen, config: string): DemoProxy["served"] {
     for (let look = 0; look < looks; look += 1) workers.add(await askStatus(listen));
     const [worker] = workers;
     if (worker === undefined || workers.size > 1) return undefined;
-    const servers = loaded.get(worker) ?? readServers(readFileSync(config, "utf8"));
+    const servers = loaded.get(worker) ?? upstreamServers(readFileSync(config, "utf8"));
     loaded.set(worker, servers);
     return servers;
   };
 }
 
 /** The addresses of the servers in a configuration, without the one that stands for none. */
-export function readServers(text: string): string[] {
+export function upstreamServers(text: string): string[] {
   const lines = text.matchAll(/^\s*server ([\d.]+:\d+)([^;]*);/gm);
   return [...lines].flatMap(([, address = "", options = ""]) =>
     / down\b/.test(options) ? [] : [address],
@@ -57,7 +57,7 @@ export function readServers(text: string): string[] {
 }
 
 /** What makes reloads and crashes harmless: see the comments. The handler owns the marked lines. */
-function configuration(
+function nginxConfig(
   { ip, port, statusPort }: Listen,
   workshop: Workshop,
   pidFile: string,

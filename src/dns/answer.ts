@@ -78,10 +78,10 @@ export function answer(packet: Bytes, asker: Asker, zone: Zone): DnsAnswer | und
   const header = readHeader(packet);
   // Two servers could answer each other for ever.
   if (header === undefined || header.isResponse) return undefined;
-  if (header.opcode !== 0) return written(header, undefined, { rcode: "NOTIMP" }, plainBytes);
+  if (header.opcode !== 0) return writeReply(header, undefined, { rcode: "NOTIMP" }, plainBytes);
   const message = readMessage(packet);
   const room = roomFor(message, asker);
-  return written(header, message, replyTo(message, asker, room, zone), room);
+  return writeReply(header, message, replyTo(message, asker, room, zone), room);
 }
 
 function replyTo(
@@ -133,8 +133,8 @@ function lookUp(
     if (kind === undefined) return { rcode: "NOERROR", ...nothing };
     const { places, isTruncated } = choosePlaces(found, kind, fit, random);
     if (places.length === 0) return { rcode: "NOERROR", ...nothing };
-    const answers = places.map((place) => recordOf(kind, place, name, ttl));
-    const additionals = kind === "SRV" ? places.map((place) => addressOf(place, ttl)) : [];
+    const answers = places.map((place) => placeRecord(kind, place, name, ttl));
+    const additionals = kind === "SRV" ? places.map((place) => addressRecord(place, ttl)) : [];
     return { rcode: "NOERROR", isAuthoritative: true, isTruncated, answers, additionals };
   }
   const fixed: readonly DnsRecord[] =
@@ -170,11 +170,11 @@ function choosePlaces(
   let left = room;
   let isTruncated = false;
   const take = (ring: readonly DnsPlace[], most: number): DnsPlace[] => {
-    const start = some < ring.length ? intBelow(random, ring.length) : startOf(ring, ip);
+    const start = some < ring.length ? intBelow(random, ring.length) : ringStart(ring, ip);
     const taken: DnsPlace[] = [];
     while (taken.length < Math.min(most, ring.length) && !isTruncated) {
       const place = ring[(start + taken.length) % ring.length] as DnsPlace;
-      left -= recordBytes(recordOf(type, place, "", 0));
+      left -= recordBytes(placeRecord(type, place, "", 0));
       isTruncated = left < 0;
       if (!isTruncated) taken.push(place);
     }
@@ -187,7 +187,7 @@ function choosePlaces(
 }
 
 /** The first place on the ring at or after the point of this address. */
-function startOf(ring: readonly DnsPlace[], ip: string): number {
+function ringStart(ring: readonly DnsPlace[], ip: string): number {
   const point = ringPointOf(ip);
   return firstIndex(0, ring.length, (index) => (ring[index] as DnsPlace).hash >= point);
 }
@@ -200,7 +200,7 @@ function placeTypeOf(type: TypeName | undefined, group: PlaceGroup): PlaceType |
   return well.length + suspected.length > 0 ? "A" : "AAAA";
 }
 
-function recordOf(type: PlaceType, place: DnsPlace, name: string, ttl: number): DnsRecord {
+function placeRecord(type: PlaceType, place: DnsPlace, name: string, ttl: number): DnsRecord {
   const { ip, port = 0, target, weight } = place;
   if (type !== "SRV") return { name, ttl, type, data: ip };
   // HAProxy divides by 256, and has no weight below 1.
@@ -208,7 +208,7 @@ function recordOf(type: PlaceType, place: DnsPlace, name: string, ttl: number): 
   return { name, ttl, type, data };
 }
 
-function addressOf({ ip, target }: DnsPlace, ttl: number): DnsRecord {
+function addressRecord({ ip, target }: DnsPlace, ttl: number): DnsRecord {
   return { name: target, ttl, type: ip.length === 4 ? "A" : "AAAA", data: ip };
 }
 
@@ -219,7 +219,7 @@ function roomFor(message: DnsMessage | undefined, { isLocal, protocol }: Asker):
   return Math.max(plainBytes, Math.min(message.edns.maxBytes, most));
 }
 
-function written(
+function writeReply(
   { id, opcode, recursionDesired }: Header,
   message: DnsMessage | undefined,
   reply: DnsReply,

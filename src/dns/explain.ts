@@ -26,15 +26,15 @@ export function resolutionOf(
   return {
     name: whole,
     result: places.length === 0 ? "empty" : "found",
-    places: places.map(shown),
+    places: places.map(resolvedPlace),
     some: some ?? null,
     members: members.map((member) => {
-      const { place, words } = directory.nameStandingOf(member);
-      return { name: member.name, place: place === undefined ? null : shown(place), reason: words };
+      const { place, words: reason } = directory.nameStandingOf(member);
+      return { name: member.name, place: place ? resolvedPlace(place) : null, reason };
     }),
   };
 }
 
-function shown({ ip, port, target, weight }: DnsPlace): ResolvedPlace {
+function resolvedPlace({ ip, port, target, weight }: DnsPlace): ResolvedPlace {
   return { ip: formatIp(ip), port: port ?? null, weight, target };
 }

@@ -89,7 +89,7 @@ export async function startEmbedded(
 
 /** The settings that a program gives. Throws {@link OperatorError} that names an option of a wrong type. */
 function optionLayer({ log, ...given }: AgentOptions): Values {
-  if (log !== undefined && typeof log !== "function") throw wrong("log", "a function", log);
+  if (log !== undefined && typeof log !== "function") throw wrongOption("log", "a function", log);
   const values: Partial<Record<keyof Settings, unknown>> = {};
   for (const [name, value] of Object.entries(given)) {
     const option = settings.get(name);
@@ -100,14 +100,14 @@ function optionLayer({ log, ...given }: AgentOptions): Values {
     }
     if (value === undefined) continue;
     const [wanted, fits] = types[option.kind];
-    if (!fits(value)) throw wrong(name, wanted, value);
+    if (!fits(value)) throw wrongOption(name, wanted, value);
     values[option.field] = option.kind === "tags" ? new Map(Object.entries(value)) : value;
   }
   return values as Values;
 }
 
 /** Only numbers are shown: among the rest may be keys. */
-function wrong(name: string, wanted: string, value: unknown): OperatorError {
+function wrongOption(name: string, wanted: string, value: unknown): OperatorError {
   const found = typeof value === "number" ? `, not ${value}` : "";
   return new OperatorError(`the option ${JSON.stringify(name)} must be ${wanted}${found}`);
 }

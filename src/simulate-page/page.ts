@@ -39,7 +39,7 @@ function drawPlot(plot: Plot, place: HTMLElement, dark: boolean): uPlot {
     height,
     scales: { x: scaleOf(plot.x, plot.xs), y: scaleOf(plot.y, []) },
     axes: [axisOf(plot.x, ink, grid, plot.xs), { ...axisOf(plot.y, ink, grid, []), size: 62 }],
-    series: [{}, ...lines.map((line) => lineOf(line, plot.xs.length < 20))],
+    series: [{}, ...lines.map((line) => seriesOptions(line, plot.xs.length < 20))],
     legend: {
       live: false,
       markers: {
@@ -89,16 +89,16 @@ function axisOf(axis: Axis, ink: string, grid: string, xs: readonly number[]): u
 }
 
 function tick(value: number): string {
-  if (value >= 1e6) return `${trimmed(value / 1e6)} M`;
-  if (value >= 10_000) return `${trimmed(value / 1_000)} k`;
-  return trimmed(value);
+  if (value >= 1e6) return `${threeDigits(value / 1e6)} M`;
+  if (value >= 10_000) return `${threeDigits(value / 1_000)} k`;
+  return threeDigits(value);
 }
 
-function trimmed(value: number): string {
+function threeDigits(value: number): string {
   return String(Number(value.toPrecision(3)));
 }
 
-function lineOf({ dashed, label, stepped, stroke }: Line, marked: boolean): uPlot.Series {
+function seriesOptions({ dashed, label, stepped, stroke }: Line, marked: boolean): uPlot.Series {
   const stepper = uPlot.paths.stepped?.({ align: 1 });
   return {
     label,

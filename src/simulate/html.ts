@@ -56,7 +56,7 @@ export function reportWriter(path: string, assets: URL): (report: Report) => voi
 
 /** A page that needs nothing but itself: script, style and figures are in it, and its policy lets it load nothing. */
 function htmlPage({ about, command, results, tables, version }: Report, assets: URL): string {
-  const title = titleOf(results);
+  const title = reportTitle(results);
   const plots = plotsOf(results);
   const script = readFileSync(new URL("page.js", assets), "utf8");
   const style = readFileSync(new URL("page.css", assets), "utf8");
@@ -96,7 +96,7 @@ ${script.replaceAll("</script", "<\\/script")}</script>
 }
 
 /** `Simulated: clusters of 10, 100 and 1,000 members`. */
-function titleOf(results: readonly SizeResult[]): string {
+function reportTitle(results: readonly SizeResult[]): string {
   const sizes = results.map(({ nodes }) => count(nodes));
   const last = sizes.pop();
   const of = sizes.length === 0 ? "a cluster of" : `clusters of ${sizes.join(", ")} and`;

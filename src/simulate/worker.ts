@@ -15,7 +15,7 @@ let finished = 0;
 let toldAt = 0;
 let mostMemory = 0;
 
-tell({ kind: "result", results: sizes.map(runSize) });
+post({ kind: "result", results: sizes.map(runSize) });
 
 function runSize(size: Size): SizeResult {
   const before = process.cpuUsage();
@@ -36,14 +36,14 @@ function runOne(size: Size, seed: number): ScenarioReport {
     toldAt = now;
     mostMemory = Math.max(mostMemory, process.memoryUsage.rss());
     const done = (finished + share * work) / total;
-    tell({ kind: "progress", done, nodes: size.nodes, seed });
+    post({ kind: "progress", done, nodes: size.nodes, seed });
   });
   mostMemory = Math.max(mostMemory, process.memoryUsage.rss());
   finished += work;
   return report;
 }
 
-function tell(message: WorkerMessage): void {
+function post(message: WorkerMessage): void {
   assert(parentPort !== null, "this runs as a worker");
   parentPort.postMessage(message);
 }

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { parseBackendList } from "../../src/demo/builtin.js";
 import { readServersState } from "../../src/demo/haproxy.js";
 import { lineChanges, readComplaint, readNews } from "../../src/demo/news.js";
-import { readServers } from "../../src/demo/nginx.js";
+import { upstreamServers } from "../../src/demo/nginx.js";
 import { parseOptions } from "../../src/demo/options.js";
 
 const stamp = "    2026/11/21 10:37:00";
@@ -57,7 +57,7 @@ test("nginx's servers are those that are not down", () => {
     # gossipd end
   }
   server { listen 127.0.0.1:80; }`;
-  expect(readServers(config)).toEqual(["127.0.0.11:24170", "127.0.0.12:22098"]);
+  expect(upstreamServers(config)).toEqual(["127.0.0.11:24170", "127.0.0.12:22098"]);
 });
 
 test("a backend list is taken as a whole or not at all", () => {

@@ -32,11 +32,11 @@ export const reachabilityCommand: Command = {
         terminal.out("Test interrupted\n");
         return 1;
       });
-      return Promise.race([examine(agent, args, terminal), stopped]);
+      return Promise.race([pingAll(agent, args, terminal), stopped]);
     }),
 };
 
-async function examine(agent: RpcClient, args: Arguments, terminal: Terminal): Promise<number> {
+async function pingAll(agent: RpcClient, args: Arguments, terminal: Terminal): Promise<number> {
   const members = await introduce("Error getting members", () => agent.members());
   const live = aliveNames(members);
   terminal.out(`Total members: ${members.length}, live members: ${live.length}\n`);
@@ -73,16 +73,16 @@ async function examine(agent: RpcClient, args: Arguments, terminal: Terminal): P
 function comparison(live: readonly string[], acked: ReadonlySet<string>, count: number): string {
   if (count === live.length) return "Successfully contacted all live nodes\n";
   if (count > live.length) {
-    const unexpected = listed([...acked].filter((name) => !live.includes(name)));
+    const unexpected = nameLines([...acked].filter((name) => !live.includes(name)));
     return `Received more acks than live nodes! Acks from non-live nodes:
 ${unexpected}It seems that members are taken for failed which are not.\n${advice}`;
   }
-  const missing = listed(live.filter((name) => !acked.has(name)));
+  const missing = nameLines(live.filter((name) => !acked.has(name)));
   return `Received less acks than live nodes! Missing acks from:
 ${missing}It seems that packets of the cluster are lost on their way.\n${advice}`;
 }
 
-function listed(names: readonly string[]): string {
+function nameLines(names: readonly string[]): string {
   return names
     .toSorted(compareTexts)
     .map((name) => `\t${escapeControls(name)}\n`)

@@ -6,7 +6,7 @@ import type { RpcClient } from "../../rpc/client.js";
 import { UsageError } from "../argv.js";
 import { ownName } from "../asking.js";
 import type { Command } from "../command.js";
-import { quote } from "../go-syntax.js";
+import { goQuoted } from "../go-syntax.js";
 import { rpcOptions, withAgent } from "../rpc-options.js";
 
 export const rttCommand: Command = {
@@ -39,5 +39,5 @@ export const rttCommand: Command = {
 async function coordinateOf(agent: RpcClient, node: string): Promise<RpcCoordinate> {
   const coordinate = await introduce("Error getting coordinates", () => agent.coordinate(node));
   if (coordinate !== undefined) return coordinate;
-  throw new OperatorError(`Could not find a coordinate for node ${quote(node)}`);
+  throw new OperatorError(`Could not find a coordinate for node ${goQuoted(node)}`);
 }

@@ -55,7 +55,7 @@ export const simulateCommand: Command = {
     const version = installedVersion();
     const tables = tablesOf(results, job.common.compression);
     writeReport?.({ about, command, version, results, tables });
-    const measured = plain({ version, command, sizes: results });
+    const measured = roundedForJson({ version, command, sizes: results });
     print(measured, () => `${toText(`${about}\n${command}`, tables)}\n`);
     return 0;
   },
@@ -84,10 +84,10 @@ function givenCommand(args: Arguments, { seeds }: Job): string {
 }
 
 /** Rounded to microseconds, and null for what there is none of, so that every key is there. */
-function plain(value: unknown): unknown {
+function roundedForJson(value: unknown): unknown {
   if (value === undefined) return null;
   if (typeof value === "number") return Number(value.toFixed(3));
-  if (Array.isArray(value)) return value.map(plain);
+  if (Array.isArray(value)) return value.map(roundedForJson);
   if (typeof value !== "object" || value === null) return value;
-  return Object.fromEntries(Object.entries(value).map(([key, one]) => [key, plain(one)]));
+  return Object.fromEntries(Object.entries(value).map(([key, one]) => [key, roundedForJson(one)]));
 }

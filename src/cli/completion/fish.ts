@@ -5,7 +5,7 @@ import { firstSentence, flattened, type Outline } from "./outline.js";
 /** The script for fish: to be sourced, or to be kept in a folder of `fish_complete_path`. */
 export function fishScript(program: string, outline: Outline): string {
   const name = `__${program}`;
-  const sections = flattened(outline).map(({ command }) => linesOf(program, name, command));
+  const sections = flattened(outline).map(({ command }) => completionsOf(program, name, command));
   return `# Completion of ${program} for fish: ${program} completion fish | source
 
 # True if the words before the cursor begin with the command that is given.
@@ -38,13 +38,13 @@ ${[...commandLines(program, `${name}_after`, outline), ...sections].join("\n")}
 `;
 }
 
-function linesOf(program: string, name: string, command: Command): string {
+function completionsOf(program: string, name: string, command: Command): string {
   const { name: path, subcommands = [] } = command;
   const where = `complete -c ${program} -n '${name}_in ${path}'`;
   const lines = [`${where} -s h -d 'show the help'`];
   for (const { flag, help, kind, value } of command.options) {
     // Flags are what fish calls old style: one dash before a whole word.
-    const line = `${where} -o ${flag} -d ${quoted(firstSentence(help))}`;
+    const line = `${where} -o ${flag} -d ${fishQuoted(firstSentence(help))}`;
     lines.push(kind === "switch" ? line : `${line} -r ${valuesOf(name, value) ?? "-f"}`);
   }
   const values = valuesOf(name, command.positionals);
@@ -55,16 +55,16 @@ function linesOf(program: string, name: string, command: Command): string {
 
 function commandLines(program: string, condition: string, commands: Outline): string[] {
   const where = `complete -c ${program} -n '${condition}'`;
-  return commands.map(({ name, summary }) => `${where} -a ${name} -d ${quoted(summary)}`);
+  return commands.map(({ name, summary }) => `${where} -a ${name} -d ${fishQuoted(summary)}`);
 }
 
 function valuesOf(name: string, hint: ValueHint | undefined): string | undefined {
   if (hint === undefined || hint === "address") return undefined;
   if (hint === "path") return "-F";
-  return hint === "member" ? `-f -a '(${name}_members)'` : `-f -a ${quoted(hint.join(" "))}`;
+  return hint === "member" ? `-f -a '(${name}_members)'` : `-f -a ${fishQuoted(hint.join(" "))}`;
 }
 
 /** Between single quotes, where fish knows backslashes. */
-function quoted(text: string): string {
+function fishQuoted(text: string): string {
   return `'${text.replace(/['\\]/g, "\\$&")}'`;
 }

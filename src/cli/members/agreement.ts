@@ -91,11 +91,11 @@ async function compare(agent: RpcClient, node: string) {
   const digests = new Map(Array.from(answers, ([name, { digest }]) => [name, digest]));
   // An agent of Serf has not answered for itself.
   digests.set(node, view.digest);
-  const groups = groupsOf(digests);
+  const groups = namesByDigest(digests);
   const others: OtherView[] = [];
   for (const [digest, nodes] of groups) {
     if (digest === view.digest) continue;
-    const found = others.length < maxViews ? await examine(agent, nodes, view) : undefined;
+    const found = others.length < maxViews ? await findDifferences(agent, nodes, view) : undefined;
     others.push({ digest, nodes, differences: undefined, partial: true, ...found });
   }
   const agreement: Agreement = {
@@ -115,7 +115,7 @@ async function compare(agent: RpcClient, node: string) {
 }
 
 /** How the view of `nodes` differs from `view`, as told by the first of them that answers. */
-async function examine(agent: RpcClient, nodes: readonly string[], view: ViewDigest) {
+async function findDifferences(agent: RpcClient, nodes: readonly string[], view: ViewDigest) {
   for (const node of nodes.slice(0, 2)) {
     const buckets = parseBucketsAnswer(await askOne(agent, node, { ask: "buckets" }));
     if (buckets === undefined) continue;
@@ -152,7 +152,7 @@ async function askOne(agent: RpcClient, node: string, question: ViewQuestion): P
 }
 
 /** The names of the members by the digest of their view, the largest group first. */
-function groupsOf(digests: ReadonlyMap<string, string>): Map<string, string[]> {
+function namesByDigest(digests: ReadonlyMap<string, string>): Map<string, string[]> {
   const groups = groupBy([...digests.keys()].sort(compareTexts), (name) => digests.get(name) ?? "");
   return new Map([...groups].sort(([, one], [, other]) => other.length - one.length));
 }

@@ -24,12 +24,12 @@ export function memberChanges(before: readonly Member[], after: readonly Member[
     if (!present.has(name)) {
       return { member, what: "gone", words: `gone from the list, was ${member.status}` };
     }
-    const words = differences(known, member).join(", ");
+    const words = changeWords(known, member).join(", ");
     return words === "" ? [] : { member, what: "changed", words };
   });
 }
 
-function differences(before: Member, after: Member): string[] {
+function changeWords(before: Member, after: Member): string[] {
   const parts: string[] = [];
   const add = (one: string, other: string): void => {
     if (one !== other) parts.push(`${one} -> ${other}`);

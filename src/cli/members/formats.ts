@@ -73,7 +73,7 @@ export function membersHosts(members: readonly Member[], domain?: string): Forma
   const warnings: string[] = [];
   const lines: string[] = [];
   for (const { name, address } of members) {
-    const fault = faultOf(name, suffix, counts);
+    const fault = hostNameFault(name, suffix, counts);
     if (fault === undefined) lines.push(`${formatIp(address.ip)}\t${name}\n`);
     else warnings.push(`${JSON.stringify(escapeControls(name))} is left out: ${fault}`);
   }
@@ -89,7 +89,7 @@ function domainSuffix(text: string): string {
   );
 }
 
-function faultOf(
+function hostNameFault(
   name: string,
   domain: string | undefined,
   counts: ReadonlyMap<string, number>,
