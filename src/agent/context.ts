@@ -1,9 +1,10 @@
+import type { Address } from "../base/address.js";
 import { encodeBase64 } from "../base/base64.js";
 import { stateTag } from "../base/member.js";
 import { inheritedEnvironment } from "../handler/handler-input.js";
 import type { RpcApi } from "../rpc/api.js";
 import { Serf } from "../serf/serf.js";
-import type { JoinResult, JoinTarget } from "../swim/join.js";
+import type { JoinResult } from "../swim/join.js";
 import { schedule } from "../system/timers.js";
 import { newInsight } from "./answers/insight.js";
 import { ownAnswers } from "./answers/own-answers.js";
@@ -81,7 +82,7 @@ export function contextOf(host: AgentHost, opened: Opened, noteChange: () => voi
   const noteContact = (): void => {
     if (arrival.noteContact()) noteChange();
   };
-  const contact = (targets: readonly JoinTarget[], replay: boolean): Promise<JoinResult> =>
+  const contact = (targets: readonly Address[], replay: boolean): Promise<JoinResult> =>
     new Promise((resolve) => {
       const done = (result: JoinResult): void => {
         if (result.contacted > 0) noteContact();

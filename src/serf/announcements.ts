@@ -1,6 +1,7 @@
+import type { Address } from "../base/address.js";
 import { OperatorError } from "../base/errors.js";
 import { type Instant, type Millis, seconds } from "../base/units.js";
-import type { JoinResult, JoinTarget } from "../swim/join.js";
+import type { JoinResult } from "../swim/join.js";
 import { encodeSerfMessage } from "../wire/serf-codec.js";
 import type { JoinIntent, LamportTime, LeaveIntent } from "../wire/serf-messages.js";
 import type { SerfParts } from "./parts.js";
@@ -16,7 +17,7 @@ const patience: Millis = seconds(1);
 export function joinGroups(
   parts: SerfParts,
   now: Instant,
-  targets: readonly JoinTarget[],
+  targets: readonly Address[],
   replay: boolean,
   done: (result: JoinResult) => void,
 ): void {

@@ -47,5 +47,5 @@ function reconnect(parts: SerfParts, now: Instant): void {
   }
   const { address, name } = failed[intBelow(random, failed.length)] as Member;
   log.info({}, `attempting reconnect to ${name} ${formatAddress(address)}`);
-  parts.swim.join(now, [{ address, name }], () => {});
+  parts.swim.join(now, [address], () => {});
 }

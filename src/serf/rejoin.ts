@@ -1,8 +1,10 @@
+import type { Address } from "../base/address.js";
 import { formatAddress, sameAddress } from "../base/address.js";
 import { intBelow, shuffle } from "../base/random.js";
 import type { Instant } from "../base/units.js";
-import type { JoinTarget } from "../swim/join.js";
 import type { SerfParts } from "./parts.js";
+
+type KnownNode = { readonly name: string; readonly address: Address };
 
 /**
  * Finds the members again that a snapshot tells of: at start they are tried in random order until one
@@ -29,7 +31,7 @@ export function startRejoin(parts: SerfParts, startedAt: Instant): void {
   }
 
   /** One after the other, until one answers or we are not alone any more. */
-  function tryNext(now: Instant, order: JoinTarget[]): void {
+  function tryNext(now: Instant, order: KnownNode[]): void {
     const isAlone = !membership.hasOthersAlive();
     const target = isAlone ? order.pop() : undefined;
     if (target !== undefined) {
@@ -59,11 +61,11 @@ export function startRejoin(parts: SerfParts, startedAt: Instant): void {
     else contact(now, target, lookAgain);
   }
 
-  function contact(now: Instant, target: JoinTarget, unanswered: (now: Instant) => void): void {
+  function contact(now: Instant, target: KnownNode, unanswered: (now: Instant) => void): void {
     if (!staying()) return;
     const where = `${target.name}: ${formatAddress(target.address)}`;
     log[isFirst ? "info" : "debug"]({}, `Attempting re-join to previously known node: ${where}`);
-    swim.join(now, [target], ({ contacted }) => {
+    swim.join(now, [target.address], ({ contacted }) => {
       if (contacted > 0) {
         log.info({}, `Re-joined to previously known node: ${where}`);
         lookAgain(own.now);

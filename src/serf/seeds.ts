@@ -1,9 +1,9 @@
+import type { Address } from "../base/address.js";
 import { formatAddress } from "../base/address.js";
 import { formatDuration } from "../base/duration.js";
 import type { Log } from "../base/log.js";
 import { shuffle } from "../base/random.js";
 import { type Instant, type Millis, seconds } from "../base/units.js";
-import type { JoinTarget } from "../swim/join.js";
 import { joinGroups } from "./announcements.js";
 import type { SerfParts } from "./parts.js";
 
@@ -12,7 +12,7 @@ export interface SeedSource {
   /** As an operator knows it. */
   readonly text: string;
   /** Says which members are there now, or why that is not known; `done` is called once, at once or in a later input. */
-  find(now: Instant, done: (now: Instant, found: readonly JoinTarget[] | string) => void): void;
+  find(now: Instant, done: (now: Instant, found: readonly Address[] | string) => void): void;
 }
 
 /** The seeds that the operator has us look for, and what the agent hears of the search. */
@@ -162,16 +162,15 @@ export class Seeds {
       const reached = this.#plan.awaited.includes(source) ? this.#reached : undefined;
       const targets = [...found];
       shuffle(this.#parts.random, targets);
-      const call: SeedStep<JoinTarget> = (at, target, next) =>
-        this.#call(at, target, reached, next);
+      const call: SeedStep<Address> = (at, target, next) => this.#call(at, target, reached, next);
       this.#inTurn(then, targets, call, done);
     });
   }
 
-  #call(now: Instant, target: JoinTarget, reached: Set<string> | undefined, done: Done): void {
+  #call(now: Instant, target: Address, reached: Set<string> | undefined, done: Done): void {
     const { own, staying } = this.#parts;
     const { log, onContact, replay } = this.#plan;
-    const key = formatAddress(target.address);
+    const key = formatAddress(target);
     const noteContact = (): void => {
       this.#failures.delete(key);
       reached?.add(key);

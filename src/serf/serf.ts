@@ -6,7 +6,7 @@ import { repeat, type TimerQueue } from "../base/timers.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
 import type { SwimCounters } from "../swim/counters.js";
 import type { StreamId } from "../swim/host.js";
-import type { JoinResult, JoinTarget } from "../swim/join.js";
+import type { JoinResult } from "../swim/join.js";
 import type { SwimMember } from "../swim/member.js";
 import type { OpenSuspicion, Swim } from "../swim/swim.js";
 import type { RemoteState } from "../wire/swim-messages.js";
@@ -129,7 +129,7 @@ export class Serf {
    */
   join(
     now: Instant,
-    targets: readonly JoinTarget[],
+    targets: readonly Address[],
     replay: boolean,
     done: (result: JoinResult) => void,
   ): void {

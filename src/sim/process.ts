@@ -137,7 +137,7 @@ export class Process {
     replay = false,
     done: (result: JoinResult) => void = ignore,
   ): void {
-    const targets = others.map(({ address }) => ({ address, name: "" }));
+    const targets = others.map(({ address }) => address);
     this.feed((now) => this.serf.join(now, targets, replay, done));
   }
 

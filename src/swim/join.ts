@@ -3,13 +3,6 @@ import type { Instant } from "../base/units.js";
 import type { Parts } from "./parts.js";
 import { exchange } from "./push-pull.js";
 
-/** A member to join. */
-export interface JoinTarget {
-  readonly address: Address;
-  /** Empty if unknown. */
-  readonly name: string;
-}
-
 /** How a join ended; it succeeded if any member was contacted. */
 export interface JoinResult {
   readonly contacted: number;
@@ -25,18 +18,18 @@ interface JoinFailure {
 export function joinAll(
   parts: Parts,
   now: Instant,
-  targets: readonly JoinTarget[],
+  targets: readonly Address[],
   done: (result: JoinResult) => void,
 ): void {
   const failures: JoinFailure[] = [];
   const next = (then: Instant, index: number): void => {
-    const target = targets[index];
-    if (target === undefined) {
+    const address = targets[index];
+    if (address === undefined) {
       done({ contacted: targets.length - failures.length, failures });
       return;
     }
-    exchange(parts, then, target.address, true, (later, reason) => {
-      if (reason !== undefined) failures.push({ address: target.address, reason });
+    exchange(parts, then, address, true, (later, reason) => {
+      if (reason !== undefined) failures.push({ address, reason });
       next(later, index + 1);
     });
   };

@@ -11,7 +11,7 @@ import { add, packetKindOf, type ReceivedPacketKind, type SwimCounters } from ".
 import { Gossiper } from "./gossiper.js";
 import { createGround, noteFault } from "./ground.js";
 import type { Delegate, Host, StreamId } from "./host.js";
-import { type JoinResult, type JoinTarget, joinAll } from "./join.js";
+import { type JoinResult, joinAll } from "./join.js";
 import type { LocalMember } from "./local-member.js";
 import { isGone, type SwimMember } from "./member.js";
 import type { Members } from "./members.js";
@@ -164,7 +164,7 @@ export class Swim {
   }
 
   /** Becomes one group with those that `targets` belong to. */
-  join(now: Instant, targets: readonly JoinTarget[], done: (result: JoinResult) => void): void {
+  join(now: Instant, targets: readonly Address[], done: (result: JoinResult) => void): void {
     joinAll(this.#parts, now, targets, done);
   }
 

@@ -84,7 +84,7 @@ export async function startMember(
     events,
     log,
     join: (...others) => {
-      const targets = others.map((one) => ({ address: one, name: "" }));
+      const targets = others;
       return feed((now, done) => serf.join(now, targets, false, done));
     },
     leave: () => feed<void>((now, done) => serf.leave(now, done)),

@@ -188,7 +188,7 @@ test.for([{ what: "another message", message: { kind: "join", ltime: 1, node: "x
 test("an exchange that others begin brings the past even while a join of ours ignores it", () => {
   const lone = new LoneSerf();
   const events = [{ ltime: 3, events: [{ name: "old", payload: undefined }] }];
-  lone.serf.join(0, [{ address: peerAddress(7), name: "" }], false, () => {});
+  lone.serf.join(0, [peerAddress(7)], false, () => {});
   lone.exchange(remoteState({ eventLtime: 9, events }), true);
   expect(lone.node.events).toMatchObject([{ kind: "user", name: "old" }]);
 });

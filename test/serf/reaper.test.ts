@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import type { Address } from "../../src/base/address.js";
 import { TimerQueue } from "../../src/base/timers.js";
 import { hours, seconds } from "../../src/base/units.js";
 import { Membership } from "../../src/serf/membership.js";
@@ -12,7 +13,7 @@ import { serfParts } from "../support/serf-parts.js";
 function reaping({ here = 1, failed = 0, chance = 0 }) {
   const timers = new TimerQueue();
   const log = new RecordedLog();
-  const reconnects: { now: number; name: string }[] = [];
+  const reconnects: { now: number; to: Address | undefined }[] = [];
   const reminded: string[] = [];
   const parts = serfParts({
     timers,
@@ -23,15 +24,15 @@ function reaping({ here = 1, failed = 0, chance = 0 }) {
         const message = decodeSerfMessage(bytes);
         if (message.kind === "leave") reminded.push(message.node);
       },
-      join: (now, [target]) => void reconnects.push({ now, name: target?.name ?? "" }),
+      join: (now, [to]) => void reconnects.push({ now, to }),
     },
   });
   const membership = new Membership(parts);
   membership.handleJoin(0, swimMember("self"));
   for (let index = 1; index < here; index += 1) membership.handleJoin(0, swimMember(`h${index}`));
   for (let index = 0; index < failed; index += 1) {
-    membership.handleJoin(0, swimMember(`f${index}`));
-    membership.handleLeave(0, swimMember(`f${index}`));
+    membership.handleJoin(0, swimMember(`f${index}`, { host: 2 + index }));
+    membership.handleLeave(0, swimMember(`f${index}`, { host: 2 + index }));
   }
   startReaper({ ...parts, membership }, 0);
   const runUntil = (end: number): void => {
@@ -59,7 +60,8 @@ test.for([
 test("failed members are tried every 30 s until they are forgotten after 24 h", () => {
   const { membership, reconnects, runUntil } = reaping({ failed: 1 });
   runUntil(seconds(90));
-  expect(reconnects).toEqual([30_000, 60_000, 90_000].map((now) => ({ now, name: "f0" })));
+  const to = swimMember("f0", { host: 2 }).address;
+  expect(reconnects).toEqual([30_000, 60_000, 90_000].map((now) => ({ now, to })));
   runUntil(hours(24));
   expect(membership.get("f0")).toBeDefined();
   runUntil(hours(24) + seconds(15));

@@ -25,7 +25,7 @@ class Bench {
         this.asked.push(now);
         done(
           now,
-          nodes.map(({ address }) => ({ address, name: "" })),
+          nodes.map(({ address }) => address),
         );
       },
     };
@@ -184,8 +184,8 @@ test("a name that stands for thousands of addresses is looked through as any oth
   const [me, seed] = [bench.world.add("me"), bench.world.add("seed")];
   bench.start(seed, {});
   const nobody = Array.from({ length: 10_000 }, (_, index) => ({
-    address: { ip: Uint8Array.of(10, 9, index >> 8, index & 0xff), port: 7946 },
-    name: "",
+    ip: Uint8Array.of(10, 9, index >> 8, index & 0xff),
+    port: 7946,
   }));
   const many: SeedSource = { text: "many.example", find: (now, done) => done(now, nobody) };
   bench.start(me, { awaited: [many], others: [bench.sourceOf(seed)] });

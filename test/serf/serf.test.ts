@@ -57,7 +57,7 @@ describe("being a member", () => {
     const node = cluster.add("a");
     const results: unknown[] = [];
     const address = { ip: Uint8Array.of(10, 0, 0, 99), port: 7946 };
-    node.serf.join(0, [{ address, name: "" }], false, (result) => results.push(result));
+    node.serf.join(0, [address], false, (result) => results.push(result));
     cluster.settle(node);
     cluster.run(seconds(20));
     expect(results).toMatchObject([{ contacted: 0, failures: [{ address }] }]);
@@ -189,7 +189,7 @@ describe("leaving", () => {
     const [cluster, a, b] = trio();
     const c = cluster.add("late");
     const nobody = { ip: Uint8Array.of(10, 0, 0, 99), port: 7946 };
-    const targets = [a.address, nobody].map((address) => ({ address, name: "" }));
+    const targets = [a.address, nobody];
     c.serf.join(cluster.now, targets, false, () => {});
     cluster.settle(c);
     // To connect and to exchange lists: a round trip each.
@@ -467,7 +467,7 @@ test("a join that failed does not make the next one ignore the past", () => {
   cluster.settle(a);
   const late = cluster.add("late");
   const nowhere = { ip: Uint8Array.of(10, 0, 0, 99), port: 7946 };
-  late.serf.join(cluster.now, [{ address: nowhere, name: "" }], false, () => {});
+  late.serf.join(cluster.now, [nowhere], false, () => {});
   cluster.settle(late);
   cluster.run(seconds(20));
   cluster.join(late, a, true);

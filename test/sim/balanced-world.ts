@@ -83,7 +83,7 @@ export class BalancedWorld {
     const config = { tags: new Map([["role", "web"]]) };
     const process = this.world.start(node, { elsewhere: true, config });
     this.#place({ process, isReady: true });
-    const seed = { address: this.#agent.address, name: "" };
+    const seed = this.#agent.address;
     process.feed((now) => process.serf.join(now, [seed], false, () => {}));
   }
 

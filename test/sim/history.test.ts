@@ -49,7 +49,7 @@ test("five members that join and live in peace for a minute do the same everywhe
   const world = new World({ seed: 7, history });
   for (let index = 0; index < 5; index += 1) {
     const process = world.start(world.add(`n${index + 1}`));
-    const targets = [{ address: world.node(0).address, name: "" }];
+    const targets = [world.node(0).address];
     if (index > 0) process.feed((now) => process.serf.join(now, targets, true, () => {}));
   }
   world.run(60_000);

@@ -152,7 +152,7 @@ class Reunion {
     const find: SeedSource["find"] = (now, done) =>
       done(
         now,
-        group.map((index) => ({ address: this.#nodes[index]?.address ?? nobody, name: "" })),
+        group.map((index) => this.#nodes[index]?.address ?? nobody),
       );
     return { text: group.join(), find };
   }

@@ -22,7 +22,7 @@ function watched(size: number): Watched {
   world.observer = watch;
   const processes = Array.from({ length: size }, (_, index) => {
     const process = world.start(world.add(`n${index + 1}`));
-    const targets = [{ address: world.node(0).address, name: "" }];
+    const targets = [world.node(0).address];
     if (index > 0) process.feed((now) => process.serf.join(now, targets, true, () => {}));
     return process;
   });
@@ -88,7 +88,7 @@ test("a member that loses its name without a rival is found", () => {
 test("a table with more names than there are is found", () => {
   const { world } = watched(2);
   const another = world.start(world.add("n3"));
-  const targets = [{ address: world.node(0).address, name: "" }];
+  const targets = [world.node(0).address];
   const run = (): void => {
     another.feed((now) => another.serf.join(now, targets, true, () => {}));
     world.run(seconds(5));

@@ -41,7 +41,7 @@ function group(size: number, options: StartOptions = {}): Group {
 function join(process: Process, target: WorldNode): string[] {
   const reasons: string[] = [];
   process.feed((now) =>
-    process.serf.join(now, [{ address: target.address, name: "" }], false, ({ failures }) => {
+    process.serf.join(now, [target.address], false, ({ failures }) => {
       reasons.push(...failures.map(({ reason }) => reason));
       if (failures.length === 0) reasons.push("joined");
     }),

@@ -42,11 +42,7 @@ test("a join is measured by its size, not by the time of an exchange", () => {
     bench.run(40);
     if (dial !== undefined) bench.answer(dial.stream, { ...reply, kind: "push-pull" });
   };
-  bench.swim.join(
-    bench.now,
-    [{ address: { ip: Uint8Array.of(10, 0, 0, 2), port: 7_946 }, name: "" }],
-    () => {},
-  );
+  bench.swim.join(bench.now, [{ ip: Uint8Array.of(10, 0, 0, 2), port: 7_946 }], () => {});
   answer();
   expect(meter.take("memberlist.pushPullNode")).toEqual([]);
   expect(meter.take("memberlist.size.local")).toEqual([bench.swim.counters.streamBytesSent]);

@@ -120,7 +120,7 @@ describe("a join", () => {
     const results: JoinResult[] = [];
     bench.swim.join(
       0,
-      targets.map((target) => ({ address: address(target), name: "" })),
+      targets.map((target) => address(target)),
       (result) => results.push(result),
     );
     return { bench, results };

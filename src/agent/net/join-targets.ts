@@ -9,7 +9,7 @@ import {
 } from "../../base/address.js";
 import { asFault, introduce, OperatorError } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
-import type { JoinResult, JoinTarget } from "../../swim/join.js";
+import type { JoinResult } from "../../swim/join.js";
 import { splitHostPort, usualPort } from "./addresses.js";
 import { isLoopback } from "./ip-ranges.js";
 import { lookupHost, lookupService } from "./lookup.js";
@@ -23,7 +23,7 @@ export interface JoinOutcome {
 }
 
 /** Finds the members that are there now. Rejects with {@link OperatorError} if that is not known. */
-export type FindMembers = () => Promise<readonly JoinTarget[]>;
+export type FindMembers = () => Promise<readonly Address[]>;
 
 export interface JoinerParts {
   /** Of the component `agent`. */
@@ -31,7 +31,7 @@ export interface JoinerParts {
   /** Stands in for a port that is not given. */
   readonly bindPort: number;
   /** Exchanges all with the targets. Rejects with OperatorError while leaving. */
-  readonly contact: (targets: readonly JoinTarget[], replay: boolean) => Promise<JoinResult>;
+  readonly contact: (targets: readonly Address[], replay: boolean) => Promise<JoinResult>;
 }
 
 /**
@@ -44,8 +44,8 @@ export function joiner({ bindPort, contact, log }: JoinerParts) {
     const tried = new Set<string>();
     const joins = addresses.map(async (text) => {
       const found = await resolveTargets([text], bindPort);
-      const targets = found.targets.filter(({ address }) => !tried.has(formatAddress(address)));
-      for (const { address } of targets) tried.add(formatAddress(address));
+      const targets = found.targets.filter((address) => !tried.has(formatAddress(address)));
+      for (const address of targets) tried.add(formatAddress(address));
       return { unresolved: found.failures, ...(await contact(targets, replay)) };
     });
     const results = await Promise.all(joins);
@@ -81,7 +81,7 @@ export async function resolveTargets(addresses: readonly string[], defaultPort: 
     }),
   );
   const all = (await Promise.all(found)).flat();
-  const unique = new Map(all.map((one) => [`${one.name}/${formatAddress(one.address)}`, one]));
+  const unique = new Map(all.map((one) => [formatAddress(one), one]));
   return { targets: [...unique.values()], failures };
 }
 
@@ -89,14 +89,14 @@ export async function resolveTargets(addresses: readonly string[], defaultPort: 
  * The targets behind one address; a name that begins with `_` or `dnssrv+` stands for the hosts and ports of its
  * SRV records. Throws {@link OperatorError} if there are none.
  */
-export function resolveTarget(text: string, defaultPort: number): Promise<JoinTarget[]> {
+export function resolveTarget(text: string, defaultPort: number): Promise<Address[]> {
   return introduce(`Failed to resolve ${text}`, async () => {
     const service = serviceIn(text);
     if (service !== undefined) return await resolveService(service);
-    const { name, host, port } = parseTarget(text, defaultPort);
+    const { host, port } = parseTarget(text, defaultPort);
     const ip = parseIp(host);
     const ips = ip === undefined ? await lookupHost(host) : [ip];
-    return ips.map((one) => ({ address: { ip: one, port }, name }));
+    return ips.map((one) => ({ ip: one, port }));
   });
 }
 
@@ -107,12 +107,12 @@ function serviceIn(text: string): string | undefined {
 }
 
 /** Those of the first priority first; one that cannot be found does not hide the others. */
-async function resolveService(service: string): Promise<JoinTarget[]> {
+async function resolveService(service: string): Promise<Address[]> {
   const records = await lookupService(service);
   const found = await Promise.allSettled(
     records.map(async ({ name, port }) => {
       const ips = await lookupHost(name);
-      return ips.map((ip) => ({ address: { ip, port }, name: "" }));
+      return ips.map((ip) => ({ ip, port }));
     }),
   );
   const targets = found.flatMap((one) => (one.status === "fulfilled" ? one.value : []));
@@ -121,7 +121,7 @@ async function resolveService(service: string): Promise<JoinTarget[]> {
   return targets;
 }
 
-/** Takes `[name/]host[:port]` apart; unlike in `-bind`, an IPv6 address needs no brackets. */
+/** Takes `[name/]host[:port]` apart. The name is not needed; unlike in `-bind`, an IPv6 address needs no brackets. */
 export function parseTarget(text: string, defaultPort: number) {
   if (seedCommand(text) !== undefined) {
     throw new OperatorError("only the agent's own -retry-join may be a command");
@@ -133,7 +133,7 @@ export function parseTarget(text: string, defaultPort: number) {
   const isIpv6 = rest.split(":").length > 2 && isIP(rest) === 6;
   const { host, port = defaultPort } = splitHostPort(isIpv6 ? `[${rest}]` : rest);
   if (host === "") throw new OperatorError("empty host name provided");
-  return { name: slash < 0 ? "" : text.slice(0, slash), host, port };
+  return { host, port };
 }
 
 /**

@@ -3,6 +3,7 @@ import { once } from "node:events";
 import { isIPv6 } from "node:net";
 import { networkInterfaces, platform } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
+import type { Address } from "../../base/address.js";
 import { formatAddress, sameAddress } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
@@ -10,7 +11,6 @@ import { type Millis, seconds } from "../../base/units.js";
 import { readHeader, readMessage } from "../../dns/read-message.js";
 import type { DnsRecord } from "../../dns/records.js";
 import { nothingAsked, question, writeMessage } from "../../dns/write-message.js";
-import type { JoinTarget } from "../../swim/join.js";
 import { systemReason } from "../system-errors.js";
 import type { FindMembers } from "./join-targets.js";
 import { type Announcement, answersOf, peersIn, serviceName } from "./mdns-records.js";
@@ -90,12 +90,12 @@ export async function discover(options: DiscoveryOptions) {
 /** Serf tries an address that it found once and never again. Here it is a seed as any other. */
 export function finder({ advertised, cluster }: Announcement, ask: Ask): FindMembers {
   const service = serviceName(cluster);
-  const found = new Map<string, JoinTarget>();
+  const found = new Map<string, Address>();
   const take: TakeRecords = (records) => {
     for (const address of peersIn(records, service)) {
       // The agent hears itself as well, which tells nothing of the others.
       if (sameAddress(address, advertised) || found.size >= maxFound) continue;
-      found.set(formatAddress(address), { address, name: "" });
+      found.set(formatAddress(address), address);
     }
   };
   return async () => {

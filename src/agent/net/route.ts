@@ -91,7 +91,7 @@ export const systemRoutes = {
   /** The addresses behind the seeds as they are known now. */
   lookUp: async (seeds: readonly string[], time: Millis): Promise<readonly Address[]> => {
     const found = await inTime(time, resolveTargets(seeds, usualPort));
-    return found?.targets.map(({ address }) => address) ?? [];
+    return found?.targets ?? [];
   },
   /** This host's address on the way there; undefined if there is no way. */
   sourceFor: (to: Address): Promise<Bytes | undefined> =>

@@ -1,9 +1,9 @@
+import type { Address } from "../../base/address.js";
 import { asFault, OperatorError } from "../../base/errors.js";
 import { OutputTail } from "../../base/output-tail.js";
 import { type Millis, seconds } from "../../base/units.js";
 import { inheritedEnvironment } from "../../handler/handler-input.js";
 import type { SeedSource } from "../../serf/seeds.js";
-import type { JoinTarget } from "../../swim/join.js";
 import { Child } from "../../system/child.js";
 import { inTime } from "../../system/timers.js";
 import type { AgentContext } from "../context.js";
@@ -42,7 +42,7 @@ export function seekSeeds(context: AgentContext): void {
 }
 
 /** One entry of `-retry-join`, which may also be a command: clients that name addresses cannot have one run. */
-export async function resolveRetry(text: string, defaultPort: number): Promise<JoinTarget[]> {
+export async function resolveRetry(text: string, defaultPort: number): Promise<Address[]> {
   const command = seedCommand(text);
   if (command === undefined) return await resolveTarget(text, defaultPort);
   const { failures, targets } = await resolveTargets(await runSeedCommand(command), defaultPort);

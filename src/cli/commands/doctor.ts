@@ -114,7 +114,7 @@ async function planOf(args: Arguments, terminal: Terminal): Promise<PlannedAgent
     resolveSeed: async (seed) => {
       const found = resolveTargets([seed], bind?.address.port ?? usualPort);
       const { failures, targets } = await holdFor(found);
-      return targets.length === 0 ? failures.join("; ") : targets.map(({ address }) => address);
+      return targets.length === 0 ? failures.join("; ") : targets;
     },
     probe: (address, plain) =>
       probeReach({ address, keyring: plain ? undefined : keyring, timeout: probeTimeout }),

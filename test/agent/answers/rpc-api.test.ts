@@ -54,7 +54,7 @@ async function startApi(
   const joinAll = joiner({
     log,
     bindPort: member.address.port,
-    contact: (targets) => member.join(...targets.map(({ address }) => address)),
+    contact: (targets) => member.join(...targets),
   });
   const tags = new TagKeeper({
     serf,

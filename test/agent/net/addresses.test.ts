@@ -153,14 +153,14 @@ test.for([
 
 describe("addresses to join", () => {
   test.for([
-    { text: "a", target: { name: "", host: "a", port: 7 } },
-    { text: "a:1", target: { name: "", host: "a", port: 1 } },
-    { text: "n/a", target: { name: "n", host: "a", port: 7 } },
-    { text: "n/a:1", target: { name: "n", host: "a", port: 1 } },
-    { text: "n/[::1]:1", target: { name: "n", host: "::1", port: 1 } },
-    { text: "[::1]", target: { name: "", host: "::1", port: 7 } },
-    { text: "::1", target: { name: "", host: "::1", port: 7 } },
-    { text: "n/fd00::1", target: { name: "n", host: "fd00::1", port: 7 } },
+    { text: "a", target: { host: "a", port: 7 } },
+    { text: "a:1", target: { host: "a", port: 1 } },
+    { text: "n/a", target: { host: "a", port: 7 } },
+    { text: "n/a:1", target: { host: "a", port: 1 } },
+    { text: "n/[::1]:1", target: { host: "::1", port: 1 } },
+    { text: "[::1]", target: { host: "::1", port: 7 } },
+    { text: "::1", target: { host: "::1", port: 7 } },
+    { text: "n/fd00::1", target: { host: "fd00::1", port: 7 } },
   ])("$text", ({ text, target }) => {
     expect(parseTarget(text, 7)).toEqual(target);
   });
@@ -179,15 +179,15 @@ describe("addresses to join", () => {
       7,
     );
     expect(failures).toEqual([]);
-    expect(targets.map(({ address, name }) => `${name}/${formatAddress(address)}`)).toEqual(
-      expect.arrayContaining(["/127.0.0.1:7", "n/127.0.0.2:5"]),
+    expect(targets.map(formatAddress)).toEqual(
+      expect.arrayContaining(["127.0.0.1:7", "127.0.0.2:5"]),
     );
-    expect(new Set(targets.map(({ address }) => formatAddress(address))).size).toBe(targets.length);
+    expect(new Set(targets.map(formatAddress)).size).toBe(targets.length);
   });
 
   test("that cannot be resolved do not stop the others", async () => {
     const { targets, failures } = await resolveTargets(["/x", "127.0.0.1", "a:b:c"], 7);
-    expect(targets).toEqual([{ address: { ip: ip("127.0.0.1"), port: 7 }, name: "" }]);
+    expect(targets).toEqual([{ ip: ip("127.0.0.1"), port: 7 }]);
     expect(failures).toEqual([
       "Failed to resolve /x: empty node name provided",
       "Failed to resolve a:b:c: address a:b:c: too many colons in address",

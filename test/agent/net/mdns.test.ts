@@ -111,10 +111,7 @@ function foundOf(...ips: string[]) {
 
 test("an agent that answers is found once, but for ourselves", async () => {
   const found = await foundOf("10.77.0.1", "10.77.0.2", "10.77.0.3", "10.77.0.2");
-  expect(found.map((one) => formatAddress(one.address))).toEqual([
-    "10.77.0.2:7950",
-    "10.77.0.3:7950",
-  ]);
+  expect(found.map(formatAddress)).toEqual(["10.77.0.2:7950", "10.77.0.3:7950"]);
 });
 
 test("that nobody can be asked is the operator's to know", async () => {

@@ -4,7 +4,7 @@ import { resolveRetry } from "../../../src/agent/net/seed-sources.js";
 import { formatAddress } from "../../../src/base/address.js";
 
 async function found(entry: string): Promise<string[]> {
-  return (await resolveRetry(entry, 7)).map(({ address }) => formatAddress(address));
+  return (await resolveRetry(entry, 7)).map(formatAddress);
 }
 
 test.for([

@@ -164,7 +164,7 @@ export class Operator {
     replay: boolean,
     then: (result: JoinResult) => void,
   ): void {
-    const targets = others.map(({ address }) => ({ address, name: "" }));
+    const targets = others.map(({ address }) => address);
     this.#command(
       process,
       "join",
