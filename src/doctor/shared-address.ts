@@ -4,7 +4,7 @@ import { readAnyText } from "../files/read-text.js";
 import { ipOf, type LbConfig } from "../lb/config/config.js";
 import type { View } from "../lb/model.js";
 import type { LbStatus } from "../lb/report/status.js";
-import { programFailure, runProgram } from "../lb/run-program.js";
+import { runProgram } from "../lb/run-program.js";
 import { claimTag, parseClaim } from "../lb/vip/claim.js";
 import { kindOfPath } from "../system/paths.js";
 import { Findings, type Found } from "./finding.js";
@@ -104,10 +104,9 @@ async function checkWords(file: string, path: string, findings: Findings): Promi
     return;
   }
   const argv = [program, "-t", "-f", file];
-  const result = await runProgram(argv, { timeout: checkTimeout });
-  const failure = programFailure(argv, { timeout: checkTimeout }, result);
+  const { failure, output } = await runProgram(argv, { timeout: checkTimeout });
   if (failure === undefined) return;
-  const [line, ...more] = result.output.split("\n").filter((one) => one.trim() !== "");
+  const [line, ...more] = output.split("\n").filter((one) => one.trim() !== "");
   // It runs the scripts all the same.
   if (line !== undefined && more.length === 0 && line.startsWith("SECURITY VIOLATION")) {
     findings.warn("its scripts are run without a look at who may change them", {

@@ -13,7 +13,7 @@ import {
   type Server,
 } from "./model.js";
 import { FileRefused, type Proxy, type ProxyDeps } from "./proxy.js";
-import { programFailure, runProgram } from "./run-program.js";
+import { runProgram } from "./run-program.js";
 import { shortHash } from "./text-hash.js";
 
 /** What the last reload loaded. */
@@ -107,10 +107,9 @@ function withFileName(argv: readonly string[], file: string): string[] {
 
 /** Its exit status is all that the program says of the file; without one it has said nothing. */
 async function run(argv: readonly string[], timeout: Millis): Promise<undefined> {
-  const result = await runProgram(argv, { timeout });
-  const failure = programFailure(argv, { timeout }, result);
+  const { code, failure, timedOut } = await runProgram(argv, { timeout });
   if (failure === undefined) return;
-  const hasSpoken = result.code !== undefined && !result.timedOut;
+  const hasSpoken = code !== undefined && !timedOut;
   throw hasSpoken ? new FileRefused(failure) : new OperatorError(failure);
 }
 

@@ -25,6 +25,8 @@ export interface ProgramResult {
   readonly output: string;
   /** There is no such program. */
   readonly missing: boolean;
+  /** Why the run counts as failed, on one line with the program's own words; undefined if it ended with 0. */
+  readonly failure: string | undefined;
 }
 
 /** So much is kept of the beginning of a program's output, and as much of its end. */
@@ -50,13 +52,14 @@ export async function runProgram(
   void child.exited.then(() => setTimeout(() => child.closeOutput(), pipeGrace).unref());
   const end = await inTime(timeout, child.ended);
   const { fault, signal, status } = end ?? (await kill(child));
-  return {
+  const result = {
     code: status ?? undefined,
     signal: signal ?? undefined,
     timedOut: end === undefined,
     output: fault === undefined ? output.text() : systemFault(fault),
     missing: systemCode(fault) === "ENOENT",
   };
+  return { ...result, failure: runFailure(argv[0] ?? "", timeout, result) };
 }
 
 /** A process that hangs in the kernel does not even end by SIGKILL: it is not waited for. */
@@ -90,20 +93,13 @@ class CappedOutput {
   }
 }
 
-/** Why a run counts as failed, on one line with the program's own words; undefined if it ended with 0. */
-export function programFailure(
-  argv: readonly string[],
-  limits: ProgramLimits,
-  result: ProgramResult,
-): string | undefined {
+function runFailure(program: string, timeout: Millis, result: Omit<ProgramResult, "failure">) {
   if (result.code === 0 && !result.timedOut) return undefined;
-  const [program = ""] = argv;
   const name = oneLine(basename(program), 60);
   if (result.missing) return `there is no program ${oneLine(program)}`;
   const words = tellingLines(result.output);
   const said = words === "" ? "" : `: ${words}`;
-  if (result.timedOut)
-    return `${name} did not end within ${limits.timeout} ms and was killed${said}`;
+  if (result.timedOut) return `${name} did not end within ${timeout} ms and was killed${said}`;
   if (result.signal !== undefined) return `${name} was ended by ${result.signal}${said}`;
   if (result.code === undefined) return `${name} could not be started${said}`;
   return `${name} ended with status ${result.code}${said}`;

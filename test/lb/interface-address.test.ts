@@ -14,7 +14,6 @@ afterAll(() => {
 /** An `ip` that says nothing and does nothing. */
 vi.mock("../../src/lb/run-program.js", () => ({
   runProgram: async () => ({ code: 0, output: "" }),
-  programFailure: () => undefined,
 }));
 
 vi.mock("node:os", () => ({

@@ -2,7 +2,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { until } from "../../src/kit/waiting.js";
-import { programFailure, runProgram } from "../../src/lb/run-program.js";
+import { runProgram } from "../../src/lb/run-program.js";
 import { isGone } from "../agent/handler-scripts.js";
 import { tempDir } from "../agent/temp-dir.js";
 
@@ -25,9 +25,7 @@ test("the status and both outputs are told, and standard input is empty", async 
   const argv = sh("cat; echo '[emerg] no such thing' >&2; echo more; exit 3");
   const result = await runProgram(argv, patience);
   expect(result.code).toBe(3);
-  expect(programFailure(argv, patience, result)).toBe(
-    "sh ended with status 3: [emerg] no such thing",
-  );
+  expect(result.failure).toBe("sh ended with status 3: [emerg] no such thing");
 });
 
 test("environment and folder are those that are given", async () => {
@@ -44,7 +42,7 @@ test.for([
 ] as const)("%j does not start", async ([argv, missing, words]) => {
   const result = await runProgram(argv, patience);
   expect(result).toMatchObject({ code: undefined, missing });
-  expect(programFailure(argv, patience, result)).toContain(words);
+  expect(result.failure).toContain(words);
 });
 
 test("a program that hangs is killed with all that it started", async () => {
@@ -53,9 +51,7 @@ test("a program that hangs is killed with all that it started", async () => {
   const running = runProgram(argv, { timeout: 1_500 });
   const result = await running;
   expect(result).toMatchObject({ timedOut: true, signal: "SIGKILL", output: "begun\n" });
-  expect(programFailure(argv, { timeout: 1_500 }, result)).toBe(
-    "sh did not end within 1500 ms and was killed: begun",
-  );
+  expect(result.failure).toBe("sh did not end within 1500 ms and was killed: begun");
   const child = readFileSync(pidFile, "utf8").trim();
   await until("the child is gone", () => isGone(Number(child)));
 });

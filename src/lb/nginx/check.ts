@@ -4,7 +4,7 @@ import { basename, dirname, join } from "node:path";
 import { OperatorError } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
 import { behindLinks, diskError, readBytes, realDisk } from "../file/disk.js";
-import { programFailure, runProgram } from "../run-program.js";
+import { runProgram } from "../run-program.js";
 import { exchanged } from "./includes.js";
 
 export interface NginxCheck {
@@ -75,7 +75,7 @@ async function privateMain(
 async function test(question: NginxCheck, mainFile: string): Promise<void> {
   const { binary, timeout, staged, file } = question;
   const argv = [binary, "-t", "-q", "-c", mainFile];
-  const failure = programFailure(argv, { timeout }, await runProgram(argv, { timeout }));
+  const { failure } = await runProgram(argv, { timeout });
   if (failure === undefined) return;
   // The staged file will be gone when the operator reads this.
   const words = failure.replaceAll(staged, file).replace(/\d\S+ \S+ (\[\w+\]) \d+#\d+: /g, "$1 ");

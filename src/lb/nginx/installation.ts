@@ -12,7 +12,7 @@ import {
 } from "../../system/processes.js";
 import type { NginxConfig } from "../config/config.js";
 import { behindLinks, KnownText, realDisk } from "../file/disk.js";
-import { programFailure, runProgram } from "../run-program.js";
+import { runProgram } from "../run-program.js";
 import { loadsFile } from "./includes.js";
 
 /** Where an nginx has its things. */
@@ -103,14 +103,12 @@ async function knownBuild(binary: string, timeout: Millis): Promise<Build | unde
 
 /** `nginx -V`; undefined if it tells nothing. Throws OperatorError if there is no such program. */
 async function readBuild(binary: string, timeout: Millis): Promise<Build | undefined> {
-  const argv = [binary, "-V"];
-  const result = await runProgram(argv, { timeout });
-  const failure = programFailure(argv, { timeout }, result);
-  if (result.missing) throw new OperatorError(`${failure}: set binary`);
+  const result = await runProgram([binary, "-V"], { timeout });
+  if (result.missing) throw new OperatorError(`${result.failure}: set binary`);
   const option = (name: string): string | undefined =>
     new RegExp(`--${name}=('[^']*'|\\S+)`).exec(result.output)?.[1]?.replaceAll("'", "");
   const prefix = option("prefix") ?? "/usr/local/nginx";
-  if (failure !== undefined || !result.output.includes("nginx")) return undefined;
+  if (result.failure !== undefined || !result.output.includes("nginx")) return undefined;
   return {
     prefix,
     mainFile: resolve(prefix, option("conf-path") ?? "conf/nginx.conf"),

@@ -4,7 +4,7 @@ import { OperatorError } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 import { type Millis, seconds } from "../../base/units.js";
 import { ipOf, type VirtualIpConfig } from "../config/config.js";
-import { programFailure, runProgram } from "../run-program.js";
+import { runProgram } from "../run-program.js";
 import { hostIn, type Ipv4Network, isInNetwork, parseNetwork } from "./ipv4-network.js";
 
 /** An address that can be put on this machine and taken off. */
@@ -87,7 +87,7 @@ export class InterfaceAddress {
   async #run(argv: readonly string[], what: "added" | "removed"): Promise<void> {
     const result = await runProgram(argv, { timeout: limit });
     if (this.isHere() === (what === "added")) return;
-    const failure = programFailure(argv, { timeout: limit }, result) ?? "it had no effect";
+    const failure = result.failure ?? "it had no effect";
     let remedy = "";
     if (/not permitted/i.test(result.output)) remedy = "; the agent needs the capability NET_ADMIN";
     if (result.missing) remedy = "; install iproute2";
