@@ -1,7 +1,8 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 import type { Agent as Embedded } from "../agent/agent.js";
+import type { KeyOperation } from "../base/key-report.js";
 import type { Resolution } from "../observe/resolution.js";
-import type { KeyOperation, RpcApi } from "../rpc/api.js";
+import type { RpcApi } from "../rpc/api.js";
 import { queryWithin } from "../rpc/ask-members.js";
 import type { AgentOptions } from "./agent-options.js";
 import { flagOf, type Payload, pairsOf, textOf, textsOf, userEventOf } from "./arguments.js";

@@ -1,6 +1,7 @@
 import { EventEmitter, on } from "node:events";
 import { formatIp } from "../base/address.js";
 import { asFault, OperatorError } from "../base/errors.js";
+import type { KeyReport as ClusterKeyReport } from "../base/key-report.js";
 import type { Member as ClusterMember } from "../base/member.js";
 import type * as rpc from "../rpc/api.js";
 import type { RemoteQuery } from "../rpc/client.js";
@@ -105,7 +106,7 @@ function replyOf(answer: rpc.QueryAnswer): QueryReply {
 }
 
 /** What became of a change of keys. Throws {@link KeyError} if it did not go well everywhere. */
-export function keyReportOf({ messages, keys, error, ...counts }: rpc.KeyReport): KeyReport {
+export function keyReportOf({ messages, keys, error, ...counts }: ClusterKeyReport): KeyReport {
   const report = { messages: recordOf(messages), keys: recordOf(keys), ...counts };
   if (error !== undefined) throw new KeyError(error, report);
   return report;

@@ -1,4 +1,5 @@
 import type { Position } from "../base/coordinate-distance.js";
+import type { KeyOperation, KeyReport } from "../base/key-report.js";
 import type { Member } from "../base/member.js";
 import type { Bytes, Millis } from "../base/units.js";
 
@@ -53,21 +54,6 @@ export type QueryAnswer =
 
 /** What comes of a query; nothing follows `done`. */
 export type QueryRecord = QueryAnswer | { readonly kind: "done" };
-
-export type KeyOperation = "install" | "use" | "remove" | "list";
-
-/** What the members say to an operation on their keyrings. */
-export interface KeyReport {
-  /** What members had to object, or to add, by their names. */
-  readonly messages: ReadonlyMap<string, string>;
-  /** For `list`: on how many members each key is, by the key in base64. */
-  readonly keys: ReadonlyMap<string, number>;
-  readonly numNodes: number;
-  readonly numResponses: number;
-  readonly numErrors: number;
-  /** Why the operation failed, as a whole or on some members; undefined if it did not. */
-  readonly error: string | undefined;
-}
 
 /** The report of an operation that was refused before any member heard of it. */
 export function refusedKeys(error: string): KeyReport {

@@ -1,11 +1,10 @@
 import { deferred } from "../base/deferred.js";
 import { OperatorError } from "../base/errors.js";
+import type { KeyOperation, KeyReport } from "../base/key-report.js";
 import type { Member } from "../base/member.js";
 import type { Bytes, Millis } from "../base/units.js";
 import type { TopicName, Topics } from "../observe/topics.js";
 import type {
-  KeyOperation,
-  KeyReport,
   MemberFilter,
   QueryAnswer,
   RpcCoordinate,

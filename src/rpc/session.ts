@@ -1,7 +1,7 @@
 import type { Socket } from "node:net";
 import { InvariantError, OperatorError, reasonOf } from "../base/errors.js";
 import { parseObject } from "../base/json-object.js";
-import type { KeyReport } from "./api.js";
+import type { KeyReport } from "../base/key-report.js";
 import type { Sequence } from "./codecs.js";
 import { FramingError, ValueReader } from "./framing.js";
 import type { RpcHost } from "./host.js";

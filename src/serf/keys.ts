@@ -1,29 +1,12 @@
 import { asFault, OperatorError } from "../base/errors.js";
+import type { KeyOperation, KeyReport } from "../base/key-report.js";
 import type { Bytes, Instant } from "../base/units.js";
 import { DecodeError, tryDecode } from "../wire/errors.js";
 import { noBytes } from "../wire/plain-bytes.js";
 import { decodeSerfMessage, encodeSerfMessage } from "../wire/serf-codec.js";
 import type { KeyResponse } from "../wire/serf-messages.js";
-import type { KeyChange } from "./key-answers.js";
 import type { SerfParts } from "./parts.js";
 import { plainQuestion } from "./queries.js";
-
-/** What can be done with the keys of the whole group at once. */
-export type KeyOperation = KeyChange | "list";
-
-/** What became of a key operation. */
-export interface KeyReport {
-  /** What members said, by name; those that just did it say nothing. */
-  readonly messages: ReadonlyMap<string, string>;
-  /** Of a list: each key in base64 and how many members have it. */
-  readonly keys: ReadonlyMap<string, number>;
-  /** Members that were asked. */
-  readonly numNodes: number;
-  readonly numResponses: number;
-  readonly numErrors: number;
-  /** Why not all is well, in Serf's words; undefined if every member did it. */
-  readonly error: string | undefined;
-}
 
 type KeyAnswer = Pick<KeyResponse, "keys" | "message" | "result">;
 

@@ -1,6 +1,7 @@
 import type { Address } from "../base/address.js";
 import { byName } from "../base/compare-texts.js";
 import { assert } from "../base/errors.js";
+import type { KeyOperation, KeyReport } from "../base/key-report.js";
 import type { Member } from "../base/member.js";
 import { repeat, type TimerQueue } from "../base/timers.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
@@ -17,7 +18,7 @@ import type { SerfCounters } from "./counters.js";
 import type { SerfOutput } from "./events.js";
 import type { OwnState, SerfHost, SerfState } from "./ground.js";
 import { refuseInternal } from "./internal-queries.js";
-import { type KeyOperation, type KeyReport, Keys } from "./keys.js";
+import { Keys } from "./keys.js";
 import { assemble, type SerfParts } from "./parts.js";
 import type { QueryListener, QueryQuestion, RunningQuery } from "./queries.js";
 import { startReaper } from "./reaper.js";

@@ -1,6 +1,7 @@
 import { describe, expect, test } from "vitest";
+import type { KeyReport } from "../../src/base/key-report.js";
 import { until } from "../../src/kit/waiting.js";
-import type { KeyReport, QueryRecord, RpcCoordinate } from "../../src/rpc/api.js";
+import type { QueryRecord, RpcCoordinate } from "../../src/rpc/api.js";
 import { Bench } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
 import { bad, begin, good, run } from "./run-command.js";

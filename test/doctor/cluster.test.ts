@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import type { KeyReport } from "../../src/base/key-report.js";
 import type { MemberStatus } from "../../src/base/member.js";
 import { examineCluster } from "../../src/doctor/cluster.js";
 import { Findings } from "../../src/doctor/finding.js";
@@ -6,7 +7,6 @@ import { isReadableFile } from "../../src/doctor/paths.js";
 import { Peers } from "../../src/doctor/peers.js";
 import type { Deed } from "../../src/observe/deed.js";
 import type { Reach } from "../../src/observe/reach.js";
-import type { KeyReport } from "../../src/rpc/api.js";
 import { RpcClient } from "../../src/rpc/client.js";
 import { Bench } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";

@@ -1,8 +1,7 @@
 import { OperatorError } from "../../src/base/errors.js";
+import type { KeyOperation, KeyReport } from "../../src/base/key-report.js";
 import type { Member, MemberStatus } from "../../src/base/member.js";
 import type {
-  KeyOperation,
-  KeyReport,
   MemberFilter,
   QueryRecord,
   RpcApi,

@@ -1,9 +1,10 @@
 import { once } from "node:events";
 import { createServer, type Socket } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
+import type { KeyReport } from "../../src/base/key-report.js";
 import type { Member } from "../../src/base/member.js";
 import { runProgram } from "../../src/cli/main.js";
-import type { KeyReport, QueryRecord, RpcCoordinate, Stats } from "../../src/rpc/api.js";
+import type { QueryRecord, RpcCoordinate, Stats } from "../../src/rpc/api.js";
 import { packValues, ValueReader } from "../../src/rpc/framing.js";
 import { FakeTerminal } from "../cli/fake-terminal.js";
 import vectors from "../fixtures/vectors/rpc.json" with { type: "json" };

@@ -1,6 +1,6 @@
+import type { KeyOperation, KeyReport } from "../../src/base/key-report.js";
 import type { Bytes } from "../../src/base/units.js";
 import { seconds } from "../../src/base/units.js";
-import type { KeyOperation, KeyReport } from "../../src/serf/keys.js";
 import { Keyring } from "../../src/wire/keyring.js";
 import { type ClusterNode, type NodeOptions, SerfCluster } from "./serf-cluster.js";
 

@@ -1,12 +1,7 @@
 import { arch, availableParallelism } from "node:os";
 import { asFault, OperatorError } from "../../base/errors.js";
-import {
-  type KeyOperation,
-  type RpcApi,
-  refusedKeys,
-  type Stats,
-  type StreamRecord,
-} from "../../rpc/api.js";
+import type { KeyOperation } from "../../base/key-report.js";
+import { type RpcApi, refusedKeys, type Stats, type StreamRecord } from "../../rpc/api.js";
 import type { SerfEvent } from "../../serf/events.js";
 import type { AgentContext } from "../context.js";
 import { decodeKey } from "../disk/keyring-file.js";

@@ -1,6 +1,7 @@
 import { sortedByKey } from "../../base/compare-texts.js";
 import { asFault, OperatorError } from "../../base/errors.js";
-import { type KeyOperation, refusedKeys } from "../../rpc/api.js";
+import type { KeyOperation } from "../../base/key-report.js";
+import { refusedKeys } from "../../rpc/api.js";
 import { UsageError } from "../argv.js";
 import type { Arguments, Command } from "../command.js";
 import { escapeControls, escapeWord, layOut } from "../output.js";
