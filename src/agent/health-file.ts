@@ -2,9 +2,9 @@ import { readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { uptime } from "node:os";
 import { type Millis, seconds } from "../base/units.js";
 import { type HealthFacts, verdictOn } from "../observe/health.js";
+import { unlessRefused } from "../system/paths.js";
 import { schedule } from "../system/timers.js";
 import type { AgentPart } from "./part.js";
-import { unlessRefused } from "./system-errors.js";
 
 /** Names the file that health checks without flags may read in place of asking the agent; the image sets it. */
 export const healthFileVariable = "GOSSIPD_HEALTH_FILE";

@@ -23,15 +23,6 @@ export function reasonOfRefusal(error: unknown): string {
   throw error;
 }
 
-/** Takes a step that the agent can do without if the system refuses it; any other error is thrown on. */
-export function unlessRefused(step: () => void): void {
-  try {
-    step();
-  } catch (error) {
-    if (systemCode(error) === undefined) throw error;
-  }
-}
-
 /** What the log says when the disk begins to refuse, at each further refusal, and when it is well again. */
 type TroubleWords = Readonly<{ begins: string; lasts?: string; ends: string }>;
 

@@ -1,5 +1,6 @@
 import { sortedByKey } from "../base/compare-texts.js";
 import { OperatorError } from "../base/errors.js";
+import { localTime } from "../system/timers.js";
 import type { Arguments, OptionSpec, Terminal } from "./command.js";
 
 export { escapeControls, escapeWord } from "../base/escape-controls.js";
@@ -80,11 +81,9 @@ export function toObject<Value>(pairs: ReadonlyMap<string, Value>): Record<strin
  */
 export function clockText(at: number | string, now: number): string {
   const date = new Date(at);
-  const two = (value: number): string => String(value).padStart(2, "0");
-  const time = [date.getHours(), date.getMinutes(), date.getSeconds()].map(two).join(":");
-  const text = `${time}.${String(date.getMilliseconds()).padStart(3, "0")}`;
-  if (date.toDateString() === new Date(now).toDateString()) return text;
-  return `${date.getFullYear()}-${two(date.getMonth() + 1)}-${two(date.getDate())} ${text}`;
+  const text = `${localTime(date, "-")}.${String(date.getMilliseconds()).padStart(3, "0")}`;
+  const isToday = date.toDateString() === new Date(now).toDateString();
+  return isToday ? text.slice(text.indexOf(" ") + 1) : text;
 }
 
 /** `parts` in their order, but those that are not well first. */

@@ -6,6 +6,11 @@ import { type Deed, maxNamed } from "./deed.js";
 /** Milliseconds since 1970, of the machine's wall clock. */
 export type WallTime = number;
 
+/** ISO 8601 in UTC. */
+export function isoTime(at: WallTime): string {
+  return new Date(at).toISOString();
+}
+
 /** A deed with its place and time. */
 export interface Entry {
   /** Counts from 1 and grows by one. */

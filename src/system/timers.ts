@@ -26,3 +26,11 @@ export async function within(time: Millis, work: Promise<unknown>): Promise<bool
   const ended = work.then(() => true);
   return (await inTime(time, ended)) ?? false;
 }
+
+/** `2006/01/02 15:04:05` by this machine's clock, with `separator` between the parts of the day. */
+export function localTime(date: Date, separator: string): string {
+  const two = (value: number): string => String(value).padStart(2, "0");
+  const day = [date.getFullYear(), date.getMonth() + 1, date.getDate()].map(two);
+  const clock = [date.getHours(), date.getMinutes(), date.getSeconds()].map(two);
+  return `${day.join(separator)} ${clock.join(":")}`;
+}

@@ -5,6 +5,7 @@ import { isObject } from "../../base/json-object.js";
 import type { Member } from "../../base/member.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { Chronicle, WallTime } from "../../observe/chronicle.js";
+import { isoTime } from "../../observe/chronicle.js";
 import type { MemberCounts, MemberInfo } from "../../observe/member-info.js";
 import type { Topics } from "../../observe/topics.js";
 import type { Serf } from "../../serf/serf.js";
@@ -86,11 +87,6 @@ export function bareInfo(member: Member): MemberInfo {
     suspectedBy: [],
     suspectedSince: null,
   };
-}
-
-/** ISO 8601 in UTC. */
-export function isoTime(at: WallTime): string {
-  return new Date(at).toISOString();
 }
 
 /** To a microsecond: what is below says nothing. */

@@ -1,12 +1,13 @@
 import { resolve } from "node:path";
 import { formatAddress } from "../../base/address.js";
+import { isoTime } from "../../observe/chronicle.js";
 import type { SelfInfo } from "../../observe/member-info.js";
 import { type Setup, setupVariables } from "../../observe/setup.js";
 import type { AgentContext } from "../context.js";
 import { LoopWatch } from "../metrics/loop-watch.js";
 import { now } from "../net/driver.js";
 import type { AgentPart } from "../part.js";
-import { isoTime, memberInfos } from "./member-infos.js";
+import { memberInfos } from "./member-infos.js";
 import { packageVersion } from "./package-version.js";
 import { isRpcOpen } from "./rpc-listener.js";
 

@@ -17,7 +17,7 @@ import { dirname, resolve } from "node:path";
 import { systemCode } from "../../base/system-texts.js";
 import { isOnlyInPlace, rewriteFile } from "../../files/in-place.js";
 import { withFile } from "../../files/read-text.js";
-import { unlessRefused } from "../system-errors.js";
+import { unlessRefused } from "../../system/paths.js";
 
 /** Whose a replaced file is: the owner's alone, or whose it was before if there was one. */
 export type Permissions = "owner" | "as before";

@@ -1,12 +1,12 @@
 import { OperatorError } from "../../base/errors.js";
 import { programOf } from "../../base/shell-words.js";
 import type { Millis } from "../../base/units.js";
+import { isoTime } from "../../observe/chronicle.js";
 import { maxNamed } from "../../observe/deed.js";
 import type { HandlerState, Rerun, RunResult } from "../../observe/handler-run.js";
 import type { Topics } from "../../observe/topics.js";
 import { inTime } from "../../system/timers.js";
 import type { TopicAnswers } from "../answers/insight.js";
-import { isoTime } from "../answers/member-infos.js";
 import type { HandlerJournal } from "../journal/handler-journal.js";
 import { handlerRun, onceMore, type RunRecord } from "../journal/run-record.js";
 import { now } from "../net/driver.js";

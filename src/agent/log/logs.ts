@@ -1,3 +1,5 @@
+import { localTime } from "../../system/timers.js";
+
 // The build for browsers hands records over as they are. The one for Node.js makes JSON of them, and
 // loads worker threads to do so: a tenth of the start-up time and 2 MB that nothing here needs.
 
@@ -145,15 +147,6 @@ function formatTime(time: number): string {
   }
   return lastText;
 }
-
-/** `2006/01/02 15:04:05` by this machine's clock, with `separator` between the parts of the day. */
-export function localTime(date: Date, separator: string): string {
-  const day = [date.getFullYear(), date.getMonth() + 1, date.getDate()].map(two);
-  const clock = [date.getHours(), date.getMinutes(), date.getSeconds()].map(two);
-  return `${day.join(separator)} ${clock.join(":")}`;
-}
-
-const two = (value: number): string => String(value).padStart(2, "0");
 
 function formatValue(value: unknown): string {
   if (value instanceof Error) return quoteIfNeeded(value.message);

@@ -1,9 +1,9 @@
 import { PerformanceObserver } from "node:perf_hooks";
 import { seconds } from "../../base/units.js";
 import type { RpcCounters } from "../../rpc/host.js";
+import { unlessRefused } from "../../system/paths.js";
 import type { AgentContext } from "../context.js";
 import type { AgentPart } from "../part.js";
-import { unlessRefused } from "../system-errors.js";
 
 /** How often counters and the runtime are looked at if a server gets the metrics at once, as in go-metrics. */
 const period = seconds(1);

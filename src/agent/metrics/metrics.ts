@@ -1,7 +1,7 @@
 import { sortedByKey } from "../../base/compare-texts.js";
 import type { Meter } from "../../base/meter.js";
 import { type Millis, seconds } from "../../base/units.js";
-import { localTime } from "../log/logs.js";
+import { localTime } from "../../system/timers.js";
 
 /** Over how long values are put together, and for how long the result is kept. */
 const interval: Millis = seconds(10);

@@ -8,7 +8,7 @@ import type { LoadBalancer } from "../../lb/load-balancer.js";
 import { lbMember, type View } from "../../lb/model.js";
 import type { Stats } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
-import { schedule } from "../../system/timers.js";
+import { localTime, schedule } from "../../system/timers.js";
 
 // What a command gives the balancer that it runs: clocks, a log, and the members by an agent's RPC.
 
@@ -57,7 +57,7 @@ export type LogLevel = (typeof logLevels)[number];
 export function lineLog(least: LogLevel, write: (line: string) => void): Log {
   const at = (level: LogLevel) => (fields: Fields, message: string) => {
     if (logLevels.indexOf(level) < logLevels.indexOf(least)) return;
-    let line = `${timeOf(new Date())} [${level.toUpperCase()}] lb: ${message}`;
+    let line = `${localTime(new Date(), "/")} [${level.toUpperCase()}] lb: ${message}`;
     for (const [key, value] of Object.entries(fields)) {
       if (value !== undefined) line += ` ${key}=${fieldText(value)}`;
     }
@@ -70,12 +70,6 @@ export function lineLog(least: LogLevel, write: (line: string) => void): Log {
     warn: at("warn"),
     error: at("err"),
   };
-}
-
-function timeOf(date: Date): string {
-  const two = (value: number): string => String(value).padStart(2, "0");
-  const day = [date.getFullYear(), two(date.getMonth() + 1), two(date.getDate())].join("/");
-  return `${day} ${[date.getHours(), date.getMinutes(), date.getSeconds()].map(two).join(":")}`;
 }
 
 function fieldText(value: unknown): string {

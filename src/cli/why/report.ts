@@ -1,6 +1,7 @@
 import { formatDuration } from "../../base/duration.js";
 import type { Millis } from "../../base/units.js";
 import type { WallTime } from "../../observe/chronicle.js";
+import { isoTime } from "../../observe/chronicle.js";
 import { type Explained, type Explanation, tellWhy } from "../../observe/why/explain.js";
 import { sayRow } from "../../observe/why/timeline.js";
 import { Words } from "../../observe/why/verdict.js";
@@ -31,7 +32,7 @@ export function writeReport(report: WhyReport, format: "text" | "json", all: boo
   const { hearing, node, now } = report;
   const words =
     format === "json"
-      ? new Words({ name: (name) => name, clock: iso })
+      ? new Words({ name: (name) => name, clock: isoTime })
       : new Words({ name: escapeWord, clock: (at) => clockText(at, now) });
   const explanation = tellWhy(node, hearing.accounts, words);
   const [newest] = explanation.episodes;
@@ -55,31 +56,31 @@ function jsonReport(report: WhyReport, { episodes, rows }: Explanation, words: W
     node,
     status: status ?? null,
     address: address ?? null,
-    now: iso(now),
-    since: iso(now - since),
+    now: isoTime(now),
+    since: isoTime(now - since),
     causes: episodes.map(({ episode, verdict }) => ({
       ...verdict,
       advice: verdict.advice ?? null,
-      begin: iso(episode.begin),
-      end: episode.over ? iso(episode.end) : null,
+      begin: isoTime(episode.begin),
+      end: episode.over ? isoTime(episode.end) : null,
     })),
     timeline: rows.map((row) => ({
-      at: iso(row.at),
-      until: iso(row.until),
+      at: isoTime(row.at),
+      until: isoTime(row.until),
       who: row.who,
       times: row.times,
       text: sayRow(row, words),
       deed: row.deed,
     })),
-    answered: accounts.map(({ from, reach, whole }) => ({ name: from, reach: iso(reach), whole })),
+    answered: accounts.map(({ from, reach, whole }) => ({
+      name: from,
+      reach: isoTime(reach),
+      whole,
+    })),
     recordless,
     silent,
   };
   return `${toJson(json)}\n`;
-}
-
-function iso(at: WallTime): string {
-  return new Date(at).toISOString();
 }
 
 function headline({ address, node, status }: WhyReport, words: Words): string {
