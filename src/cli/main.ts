@@ -35,7 +35,7 @@ export async function start(): Promise<void> {
   });
   let outlivesReaders = false;
   const argv = await givenArguments(process.argv.slice(2), (line) => err.write(line));
-  process.exitCode = await runProgram(argv, {
+  process.exitCode = await runCommandLine(argv, {
     program: process.argv[1]?.endsWith("/serf") === true ? "serf" : "gossipd",
     env: process.env,
     out: (text) => out.write(text),
@@ -84,12 +84,15 @@ function lastArguments(count: number, readCommandLine: () => Buffer): Buffer[] |
 }
 
 /** Runs the program with `argv` (without the names of node and of the script); resolves with the exit code. */
-export async function runProgram(given: readonly string[], terminal: Terminal): Promise<number> {
+export async function runCommandLine(
+  given: readonly string[],
+  terminal: Terminal,
+): Promise<number> {
   const argv = given[0] === "help" ? [...given.slice(1), "-h"] : given;
   const position = argv.findIndex((argument) => !argument.startsWith("-"));
   const leading = position < 0 ? argv : argv.slice(0, position);
   if (leading.some((flag) => flag === "-v" || flag === "--version")) {
-    return await runProgram(["version"], terminal);
+    return await runCommandLine(["version"], terminal);
   }
   if (position < 0) {
     const isWanted = asksForHelp(leading);

@@ -7,7 +7,7 @@ import type { Millis } from "../base/units.js";
  */
 export const patience: Millis = Number(process.env.TEST_PATIENCE_MS ?? 60_000);
 
-type Attempt<T> = () => T | Promise<T>;
+type Probe<T> = () => T | Promise<T>;
 
 export interface WaitOptions {
   readonly timeout?: Millis;
@@ -23,7 +23,7 @@ export function pause(delay: Millis): Promise<void> {
 }
 
 /** Whether `probe` gives true within `limit`. */
-export async function holds(probe: Attempt<boolean>, limit: Millis, every = 20): Promise<boolean> {
+export async function holds(probe: Probe<boolean>, limit: Millis, every = 20): Promise<boolean> {
   const end = performance.now() + limit;
   while (!(await probe())) {
     if (performance.now() > end) return false;
@@ -38,7 +38,7 @@ export async function holds(probe: Attempt<boolean>, limit: Millis, every = 20):
  */
 export async function until<T>(
   what: string,
-  probe: Attempt<T | undefined | false>,
+  probe: Probe<T | undefined | false>,
   { timeout = patience, every = 50, isStrict = false, last }: WaitOptions = {},
 ): Promise<T> {
   let found: T | undefined | false;
@@ -61,7 +61,7 @@ export async function until<T>(
 /** As {@link until}, where time matters: it is strict, looks more often, and resolves with how long it took. */
 export async function waitUntil(
   what: string,
-  probe: Attempt<boolean>,
+  probe: Probe<boolean>,
   options: WaitOptions = {},
 ): Promise<Millis> {
   const began = performance.now();

@@ -69,7 +69,7 @@ export const Timeline = memo(function Timeline(props: TimelineProps): JSX.Elemen
             key={happening.seq}
             happening={happening}
             words={words}
-            note={changeOf(happening, members, clockAhead)}
+            note={updateWords(happening, members, clockAhead)}
             day={dayBefore(rows[index - 1]?.happening, happening)}
           />
         ))}
@@ -94,7 +94,11 @@ function aboutMember(happenings: readonly Entry[], about: string | undefined): r
 }
 
 /** What was seen to change, where the record says only that something did. */
-function changeOf({ at, deed }: Entry, members: PageState["members"], clockAhead: number): string {
+function updateWords(
+  { at, deed }: Entry,
+  members: PageState["members"],
+  clockAhead: number,
+): string {
   if (deed.kind !== "told" || deed.event !== "member-update" || deed.nodes.length !== 1) return "";
   const change = members.get(deed.nodes[0] ?? "")?.change;
   if (change === undefined || Math.abs(change.at + clockAhead - at) > 15_000) return "";

@@ -2,7 +2,7 @@ import uPlot from "uplot";
 import type { Axis, Plot, Series } from "../simulate/plots.js";
 
 /** A series with its colour in the scheme that is shown. */
-type Line = Series & { readonly stroke: string };
+type StrokedSeries = Series & { readonly stroke: string };
 
 const height = 300;
 
@@ -98,7 +98,10 @@ function threeDigits(value: number): string {
   return String(Number(value.toPrecision(3)));
 }
 
-function seriesOptions({ dashed, label, stepped, stroke }: Line, marked: boolean): uPlot.Series {
+function seriesOptions(
+  { dashed, label, stepped, stroke }: StrokedSeries,
+  marked: boolean,
+): uPlot.Series {
   const stepper = uPlot.paths.stepped?.({ align: 1 });
   return {
     label,
@@ -112,7 +115,7 @@ function seriesOptions({ dashed, label, stepped, stroke }: Line, marked: boolean
 }
 
 /** Shows all values at the place that is pointed at or touched. */
-function tooltip(plot: Plot, lines: readonly Line[]): uPlot.Plugin {
+function tooltip(plot: Plot, lines: readonly StrokedSeries[]): uPlot.Plugin {
   const tip = document.createElement("div");
   tip.className = "tip";
   tip.hidden = true;

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { runProgram } from "../../src/cli/main.js";
+import { runCommandLine } from "../../src/cli/main.js";
 import { until } from "../../src/kit/waiting.js";
 import { Bench } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
@@ -244,7 +244,7 @@ test("the address and the token come from the flag, then the environment", async
   const here = `127.0.0.1:${bench.port}`;
   const outcome = async (env: Record<string, string>, ...flags: string[]): Promise<string> => {
     const terminal = new FakeTerminal(env);
-    await runProgram(["members", ...flags], terminal);
+    await runCommandLine(["members", ...flags], terminal);
     return terminal.stdout;
   };
   const refused = "Error connecting to Serf agent: Invalid authentication token\n";
@@ -263,7 +263,7 @@ test("what the agent of an image is told counts after Serf's own variables", asy
   const here = `127.0.0.1:${bench.port}`;
   const outcome = async (env: Record<string, string>): Promise<string> => {
     const terminal = new FakeTerminal({ GOSSIPD_RPC_AUTH: "secret", ...env });
-    await runProgram(["members"], terminal);
+    await runCommandLine(["members"], terminal);
     return terminal.stdout;
   };
   for (const host of ["127.0.0.1", "0.0.0.0", "", "[::ffff:127.0.0.1]"]) {
@@ -279,7 +279,7 @@ test("monitor follows until it is interrupted", async () => {
   const bench = await Bench.start();
   bench.api.backlog = ["2020/01/01 00:00:00 [INFO] agent: hello"];
   const terminal = new FakeTerminal({ SERF_RPC_ADDR: `127.0.0.1:${bench.port}` });
-  const code = runProgram(["monitor", "-log-level=debug"], terminal);
+  const code = runCommandLine(["monitor", "-log-level=debug"], terminal);
   await until("the monitor to follow", () => bench.api.subscriptions === 2);
   bench.api.log("new\nlines");
   const payload = Buffer.alloc(0);
@@ -296,7 +296,7 @@ test("monitor follows until it is interrupted", async () => {
 test("monitor ends with an error when the agent goes away", async () => {
   const bench = await Bench.start();
   const terminal = new FakeTerminal({ SERF_RPC_ADDR: `127.0.0.1:${bench.port}` });
-  const code = runProgram(["monitor"], terminal);
+  const code = runCommandLine(["monitor"], terminal);
   await until("the monitor to follow", () => bench.api.subscriptions === 2);
   await bench.server.close();
   expect(await code).toBe(1);

@@ -1,11 +1,11 @@
 import { describe, expect, test } from "vitest";
-import { runProgram } from "../../src/cli/main.js";
+import { runCommandLine } from "../../src/cli/main.js";
 import { registry } from "../../src/cli/registry.js";
 import { FakeTerminal } from "./fake-terminal.js";
 
 async function completion(args: readonly string[], program = "gossipd") {
   const terminal = new FakeTerminal({}, program);
-  const code = await runProgram(["completion", ...args], terminal);
+  const code = await runCommandLine(["completion", ...args], terminal);
   return { code, stdout: terminal.stdout, stderr: terminal.stderr };
 }
 

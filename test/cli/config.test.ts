@@ -1,7 +1,7 @@
 import { symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { runProgram } from "../../src/cli/main.js";
+import { runCommandLine } from "../../src/cli/main.js";
 import { tempDir } from "../agent/temp-dir.js";
 import { FakeTerminal } from "./fake-terminal.js";
 
@@ -9,7 +9,7 @@ type Variables = Readonly<Record<string, string>>;
 
 async function config(args: readonly string[], env: Variables = {}) {
   const terminal = new FakeTerminal(env);
-  const code = await runProgram(["config", ...args], terminal);
+  const code = await runCommandLine(["config", ...args], terminal);
   return { code, stdout: terminal.stdout, stderr: terminal.stderr };
 }
 

@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
-import { runProgram } from "../../src/cli/main.js";
+import { runCommandLine } from "../../src/cli/main.js";
 import { FakeTerminal } from "./fake-terminal.js";
 
 /** The port of a server that hangs up at once, as no agent does. */
@@ -14,7 +14,7 @@ async function portOfNoAgent(): Promise<number> {
 
 async function diagnosisWith(address: string): Promise<string> {
   const terminal = new FakeTerminal({ SERF_RPC_ADDR: address });
-  await runProgram(["doctor"], terminal);
+  await runCommandLine(["doctor"], terminal);
   return terminal.stdout;
 }
 
@@ -33,7 +33,7 @@ test.for([
   { flags: ["-service=/bin/sh"], result: "warn", verdict: "well", code: 0 },
 ])("an SERF_RPC_ADDR that is no address weighs as a missing agent does: $result", async (row) => {
   const terminal = new FakeTerminal({ SERF_RPC_ADDR: "127.0.0.1:99999" });
-  expect(await runProgram(["doctor", "-format=json", ...row.flags], terminal)).toBe(row.code);
+  expect(await runCommandLine(["doctor", "-format=json", ...row.flags], terminal)).toBe(row.code);
   const { findings, verdict } = JSON.parse(terminal.stdout);
   expect(verdict).toBe(row.verdict);
   expect(findings[0]).toMatchObject({

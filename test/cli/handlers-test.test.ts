@@ -7,7 +7,7 @@ import { benchText, warningsOf } from "../../src/cli/handlers/bench-report.js";
 import { folderState } from "../../src/cli/handlers/folder-state.js";
 import { readMembers, sampleMembers } from "../../src/cli/handlers/members-file.js";
 import { putBack } from "../../src/cli/handlers/put-back.js";
-import { runProgram } from "../../src/cli/main.js";
+import { runCommandLine } from "../../src/cli/main.js";
 import { handlerInput } from "../../src/handler/handler-input.js";
 import { until } from "../../src/kit/waiting.js";
 import { isGone } from "../agent/handler-scripts.js";
@@ -246,7 +246,7 @@ describe("files are put back", () => {
 
   test("as the help says", async () => {
     const terminal = new FakeTerminal({});
-    await runProgram(["handlers", "test", "-help"], terminal);
+    await runCommandLine(["handlers", "test", "-help"], terminal);
     expect(terminal.stdout.replace(/\s+/g, " ")).toContain("up to 1 MiB each, and their mode");
   });
 });
@@ -265,7 +265,7 @@ test("a script is given what the agent gives, and no secret", async () => {
 describe("the command", () => {
   async function show(...words: string[]) {
     const terminal = new FakeTerminal({ SERF_RPC_AUTH: "secret" });
-    const code = await runProgram(["handlers", "test", ...words], terminal);
+    const code = await runCommandLine(["handlers", "test", ...words], terminal);
     return { code, stdout: terminal.stdout };
   }
 

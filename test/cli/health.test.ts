@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import { createServer, type Socket } from "node:net";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { runProgram } from "../../src/cli/main.js";
+import { runCommandLine } from "../../src/cli/main.js";
 import type { SelfInfo } from "../../src/observe/member-info.js";
 import { Bench } from "../rpc/bench.js";
 import { FakeTerminal } from "./fake-terminal.js";
@@ -72,7 +72,7 @@ test("what the agent says of itself cannot break the line", async () => {
 
 test("without an agent it says that in one line", async () => {
   const terminal = new FakeTerminal({ SERF_RPC_ADDR: "127.0.0.1:1" });
-  expect(await runProgram(["health"], terminal)).toBe(1);
+  expect(await runCommandLine(["health"], terminal)).toBe(1);
   expect(terminal.stdout).toMatch(/^Error connecting to Serf agent: dial tcp .*refused\n$/);
 });
 
@@ -87,7 +87,7 @@ test("an agent that does not answer is waited for no longer than -timeout", asyn
   });
   const { port } = server.address() as { port: number };
   const terminal = new FakeTerminal({ SERF_RPC_ADDR: `127.0.0.1:${port}` });
-  expect(await runProgram(["health", "-timeout=200ms"], terminal)).toBe(1);
+  expect(await runCommandLine(["health", "-timeout=200ms"], terminal)).toBe(1);
   expect(terminal.stdout).toBe(
     "Error connecting to Serf agent: no answer from the agent within 0.2 s\n",
   );

@@ -3,7 +3,7 @@ import { chmodSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "nod
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { runProgram } from "../../src/cli/main.js";
+import { runCommandLine } from "../../src/cli/main.js";
 import { gossipdBin } from "../../src/kit/agent-program.js";
 import { StateDir } from "../../src/lb/file/state-dir.js";
 import { Bench } from "../rpc/bench.js";
@@ -81,7 +81,7 @@ class Place {
 
   async lb(...words: readonly string[]): Promise<Ran> {
     const terminal = new FakeTerminal(this.env);
-    const code = await runProgram(["lb", ...words], terminal);
+    const code = await runCommandLine(["lb", ...words], terminal);
     return { code, stdout: terminal.stdout, stderr: terminal.stderr };
   }
 
@@ -154,7 +154,7 @@ describe("a look", () => {
       ]);
       api.topics = new Map([["setup", { lbFile }]]);
       const terminal = new FakeTerminal({ SERF_RPC_ADDR: `127.0.0.1:${port}` });
-      const code = await runProgram(["lb", "diff"], terminal);
+      const code = await runCommandLine(["lb", "diff"], terminal);
       return { code, stdout: terminal.stdout, stderr: terminal.stderr };
     };
     expect(await keeps(place.config)).toEqual({ code: 0, stdout: "", stderr: "" });

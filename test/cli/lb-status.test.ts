@@ -2,7 +2,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { runProgram } from "../../src/cli/main.js";
+import { runCommandLine } from "../../src/cli/main.js";
 import { staleness } from "../../src/lb/report/read-status.js";
 import {
   type BalancerStatus,
@@ -64,7 +64,7 @@ function folderWith(status: unknown): string {
 /** `lb status` by the file of -lb. */
 async function statusIn(folder: string, ...flags: readonly string[]): Promise<Ran> {
   const terminal = new FakeTerminal({ GOSSIPD_LB: join(folder, "lb.json") });
-  const code = await runProgram(["lb", "status", ...flags], terminal);
+  const code = await runCommandLine(["lb", "status", ...flags], terminal);
   return { code, stdout: terminal.stdout, stderr: terminal.stderr };
 }
 
@@ -189,7 +189,7 @@ describe("servers", () => {
     );
     const terminal = new FakeTerminal({ GOSSIPD_LB: join(folder, "lb.json") });
     terminal.display = display;
-    await runProgram(["lb", "status"], terminal);
+    await runCommandLine(["lb", "status"], terminal);
     const lines = terminal.stdout.trimEnd().split("\n");
     return lines.slice(lines.indexOf("  pool web") + 1).map((line) => line.replace(/\S+$/, ""));
   };

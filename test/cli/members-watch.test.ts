@@ -1,6 +1,6 @@
 import { stripVTControlCharacters } from "node:util";
 import { expect, onTestFinished, test } from "vitest";
-import { runProgram } from "../../src/cli/main.js";
+import { runCommandLine } from "../../src/cli/main.js";
 import { memberChanges } from "../../src/cli/members/changes.js";
 import { until } from "../../src/kit/waiting.js";
 import { Bench } from "../rpc/bench.js";
@@ -72,7 +72,7 @@ test("as JSON each member and each change is a line", async () => {
 
 test("without an agent it ends as members does", async () => {
   const terminal = new FakeTerminal({ SERF_RPC_ADDR: "127.0.0.1:1" });
-  expect(await runProgram(["members", "-watch"], terminal)).toBe(1);
+  expect(await runCommandLine(["members", "-watch"], terminal)).toBe(1);
   expect(terminal.stdout).toMatch(/^Error connecting to Serf agent: .*connection refused\n$/);
 });
 
@@ -112,7 +112,7 @@ function watched(bench: Bench, columns: number, rows: number) {
   terminal.display = screen;
   terminal.outColours = true;
   Object.assign(screen, { columns, rows });
-  const ran = runProgram(["members", "-watch"], terminal);
+  const ran = runCommandLine(["members", "-watch"], terminal);
   /** What stands there now, without colours. */
   const shown = (): string[] => {
     const last = terminal.stdout.split("\u001b[H").at(-1) ?? "";

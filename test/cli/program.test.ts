@@ -1,11 +1,11 @@
 import { expect, test } from "vitest";
-import { runProgram } from "../../src/cli/main.js";
+import { runCommandLine } from "../../src/cli/main.js";
 import { registry } from "../../src/cli/registry.js";
 import { FakeTerminal } from "./fake-terminal.js";
 
 async function run(line: string, program = "gossipd"): Promise<FakeTerminal & { code: number }> {
   const terminal = new FakeTerminal({ SERF_RPC_ADDR: "127.0.0.1:1" }, program);
-  const code = await runProgram(line === "" ? [] : line.split(" "), terminal);
+  const code = await runCommandLine(line === "" ? [] : line.split(" "), terminal);
   return Object.assign(terminal, { code });
 }
 

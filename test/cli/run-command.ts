@@ -1,4 +1,4 @@
-import { runProgram } from "../../src/cli/main.js";
+import { runCommandLine } from "../../src/cli/main.js";
 import type { Bench } from "../rpc/bench.js";
 import { FakeTerminal } from "./fake-terminal.js";
 
@@ -17,7 +17,7 @@ export interface Running {
 /** Begins a command against `bench`; `words` are its name and arguments. */
 export function begin(bench: Bench, ...words: readonly string[]): Running {
   const terminal = new FakeTerminal({ SERF_RPC_ADDR: `127.0.0.1:${bench.port}` });
-  const ran = runProgram(words, terminal).then((code) => {
+  const ran = runCommandLine(words, terminal).then((code) => {
     return { code, stdout: terminal.stdout, stderr: terminal.stderr };
   });
   return { terminal, ran };

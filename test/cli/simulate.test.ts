@@ -3,7 +3,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { parseArguments } from "../../src/cli/argv.js";
-import { runProgram } from "../../src/cli/main.js";
+import { runCommandLine } from "../../src/cli/main.js";
 import { readJob, simulateOptions } from "../../src/cli/simulate-options.js";
 import { progressBar, StatusLine } from "../../src/cli/status-line.js";
 import type { Plot } from "../../src/simulate/plots.js";
@@ -17,7 +17,7 @@ afterAll(() => rmSync(folder, { recursive: true }));
 
 async function simulate(...words: readonly string[]): Promise<Ran> {
   const terminal = new FakeTerminal();
-  const code = await runProgram(["simulate", ...words], terminal);
+  const code = await runCommandLine(["simulate", ...words], terminal);
   return { code, stdout: terminal.stdout, stderr: terminal.stderr };
 }
 
@@ -231,7 +231,7 @@ test("a group that does not fit into the memory is said to be too large", async 
 test("an interrupt ends it at once, and nothing is printed or written", async () => {
   const terminal = new FakeTerminal();
   const path = join(folder, "interrupted.html");
-  const running = runProgram(["simulate", "-nodes=1000", "-html", path], terminal);
+  const running = runCommandLine(["simulate", "-nodes=1000", "-html", path], terminal);
   while (terminal.interrupts === 0) await new Promise((resolve) => setImmediate(resolve));
   terminal.interrupt();
   expect(await running).toBe(130);

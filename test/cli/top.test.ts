@@ -3,7 +3,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { stripVTControlCharacters } from "node:util";
 import { expect, onTestFinished, test } from "vitest";
-import { runProgram } from "../../src/cli/main.js";
+import { runCommandLine } from "../../src/cli/main.js";
 import { memberLines } from "../../src/cli/top/lines.js";
 import { until } from "../../src/kit/waiting.js";
 import type { LbStatus } from "../../src/lb/report/status.js";
@@ -247,7 +247,7 @@ test("on a terminal it is drawn again and again, in colours, until q", async () 
   Object.assign(screen, { columns: 70, rows: 12 });
   terminal.display = screen;
   terminal.outColours = true;
-  const ran = runProgram(["top", "-interval=200ms"], terminal);
+  const ran = runCommandLine(["top", "-interval=200ms"], terminal);
   const shown = (): string[] => {
     const last = terminal.stdout.split("\u001b[H").at(-1) ?? "";
     const lines = stripVTControlCharacters(last.split("\u001b[J")[0] ?? "").split("\r\n");

@@ -3,7 +3,7 @@ import { createServer, type Socket } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { formatAddress } from "../../src/base/address.js";
 import type { Member } from "../../src/base/member.js";
-import { runProgram } from "../../src/cli/main.js";
+import { runCommandLine } from "../../src/cli/main.js";
 import { hasSettled } from "../../src/cli/wait-conditions.js";
 import { until } from "../../src/kit/waiting.js";
 import type { SelfInfo } from "../../src/observe/member-info.js";
@@ -128,7 +128,7 @@ test("an agent that says nothing holds nobody longer than there is time", async 
   });
   const { port } = server.address() as { port: number };
   const terminal = new FakeTerminal({ SERF_RPC_ADDR: `127.0.0.1:${port}` });
-  expect(await runProgram(["wait", "-members=1", "-timeout=100ms"], terminal)).toBe(2);
+  expect(await runCommandLine(["wait", "-members=1", "-timeout=100ms"], terminal)).toBe(2);
   expect(terminal.stdout).toBe("Not within 100ms: the agent was not reached\n");
   await until(
     "it has hung up",
@@ -141,7 +141,7 @@ test("an agent that says nothing holds nobody longer than there is time", async 
 
 test("without an agent it says so when the time is over", async () => {
   const terminal = new FakeTerminal({ SERF_RPC_ADDR: "127.0.0.1:1" });
-  expect(await runProgram(["wait", "-members=1", "-timeout=100ms"], terminal)).toBe(2);
+  expect(await runCommandLine(["wait", "-members=1", "-timeout=100ms"], terminal)).toBe(2);
   expect(terminal.stdout).toMatch(/^Not within 100ms: .*connection refused\n$/);
   expect(terminal.stderr).toMatch(
     /^No agent runs at 127\.0\.0\.1:1\. Start one with "gossipd agent"/,

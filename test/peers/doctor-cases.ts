@@ -1,4 +1,4 @@
-import { runProgram } from "../../src/cli/main.js";
+import { runCommandLine } from "../../src/cli/main.js";
 import type { Finding } from "../../src/doctor/finding.js";
 import { FakeTerminal } from "../cli/fake-terminal.js";
 
@@ -16,7 +16,7 @@ export async function diagnose(
   env: Readonly<Record<string, string>> = {},
 ): Promise<Diagnosed> {
   const terminal = new FakeTerminal({ PATH: path, ...env });
-  const code = await runProgram(["doctor", "-format=json", ...args], terminal);
+  const code = await runCommandLine(["doctor", "-format=json", ...args], terminal);
   const said = JSON.parse(terminal.stdout) as Omit<Diagnosed, "code">;
   return { code, ...said };
 }
@@ -24,7 +24,7 @@ export async function diagnose(
 /** ... and for people. */
 export async function diagnosis(args: readonly string[]): Promise<string> {
   const terminal = new FakeTerminal({ PATH: path });
-  await runProgram(["doctor", ...args], terminal);
+  await runCommandLine(["doctor", ...args], terminal);
   return terminal.stdout;
 }
 

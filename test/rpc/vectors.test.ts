@@ -3,7 +3,7 @@ import { createServer, type Socket } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
 import type { KeyReport } from "../../src/base/key-report.js";
 import type { Member } from "../../src/base/member.js";
-import { runProgram } from "../../src/cli/main.js";
+import { runCommandLine } from "../../src/cli/main.js";
 import type { QueryRecord, RpcCoordinate, Stats } from "../../src/rpc/api.js";
 import { packValues, ValueReader } from "../../src/rpc/framing.js";
 import { FakeTerminal } from "../cli/fake-terminal.js";
@@ -66,7 +66,7 @@ const failing = /^serf (rtt r1 zz|keys -remove MDEyMzQ1Njc4OWFiY2RlRg==)$/;
 test.for(all)("our CLI sends for '$command' what Serf's sends", async (vector) => {
   const agent = await replay(vector);
   const terminal = new FakeTerminal({ SERF_RPC_ADDR: `127.0.0.1:${agent.port}` });
-  const code = await runProgram(vector.command.split(" ").slice(1), terminal);
+  const code = await runCommandLine(vector.command.split(" ").slice(1), terminal);
   const expected = failing.test(vector.command) ? 1 : 0;
   // Serf's reachability has no map of tags to filter by, its query an empty one.
   const sent = [agent.heard(), sentBy(vector)].map((hex) =>

@@ -99,7 +99,7 @@ export class HandlerQueue {
   remainder(event: SerfEvent): SerfEvent | undefined {
     if (event.kind === "user" || event.kind === "query") return event;
     const members = event.members.filter(
-      (member) => !this.#makesPointless(changeOf(event, member)),
+      (member) => !this.#makesPointless(queuedChange(event, member)),
     );
     return members.length === 0 ? undefined : { ...event, members };
   }
@@ -145,7 +145,7 @@ export class HandlerQueue {
   #pushChanges(event: MemberEvent, wanted: boolean): void {
     for (const member of event.members) {
       const { place = this.#nextPlace++, item = [] } = this.#changes.get(member.name) ?? {};
-      const next = mergeChange(item, changeOf(event, member), wanted);
+      const next = mergeChange(item, queuedChange(event, member), wanted);
       this.merged += item.length + (wanted ? 1 : 0) - next.length;
       if (next.length > 0) this.#changes.set(member.name, { place, item: next });
     }
@@ -174,7 +174,7 @@ export class HandlerQueue {
   }
 }
 
-function changeOf({ before, kind }: MemberEvent, member: Member): QueuedChange {
+function queuedChange({ before, kind }: MemberEvent, member: Member): QueuedChange {
   return { kind, member, before: before?.get(member.name) };
 }
 

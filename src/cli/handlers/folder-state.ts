@@ -53,7 +53,7 @@ export function folderState(folders: readonly string[]): FolderState {
 /** Sorted by path. */
 export function changesBetween(before: FolderState, after: FolderState): readonly ChangedFile[] {
   const paths = [...new Set([...before.keys(), ...after.keys()])].sort();
-  return paths.flatMap((path) => changeOf(path, before.get(path), after.get(path)) ?? []);
+  return paths.flatMap((path) => changedFile(path, before.get(path), after.get(path)) ?? []);
 }
 
 /** True if the file at `path` is still as `seen`, or still missing. One that we may not see counts as missing. */
@@ -89,7 +89,7 @@ function fileState(path: string): FileState {
   }
 }
 
-function changeOf(path: string, before?: FileState, after?: FileState): ChangedFile | undefined {
+function changedFile(path: string, before?: FileState, after?: FileState): ChangedFile | undefined {
   const texts = { before: utf8Content(before), after: utf8Content(after) };
   if (before === undefined) return { path, change: "created", ...texts };
   if (after === undefined) return { path, change: "removed", ...texts };

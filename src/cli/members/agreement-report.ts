@@ -38,16 +38,16 @@ function agreementText(agreement: Agreement): string {
   const most = agree || isMost ? "" : `; most see it otherwise than ${escapeWord(node)}`;
   return [
     `${known}\n${answered} of ${answered + silent.length} answered and ${verdict}${most}\n`,
-    `same here:  ${nameList(same)}\n`,
+    `same here:  ${escapedNames(same)}\n`,
     ...others.map(otherText),
     silent.length === 0
       ? ""
-      : `no answer:  ${nameList(silent)} (agents of Serf never answer this)\n`,
+      : `no answer:  ${escapedNames(silent)} (agents of Serf never answer this)\n`,
   ].join("");
 }
 
 function otherText({ nodes, differences, partial }: OtherView): string {
-  const names = nameList(nodes);
+  const names = escapedNames(nodes);
   if (differences === undefined) return `differs:    ${names}, in what was not found out\n`;
   if (differences.length === 0 && !partial)
     return `changing:   ${names}, what differed is the same by now\n`;
@@ -68,6 +68,6 @@ function describeDifference({ what, here, there }: ViewDifference): string {
   return `${what} ${there || "none"} there, ${here || "none"} here`;
 }
 
-function nameList(names: readonly string[]): string {
+function escapedNames(names: readonly string[]): string {
   return names.map(escapeWord).join(", ");
 }

@@ -59,10 +59,10 @@ interface RosterMember {
 }
 
 /** The members of a view in one order, whatever order they came in; one per name. */
-type Roster = ReadonlyMap<string, RosterMember>;
+type MembersByName = ReadonlyMap<string, RosterMember>;
 
 /** `evicted`: the names of those whose address another member has. */
-export function rosterOf({ members, self }: View, evicted?: ReadonlySet<string>): Roster {
+export function rosterOf({ members, self }: View, evicted?: ReadonlySet<string>): MembersByName {
   const sorted = [...members].sort(
     (one, other) =>
       compareTexts(one.name, other.name) ||
@@ -90,13 +90,13 @@ export class Candidates {
   readonly byKey = new Map<string, Candidate>();
   readonly refused: MemberRefusal[] = [];
   readonly #pool: PoolConfig;
-  readonly #roster: Roster;
+  readonly #roster: MembersByName;
   /** What {@link whereabouts} says of members that match. */
   readonly #fates = new Map<string, "moved" | "replaced" | "refused">();
   /** Addresses of members that are alive. */
   readonly #taken = new Set<string>();
 
-  constructor(pool: PoolConfig, roster: Roster) {
+  constructor(pool: PoolConfig, roster: MembersByName) {
     this.#pool = pool;
     this.#roster = roster;
     this.#fill(this.#dedupe(this.#matching()));
