@@ -74,7 +74,8 @@ test("another port that is open at the address is named as the one that may be m
   const tag = words(await examined(ip, wrong, web1({ tags: new Map([["port", String(wrong)]]) })));
   expect(tag).toContain(`on web1: gossipd tags -set port=${right}`);
   const own = await examined(ip, wrong, { ownPorts: new Set([right]) });
-  expect(words(own)).not.toContain("the port may be wrong");
+  // Another program of this machine may listen on all addresses, and be named.
+  expect(words(own)).not.toContain(`${right} (node`);
 });
 
 test("a service that listens on 127.0.0.1 alone is told", async () => {

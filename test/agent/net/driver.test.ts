@@ -2,6 +2,7 @@ import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { connect, createServer } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
+import { freePort } from "../../../src/kit/loopback.js";
 import { until } from "../../../src/kit/waiting.js";
 import { Keyring } from "../../../src/wire/keyring.js";
 import { ipOf, type LoopbackMember, startMember, tcpLimits } from "../loopback-member.js";
@@ -106,10 +107,10 @@ describe("what cannot be reached", () => {
     await expect(openSockets(a.address, tcpLimits, a.log)).rejects.toThrow(
       `Failed to start TCP listener on "127.0.0.1" port ${port}: listen tcp 127.0.0.1:${port}: bind: address already in use`,
     );
-    const udp = createSocket("udp4").bind(0, "127.0.0.1");
+    const taken = await freePort("127.0.0.1");
+    const udp = createSocket("udp4").bind(taken, "127.0.0.1");
     await once(udp, "listening");
     onTestFinished(() => void udp.close());
-    const taken = udp.address().port;
     await expect(
       openSockets({ ip: ipOf("127.0.0.1"), port: taken }, tcpLimits, a.log),
     ).rejects.toThrow(
