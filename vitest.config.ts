@@ -1,12 +1,33 @@
 import { availableParallelism } from "node:os";
-import { defineConfig } from "vitest/config";
+import { relative, resolve } from "node:path";
+import { defineConfig, type Plugin } from "vitest/config";
+
+const root = import.meta.dirname;
+
+/** These replace modules that `src` imports, which only works with the sources. */
+const mocking = /\/(interface-address|local-network|no-descriptors)\.test\.ts$/;
+
+/** Tests import `src` as it is built, except for the page: to transform it anew takes a tenth of their time. */
+const built: Plugin = {
+  name: "built",
+  enforce: "pre",
+  resolveId(source, importer = "") {
+    if (!relative(root, importer).startsWith("test/") || mocking.test(importer)) return undefined;
+    const path = source.startsWith(".") ? relative(root, resolve(importer, "..", source)) : "";
+    return /^src\/(?!page\/).*\.js$/.test(path)
+      ? resolve(root, path.replace("src", "dist"))
+      : undefined;
+  },
+};
 
 export default defineConfig({
   test: {
     projects: [
       {
+        plugins: [built],
         test: {
           name: "fast",
+          globalSetup: ["test/support/build.ts"],
           include: ["test/**/*.test.ts"],
           exclude: ["test/peers/**", "test/traffic/**", "test/docker/**"],
           // Many start processes and wait for them, so there are more workers than cores.
@@ -14,7 +35,7 @@ export default defineConfig({
           // Node.js reads these at each start, which takes longer than the start itself; no test here needs them.
           env: { NODE_EXTRA_CA_CERTS: "" },
           // What is built already runs as it is.
-          server: { deps: { external: [/\/dist\/(base|wire|swim|serf|sim)\//] } },
+          server: { deps: { external: [/\/dist\//] } },
           // A process and all modules anew for each file take as long as the tests. So a file leaves nothing
           // behind that another would notice.
           isolate: false,

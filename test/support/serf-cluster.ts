@@ -139,7 +139,10 @@ class RecordingWorld extends World {
   }
 }
 
-/** A small group in the simulator, in the words of tests. A packet takes 1 ms; the same seed gives the same history. */
+/**
+ * A small group in the simulator, in the words of tests. A packet takes 1 ms and is not compressed unless a
+ * node's options say so, which would take a third of the time; the same seed gives the same history.
+ */
 export class SerfCluster {
   /** The part of all datagrams that get lost. */
   loss: number;
@@ -154,7 +157,7 @@ export class SerfCluster {
     const conditions = { ...quietConditions, latency: 1, jitter, duplication: duplicates };
     const random = new SeededRandom(seed, 0xffff);
     this.loss = loss;
-    this.#world = new RecordingWorld({ seed, conditions });
+    this.#world = new RecordingWorld({ seed, conditions, config: { compression: false } });
     this.#world.isLost = () => random.next() < this.loss;
   }
 

@@ -2,15 +2,9 @@ import { describe, expect, test } from "vitest";
 import { profiles } from "../../src/swim/config.js";
 import { minSuspicion } from "../../src/swim/scaling.js";
 import { Keyring } from "../../src/wire/keyring.js";
+import { seeds } from "../support/seeds.js";
 import { type ClusterNode, type NodeOptions, SerfCluster } from "../support/serf-cluster.js";
 import { text } from "../support/swim-host.js";
-
-/** SEED=17 alone if the environment says so, else the first `count`. */
-function seeds(count: number): number[] {
-  const { SEED } = process.env;
-  if (SEED !== undefined) return [Number(SEED)];
-  return Array.from({ length: count }, (_, index) => index + 1);
-}
 
 interface Group {
   readonly seed: number;

@@ -82,7 +82,7 @@ export class History {
 
   #judge(): void {
     const { proxy, file, host } = this.#world;
-    expect(isValid(file.text ?? "")).toBe(true);
+    if (!isValid(file.text ?? "")) expect.fail(`the file is not valid:\n${file.text}`);
     const isTroubled = host.now() < this.#troubleUntil + afterTrouble;
     const bound = this.#bound + (isTroubled ? afterTrouble + longestTrouble : 0);
     for (const server of proxy.servers) {
