@@ -29,7 +29,7 @@ export default defineConfig({
           name: "fast",
           globalSetup: ["test/support/build.ts"],
           include: ["test/**/*.test.ts"],
-          exclude: ["test/peers/**", "test/traffic/**", "test/docker/**"],
+          exclude: ["test/long/**", "test/peers/**", "test/traffic/**", "test/docker/**"],
           // Many start processes and wait for them, so there are more workers than cores.
           maxWorkers: availableParallelism() + 2,
           // Node.js reads these at each start, which takes longer than the start itself; no test here needs them.
@@ -43,6 +43,16 @@ export default defineConfig({
           retry: 1,
           setupFiles: ["test/support/second-try.ts"],
           testTimeout: 240_000,
+        },
+      },
+      {
+        plugins: [built],
+        test: {
+          name: "long",
+          include: ["test/long/**/*.test.ts"],
+          server: { deps: { external: [/\/dist\//] } },
+          testTimeout: 240_000,
+          hookTimeout: 240_000,
         },
       },
       {

@@ -1,4 +1,4 @@
-// A program of a user, compiled and run against the package as it is published; see package.test.ts.
+// A program of a user, compiled and run against the package as it is published; see test/long/package.test.ts.
 import {
   Agent,
   type AgentOptions,
