@@ -1,4 +1,3 @@
-import { firstIndex } from "../base/collections.js";
 import type { Bytes } from "../base/units.js";
 import { retransmitLimit } from "./scaling.js";
 
@@ -179,10 +178,17 @@ class Tier {
     if (shelf.size === 0) this.#shelves.splice(position, 1);
   }
 
-  /** Where the broadcasts of `length` bytes are, or belong. */
+  /** Where the broadcasts of `length` bytes are, or belong. Written out: each packet asks, and `firstIndex` is slower. */
   #position(length: number): number {
     const shelves = this.#shelves;
-    return firstIndex(0, shelves.length, (index) => (shelves[index] as Shelf).length >= length);
+    let low = 0;
+    let high = shelves.length;
+    while (low < high) {
+      const middle = (low + high) >> 1;
+      if ((shelves[middle] as Shelf).length < length) low = middle + 1;
+      else high = middle;
+    }
+    return low;
   }
 }
 
@@ -243,6 +249,13 @@ class Shelf {
 
   /** Where `id` is, or belongs. */
   #position(id: number): number {
-    return firstIndex(this.#first, this.#broadcasts.length, (index) => this.#idAt(index) >= id);
+    let low = this.#first;
+    let high = this.#broadcasts.length;
+    while (low < high) {
+      const middle = (low + high) >> 1;
+      if (this.#idAt(middle) < id) low = middle + 1;
+      else high = middle;
+    }
+    return low;
   }
 }
