@@ -51,7 +51,10 @@ describe("a handler", () => {
   test.for(["haproxy.sh", "nginx.sh", "log.sh", "router.sh", "lb-drained.sh", "backends.sh"])(
     "that comes along is well: %s",
     async (name) => {
-      const found = await examined(handlersDir + name, "/", `${process.env.PATH}:/usr/sbin`);
+      const tools = new Folder();
+      tools.file("socat", "#!/bin/sh\n");
+      const path = `${process.env.PATH}:/usr/sbin:${tools.path}`;
+      const found = await examined(handlersDir + name, "/", path);
       expect(told(found)).toEqual(["ok: can be run"]);
     },
   );

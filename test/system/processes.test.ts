@@ -7,7 +7,8 @@ import { expect, onTestFinished, test } from "vitest";
 import { sharesPaths } from "../../src/system/processes.js";
 
 const inOwnMounts = ["unshare", "-rm", "sh", "-c"] as const;
-const mayUnshare = spawnSync(inOwnMounts[0], [...inOwnMounts.slice(1), "exit 0"]).status === 0;
+const hasTools = "command -v mount && command -v pivot_root";
+const mayUnshare = spawnSync(inOwnMounts[0], [...inOwnMounts.slice(1), hasTools]).status === 0;
 
 /** A shell that says when it is ready, and ends with its input. */
 async function shell(...[program = "", ...args]: readonly string[]): Promise<ChildProcess> {
