@@ -1,9 +1,21 @@
+import { spawnSync } from "node:child_process";
 import { constants as system } from "node:os";
 import { dirname, join } from "node:path";
 import { isExecutable } from "../system/paths.js";
+import type { Environment } from "../system/process-group.js";
 
-/** Small programs that are made to be a container's first process; all of them take `-- PROGRAM ARGS...`. */
-const inits = [
+/** The parts of `process` that are needed to restart the program under an init. */
+export interface RestartableProcess {
+  readonly execPath: string;
+  readonly execArgv: readonly string[];
+  readonly argv: readonly string[];
+  readonly env: Environment;
+  /** Available from Node.js 22.15. */
+  readonly execve?: (file: string, args: string[], env: Environment) => void;
+}
+
+/** Container init programs, in order of preference. All accept `--version` and `-- PROGRAM ARGS...`. */
+const knownInits: readonly string[] = [
   join(dirname(process.execPath), "tini"),
   "/usr/bin/tini-static",
   "/usr/bin/tini",
@@ -12,62 +24,107 @@ const inits = [
   "/usr/bin/dumb-init",
 ];
 
-/**
- * The same in the shell's words. What runs in the background has no standard input there unless it is
- * given one by another number; `wait` ends with each signal, and reaps whatever has ended meanwhile. A
- * signal that comes before there is a child is kept for it.
- */
-const shellInit = `pass() { [ -n "$child" ] && kill -s "$1" "$child" 2>/dev/null || told=$1; }
-for signal in HUP INT QUIT USR1 USR2 ALRM TERM CONT WINCH; do
-  trap "pass $signal" "$signal"
-done
-child= told=
-exec 3<&0
-"$@" <&3 3<&- &
-child=$!
-exec 3<&-
-[ -z "$told" ] || kill -s "$told" "$child"
-while :; do
-  wait "$child"
-  status=$?
-  kill -s 0 "$child" 2>/dev/null || break
-done
-exit "$status"`;
+const shell = "/bin/sh";
 
 /**
- * The first process of a container inherits all that lose their parents there, and Node.js waits for none
- * but its own children: they would stay as zombies. So where the program is the first, another takes its
- * place and starts it again: at once, since until then the system drops signals that have no handler.
+ * A minimal init for images that have only a shell.
+ *
+ * A background job reads from /dev/null unless stdin is passed through another descriptor. `wait` reaps
+ * orphans and returns on every signal, hence the loop. A signal that arrives before the child exists is
+ * delivered once it does. The variables have a prefix because assigning to one would overwrite an
+ * environment variable of the same name.
+ */
+const shellInit = `forward() {
+  [ -n "$_gossipd_child" ] && kill -s "$1" "$_gossipd_child" 2>/dev/null || _gossipd_pending=$1
+}
+_gossipd_child= _gossipd_pending=
+for _gossipd_signal in HUP INT QUIT USR1 USR2 ALRM TERM CONT WINCH; do
+  trap "forward $_gossipd_signal" "$_gossipd_signal"
+done
+exec 3<&0
+"$@" <&3 3<&- &
+_gossipd_child=$!
+exec 3<&-
+[ -z "$_gossipd_pending" ] || kill -s "$_gossipd_pending" "$_gossipd_child"
+while :; do
+  wait "$_gossipd_child"
+  _gossipd_status=$?
+  kill -s 0 "$_gossipd_child" 2>/dev/null || break
+done
+exit "$_gossipd_status"`;
+
+/** Matches the path of a file descriptor other than stdin, stdout and stderr, such as `/dev/fd/63`. */
+const descriptorPath = /\/(?:dev|proc\/self)\/fd\/(?![012]\b)\d/;
+
+const shellIdentifier = /^[A-Za-z_]\w*$/;
+
+/**
+ * Hands PID 1 over to an init, which starts the program again as its child.
+ *
+ * PID 1 inherits every orphan in its container, and Node.js reaps only its own children, so orphans would
+ * remain as zombies. Call this first: the kernel drops signals to PID 1 that have no handler.
  */
 export function leavePidOne(): void {
   if (process.platform !== "linux") return;
-  const self = [process.execPath, ...process.execArgv, ...process.argv.slice(1)];
-  const init = inits.find(isExecutable);
-  const program = init ?? "/bin/sh";
-  const args = init === undefined ? ["sh", "-c", shellInit, "gossipd-init"] : [init, "--"];
-  // Node.js has this from 22.15 on.
-  const { execve } = process as { execve?: (file: string, args: readonly string[]) => never };
-  // An argument that is not UTF-8 has lost its bytes to Node.js, and has them in this process alone.
-  const isWhole = self.every((text) => !text.includes("\ufffd"));
-  if (execve !== undefined && isWhole && isExecutable(program)) {
-    execve.call(process, program, [...args, ...self]);
-  }
-  endBySignals();
+  restartUnderInit(process, knownInits);
+  exitOnSignals();
 }
 
-/** Elsewhere the system does so while nothing else listens. */
-function endBySignals(): void {
-  for (const signal of ["SIGINT", "SIGTERM"] as const) {
-    process.on(signal, () => {
-      if (process.listenerCount(signal) === 1) process.exit(128 + system.signals[signal]);
-    });
+/**
+ * Replaces the process with the first of `inits` that works, or with a shell. Returns if that is not
+ * possible, or if the restarted program would lose some of its input.
+ */
+export function restartUnderInit(current: RestartableProcess, inits: readonly string[]): void {
+  if (current.execve === undefined) return;
+  const command = [current.execPath, ...current.execArgv, ...current.argv.slice(1)];
+  const { env } = current;
+  if (!survivesExec(command, env)) return;
+  try {
+    // The environment must be explicit: before Node.js 22.21.1 and 24.10 it defaults to an empty one.
+    const init = inits.find(isWorkingInit);
+    if (init !== undefined) {
+      current.execve(init, [init, "--", ...command], env);
+    } else if (isExecutable(shell) && survivesShell(env)) {
+      current.execve(shell, ["sh", "-c", shellInit, "gossipd-init", ...command], env);
+    }
+  } catch {
+    // The permission model of Node.js can deny the exec. The program also works as PID 1, and warns.
   }
 }
 
-/** Says so if the program is the first process all the same. */
+/** Prints a warning if the program is still PID 1. */
 export function warnAsPidOne(warn: (text: string) => void): void {
   if (process.pid !== 1) return;
   warn(
     "==> Warning: nobody reaps zombies here, as this is process 1 of its container: start it with an init such as tini, or by docker run --init\n",
   );
+}
+
+function survivesExec(command: readonly string[], env: Environment): boolean {
+  // Node.js has replaced bytes that are not UTF-8. The originals exist only in this process.
+  if (command.some((argument) => argument.includes("\ufffd"))) return false;
+  // Node.js marks inherited descriptors close-on-exec, which would break `-config-file <(...)`.
+  return ![...command, ...Object.values(env)].some((text = "") => descriptorPath.test(text));
+}
+
+/** Some shells, dash among them, drop variables with names such as `spring.profiles.active`. */
+function survivesShell(env: Environment): boolean {
+  return Object.keys(env).every((name) => shellIdentifier.test(name));
+}
+
+/**
+ * A failed `process.execve` aborts the process instead of throwing, so the init is run once beforehand.
+ * This detects a binary for another architecture or C library.
+ */
+function isWorkingInit(path: string): boolean {
+  return isExecutable(path) && spawnSync(path, ["--version"], { stdio: "ignore" }).status === 0;
+}
+
+/** Emulates the default action of SIGINT and SIGTERM, which the kernel does not apply to PID 1. */
+function exitOnSignals(): void {
+  for (const signal of ["SIGINT", "SIGTERM"] as const) {
+    process.on(signal, () => {
+      if (process.listenerCount(signal) === 1) process.exit(128 + system.signals[signal]);
+    });
+  }
 }
