@@ -1,9 +1,11 @@
 import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
+import { rpcPort } from "../../src/kit/agent-program.js";
 import { freshNet } from "../../src/kit/loopback.js";
 import { until } from "../../src/kit/waiting.js";
+import { RpcClient } from "../../src/rpc/client.js";
 import { handlersDir, Sandbox } from "../handlers/sandbox.js";
 import { Agent } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
@@ -11,6 +13,7 @@ import { missingPrograms } from "../support/programs.js";
 /** Keeps what a script was told: `SELF.EVENT.in` grows, `SELF.EVENT.env` is of the last one. */
 const record = [
   'cd "$DIR" || exit; f=$SERF_SELF_NAME.$SERF_EVENT',
+  'if [ "$SERF_QUERY_NAME" = barrier ]; then exec echo reached; fi',
   "env | grep ^SERF_ | grep -v -e ^SERF_SELF_NAME= -e ^SERF_MEMBER_PORTS= -e ^SERF_RPC_ADDR= | sort >$f.env",
   "cat >>$f.in",
   "case $SERF_QUERY_NAME in",
@@ -23,6 +26,34 @@ const record = [
 ].join("\n");
 
 const tags = ["-tag=role=lb", "-tag=we-ird.tag=v 1", "-tag=1x=one", "-tag=é=accent"];
+
+interface Replies {
+  readonly acks: string[];
+  readonly responses: Record<string, string>;
+}
+
+/** Sends a query that stays open for the rest of the test. The result fills as replies arrive. */
+async function openQuery(agent: Agent, name: string): Promise<Replies> {
+  const client = await RpcClient.connect({ host: agent.ip, port: rpcPort, authKey: "" });
+  onTestFinished(() => client.close());
+  const replies: Replies = { acks: [], responses: {} };
+  const question = {
+    name,
+    payload: Buffer.from("payload"),
+    filterNodes: [],
+    filterTags: new Map(),
+    requestAck: true,
+    relayFactor: 0,
+    timeout: 3_600_000,
+  };
+  const { done } = await client.query(question, (reply) => {
+    if (reply.kind === "ack") replies.acks.push(reply.from);
+    else replies.responses[reply.from] = Buffer.from(reply.payload).toString();
+  });
+  // The connection is closed while the query is still running.
+  done.catch(() => {});
+  return replies;
+}
 
 describe.skipIf(missingPrograms("serf").length > 0)(
   "one script behind a real agent and ours",
@@ -38,11 +69,13 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       name: string,
       args: string[],
     ): Promise<Agent> => {
+      // The agents use the default profile. With `local`, Serf sends only two copies of a broadcast,
+      // and about 2% of the time both go to the member that the first test killed.
       const agent = await Agent.start({
         kind,
         name,
         ip: ip(agents.length + 1),
-        args: ["-profile=local", ...args],
+        args,
         env: { DIR: dir },
       });
       agents.push(agent);
@@ -73,7 +106,6 @@ describe.skipIf(missingPrograms("serf").length > 0)(
     async function bothTold(event: string, lines: readonly string[]): Promise<void> {
       for (const self of ["s", "g"]) {
         await until(`${self} is told ${event}`, () => aboutW(self, event).length >= lines.length, {
-          timeout: 60_000,
           last: () => told(self, event),
         });
         expect(aboutW(self, event)).toEqual(lines);
@@ -148,13 +180,21 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       { name: "long", answer: undefined },
       { name: "other", answer: undefined },
     ])("queries: $name", async ({ name, answer }) => {
-      const { stdout } = await s.cli(["query", "-format=json", "-timeout=2s", name, "payload"]);
-      const { Acks, Responses } = JSON.parse(stdout) as {
-        Acks: string[];
-        Responses: Record<string, string>;
-      };
-      expect(Acks.sort()).toEqual(["g", "s"]);
-      expect(Responses).toEqual(answer === undefined ? {} : { g: answer, s: answer });
+      const expected = answer === undefined ? {} : { g: answer, s: answer };
+      const { acks, responses } = await openQuery(s, name);
+      await until(
+        "both agents reply",
+        () => acks.length >= 2 && Object.keys(responses).length >= Object.keys(expected).length,
+        { last: () => ({ acks, responses }) },
+      );
+      // An agent runs the script for one query at a time. Once it has answered a later query, it
+      // has sent everything that it is going to send for this one.
+      const barrier = await openQuery(s, "barrier");
+      await until("both scripts have finished", () => Object.keys(barrier.responses).length === 2, {
+        last: () => barrier,
+      });
+      expect(acks.toSorted()).toEqual(["g", "s"]);
+      expect(responses).toEqual(expected);
       sameEnvironment("query");
     });
 
