@@ -2,7 +2,7 @@ import { spawnSync } from "node:child_process";
 import { copyFileSync, existsSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { freePort } from "../../src/kit/loopback.js";
+import { freshIp } from "../../src/kit/loopback.js";
 import { until } from "../../src/kit/waiting.js";
 import { botheredMembers, hostileMembers, otherMembers } from "../handlers/hostile.js";
 import {
@@ -25,19 +25,19 @@ import {
   webNode,
 } from "./handlers-traffic.js";
 
-const host = "127.0.0.71";
 const socat = findProgram("socat") ?? "socat";
 
 /** A real HAProxy with the configuration that we ship, and haproxy.sh beside it. */
 class RealHaproxy extends Sandbox {
   readonly environment: Record<string, string>;
-  target: Target = { host, port: 0 };
+  readonly target: Target = { host: freshIp(), port: 8080 };
   said: () => string = () => "";
 
   constructor(by: "socket" | "signal", shell?: Shell) {
     super(shell);
     copyFileSync(join(handlersDir, "haproxy.cfg"), this.path("haproxy.cfg"));
     this.environment = {
+      HAPROXY_BIND: `${this.target.host}:${this.target.port}`,
       HAPROXY_CFG: this.path("haproxy.cfg"),
       HAPROXY_STATS_SOCKET: this.path("admin.sock"),
       HAPROXY_MASTER_SOCKET: by === "socket" ? this.path("master.sock") : "/no/such/socket",
@@ -46,8 +46,6 @@ class RealHaproxy extends Sandbox {
   }
 
   async start(): Promise<void> {
-    this.target = { host, port: await freePort(host) };
-    this.environment.HAPROXY_BIND = `${host}:${this.target.port}`;
     const haproxy = findProgram("haproxy") ?? "haproxy";
     const args = ["-W", "-S", this.path("master.sock"), "-p", "haproxy.pid", "-f", "haproxy.cfg"];
     const started = start(this, haproxy, args, this.environment);
@@ -95,14 +93,13 @@ describe.skipIf(missing.length > 0).for(twoShells)(
       async (by) => {
         const box = new RealHaproxy(by, shell);
         await box.start();
-        const ips = ["127.0.0.72", "127.0.0.73", "127.0.0.74"] as const;
-        await expectLossless(box, ips, { kept: 8, fresh: 4 });
+        await expectLossless(box, { kept: 8, fresh: 4 });
       },
     );
 
     test("what haproxy -c refuses never gets into the file", async () => {
       const box = new RealHaproxy("socket", shell);
-      const [a, b] = [await webNode("web-a", "127.0.0.72"), await webNode("web-b", "127.0.0.73")];
+      const [a, b] = [await webNode("web-a"), await webNode("web-b")];
       await box.start();
       await box.update([a]);
       const before = { text: box.read("haproxy.cfg"), file: statSync(box.path("haproxy.cfg")).ino };
@@ -122,7 +119,7 @@ describe.skipIf(missing.length > 0).for(twoShells)(
 
     test("a reload that fails is undone, and nobody notices", async () => {
       const box = new RealHaproxy("socket", shell);
-      const [a, b] = [await webNode("web-a", "127.0.0.72"), await webNode("web-b", "127.0.0.73")];
+      const [a, b] = [await webNode("web-a"), await webNode("web-b")];
       await box.start();
       await box.update([a]);
       const before = box.read("haproxy.cfg");
@@ -162,7 +159,7 @@ describe.skipIf(missing.length > 0).for(twoShells)(
 describe.skipIf(missing.length > 0)("haproxy.sh with a real HAProxy", () => {
   test("nothing changed, nothing is reloaded", async () => {
     const box = new RealHaproxy("socket");
-    const a = await webNode("web-a", "127.0.0.72");
+    const a = await webNode("web-a");
     await box.start();
     expect(await box.update([a])).toEqual(done);
     const before = box.master();
@@ -173,7 +170,7 @@ describe.skipIf(missing.length > 0)("haproxy.sh with a real HAProxy", () => {
 
   test("when all have left it answers 503, when all have failed the last list stays", async () => {
     const box = new RealHaproxy("signal");
-    const a = await webNode("web-a", "127.0.0.72");
+    const a = await webNode("web-a");
     await box.start();
     await box.update([a]);
     await servedBy(box.target, ["web-a"]);
@@ -189,8 +186,8 @@ describe.skipIf(missing.length > 0)("haproxy.sh with a real HAProxy", () => {
     "a proxy that is down finds the new file when it starts (reload by %s)",
     async (by) => {
       const box = new RealHaproxy(by);
-      const a = await webNode("web-a", "127.0.0.72");
-      const { status, stderr } = await box.update([a], { HAPROXY_BIND: `${host}:1` });
+      const a = await webNode("web-a");
+      const { status, stderr } = await box.update([a]);
       expect(status).toBe(1);
       expect(stderr).toContain("no proxy runs that could load it");
       await box.start();

@@ -1,7 +1,7 @@
 import { readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { freePort } from "../../src/kit/loopback.js";
+import { freshIp } from "../../src/kit/loopback.js";
 import { until } from "../../src/kit/waiting.js";
 import { botheredMembers, hostileMembers, otherMembers } from "../handlers/hostile.js";
 import { handlersDir, type ListedMember, type Ran, Sandbox } from "../handlers/sandbox.js";
@@ -17,17 +17,15 @@ import {
   webNode,
 } from "./handlers-traffic.js";
 
-const host = "127.0.0.81";
-
 /** A real nginx with the configuration that we ship, and nginx.sh beside it. */
 class RealNginx extends Sandbox {
-  target: Target = { host, port: 0 };
+  readonly target: Target = { host: freshIp(), port: 8080 };
 
-  async configure(): Promise<void> {
-    this.target = { host, port: await freePort(host) };
+  configure(): void {
+    const { host, port } = this.target;
     const replacements: readonly [string, string][] = [
-      ["listen 80;", `listen ${host}:${this.target.port};`],
-      ["listen 127.0.0.1:8081;", `listen ${host}:${await freePort(host)};`],
+      ["listen 80;", `listen ${host}:${port};`],
+      ["listen 127.0.0.1:8081;", `listen ${host}:8081;`],
       ["/run/nginx.pid", `"${this.path("nginx.pid")}"`],
       ["/var/log/nginx/error.log", `"${this.path("error.log")}" notice`],
       ["/var/log/nginx/access.log", "off"],
@@ -69,7 +67,7 @@ class RealNginx extends Sandbox {
 
 async function realNginx(): Promise<RealNginx> {
   const box = new RealNginx();
-  await box.configure();
+  box.configure();
   await box.start();
   return box;
 }
@@ -81,13 +79,12 @@ describe.skipIf(missing.length > 0)("nginx.sh with a real nginx", () => {
     const box = await realNginx();
     await servedBy(box.target, ["502"]);
     // nginx 1.22 closes kept connections on a reload just as clients send on them: fresh ones only.
-    const ips = ["127.0.0.82", "127.0.0.83", "127.0.0.84"] as const;
-    await expectLossless(box, ips, { kept: 0, fresh: 8 });
+    await expectLossless(box, { kept: 0, fresh: 8 });
   });
 
   test("nothing changed, nothing is reloaded", async () => {
     const box = await realNginx();
-    const a = await webNode("web-a", "127.0.0.82");
+    const a = await webNode("web-a");
     expect(await box.update([a])).toEqual(done);
     await until("the reload is in the log", () => box.reloads() === 1);
     expect(await box.update([a])).toEqual(done);
@@ -96,7 +93,7 @@ describe.skipIf(missing.length > 0)("nginx.sh with a real nginx", () => {
 
   test("what nginx -t refuses never gets into the file", async () => {
     const box = await realNginx();
-    const [a, b] = [await webNode("web-a", "127.0.0.82"), await webNode("web-b", "127.0.0.83")];
+    const [a, b] = [await webNode("web-a"), await webNode("web-b")];
     await box.update([a]);
     const before = { text: box.read("nginx.conf"), file: statSync(box.path("nginx.conf")).ino };
     const { status, stderr } = await box.update([a, b], { NGINX_SERVER_OPTIONS: "nonsense" });
@@ -112,7 +109,7 @@ describe.skipIf(missing.length > 0)("nginx.sh with a real nginx", () => {
 
   test("a reload that fails is undone, and nobody notices", async () => {
     const box = await realNginx();
-    const [a, b] = [await webNode("web-a", "127.0.0.82"), await webNode("web-b", "127.0.0.83")];
+    const [a, b] = [await webNode("web-a"), await webNode("web-b")];
     await box.update([a]);
     await servedBy(box.target, ["web-a"]);
     const before = box.read("nginx.conf");
@@ -148,7 +145,7 @@ describe.skipIf(missing.length > 0)("nginx.sh with a real nginx", () => {
 
   test("when all have left it answers 502, when all have failed the last list stays", async () => {
     const box = await realNginx();
-    const a = await webNode("web-a", "127.0.0.82");
+    const a = await webNode("web-a");
     await box.update([a]);
     await servedBy(box.target, ["web-a"]);
     expect(await box.update([{ ...a, status: "failed" }])).toEqual(done);
@@ -161,8 +158,8 @@ describe.skipIf(missing.length > 0)("nginx.sh with a real nginx", () => {
 
   test("a proxy that is down finds the new file when it starts", async () => {
     const box = new RealNginx();
-    await box.configure();
-    const a = await webNode("web-a", "127.0.0.82");
+    box.configure();
+    const a = await webNode("web-a");
     const { status, stderr } = await box.update([a]);
     expect(status).toBe(1);
     expect(stderr).toContain("no proxy runs that could load it");

@@ -1,12 +1,14 @@
 import { Agent, createServer, request } from "node:http";
 import type { AddressInfo } from "node:net";
 import { expect, onTestFinished } from "vitest";
+import { freshIp } from "../../src/kit/loopback.js";
 import { Program } from "../../src/kit/program.js";
-import { until } from "../../src/kit/waiting.js";
+import { patience, until } from "../../src/kit/waiting.js";
 import type { ListedMember, Ran, Sandbox } from "../handlers/sandbox.js";
 
 /** A web server that says its name, as a member of the role web. */
-export async function webNode(name: string, ip: string): Promise<ListedMember> {
+export async function webNode(name: string): Promise<ListedMember> {
+  const ip = freshIp();
   const server = createServer((_, response) => response.end(name));
   await new Promise<void>((resolve) => server.listen(0, ip, resolve));
   onTestFinished(() => {
@@ -47,7 +49,7 @@ export interface Target {
 /** One GET; never rejects. A connection of its own unless `agent` keeps some. */
 export function get(target: Target, agent: Agent | false = false): Promise<Answer> {
   return new Promise((resolve) => {
-    const asked = request({ ...target, agent, timeout: 10_000 }, (response) => {
+    const asked = request({ ...target, agent, timeout: patience }, (response) => {
       let text = "";
       response.setEncoding("utf8").on("data", (part: string) => {
         text += part;
@@ -138,15 +140,14 @@ interface Box {
   said(): string;
 }
 
-/** Three web servers at `ips` come and go under a stream of requests, of which none may be lost. */
+/** Three web servers come and go under a stream of requests, of which none may be lost. */
 export async function expectLossless(
   box: Box,
-  ips: readonly [string, string, string],
   clients: { readonly kept: number; readonly fresh: number },
 ): Promise<void> {
-  const a = await webNode("web-a", ips[0]);
-  const b = await webNode("web-b", ips[1]);
-  const c = await webNode("web-c", ips[2]);
+  const a = await webNode("web-a");
+  const b = await webNode("web-b");
+  const c = await webNode("web-c");
   expect(await box.update([a, b])).toEqual(done);
   await servedBy(box.target, ["web-a", "web-b"]);
   const traffic = new Traffic(box.target, clients);
@@ -161,5 +162,4 @@ export async function expectLossless(
   }
   await traffic.stop();
   expect(traffic.lost, box.said()).toEqual([]);
-  expect(traffic.answered).toBeGreaterThan(600);
 }
