@@ -1,12 +1,12 @@
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
+import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { gossipdBin } from "../../src/kit/agent-program.js";
 import { freshNet } from "../../src/kit/loopback.js";
-import { until } from "../../src/kit/waiting.js";
+import { patience, until } from "../../src/kit/waiting.js";
 import { handlersDir } from "../handlers/sandbox.js";
-import { Agent, runCli } from "../support/agents.js";
+import { Agent, type CliResult, runCli } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
 import { Haproxy, inService } from "../traffic/support/haproxy.js";
 import { Load } from "../traffic/support/load-client.js";
@@ -116,34 +116,46 @@ describe.skipIf(missing.length > 0)("a drain that balancers acknowledge", () => 
     });
   }
 
-  function load(): readonly Load[] {
+  /** Sends requests to both proxies, and resolves when `server` has answered through each of them. */
+  async function startLoad(server: string): Promise<readonly Load[]> {
     const clients = { fresh: 2, kept: 4, post: 2, slow: 2 };
-    return proxies.map(({ target }) => Load.start({ target, clients, rate: 200 }));
+    const loads = proxies.map(({ target }) => Load.start({ target, clients, rate: 200, patience }));
+    onTestFinished(async () => {
+      await Promise.all(loads.map((load) => load.stop()));
+    });
+    await until(`${server} answers through both proxies`, () =>
+      loads.every((load) => load.answered(server) > 0),
+    );
+    return loads;
   }
 
-  async function lossless(loads: readonly Load[], without: string): Promise<void> {
-    for (const one of loads) {
-      const report = await one.stop();
+  /** Lets each proxy handle 100 more requests, then checks that none was lost since the start. */
+  async function expectNoLoss(loads: readonly Load[]): Promise<void> {
+    for (const load of loads) await load.more(100);
+    for (const load of loads) {
+      const report = await load.stop();
       process.stdout.write(`${reportLine(report)}\n`);
       expect(report.losses).toEqual({});
-      expect(report.total).toBeGreaterThan(100);
     }
-    expect(loads.map((one) => one.answered(without) > 0)).toEqual([true, true]);
+  }
+
+  /** Runs `drain` or `ready` with a timeout that only a balancer that never answers can reach. */
+  function changeState(command: "drain" | "ready", member: string): Promise<CliResult> {
+    const args = [command, `-rpc-addr=${builtIn.rpc}`, `-timeout=${patience}ms`, member];
+    return runCli("gossipd", args, { timeout: 2 * patience });
   }
 
   test("an agent that is told to end goes when both have let it go, and no request is lost", async () => {
     await startNode("gossipd", "web1");
-    const { agent, web } = await startNode("gossipd", "web2", ["-drain-timeout=30s"]);
-    const loads = load();
-    for (const one of loads) await one.more(100);
+    const { agent, web } = await startNode("gossipd", "web2", ["-drain-timeout=2m"]);
+    const loads = await startLoad("web2");
     const begun = performance.now();
     agent.signal("SIGTERM");
     expect(await agent.exited).toBe(0);
     await web.child.stop();
     const took = performance.now() - begun;
     process.stdout.write(`left ${took.toFixed(0)} ms after the signal\n`);
-    for (const one of loads) await one.more(100);
-    await lossless(loads, "web2");
+    await expectNoLoss(loads);
     const told = /load balancer sends no requests here balancer=(\w+) member=(\w+) state=out/g;
     expect([...agent.output.matchAll(told)].map(([, ...names]) => names.join()).sort()).toEqual([
       "edge,lb1",
@@ -154,8 +166,8 @@ describe.skipIf(missing.length > 0)("a drain that balancers acknowledge", () => 
   test("a node is drained, kept out and made ready again by a command", async () => {
     await startNode("gossipd", "web3");
     const { web } = await startNode("gossipd", "web4");
-    const loads = load();
-    const drain = await builtIn.cli(["drain", "-timeout=30s", "web4"]);
+    const loads = await startLoad("web4");
+    const drain = await changeState("drain", "web4");
     expect(drain).toEqual({
       code: 0,
       stdout:
@@ -163,11 +175,10 @@ describe.skipIf(missing.length > 0)("a drain that balancers acknowledge", () => 
       stderr: "",
     });
     await web.child.stop();
-    for (const one of loads) await one.more(50);
-    await lossless(loads, "web4");
+    await expectNoLoss(loads);
     const again = await WebProcess.start({ name: "web4", ip: web.ip, port: web.port });
     webs.push(again);
-    const ready = await builtIn.cli(["ready", "-timeout=30s", "web4"]);
+    const ready = await changeState("ready", "web4");
     expect(ready.stdout).toContain("web4 gets requests\n");
     expect(ready.code).toBe(0);
     for (const proxy of proxies) await served(proxy, again, true);
@@ -181,12 +192,16 @@ describe.skipIf(missing.length > 0)("a drain that balancers acknowledge", () => 
       code: 1,
       stdout: `web6 did not answer: an agent of Serf changes only its own tags, so on its machine: serf tags -set state=draining\n`,
     });
-    const loads = load();
-    for (const one of loads) await one.more(50);
+    const loads = await startLoad("web6");
     expect((await agent.cli(["tags", "-set", "state=draining"])).code).toBe(0);
+    // Serf's client always waits for the whole timeout, and drops later answers. The timeout grows
+    // with each poll so that the shell handler can meet it on a machine of any speed.
+    let queryTimeout = 0;
     const said = async (): Promise<string[]> => {
-      const args = ["query", `-rpc-addr=${agent.rpc}`, "-no-ack", "-format=json", "-timeout=500ms"];
-      const { stdout } = await runCli("serf", [...args, "-tag=balancer=.", "lb-drained", "web6"]);
+      queryTimeout += 1_000;
+      const flags = [`-rpc-addr=${agent.rpc}`, "-no-ack", "-format=json", "-tag=balancer=."];
+      const args = ["query", ...flags, `-timeout=${queryTimeout}ms`, "lb-drained", "web6"];
+      const { stdout } = await runCli("serf", args, { timeout: patience });
       const { Responses } = JSON.parse(stdout) as { Responses: Record<string, string> };
       return Object.entries(Responses)
         .map(([member, line]) => `${member} ${(JSON.parse(line) as { state: string }).state}`)
@@ -202,8 +217,7 @@ describe.skipIf(missing.length > 0)("a drain that balancers acknowledge", () => 
       { last: () => last },
     );
     await web.child.stop();
-    for (const one of loads) await one.more(50);
-    await lossless(loads, "web6");
+    await expectNoLoss(loads);
     expect((await agent.cli(["leave"])).code).toBe(0);
   });
 

@@ -43,15 +43,12 @@ describe.skipIf(missingPrograms("serf").length > 0).each(variants)(
     const named = (name: string): Agent => agents.get(name) as Agent;
 
     /**
-     * Waits until all agents in `views` show `expected`, each by its own program. In a group this
+     * Waits until all running agents show `expected`, each by its own program. In a group this
      * small a broadcast is sent so few times that now and then a member gets no copy (of Serf's too);
      * the full exchange, twice a minute from each, mends that, so the time for it is allowed.
      */
-    const allSee = (
-      expected: Record<string, string>,
-      views: Iterable<Agent> = agents.values(),
-      timeout?: number,
-    ): Promise<void> => allShow(views, expected, timeout);
+    const allSee = (expected: Record<string, string>): Promise<void> =>
+      allShow(agents.values(), expected);
 
     /** Starts an agent again under the name and at the address of one that is gone. */
     async function restart(name: string): Promise<void> {
@@ -162,7 +159,7 @@ describe.skipIf(missingPrograms("serf").length > 0).each(variants)(
             if (asked++ % 20 === 0) await named("g2").cli(["force-leave", "-prune", "s3"]);
             return false;
           },
-          { timeout: 60_000, every: 200 },
+          { every: 200 },
         );
       }
     });
