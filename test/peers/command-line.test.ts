@@ -1,9 +1,11 @@
 import { spawn } from "node:child_process";
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { gossipdBin, type Kind } from "../../src/kit/agent-program.js";
 import { freshNet } from "../../src/kit/loopback.js";
-import { pause, until } from "../../src/kit/waiting.js";
+import { until } from "../../src/kit/waiting.js";
 import { Agent, type CliResult } from "../support/agents.js";
+import { Cells, longQueryTimeout } from "../support/cells.js";
+import { Observer } from "../support/observer.js";
 import { missingPrograms } from "../support/programs.js";
 
 const kinds: readonly Kind[] = ["serf", "gossipd"];
@@ -36,6 +38,7 @@ function queryJson(text: string): string {
 describe.skipIf(missingPrograms("serf").length > 0)("the command line, ours and Serf's", () => {
   const ip = freshNet();
   const agents = new Map<Kind, Agent>();
+  const cells = new Cells(agents);
   const started: Agent[] = [];
 
   const start = async (kind: Kind, name: string, host: number, args: string[]): Promise<Agent> => {
@@ -91,6 +94,12 @@ describe.skipIf(missingPrograms("serf").length > 0)("the command line, ours and 
     return new Map(await Promise.all(results));
   }
 
+  /** As {@link allAtOnce}, for commands that send a query. Calls may overlap. */
+  async function allQuery(args: readonly string[]): Promise<Map<string, CliResult>> {
+    const results = await cells.query(args);
+    return new Map(results.map(({ client, agent, result }) => [`${client} asks ${agent}`, result]));
+  }
+
   function expectAllAlike(results: ReadonlyMap<string, CliResult>): CliResult {
     const reference = results.get("serf asks serf") as CliResult;
     for (const [who, { code, stdout, stderr }] of results) {
@@ -138,17 +147,6 @@ describe.skipIf(missingPrograms("serf").length > 0)("the command line, ours and 
     [["event", ""]],
     [["event", "_serf_x"]],
     [["event", "deploy", long]],
-    [["query", "-timeout=500ms", "load"]],
-    [["query", "-timeout=500ms", "-format=json", "load", "payload"]],
-    [["query", "-timeout=500ms", "-no-ack", "load"]],
-    [["query", "-timeout=500ms", "-no-ack", "-format=json", "nobody"]],
-    [["query", "-timeout=500ms", "-node=ours", "load"]],
-    [["query", "-timeout=500ms", "-tag=role=w", "-node=stock", "-node=ours", "load"]],
-    [["query", "-timeout=500ms", "-tag=role=^w.b$", "-tag=absent=", "load"]],
-    [["query", "-timeout=500ms", "-tag=role=(", "load"]],
-    [["query", "-timeout=500ms", "-relay-factor=1", "load"]],
-    [["query", "-timeout=500ms", "_serf_ping"]],
-    [["query", "-timeout=-1s", "-format=json", "load"]],
     [["query", "_serf_ping", "x"]],
     [["query", "_serf_list-keys"]],
     [["query", "load", long]],
@@ -165,6 +163,34 @@ describe.skipIf(missingPrograms("serf").length > 0)("the command line, ours and 
     expectAllAlike(await allAtOnce(args));
   });
 
+  describe("queries that run until their timeout", () => {
+    const commands = [
+      ["query", longQueryTimeout, "load"],
+      ["query", longQueryTimeout, "-format=json", "load", "payload"],
+      ["query", longQueryTimeout, "-no-ack", "load"],
+      ["query", longQueryTimeout, "-no-ack", "-format=json", "nobody"],
+      ["query", longQueryTimeout, "-node=ours", "load"],
+      ["query", longQueryTimeout, "-tag=role=w", "-node=stock", "-node=ours", "load"],
+      ["query", longQueryTimeout, "-tag=role=^w.b$", "-tag=absent=", "load"],
+      ["query", longQueryTimeout, "-tag=role=(", "load"],
+      ["query", longQueryTimeout, "-relay-factor=1", "load"],
+      ["query", longQueryTimeout, "_serf_ping"],
+    ];
+    const results = new Map<readonly string[], Map<string, CliResult>>();
+
+    beforeAll(async () => {
+      await Promise.all(commands.map(async (args) => results.set(args, await allQuery(args))));
+    });
+
+    test.for(commands.map((args) => [args] as const))("%j prints the same everywhere", ([args]) => {
+      expectAllAlike(results.get(args) as Map<string, CliResult>);
+    });
+  });
+
+  test("a negative query timeout selects the default timeout", async () => {
+    expectAllAlike(await allQuery(["query", "-timeout=-1s", "-format=json", "load"]));
+  });
+
   test("rtt estimates between the two, from all", async () => {
     await until("coordinates are known", async () => {
       const results = await allAtOnce(["rtt", "stock", "ours"]);
@@ -178,7 +204,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("the command line, ours and 
   });
 
   test("reachability takes the default time and finds all, from all", async () => {
-    const { code } = expectAllAlike(await allAtOnce(["reachability", "-verbose"]));
+    const { code } = expectAllAlike(await allQuery(["reachability", "-verbose"]));
     expect(code).toBe(0);
   });
 
@@ -278,9 +304,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("the command line, ours and 
       const agent = agents.get(kind) as Agent;
       const args = ["monitor", `-rpc-addr=${agent.rpc}`, "-log-level=debug"];
       const { text, child, exited } = follow(client, args);
-      await until("the backlog is shown", () => /^\d{4}\/.* \[INFO\] /m.test(text()));
-      // Given time to subscribe: only events from then on are shown.
-      await pause(300);
+      await untilSubscribed(text);
       await agent.cli(["tags", "-set", `seen=${client}`]);
       await until("the event is shown", () => /Event Info:\n\t/.test(text()), { last: text });
       await until("its kind is shown", () => text().includes('"member-update"'), { last: text });
@@ -293,26 +317,24 @@ describe.skipIf(missingPrograms("serf").length > 0)("the command line, ours and 
   test.each(kinds)("monitors show the events of a %s agent alike", async (kind) => {
     const agent = agents.get(kind) as Agent;
     const monitors = kinds.map((client) => follow(client, ["monitor", `-rpc-addr=${agent.rpc}`]));
-    for (const { text } of monitors) {
-      await until("the backlog is shown", () => /^\d{4}\/.* \[INFO\] /m.test(text()));
-    }
-    // Given time to subscribe: only events from then on are shown.
-    await pause(300);
+    for (const { text } of monitors) await untilSubscribed(text);
     const odd = 'ü"\\ \u0001\u200b\u{1f600}';
     await agent.cli(["event", "-coalesce=false", odd, "a\nbé"]);
     await agent.cli(["event", "-coalesce=false", "empty"]);
     await agent.cli(["query", "-timeout=200ms", odd, "payload"]);
-    await agent.cli(["tags", "-set", `seen=${odd}`, "-set", `long=${"v".repeat(200)}`]);
+    // The value identifies this test's update. That of an earlier test may reach only one monitor.
+    const marker = `${kind}-${"v".repeat(200)}`;
+    await agent.cli(["tags", "-set", `seen=${odd}`, "-set", `long=${marker}`]);
+    const isUpdate = (info: string): boolean => info.includes('"member-update"');
+    const isOwnUpdate = (info: string): boolean => isUpdate(info) && info.includes(marker);
     const shown: string[][] = [];
     for (const { text, child, exited } of monitors) {
-      await until("the update is shown", () => text().includes("vvv"), { last: text });
+      await until("the update is shown", () => eventInfos(text()).some(isOwnUpdate), {
+        last: text,
+      });
       child.kill("SIGINT");
       expect(await exited).toBe(0);
-      const infos = [...text().matchAll(/^Event Info:\n((?:\t.*\n)+)/gm)].map(([, lines]) =>
-        (lines as string).split("\n").sort().join("\n"),
-      );
-      // An update of an earlier test may come late, and to one monitor only.
-      shown.push(infos.filter((info) => !info.includes('"member-update"') || info.includes("vvv")));
+      shown.push(eventInfos(text()).filter((info) => !isUpdate(info) || isOwnUpdate(info)));
     }
     expect(shown[0]).toHaveLength(4);
     expect(shown[1]).toEqual(shown[0]);
@@ -343,17 +365,20 @@ describe.skipIf(missingPrograms("serf").length > 0)("the command line, ours and 
     }
   });
 
-  test("reachability misses a member that is suddenly gone, from all", async () => {
-    const gone = await start("serf", "gone", 3, [`-join=${ip(1)}:7946`]);
+  test("reachability names a live member that does not acknowledge, from all", async () => {
+    // This member answers probes but not queries. A killed agent would be declared failed at some
+    // point during the test, and reachability ignores failed members.
+    const silent = new Observer("silent", ip(3));
+    await silent.open();
+    onTestFinished(() => silent.close());
+    for (const agent of agents.values()) await silent.join(agent.ip);
     await until("all see it", async () => {
       for (const agent of agents.values()) {
-        if ((await agent.statuses()).gone !== "alive") return false;
+        if ((await agent.statuses()).silent !== "alive") return false;
       }
       return true;
     });
-    gone.signal("SIGKILL");
-    await gone.exited;
-    for (const [who, { code, stdout }] of await allAtOnce(["reachability"])) {
+    for (const [who, { code, stdout }] of await allQuery(["reachability"])) {
       // The advice after that is in our own words.
       expect({ who, code, lines: stdout.split("\n").slice(0, 4) }).toEqual({
         who,
@@ -362,7 +387,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("the command line, ours and 
           "Total members: 3, live members: 3",
           "Starting reachability test...",
           "Received less acks than live nodes! Missing acks from:",
-          "\tgone",
+          "\tsilent",
         ],
       });
     }
@@ -385,10 +410,23 @@ describe.skipIf(missingPrograms("serf").length > 0)("the command line, ours and 
   });
 });
 
+/** Both monitors subscribe to events before they ask for the log, so a log line proves the subscription. */
+async function untilSubscribed(text: () => string): Promise<void> {
+  await until("the backlog is shown", () => /^\d{4}\/.* \[INFO\] /m.test(text()), { last: text });
+}
+
+/** The events in a monitor's output, each with its fields sorted. */
+function eventInfos(text: string): string[] {
+  return [...text.matchAll(/^Event Info:\n((?:\t.*\n)+)/gm)].map(([, lines = ""]) =>
+    lines.split("\n").sort().join("\n"),
+  );
+}
+
 /** A client command that goes on until it is told to stop. */
 function follow(client: Kind, args: readonly string[]) {
   const child =
     client === "serf" ? spawn("serf", args) : spawn(process.execPath, [gossipdBin, ...args]);
+  onTestFinished(() => void child.kill("SIGKILL"));
   let shown = "";
   child.stdout.setEncoding("utf8").on("data", (part: string) => {
     shown += part;

@@ -1,7 +1,14 @@
 import type { Kind } from "../../src/kit/agent-program.js";
-import type { Agent, CliResult } from "./agents.js";
+import { patience, until } from "../../src/kit/waiting.js";
+import { type Agent, type CliResult, runCli } from "./agents.js";
 
 const kinds: readonly Kind[] = ["serf", "gossipd"];
+
+/**
+ * The timeout for a query whose answers are compared. A client prints its totals only when the timeout
+ * expires, so tests run such queries at the same time with {@link Cells.query}.
+ */
+export const longQueryTimeout = "-timeout=10s";
 
 /** What came of one command, asked by one program of one agent. */
 export interface Cell {
@@ -13,6 +20,8 @@ export interface Cell {
 /** An agent of either kind, and the four ways in which a client of either kind can ask them. */
 export class Cells {
   readonly #agents: ReadonlyMap<Kind, Agent>;
+  /** Resolves when the agent has accepted the last query that was queued for it. */
+  readonly #lastDispatch = new Map<Agent, Promise<unknown>>();
 
   constructor(agents: ReadonlyMap<Kind, Agent>) {
     this.#agents = agents;
@@ -38,11 +47,49 @@ export class Cells {
     return cells;
   }
 
+  /**
+   * Runs a command that sends a query, in the order of {@link atOnce}. Concurrent calls wait for their
+   * answers together, but each agent is given one query at a time: Serf can assign the same Lamport
+   * time to two simultaneous queries, and then drops the replies to one of them.
+   */
+  async query(args: readonly string[]): Promise<Cell[]> {
+    return await Promise.all(
+      this.#pairs().map(async ({ client, agent }) => {
+        const previous = this.#lastDispatch.get(agent) ?? Promise.resolve();
+        const dispatch = previous.then(() => dispatchQuery(client, agent, args));
+        this.#lastDispatch.set(agent, dispatch);
+        const { finished } = await dispatch;
+        return { client, agent: agent.kind, result: await finished };
+      }),
+    );
+  }
+
   #pairs(): { client: Kind; agent: Agent }[] {
     return kinds.flatMap((client) =>
       [...this.#agents.values()].map((agent) => ({ client, agent })),
     );
   }
+}
+
+/** Starts a client, and resolves when the agent has received its query or the client has exited. */
+async function dispatchQuery(
+  client: Kind,
+  agent: Agent,
+  [command = "", ...args]: readonly string[],
+): Promise<{ readonly finished: Promise<CliResult> }> {
+  const logOffset = agent.output.length;
+  let hasExited = false;
+  const finished = runCli(client, [command, `-rpc-addr=${agent.rpc}`, ...args], {
+    timeout: patience,
+  }).finally(() => {
+    hasExited = true;
+  });
+  await until(
+    `${agent.name} receives the query`,
+    () => hasExited || agent.output.includes("Requesting query send", logOffset),
+    { every: 10 },
+  );
+  return { finished };
 }
 
 /**
