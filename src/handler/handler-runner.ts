@@ -21,6 +21,8 @@ export interface RunOptions {
   /** What it reads, or the descriptor from which it does; that stays the caller's to close. */
   readonly stdin: Bytes | number;
   readonly environment: Environment;
+  /** The working directory (default: that of this process). */
+  readonly cwd?: string;
   /** How long it may run before it is told to end (SIGTERM); 0 means as long as it likes. */
   readonly timeout: Millis;
   /** The clock of the limits, by default the real one. */
@@ -68,9 +70,10 @@ export class ScriptRun {
   #killed: Promise<void> | undefined;
 
   constructor(options: RunOptions) {
-    const { environment, onTimeout, script, stdin, timeout } = options;
+    const { cwd, environment, onTimeout, script, stdin, timeout } = options;
     this.#schedule = options.schedule ?? schedule;
     this.child = new Child(["/bin/sh", "-c", joined, script], {
+      cwd,
       env: environment,
       stdin,
       output: (chunk) => this.#tail.write(chunk),

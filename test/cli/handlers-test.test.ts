@@ -1,12 +1,19 @@
-import { existsSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import {
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { type BenchTask, givenTo, runBench } from "../../src/cli/handlers/bench.js";
 import { benchText, warningsOf } from "../../src/cli/handlers/bench-report.js";
-import { folderState } from "../../src/cli/handlers/folder-state.js";
 import { readMembers, sampleMembers } from "../../src/cli/handlers/members-file.js";
-import { putBack } from "../../src/cli/handlers/put-back.js";
 import { runCommandLine } from "../../src/cli/main.js";
 import { handlerInput } from "../../src/handler/handler-input.js";
 import { until } from "../../src/kit/waiting.js";
@@ -21,20 +28,23 @@ function folder(): string {
 
 /** Tries a script out that knows its watched folder as `$DIR`. */
 async function tried(script: string, more: Partial<BenchTask> = {}) {
-  const dir = folder();
+  const dir = more.cwd ?? folder();
   const task: BenchTask = {
     script,
     told: { kind: "member-join", members: sampleMembers },
     self: { ...(sampleMembers[0] as (typeof sampleMembers)[0]), name: "me", tags: new Map() },
     environment: { PATH: process.env.PATH, DIR: dir, GOSSIPD_RPC_AUTH: "secret" },
+    cwd: dir,
     folders: [dir],
     timeout: 10_000,
     hostile: true,
     ...more,
   };
   const report = await runBench(task);
-  const keptIn = report.hostile?.putBack.keptIn ?? null;
-  if (keptIn !== null) onTestFinished(() => rmSync(keptIn, { recursive: true, force: true }));
+  for (const { backup } of report.hostile?.putBack.left ?? []) {
+    if (backup === null) continue;
+    onTestFinished(() => rmSync(dirname(backup), { recursive: true, force: true }));
+  }
   const warnings = warningsOf(report);
   return { dir, report, task, warnings, ids: warnings.map(({ id }) => id) };
 }
@@ -136,118 +146,135 @@ describe("what it warns of", () => {
 });
 
 test("the changes to files are shown as they are after the run as the agent does it", async () => {
-  const { dir, report, warnings } = await tried('cat >>"$DIR/list"; rm -f "$DIR/none"');
+  const { dir, report, warnings } = await tried("cat >>list; rm -f none");
   expect(await benchText(report, warnings)).toContain(`  created: ${dir}/list
     --- /dev/null
     +++ ${dir}/list
     @@ -0,0 +1,2 @@
     +web1\\t192.0.2.1\\tweb\\tport=8080,role=web
     +web2\\t192.0.2.2\\tweb\\tport=8080,role=web,zone=b
-With hostile tags: exit status 0; the watched files that changed meanwhile were put back
+With hostile tags: exit status 0
+  changed in a private copy only: ${dir}/list
 Warnings: none
 `);
   expect(readFileSync(join(dir, "list"), "utf8").split("\n")).toHaveLength(3);
 });
 
-test("files that the hostile run changes, makes or removes are what they were", async () => {
-  const dir = folder();
-  const path = (name: string): string => join(dir, name);
-  for (const name of ["changed", "removed", "mode"])
-    writeFileSync(path(name), "kept\n", { mode: 0o640 });
-  const script = `if grep -q x7a; then cd ${dir}; echo no >changed; rm removed; chmod 777 mode; mkdir sub; echo >sub/new; fi`;
-  const { report } = await tried(script, { folders: [dir] });
-  expect(report.files).toEqual([]);
-  expect(["changed", "removed", "mode"].map((name) => readFileSync(path(name), "utf8"))).toEqual([
-    "kept\n",
-    "kept\n",
-    "kept\n",
-  ]);
-  expect(existsSync(path("sub/new"))).toBe(false);
-});
-
-describe("files are put back", () => {
-  /** `change` is made during the run, `later` after its end. */
-  function afterRun(change: (dir: string) => void, later: (dir: string) => void = () => {}) {
-    const dir = folder();
-    writeFileSync(join(dir, "log"), "one\n");
-    const before = folderState([dir]);
-    change(dir);
-    const after = folderState([dir]);
-    const endedAt = Date.now() + 1;
-    later(dir);
-    const back = putBack({ before, after, endedAt, isOwn: () => false });
-    const { keptIn } = back;
-    if (keptIn !== null) onTestFinished(() => rmSync(keptIn, { recursive: true }));
-    const log = join(dir, "log");
-    return { back, dir, log, text: existsSync(log) ? readFileSync(log, "utf8") : undefined };
-  }
-
-  const write =
-    (name: string, text: string) =>
-    (dir: string): void =>
-      writeFileSync(join(dir, name), text);
-
-  test("but not those that an operator changed after the script's end", () => {
-    const { back, log, text } = afterRun(write("log", "one\ntwo\n"), write("log", "1\n2\nthree\n"));
-    expect(text).toBe("1\n2\nthree\n");
-    expect(back).toEqual({
-      done: [],
-      left: [{ path: log, reason: "changed after the script's end" }],
+describe("the hostile run", () => {
+  test("changes only a private copy when the script uses relative paths", async () => {
+    const cwd = folder();
+    const names = ["changed", "mode", "removed"];
+    for (const name of names) writeFileSync(join(cwd, name), "kept\n", { mode: 0o600 });
+    const script =
+      "if grep -q x7a; then echo no >changed; rm removed; chmod 777 mode; mkdir sub; echo >sub/new; fi";
+    const { report } = await tried(script, { cwd });
+    expect(readdirSync(cwd).sort()).toEqual(names);
+    for (const name of names) expect(readFileSync(join(cwd, name), "utf8")).toBe("kept\n");
+    expect(report.hostile?.putBack).toEqual({
+      done: [...names, "sub/new"].map((name) => join(cwd, name)),
+      left: [],
       keptIn: null,
     });
-    const made = afterRun(write("new", "a"), write("new", "theirs"));
-    expect(readFileSync(join(made.dir, "new"), "utf8")).toBe("theirs");
-    const again = afterRun((dir) => rmSync(join(dir, "log")), write("log", "theirs"));
-    expect(again.text).toBe("theirs");
   });
 
-  test("but nothing that took the place of a file is written over or followed", () => {
-    const target = join(folder(), "target");
-    writeFileSync(target, "theirs");
-    const { back, log } = afterRun((dir) => {
-      rmSync(join(dir, "log"));
-      symlinkSync(target, join(dir, "log"));
-    });
-    expect(readFileSync(target, "utf8")).toBe("theirs");
-    expect(back.left.map(({ path }) => path)).toEqual([log]);
+  test("finds scripts, large files, links, node_modules and parent directories from the copy", async () => {
+    const parent = folder();
+    const cwd = join(parent, "work");
+    mkdirSync(join(cwd, "node_modules"), { recursive: true });
+    for (const name of ["../sibling", "node_modules/a"]) writeFileSync(join(cwd, name), "a");
+    writeFileSync(join(cwd, "large"), "a".repeat(1_048_577));
+    symlinkSync("../sibling", join(cwd, "link"));
+    const source = "#!/bin/sh\ncat - large link node_modules/a ../sibling >/dev/null\n";
+    writeFileSync(join(cwd, "handler.sh"), source, { mode: 0o755 });
+    const { ids, report } = await tried("./handler.sh", { cwd });
+    expect(ids).toEqual([]);
+    expect(report.hostile?.trial.exitStatus).toBe(0);
+    expect(readdirSync(parent).sort()).toEqual(["sibling", "work"]);
+    expect(readdirSync(join(cwd, "node_modules"))).toEqual(["a"]);
   });
 
-  test("and what others may have written during the run is kept", () => {
-    const { back, log, text } = afterRun(write("log", "one\ntheirs\n"));
-    expect(text).toBe("one\n");
-    expect(back.done).toEqual([log]);
-    expect(readFileSync(join(back.keptIn ?? "", "0-log"), "utf8")).toBe("one\ntheirs\n");
+  test("detects a split value in a file of the private copy", async () => {
+    const { ids } = await tried(`set -f; ${readRows}; do echo $tags >>out; done`);
+    expect(ids).toEqual(["value-split"]);
   });
 
-  test("and kept as they were, too, if not all that is new in them is of hostile members", async () => {
-    const dir = folder();
-    const script = `echo line >>${dir}/log; if grep -q x7a; then echo x7a >>${dir}/log; echo theirs >>${dir}/log; fi`;
-    const { report, warnings } = await tried(script, { folders: [dir] });
-    expect(readFileSync(join(dir, "log"), "utf8")).toBe("line\n");
-    const keptIn = report.hostile?.putBack.keptIn ?? "";
-    expect(readFileSync(join(keptIn, "0-log"), "utf8")).toBe("line\nline\nx7a\ntheirs\n");
-    expect(await benchText(report, warnings)).toContain(`is kept in ${keptIn}\n`);
-  });
-
-  test("but those over the limit are left and named", async () => {
-    const dir = folder();
-    const large = join(dir, "large");
-    writeFileSync(large, "a".repeat(1_048_577));
-    const script = `if grep -q x7a; then echo >>${large}; echo x7a >${dir}/small; fi`;
-    const { report, warnings } = await tried(script, { folders: [dir] });
+  test("reports test data in a real file and saves the previous content", async () => {
+    const { dir, report, warnings } = await tried('cat >"$DIR/list"');
+    const [change] = report.hostile?.putBack.left ?? [];
+    expect(readFileSync(join(dir, "list"), "utf8")).toContain(report.hostile?.marker);
+    expect(readFileSync(change?.backup ?? "", "utf8")).toBe(report.files[0]?.after);
     expect(await benchText(report, warnings)).toContain(
-      `of 2 watched files that changed meanwhile 1 were put back
-  left as it is: ${large} (larger than 1 MiB, or cannot be read)
+      `  not reverted: ${dir}/list (changed, and contains hostile test data)
+    previous content: ${change?.backup}
 `,
     );
-    expect(report.hostile?.putBack.keptIn).toBeNull();
-    expect(existsSync(join(dir, "small"))).toBe(false);
   });
 
-  test("as the help says", async () => {
-    const terminal = new FakeTerminal({});
-    await runCommandLine(["handlers", "test", "-help"], terminal);
-    expect(terminal.stdout.replace(/\s+/g, " ")).toContain("up to 1 MiB each, and their mode");
+  test("ignores test data that an earlier run left in a file", async () => {
+    const script = 'cat >>"$DIR/log"';
+    const { dir } = await tried(script);
+    expect((await tried(script, { cwd: dir })).ids).toEqual([]);
+  });
+
+  test("warns of a write outside the watched directories that leaves test data", async () => {
+    const path = join(folder(), "proxy.cfg");
+    const { ids, report } = await tried(`cat >new && cp new ${path}`);
+    expect(ids).toEqual(["wrote-outside"]);
+    expect(report.outside).toEqual([path]);
+  });
+});
+
+describe("writes by another program", () => {
+  /** Tests a script that writes no watched file, and calls `write` in the middle of its hostile run. */
+  async function testDuring(cwd: string, write: () => void, command = "true") {
+    const signals = folder();
+    const pause = ': >"$SIGNALS/paused"; until [ -e "$SIGNALS/resume" ]; do sleep 0.02; done';
+    const result = tried(`${command}; if grep -q x7a; then ${pause}; fi`, {
+      cwd,
+      environment: { PATH: process.env.PATH, SIGNALS: signals },
+      timeout: 200_000,
+    });
+    await until("the hostile run", () => existsSync(join(signals, "paused")), { every: 5 });
+    write();
+    writeFileSync(join(signals, "resume"), "");
+    return await result;
+  }
+
+  test("are reported, are not reverted, and cause no warning", async () => {
+    const cwd = folder();
+    for (const name of ["log", "old"]) writeFileSync(join(cwd, name), "one\n");
+    const { ids, report } = await testDuring(cwd, () => {
+      writeFileSync(join(cwd, "log"), "one\ntwo\n");
+      writeFileSync(join(cwd, "upload"), "x7a x7globbed\n");
+      rmSync(join(cwd, "old"));
+    });
+    expect(readdirSync(cwd).sort()).toEqual(["log", "upload"]);
+    expect(readFileSync(join(cwd, "log"), "utf8")).toBe("one\ntwo\n");
+    expect(ids).toEqual([]);
+    expect(report.hostile?.putBack.done).toEqual([]);
+    expect(report.hostile?.putBack.left.map(({ path, reason }) => `${path}: ${reason}`)).toEqual([
+      `${cwd}/log: changed by the script or by another program`,
+      `${cwd}/old: removed by the script or by another program`,
+      `${cwd}/upload: created by the script or by another program`,
+    ]);
+  });
+
+  test("to an outside file that the script only reads cause no warning", async () => {
+    const log = join(folder(), "app.log");
+    writeFileSync(log, "one\n");
+    const write = (): void => writeFileSync(log, "two\n");
+    const { ids, report } = await testDuring(folder(), write, `wc -l ${log}`);
+    expect(ids).toEqual([]);
+    expect(report).toMatchObject({ outside: [], outsideUnattributed: [log] });
+  });
+
+  test("may exceed the limit on watched files, which applies only at the start", async () => {
+    const cwd = folder();
+    const { ids } = await testDuring(cwd, () => {
+      for (let index = 0; index <= 5_000; index += 1) writeFileSync(join(cwd, `${index}`), "");
+    });
+    expect(ids).toEqual([]);
+    await expect(tried("true", { cwd })).rejects.toThrow("has more than 5000 files");
   });
 });
 

@@ -4,9 +4,8 @@ import type { Bytes, Millis } from "../../base/units.js";
 import { slowAfter } from "../../handler/handler-runner.js";
 import type { Environment } from "../../system/process-group.js";
 import { escapeControls } from "../output.js";
-import type { BenchReport } from "./bench.js";
+import type { BenchReport, HostileChanges } from "./bench.js";
 import type { ChangedFile } from "./folder-state.js";
-import type { PutBack } from "./put-back.js";
 import { outputText } from "./text.js";
 import type { ScriptTrial } from "./trial.js";
 
@@ -74,33 +73,36 @@ export async function benchText(
   report: BenchReport,
   warnings: readonly Warning[],
 ): Promise<string> {
-  const { files, hostile, trial } = report;
+  const { files, hostile, outsideUnattributed, trial } = report;
   const status = trial.exitStatus ?? "none";
   const lines = [`Exit status: ${status} in ${formatDuration(trial.tookMillis)}\n`];
   lines.push(trial.output === "" ? "Output: none\n" : `Output:\n${outputText(trial.output)}`);
-  lines.push(files.length === 0 ? "Files: none changed\n" : "Files:\n");
+  lines.push(
+    files.length === 0
+      ? "Files: none changed\n"
+      : "Files changed by the script or by another program:\n",
+  );
   for (const file of files) lines.push(await fileText(file));
   if (hostile !== undefined) {
-    lines.push(`With hostile tags: exit status ${hostile.trial.exitStatus ?? "none"}; `);
-    lines.push(putBackText(hostile.putBack));
+    lines.push(`With hostile tags: exit status ${hostile.trial.exitStatus ?? "none"}\n`);
+    lines.push(hostileChangesText(hostile.putBack));
+  }
+  if (outsideUnattributed.length > 0) {
+    lines.push("Other files that the script names, changed by it or by another program:\n");
+    for (const path of outsideUnattributed) lines.push(`  ${escapeControls(path)}\n`);
   }
   lines.push(warnings.length === 0 ? "Warnings: none\n" : "Warnings:\n");
   for (const { text } of warnings) lines.push(`  - It ${escapeControls(text)}\n`);
   return lines.join("");
 }
 
-function putBackText({ done, keptIn, left }: PutBack): string {
-  const all = done.length + left.length;
-  if (all === 0) return "no watched file changed meanwhile\n";
-  let text =
-    left.length === 0
-      ? "the watched files that changed meanwhile were put back\n"
-      : `of ${all} watched files that changed meanwhile ${done.length} were put back\n`;
-  for (const { path, reason } of left) {
-    text += `  left as it is: ${escapeControls(path)} (${reason})\n`;
+function hostileChangesText({ done, left }: HostileChanges): string {
+  const lines = done.map((path) => `changed in a private copy only: ${path}`);
+  for (const { backup, path, reason } of left) {
+    lines.push(`not reverted: ${path} (${reason})`);
+    if (backup !== null) lines.push(`  previous content: ${backup}`);
   }
-  if (keptIn === null) return text;
-  return `${text}  what they held before that, as others may have written it, is kept in ${keptIn}\n`;
+  return lines.map((line) => `  ${escapeControls(line)}\n`).join("");
 }
 
 /** What a script is given, for people: its variables, and each line of its standard input. */

@@ -1,4 +1,12 @@
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
+import {
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  realpathSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from "node:fs";
 import { tmpdir } from "node:os";
 import { delimiter, join, relative, resolve } from "node:path";
 import type { Member } from "../../base/member.js";
@@ -12,9 +20,11 @@ import {
 } from "../../handler/handler-input.js";
 import { isExecutable, kindOfPath, placesOf } from "../../system/paths.js";
 import type { Environment } from "../../system/process-group.js";
-import { type ChangedFile, changesBetween, folderState } from "./folder-state.js";
-import { sampleMember } from "./members-file.js";
-import { type PutBack, putBack } from "./put-back.js";
+import { copyDirectory } from "./directory-copy.js";
+import { type ChangedFile, changesBetween, checkWatchable, folderState } from "./folder-state.js";
+import { HostileMembers, type Mishandling } from "./hostile-members.js";
+import { findOutsideChanges } from "./outside-changes.js";
+import { describeSharedChanges, type SharedChange } from "./shared-changes.js";
 import { type ScriptTrial, tryOut } from "./trial.js";
 
 /** What a script is tried out with. */
@@ -24,7 +34,9 @@ export interface BenchTask {
   readonly self: Member;
   /** What it inherits. */
   readonly environment: Environment;
-  /** Absolute. */
+  /** The absolute path of the working directory. */
+  readonly cwd: string;
+  /** The absolute paths of the watched directories, including the working directory. */
   readonly folders: readonly string[];
   readonly timeout: Millis;
   /** Also with members whose tags are hostile. */
@@ -33,20 +45,33 @@ export interface BenchTask {
 
 export interface BenchReport {
   readonly trial: ScriptTrial;
+  /** The watched files that changed during the first run, whichever program changed them. */
   readonly files: readonly ChangedFile[];
-  /** Paths that it wrote to and that are in none of the folders. */
+  /** Files outside the watched directories that the script wrote. */
   readonly outside: readonly string[];
+  /** Files outside the watched directories that the script names, and that any program may have changed. */
+  readonly outsideUnattributed: readonly string[];
   /** Undefined if that was not tried. */
   readonly hostile: HostileRun | undefined;
 }
 
 interface HostileRun {
   readonly trial: ScriptTrial;
-  /** What the script did to a hostile value that no script should. */
-  readonly mishandling: Readonly<Record<"executed" | "globbed" | "split", boolean>>;
-  readonly putBack: PutBack;
+  /** The random string that identifies the test data of this run. */
+  readonly marker: string;
+  readonly mishandling: Mishandling;
+  readonly putBack: HostileChanges;
   /** The commands that it called, each with its arguments. */
   readonly commands: readonly (readonly string[])[];
+}
+
+/** The files that changed during the hostile run. The field names are part of the JSON output. */
+export interface HostileChanges {
+  /** Files that the script changed only in its private copy of the working directory, by their real paths. */
+  readonly done: readonly string[];
+  readonly left: readonly SharedChange[];
+  /** Always null, because no file is overwritten. Programs that read the JSON output expect the field. */
+  readonly keptIn: null;
 }
 
 /** Larger scripts are not searched for commands and paths. */
@@ -57,15 +82,6 @@ const maxCommands = 64;
 
 /** How much of the record is read. */
 const maxRecordBytes = 4 * 1_048_576;
-
-/** Words that no script has of its own. */
-const [first, second] = ["x7a", "x7b"];
-
-/** The file that a glob of the hostile value meets. */
-const globbedName = "x7globbed";
-
-/** The file that a hostile value makes if a shell runs it. */
-const executedName = "x7executed";
 
 /** Exactly what the agent would give to the script. */
 export function givenTo({ environment, self, told }: BenchTask) {
@@ -79,76 +95,76 @@ export function ownVariables(task: BenchTask): Environment {
   return { ...handlerEnvironment(task.told, task.self, {}), SERF_RPC_ADDR };
 }
 
-/** Runs the script for real: once as the agent would, and once more with hostile members; see {@link putBack}. */
+/** Runs the script once as the agent would, and once more with hostile members. */
 export async function runBench(task: BenchTask): Promise<BenchReport> {
-  const { folders, script, timeout } = task;
+  const { cwd, folders, script, timeout } = task;
+  checkWatchable(folders);
   const before = folderState(folders);
-  const begunAt = Date.now();
-  const trial = await tryOut({ script, timeout, ...givenTo(task) });
+  const startedAt = Date.now();
+  const trial = await tryOut({ script, cwd, timeout, ...givenTo(task) });
   const files = changesBetween(before, folderState(folders));
-  const texts = scriptTexts(script);
-  const hostile = task.hostile ? await runHostile(task, texts) : undefined;
-  const words = [...texts, ...(hostile?.commands ?? []).flat()];
-  return { trial, files, outside: writtenOutside(words, folders, begunAt), hostile };
+  const sources = scriptTexts(script, cwd);
+  const hostile = task.hostile ? await runHostile(task, sources) : undefined;
+  const { unattributed, written } = findOutsideChanges({
+    sources,
+    commandArguments: hostile?.commands.flat() ?? [],
+    watched: folders,
+    startedAt,
+    marker: hostile?.marker,
+  });
+  return { trial, files, outside: written, outsideUnattributed: unattributed, hostile };
 }
 
-async function runHostile(task: BenchTask, texts: string[]): Promise<HostileRun | undefined> {
-  const { folders, script, timeout, told } = task;
+/**
+ * Runs the script with hostile members in a private copy of the working directory, which is then deleted.
+ * Changes to the real directories are only reported, because any program could have made them.
+ */
+async function runHostile(task: BenchTask, sources: string[]): Promise<HostileRun | undefined> {
+  const { cwd, folders, script, timeout, told } = task;
   if (!("members" in told)) return undefined;
-  const root = mkdtempSync(join(tmpdir(), "gossipd-handlers-test-"));
+  const scratch = realpathSync(mkdtempSync(join(tmpdir(), "gossipd-handlers-test-")));
   try {
-    const bait = join(root, "bait");
-    mkdirSync(bait);
-    writeFileSync(join(bait, globbedName), "");
-    const value = hostileValue(bait);
-    const members = withHostileMembers(told.members, value);
+    const hostile = new HostileMembers(join(scratch, "bait"));
+    const members = hostile.addTo(told.members);
     const { environment, stdin } = givenTo({ ...task, told: { ...told, members } });
     const path = environment.PATH ?? "/usr/local/bin:/usr/bin:/bin";
-    const standIns = join(root, "commands");
-    makeStandIns(standIns, texts, path);
+    const standIns = join(scratch, "commands");
+    makeStandIns(standIns, sources, path);
     const recorded = { ...environment, PATH: `${standIns}${delimiter}${path}` };
-    const before = folderState(folders);
-    const trial = await tryOut({ script, timeout, stdin, environment: recorded });
-    // A file's time has fractions of a millisecond.
-    const endedAt = Date.now() + 1;
-    const after = folderState(folders);
-    const back = putBack({ before, after, endedAt, isOwn: bearsTraces });
-    const changes = changesBetween(before, after);
-    const written = changes.flatMap(({ after: text = "", path: file }) => [file, text]);
+    const copy = copyDirectory(cwd, join(scratch, "copy"), scratch);
+
+    const [copyBefore, sharedBefore] = [folderState([copy]), folderState(folders, scratch)];
+    const trial = await tryOut({ script, cwd: copy, timeout, stdin, environment: recorded });
+    const copyChanges = changesBetween(copyBefore, folderState([copy]));
+    const sharedChanges = changesBetween(sharedBefore, folderState(folders, scratch));
+
     const commands = recordedCalls(standIns);
-    const traces = [trial.output, ...written, ...commands.flat()];
-    const mishandling = findMishandling(value, bait, traces);
-    return { trial, mishandling, putBack: back, commands };
+    const written = [...copyChanges, ...sharedChanges].flatMap((file) => [
+      file.path,
+      file.after ?? "",
+    ]);
+    const mishandling = hostile.findMishandling([trial.output, ...written, ...commands.flat()]);
+    const { marker } = hostile;
+    const done = copyChanges.map((file) => join(cwd, relative(copy, file.path)));
+    const left = describeSharedChanges(sharedChanges, sharedBefore, marker);
+    return { trial, marker, mishandling, putBack: { done, left, keptIn: null }, commands };
   } finally {
-    rmSync(root, { recursive: true, force: true });
+    rmSync(scratch, { recursive: true, force: true });
   }
 }
 
 /** The command line, and the files that it names. */
-function scriptTexts(script: string): string[] {
+function scriptTexts(script: string, cwd: string): string[] {
   const files = script.split(/[\s;|&()<>"'`]+/).flatMap((word) => {
     if (!word.includes("/")) return [];
     try {
-      const path = resolve(word);
+      const path = resolve(cwd, word);
       return statSync(path).size <= maxScriptBytes ? [readFileSync(path, "utf8")] : [];
     } catch {
       return [];
     }
   });
   return [script, ...files];
-}
-
-/** Absolute paths that a script or its commands name, that are in none of `folders` and changed since `at`. */
-function writtenOutside(words: string[], folders: readonly string[], at: number): string[] {
-  const paths = new Set(words.flatMap((word) => word.match(/(?<![\w.$}/])\/[\w.+@/-]+/g) ?? []));
-  return [...paths].filter((path) => {
-    if (/^\/(proc|dev|sys)(\/|$)/.test(path) || path.includes("gossipd-handlers-test-"))
-      return false;
-    if (folders.some((folder) => !relative(folder, path).startsWith(".."))) return false;
-    // Others write into shared folders all the time.
-    if (kindOfPath(path) !== "file") return false;
-    return (statSync(path, { throwIfNoEntry: false })?.mtimeMs ?? 0) >= at;
-  });
 }
 
 /**
@@ -175,45 +191,4 @@ function recordedCalls(folder: string): HostileRun["commands"] {
   const text = readFileSync(`${folder}.record`).toString("utf8", 0, maxRecordBytes);
   const calls = text.split("\0\0").map((call) => call.split("\0").filter((word) => word !== ""));
   return calls.filter((call) => call.length > 0);
-}
-
-/**
- * A tag's value as a hostile member could set it: blanks that a shell takes for the end of a word, a pattern
- * that it replaces by file names of `bait`, and commands that it runs if the value is evaluated.
- */
-function hostileValue(bait: string): string {
-  const touch = `touch ${bait}/${executedName}`;
-  return `${first}  ${second} ${bait}/* ;${touch}; $(${touch}) \`${touch}\``;
-}
-
-/** `members`, and beside them for each tag that they have one with a hostile value in it, and one more. */
-function withHostileMembers(members: readonly Member[], value: string): readonly Member[] {
-  const [model = sampleMember("x7", [192, 0, 2, 7], {})] = members;
-  const keys = new Set(members.flatMap(({ tags }) => [...tags.keys()]));
-  const hostile = [...keys, "x7tag"].map((key, index) => ({
-    ...model,
-    name: `x7member${index}`,
-    tags: new Map([...model.tags, [key, value]]),
-  }));
-  return [...members, ...hostile];
-}
-
-/** True if all that is new in a file tells that it was made of hostile members. */
-function bearsTraces({ after = "", before = "" }: ChangedFile): boolean {
-  const old = new Set(before.split("\n"));
-  const added = after.split("\n").filter((line) => line !== "" && !old.has(line));
-  const traces = [first, second, "x7member"];
-  return added.length > 0 && added.every((line) => traces.some((trace) => line.includes(trace)));
-}
-
-/** Looks for traces in all that a script wrote, and in the arguments of the commands that it called. */
-function findMishandling(value: string, bait: string, texts: string[]): HostileRun["mishandling"] {
-  const everything = texts.map((text) => text.replaceAll(value, ""));
-  // A script that takes blanks out or encodes them leaves something else behind the first word.
-  const broken = new RegExp(`${first}(?=[\\s"',]|$)`, "m");
-  return {
-    executed: kindOfPath(join(bait, executedName)) !== "missing",
-    globbed: everything.some((text) => text.includes(globbedName)),
-    split: everything.some((text) => broken.test(text)),
-  };
 }

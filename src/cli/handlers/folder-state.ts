@@ -3,20 +3,18 @@ import { lstatSync, readdirSync, readFileSync, type Stats } from "node:fs";
 import { join } from "node:path";
 import { OperatorError } from "../../base/errors.js";
 import { systemCode } from "../../base/system-texts.js";
+import { unlessRefused } from "../../system/paths.js";
 
 /** Files of one folder that are watched; in one with more no change can be told. */
-const maxFiles = 5_000;
+export const maxFiles = 5_000;
 
 /** A larger file is only known by its size and time. */
-const maxFileBytes = 1_048_576;
+export const maxFileBytes = 1_048_576;
 
 /** Folders that hold no configuration. */
-const skipped: ReadonlySet<string> = new Set([".git", "node_modules"]);
+export const skippedDirectories: ReadonlySet<string> = new Set([".git", "node_modules"]);
 
-/** They tell which file it is and when it was touched. Every change moves `ctimeMs`, and no program can set it. */
-const stampFields = ["ino", "size", "mtimeMs", "ctimeMs"] as const;
-
-export interface FileState extends Pick<Stats, (typeof stampFields)[number] | "mode"> {
+export interface FileState extends Pick<Stats, "size" | "mtimeMs" | "mode"> {
   /** Undefined if it is too large or cannot be read. */
   readonly content: Buffer | undefined;
 }
@@ -33,18 +31,33 @@ export interface ChangedFile {
   readonly after: string | undefined;
 }
 
-/** Throws {@link OperatorError} if a folder cannot be read or has too many files. */
-export function folderState(folders: readonly string[]): FolderState {
+/** Throws {@link OperatorError} if a directory cannot be read or has too many files to be watched. */
+export function checkWatchable(directories: readonly string[]): void {
+  for (const directory of directories) {
+    let count = 0;
+    for (const _path of filesIn(directory, true)) {
+      count += 1;
+      if (count <= maxFiles) continue;
+      throw new OperatorError(
+        `${directory}: has more than ${maxFiles} files, too many to see which the script changes; run it in another folder`,
+      );
+    }
+  }
+}
+
+/**
+ * Takes a snapshot of the files in `directories`, except for those in the directory `excluded`. Throws
+ * {@link OperatorError} if one of `directories` cannot be read.
+ */
+export function folderState(directories: readonly string[], excluded?: string): FolderState {
   const files = new Map<string, FileState>();
-  for (const folder of folders) {
-    const before = files.size;
-    for (const path of filesIn(folder, true)) {
-      files.set(path, fileState(path));
-      if (files.size - before > maxFiles) {
-        throw new OperatorError(
-          `${folder}: has more than ${maxFiles} files, too many to see which the script changes; run it in another folder`,
-        );
-      }
+  for (const directory of directories) {
+    let count = 0;
+    for (const path of filesIn(directory, true, excluded)) {
+      count += 1;
+      // Other programs can add files during the test. That must neither fail it nor exhaust memory.
+      const state = fileState(path, count <= maxFiles);
+      if (state !== undefined) files.set(path, state);
     }
   }
   return files;
@@ -56,21 +69,13 @@ export function changesBetween(before: FolderState, after: FolderState): readonl
   return paths.flatMap((path) => changedFile(path, before.get(path), after.get(path)) ?? []);
 }
 
-/** True if the file at `path` is still as `seen`, or still missing. One that we may not see counts as missing. */
-export function isUntouched(path: string, seen: FileState | undefined): boolean {
-  try {
-    const now = lstatSync(path);
-    return stampFields.every((field) => now[field] === seen?.[field]);
-  } catch {
-    return seen === undefined;
-  }
-}
-
-function* filesIn(folder: string, isGiven: boolean): Generator<string> {
+function* filesIn(folder: string, isGiven: boolean, excluded?: string): Generator<string> {
   try {
     for (const entry of readdirSync(folder, { withFileTypes: true })) {
       const path = join(folder, entry.name);
-      if (entry.isDirectory() && !skipped.has(entry.name)) yield* filesIn(path, false);
+      if (path === excluded) continue;
+      if (entry.isDirectory() && !skippedDirectories.has(entry.name))
+        yield* filesIn(path, false, excluded);
       if (entry.isFile()) yield path;
     }
   } catch (cause) {
@@ -80,13 +85,14 @@ function* filesIn(folder: string, isGiven: boolean): Generator<string> {
   }
 }
 
-function fileState(path: string): FileState {
-  try {
-    const stats = lstatSync(path);
-    return { ...stats, content: stats.size <= maxFileBytes ? readFileSync(path) : undefined };
-  } catch {
-    return { mode: 0, size: 0, ino: 0, mtimeMs: 0, ctimeMs: 0, content: undefined };
-  }
+/** Returns undefined if the file has been removed since it was listed. */
+function fileState(path: string, withContent: boolean): FileState | undefined {
+  const stats = unlessRefused(() => lstatSync(path));
+  if (stats === undefined) return undefined;
+  const { mode, mtimeMs, size } = stats;
+  const isRead = withContent && size <= maxFileBytes;
+  const content = isRead ? unlessRefused(() => readFileSync(path)) : undefined;
+  return { mode, mtimeMs, size, content };
 }
 
 function changedFile(path: string, before?: FileState, after?: FileState): ChangedFile | undefined {

@@ -17,7 +17,9 @@ export const handlerTestCommand: Command = {
   name: "handlers test",
   usage: "[options] SCRIPT",
   about:
-    "Tries a script out as the agent would run it: same environment, same standard input, same process. SCRIPT is a command line as in -event-handler, without filters. It is run for real, in the current folder, and its exit status, its output and the changes that it made to files there are shown. It is run once more with members whose tags hold blanks, patterns and commands, and the files in the current folder and those of -watch-dir that change during that run are put back: their content, up to 1 MiB each, and their mode. Left as they are, and named, are larger files and those that were changed after the script's end. Of files that others may have changed during the run a copy is kept in a folder that is named. Folders, and what it does elsewhere, stay. -hostile=false leaves that run out. Needs no agent. The exit code is 0 if the script succeeded and nothing is to be warned of, and 1 if not.",
+    "Runs a script as the agent would, with the same environment and standard input. No agent is needed. SCRIPT is a command line as in -event-handler, without filters. The script really runs, in the current directory. The report shows its exit status, its output, and the files that changed meanwhile in the current directory and in each -watch-dir. " +
+    "For member and state events, the script then runs again with hostile tags (spaces, glob patterns and commands) in a private copy of the current directory, which is deleted afterwards. The copy is not a sandbox: writes to absolute paths, to parent directories and to files over 1 MiB reach the real files. Changes to real files are reported and never reverted, because another program may have made them. If a watched file ends up with hostile test data, its previous content is saved and the report says where. " +
+    "The exit code is 0 if the script succeeded without warnings, and 1 otherwise.",
   options: flags({
     "-members FILE":
       "JSON file with the members that it is told of, as members -format json prints them. By default two web servers.",
@@ -28,9 +30,9 @@ export const handlerTestCommand: Command = {
     "-payload TEXT": "Payload of the user event or query.",
     "-node NAME": "The agent's own name. Default: the name of this host.",
     "-tag KEY=VALUE...": "A tag of the agent itself.",
-    "-watch-dir DIR...": "Show changes to files in this folder, too.",
+    "-watch-dir DIR...": "Also report changes to files in this directory.",
     "-timeout DURATION": "When the script is told to end, like handler_timeout. Default 60s.",
-    "-hostile": "Run it with hostile tags as well. Default true.",
+    "-hostile": "Run the script a second time with hostile tags (default true).",
     "-show": "Only print the environment and the standard input that it would be given.",
     "-format FORMAT": formatOption,
   }),
@@ -71,6 +73,7 @@ function taskOf(args: Arguments, { env }: Terminal): BenchTask {
     told: newsOf(args.text("event") ?? "member-join", args.text("payload") ?? "", members),
     self,
     environment: env,
+    cwd: process.cwd(),
     folders: [...new Set([process.cwd(), ...args.texts("watch-dir").map((dir) => resolve(dir))])],
     timeout,
     hostile: args.switched("hostile") ?? true,

@@ -11,7 +11,7 @@ import { allProcesses } from "../../system/processes.js";
 /** A pipe holds so much on Linux; more is given as the agent does, and then we cannot tell what was read. */
 const pipeBytes = 60_000;
 
-type TrialInput = Pick<RunOptions, "script" | "environment" | "timeout"> & {
+type TrialInput = Pick<RunOptions, "script" | "cwd" | "environment" | "timeout"> & {
   readonly stdin: Bytes;
 };
 

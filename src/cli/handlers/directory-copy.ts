@@ -1,0 +1,75 @@
+import {
+  copyFileSync,
+  lstatSync,
+  mkdirSync,
+  readdirSync,
+  readlinkSync,
+  rmSync,
+  type Stats,
+  symlinkSync,
+  utimesSync,
+} from "node:fs";
+import { dirname, join } from "node:path";
+import { isExecutable, unlessRefused } from "../../system/paths.js";
+import { maxFileBytes, maxFiles, skippedDirectories } from "./folder-state.js";
+
+/**
+ * Copies the directory `source` into `root` and returns the path of the copy. No other program knows the
+ * copy, so a script that runs in it can write to relative paths without touching shared files.
+ *
+ * Every relative path that works in `source` should also work in the copy. Entries that are not copied
+ * (large or unreadable files, sockets, `node_modules`, everything reached through `..`) are therefore
+ * symbolic links to the originals. `excluded` is the scratch directory, which may lie inside `source`.
+ */
+export function copyDirectory(source: string, root: string, excluded: string): string {
+  const copy = join(root, source);
+  mkdirSync(copy, { recursive: true });
+  copyEntries(source, copy, excluded);
+  for (let path = source; path !== dirname(path); path = dirname(path)) {
+    linkSiblings(path, root);
+  }
+  return copy;
+}
+
+function copyEntries(source: string, copy: string, excluded: string): void {
+  for (const name of readdirSync(source)) {
+    const [from, to] = [join(source, name), join(copy, name)];
+    if (from === excluded) continue;
+    if (unlessRefused(() => copyEntry(from, to, name, excluded)) === true) continue;
+    rmSync(to, { recursive: true, force: true });
+    symlinkSync(from, to);
+  }
+}
+
+/** Returns false if the entry has to be linked instead. */
+function copyEntry(from: string, to: string, name: string, excluded: string): boolean {
+  const stats = lstatSync(from, { throwIfNoEntry: false });
+  // Another program may have removed the entry since it was listed.
+  if (stats === undefined) return true;
+  if (stats.isSymbolicLink()) {
+    symlinkSync(readlinkSync(from), to);
+    return true;
+  }
+  if (stats.isDirectory() && !skippedDirectories.has(name)) {
+    mkdirSync(to);
+    copyEntries(from, to, excluded);
+    return true;
+  }
+  return stats.isFile() && stats.size <= maxFileBytes && copyFile(from, to, stats);
+}
+
+/** Returns false if an executable cannot run from the copy, as on a `noexec` mount. */
+function copyFile(from: string, to: string, { atime, mtime }: Stats): boolean {
+  copyFileSync(from, to);
+  utimesSync(to, atime, mtime);
+  return isExecutable(to) || !isExecutable(from);
+}
+
+function linkSiblings(path: string, root: string): void {
+  const parent = dirname(path);
+  const names = unlessRefused(() => readdirSync(parent)) ?? [];
+  for (const name of names.slice(0, maxFiles)) {
+    const sibling = join(parent, name);
+    if (sibling !== path) unlessRefused(() => symlinkSync(sibling, join(root, sibling)));
+  }
+}

@@ -1,0 +1,59 @@
+import { randomBytes } from "node:crypto";
+import { mkdirSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import type { Member } from "../../base/member.js";
+import { kindOfPath } from "../../system/paths.js";
+import { sampleMember } from "./members-file.js";
+
+/** The ways in which a script can mishandle a tag value. */
+export type Mishandling = Readonly<Record<"executed" | "globbed" | "split", boolean>>;
+
+/**
+ * The test data of one hostile run: members with a tag value that a careless shell script splits, globs or
+ * executes.
+ *
+ * The data carries a random marker, so text from another program or from an earlier run is never mistaken
+ * for output of this run.
+ */
+export class HostileMembers {
+  readonly marker = randomBytes(4).toString("hex");
+  readonly #firstWord = `x7a${this.marker}`;
+  /** The name of the file that the value's glob pattern matches. */
+  readonly #globbedName = `x7globbed${this.marker}`;
+  /** The file that the value creates if a shell evaluates it. */
+  readonly #executedPath: string;
+  readonly #value: string;
+
+  /** Creates `directory`, which the value's pattern and commands refer to. */
+  constructor(directory: string) {
+    mkdirSync(directory);
+    writeFileSync(join(directory, this.#globbedName), "");
+    this.#executedPath = join(directory, "x7executed");
+    const touch = `touch ${this.#executedPath}`;
+    this.#value = `${this.#firstWord}  x7b ${directory}/* ;${touch}; $(${touch}) \`${touch}\``;
+  }
+
+  /** Returns `members`, plus one hostile member for each tag that they use and one for an unknown tag. */
+  addTo(members: readonly Member[]): readonly Member[] {
+    const [model = sampleMember("x7", [192, 0, 2, 7], {})] = members;
+    const keys = new Set(members.flatMap(({ tags }) => [...tags.keys()]));
+    const hostile = [...keys, "x7tag"].map((key, index) => ({
+      ...model,
+      name: `x7member${index}${this.marker}`,
+      tags: new Map([...model.tags, [key, this.#value]]),
+    }));
+    return [...members, ...hostile];
+  }
+
+  /** Searches the script's output, the changed files and the arguments of the commands that it called. */
+  findMishandling(traces: readonly string[]): Mishandling {
+    const remainders = traces.map((text) => text.replaceAll(this.#value, ""));
+    // A script that removes or encodes the spaces leaves some other character after the first word.
+    const splitWord = new RegExp(`${this.#firstWord}(?=[\\s"',]|$)`, "m");
+    return {
+      executed: kindOfPath(this.#executedPath) !== "missing",
+      globbed: remainders.some((text) => text.includes(this.#globbedName)),
+      split: remainders.some((text) => splitWord.test(text)),
+    };
+  }
+}
