@@ -1,5 +1,6 @@
 import { hostname } from "node:os";
 import { stateTag } from "../base/member.js";
+import type { Warn } from "../base/trailing-data.js";
 import { type Millis, seconds } from "../base/units.js";
 import type { RpcApi } from "../rpc/api.js";
 import { within } from "../system/timers.js";
@@ -131,10 +132,10 @@ export class Agent {
   }
 
   /** See `LiveSettings.reload`. */
-  reload(config: Config): string | undefined {
+  reload(config: Config, warn: Warn): string | undefined {
     const { balancing, live, names } = this.context;
     const fault = live.reload(config);
-    void balancing.reload(() => lbConfigOf(config));
+    void balancing.reload(() => lbConfigOf(config, warn));
     void names.reload(config.settings);
     return fault;
   }

@@ -1,9 +1,11 @@
 import { formatAddress } from "../base/address.js";
 import { deferred } from "../base/deferred.js";
 import { asFault, introduce, withPrefix } from "../base/errors.js";
+import type { Warn } from "../base/trailing-data.js";
 import { type Millis, seconds } from "../base/units.js";
 import { Agent } from "./agent.js";
 import { type Config, type Given, loadConfig } from "./config/config.js";
+import { refuseAtOnce } from "./config/faults.js";
 import { planAgent } from "./config/plan.js";
 import type { Settings } from "./config/settings.js";
 import type { AgentContext } from "./context.js";
@@ -82,6 +84,8 @@ export async function runAgent(
 class AgentRun {
   readonly #given: Given;
   readonly #terminal: AgentTerminal;
+  /** Prints directly instead of logging, so that no log level hides the warning. */
+  readonly #warn: Warn = (warning) => this.#say(warning);
   readonly #outcome = deferred<AgentEnd>();
   /** The outcome is known, and what is left is being ended. */
   #isOver = false;
@@ -115,12 +119,12 @@ class AgentRun {
     const logs = new Logs(config.settings.logLevel, (text) => this.#terminal.out(text));
     if (config.settings.enableSyslog) await this.#openSyslog(config.settings, logs);
     const companion = make?.(config.settings);
-    const plan = await planAgent(config);
+    const plan = await planAgent(config, this.#warn);
     if (this.#isOver) return;
     for (const notice of plan.notices) this.#say(notice);
     this.#say(`Starting ${title} agent...`);
     const failedTo = (what: string): string => `Failed to ${what} the ${title} agent`;
-    const files = withPrefix(failedTo("setup"), () => readAgentFiles(config.settings));
+    const files = withPrefix(failedTo("setup"), () => readAgentFiles(config.settings, this.#warn));
     const exit = (outcome: AgentEnd): void => {
       logs.open();
       this.#end(outcome);
@@ -158,7 +162,7 @@ class AgentRun {
   }
 
   #loadConfig(): Config {
-    const config = loadConfig(this.#given);
+    const config = loadConfig(this.#given, refuseAtOnce, this.#warn);
     for (const warning of config.warnings) this.#say(warning);
     return config;
   }
@@ -191,7 +195,7 @@ class AgentRun {
   #reload(agent: Agent): void {
     this.#say("Reloading configuration...");
     try {
-      const fault = agent.reload(this.#loadConfig());
+      const fault = agent.reload(this.#loadConfig(), this.#warn);
       if (fault !== undefined) this.#say(fault);
     } catch (error) {
       this.#say(asFault(error).message);

@@ -7,6 +7,14 @@ interface JsonFault {
   readonly expected: string;
 }
 
+/** Where a text continues after its first JSON value. */
+interface TrailingData {
+  /** The index just past the value. */
+  readonly valueEnd: number;
+  /** The index of the first character after the value that is not whitespace. */
+  readonly start: number;
+}
+
 /** What comes next; a list or an object may end where its first part would stand. */
 type Next = "value" | "item or end" | "key" | "key or end" | "colon" | "comma or end";
 
@@ -17,7 +25,8 @@ const escaped = /\\(?:["\\/bfnrt]|u[\da-fA-F]{4})/y;
 const word = /(?:-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?|true|false|null)(?![\w.+-])/y;
 
 /**
- * Parses the first JSON value of `text`; what follows it is ignored, as Serf does.
+ * Parses the first JSON value of `text`; what follows it is ignored, as Serf does. Code that reads an
+ * operator's file must report that with `warnOfTrailingData`.
  *
  * Throws {@link OperatorError}: `EOF` for blank text, `unexpected EOF` if the value does not end,
  * otherwise where it goes wrong, but nothing of what stands there.
@@ -34,12 +43,26 @@ export function parseFirstJson(text: string): unknown {
   }
 }
 
+/** Returns undefined if only whitespace follows the first JSON value, or if that value is invalid. */
+export function findTrailingData(text: string): TrailingData | undefined {
+  const valueStart = text.search(/[^ \t\r\n]/);
+  const valueEnd = valueStart < 0 ? undefined : endOfValue(text, valueStart);
+  if (valueEnd === undefined) return undefined;
+  const offset = text.slice(valueEnd).search(/\S/);
+  if (offset < 0 || findJsonFault(text, valueStart) !== undefined) return undefined;
+  return { valueEnd, start: valueEnd + offset };
+}
+
+/** Formats an index into `text` as `line 2, column 5`. Both count from 1. */
+export function describePosition(text: string, index: number): string {
+  const lines = text.slice(0, index).split("\n");
+  return `line ${lines.length}, column ${(lines.at(-1) ?? "").length + 1}`;
+}
+
 function describeFault(text: string, start: number): string {
   const fault = findJsonFault(text, start);
   if (fault === undefined) return "invalid JSON";
-  const before = text.slice(0, fault.index).split("\n");
-  const column = (before.at(-1) ?? "").length + 1;
-  const place = `line ${before.length}, column ${column}`;
+  const place = describePosition(text, fault.index);
   return `invalid JSON at ${place}: expected ${fault.expected}${hintAt(text, fault.index)}`;
 }
 

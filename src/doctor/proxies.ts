@@ -39,7 +39,11 @@ interface Scene extends Examination, CommandPlace {
 export function* proxyParts(scene: Scene): Generator<ExaminedPart> {
   const lbFile = scene.contact?.setup?.lbFile ?? null;
   const deps = serverDeps(scene);
-  const lb = scene.plan.lb ?? (lbFile === null ? undefined : attempt(() => readLbConfig(lbFile)));
+  const warnings = new Findings("config", "configuration of the load balancer");
+  const warn = (warning: string): void => void warnings.warn(warning.replace(/^Warning: /, ""));
+  const lb =
+    scene.plan.lb ?? (lbFile === null ? undefined : attempt(() => readLbConfig(lbFile, warn)));
+  if (warnings.hasFaults) yield ["the load balancer's file", Promise.resolve(warnings.all)];
   if (lb !== undefined) yield ["the load balancer", examineLb(lb, scene, deps)];
   const balancers = lb instanceof Error ? undefined : lb?.balancers;
   for (const file of new Set([...scene.proxyConfigs, ...(lb ? [] : filesOfHandlers(scene))])) {

@@ -7,6 +7,7 @@ import { Logs } from "../agent/log/logs.js";
 import { OperatorError } from "../base/errors.js";
 import { isCount, isObject, isTexts } from "../base/json-object.js";
 import { suggest } from "../base/suggest.js";
+import type { Warn } from "../base/trailing-data.js";
 import type { AgentOptions } from "./agent-options.js";
 import { isTextRecord } from "./arguments.js";
 import type { ClusterEvent } from "./events.js";
@@ -57,9 +58,14 @@ export async function startEmbedded(
   const { log } = options;
   // A line comes indented and with its newline.
   const logs = new Logs(settings.logLevel, (text) => log?.(text.trim()));
-  const plan = await planAgent(config);
-  const files = readAgentFiles(settings);
+  // Ignored keys or settings must not go unnoticed in a program that discards the log.
+  const warn: Warn = (warning) => {
+    if (log === undefined) process.emitWarning(warning.replace(/^Warning: /, ""), "GossipdWarning");
+    else logs.of("agent").warn({}, warning);
+  };
   logs.open();
+  const plan = await planAgent(config, warn);
+  const files = readAgentFiles(settings, warn);
   for (const warning of config.warnings) logs.of("agent").warn({}, warning);
   for (const notice of plan.notices) logs.of("agent").info({}, notice);
   const exit = (_outcome: string, reason: string): void => void life.end(reason);

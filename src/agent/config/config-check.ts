@@ -1,6 +1,7 @@
 import { accessSync, constants } from "node:fs";
 import { dirname } from "node:path";
 import { asFault, OperatorError, withPrefix } from "../../base/errors.js";
+import type { Warn } from "../../base/trailing-data.js";
 import { encodeOwnTags } from "../../serf/tags.js";
 import { checkUserEventLimit } from "../../serf/user-events.js";
 import { parseChecks } from "../../supervise/checks.js";
@@ -33,7 +34,7 @@ interface SettingCheck {
   /** The settings that are at fault if it fails. */
   readonly fields: readonly (keyof Settings)[];
   /** Throws {@link OperatorError}. */
-  readonly run: (settings: Settings) => unknown;
+  readonly run: (settings: Settings, warn: Warn) => unknown;
 }
 
 function ofValue<Field extends keyof Settings>(
@@ -53,7 +54,7 @@ const checks: readonly SettingCheck[] = [
   { fields: ["protocol"], run: checkProtocol },
   { fields: ["nodeName", "validateNodeNames"], run: checkNodeName },
   { fields: ["tags", "tagsFile"], run: refuseTagsBesideFile },
-  ofValue("tagsFile", readTagsFile),
+  { fields: ["tagsFile"], run: ({ tagsFile }, warn) => readTagsFile(tagsFile, warn) },
   { fields: ["tags", "tagsFile"], run: measureTags },
   ofValue("rpcAddr", splitRpcAddress),
   ofValue("httpAddr", (httpAddr) => httpAddr.map(parseHttpAddress)),
@@ -82,17 +83,19 @@ export async function checkConfig(given: Given) {
     const named = from.filter(({ kind }) => kind !== "default").map(describeSource);
     faults.set(message, named.length === 0 ? message : `${message} (${named.join(", ")})`);
   };
-  const config = loadConfig(given, refuse);
+  const trailingData = new Set<string>();
+  const warn: Warn = (warning) => trailingData.add(warning);
+  const config = loadConfig(given, refuse, warn);
   for (const { fields, run } of checks) {
     try {
-      await run(config.settings);
+      await run(config.settings, warn);
     } catch (error) {
       const from = fields.flatMap((field) => sourcesOf(config.origins[field]));
       refuse(asFault(error), from);
     }
   }
   try {
-    await lbConfigOf(config);
+    await lbConfigOf(config, warn);
   } catch (error) {
     // Its lines say where they come from.
     for (const line of asFault(error).message.split("\n")) refuse(new OperatorError(line));
@@ -104,8 +107,16 @@ export async function checkConfig(given: Given) {
   }
   const { rpcAddr } = config.settings;
   const open = `Warning: rpc_addr ${rpcAddr} lets other machines command the agent without a token; set rpc_auth`;
-  const warnings = [...config.warnings, ...(isRpcOpen(config.settings) ? [open] : [])];
-  return { config: { ...config, warnings }, faults: [...faults.values()] };
+  const warnings = [
+    ...trailingData,
+    ...config.warnings,
+    ...(isRpcOpen(config.settings) ? [open] : []),
+  ];
+  return {
+    config: { ...config, warnings },
+    faults: [...faults.values()],
+    hasTrailingData: trailingData.size > 0,
+  };
 }
 
 async function findAdvertised(settings: Settings): Promise<void> {

@@ -6,6 +6,7 @@ import { isObject } from "../../base/json-object.js";
 import { parseFirstJson } from "../../base/json-value.js";
 import { firstOf } from "../../base/phrases.js";
 import { suggest } from "../../base/suggest.js";
+import { type Warn, warnOfTrailingData } from "../../base/trailing-data.js";
 import { readTextFile } from "../../files/read-text.js";
 import { askingSystem } from "../system-errors.js";
 import { orRefuse, type Refuse } from "./faults.js";
@@ -16,9 +17,9 @@ import { type Option, options, type Settings, type Values } from "./settings.js"
  * Reads configuration files in the order given; of a directory every `*.json` in it, sorted by
  * bytes, but no sub-directories. Faults name the file.
  */
-export function readConfigPaths(paths: readonly string[], refuse: Refuse): Layer[] {
+export function readConfigPaths(paths: readonly string[], refuse: Refuse, warn?: Warn): Layer[] {
   const files = paths.flatMap((path) => orRefuse(refuse, () => configFiles(path)) ?? []);
-  return files.flatMap((path) => orRefuse(refuse, () => readConfigFile(path, refuse)) ?? []);
+  return files.flatMap((path) => orRefuse(refuse, () => readConfigFile(path, refuse, warn)) ?? []);
 }
 
 function configFiles(path: string): string[] {
@@ -34,8 +35,9 @@ function isDirectory(path: string): boolean {
   return reading(path, () => statSync(path).isDirectory());
 }
 
-function readConfigFile(path: string, refuse: Refuse): Layer {
+function readConfigFile(path: string, refuse: Refuse, warn?: Warn): Layer {
   const text = reading(path, () => readTextFile(path));
+  warnOfTrailingData({ path, text, knownKeys: knownNames("") }, warn);
   const refuseContent: Refuse = (fault) => {
     refuse(new OperatorError(`Error decoding '${path}': ${fault.message}`, { cause: fault }));
   };

@@ -2,6 +2,7 @@ import { hostname } from "node:os";
 import { formatDuration, parseDuration } from "../../base/duration.js";
 import { OperatorError, withPrefix } from "../../base/errors.js";
 import { unquoted } from "../../base/shell-words.js";
+import type { Warn } from "../../base/trailing-data.js";
 import type { Environment } from "../../system/process-group.js";
 import { type AnyHandlerSpec, parseHandler } from "../handlers/handler-spec.js";
 import { interfaceAddresses } from "../net/interfaces.js";
@@ -46,13 +47,13 @@ export interface GivenFlag {
  * The agent's configuration: defaults, then files, then the environment, then flags; checked.
  *
  * Throws {@link OperatorError} unless `refuse` does something else. Called again with the same `given`
- * for a reload.
+ * for a reload. `warn` receives a warning for each file with trailing data, even if loading then fails.
  */
-export function loadConfig(given: Given, refuse: Refuse = refuseAtOnce): Config {
+export function loadConfig(given: Given, refuse: Refuse = refuseAtOnce, warn?: Warn): Config {
   const flags = flagLayer(given.flags, refuse);
   const environment = environmentLayer(given.environment, refuse);
   const paths = [environment, flags].flatMap(({ values }) => values.configPaths ?? []);
-  const files = readConfigPaths(paths, refuse);
+  const files = readConfigPaths(paths, refuse, warn);
   const config = checked(mergeLayers([...files, environment, flags]), refuse);
   const warnings = [...unknownVariableWarnings(given.environment), ...config.warnings];
   return { ...config, warnings };

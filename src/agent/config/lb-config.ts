@@ -1,6 +1,7 @@
 import { dirname, resolve } from "node:path";
 import { OperatorError } from "../../base/errors.js";
 import { lateModule } from "../../base/late-module.js";
+import type { Warn } from "../../base/trailing-data.js";
 import type { LbConfig } from "../../lb/config/config.js";
 import type { Config } from "./config.js";
 import { describeSource } from "./merge.js";
@@ -9,7 +10,10 @@ import { describeSource } from "./merge.js";
  * What `-lb` or the section `load_balancer` says; undefined without either, and then nothing of the load
  * balancer's part is loaded. Rejects with {@link OperatorError}, a line for each fault.
  */
-export async function lbConfigOf({ origins, settings }: Config): Promise<LbConfig | undefined> {
+export async function lbConfigOf(
+  { origins, settings }: Config,
+  warn?: Warn,
+): Promise<LbConfig | undefined> {
   const { lbFile, loadBalancer } = settings;
   if (lbFile === "" && loadBalancer === undefined) return undefined;
   if (lbFile !== "" && loadBalancer !== undefined) {
@@ -21,7 +25,7 @@ export async function lbConfigOf({ origins, settings }: Config): Promise<LbConfi
   const { decodeLbConfig, readLbConfig } = await lateModule(
     () => import("../../lb/config/config-file.js"),
   );
-  if (lbFile !== "") return readLbConfig(lbFile);
+  if (lbFile !== "") return readLbConfig(lbFile, warn);
   const { loadBalancer: source } = origins;
   // A program that starts an agent gives it without saying from where.
   if (source.kind === "default") return decodeLbConfig(loadBalancer, "loadBalancer");

@@ -1,5 +1,6 @@
 import { formatIp, mapped } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
+import type { Warn } from "../../base/trailing-data.js";
 import { type SerfConfig, serfDefaults } from "../../serf/config.js";
 import { profiles, type Timing } from "../../swim/config.js";
 import { nodeNameFault } from "../../swim/member.js";
@@ -20,7 +21,7 @@ import type { Settings } from "./settings.js";
 export type AgentPlan = Readonly<Awaited<ReturnType<typeof planAgent>>>;
 
 /** Looks addresses up and checks what Serf checks before it starts. Throws {@link OperatorError}. */
-export async function planAgent(config: Config) {
+export async function planAgent(config: Config, warn?: Warn) {
   const { settings } = config;
   const { address: bind, chosenOf: boundTo, notice } = await resolveBind(settings);
   const advertise = await resolveAdvertise(settings.advertise);
@@ -37,7 +38,7 @@ export async function planAgent(config: Config) {
   const servers = metricServers(settings, ({ message }) => faults.push(`Warning: ${message}`));
   const http = settings.httpAddr.map(parseHttpAddress);
   const dns = await dnsPlanOf(settings);
-  const lb = await lbConfigOf(config);
+  const lb = await lbConfigOf(config, warn);
   const notices = [notice, route, ...ownSeeds(seeds, bind), ...faults];
   const descriptors = openFilesLimit("self")?.soft ?? Number.POSITIVE_INFINITY;
   return {

@@ -1,12 +1,13 @@
 import { sortedByKey } from "../../base/compare-texts.js";
 import { OperatorError, withPrefix } from "../../base/errors.js";
 import { parseFirstJson } from "../../base/json-value.js";
+import { type Warn, warnOfTrailingData } from "../../base/trailing-data.js";
 import { readTextIfThere } from "../../files/read-text.js";
 import type { Keyring } from "../../wire/keyring.js";
 import type { Settings } from "../config/settings.js";
 import { askingSystem } from "../system-errors.js";
 import { loadKeyring } from "./keyring-file.js";
-import { replaceFile } from "./replace-file.js";
+import { replaceJsonValue } from "./replace-json.js";
 
 /** What an agent starts with besides its settings. */
 export interface AgentFiles {
@@ -15,9 +16,12 @@ export interface AgentFiles {
 }
 
 /** Reads tags file and keyring. Throws {@link OperatorError} if they contradict the settings. */
-export function readAgentFiles(settings: Settings): AgentFiles {
+export function readAgentFiles(settings: Settings, warn?: Warn): AgentFiles {
   refuseTagsBesideFile(settings);
-  return { tags: readTagsFile(settings.tagsFile) ?? settings.tags, keyring: loadKeyring(settings) };
+  return {
+    tags: readTagsFile(settings.tagsFile, warn) ?? settings.tags,
+    keyring: loadKeyring(settings, warn),
+  };
 }
 
 /** With a tags file, tags come from nowhere else. Throws {@link OperatorError}. */
@@ -31,10 +35,11 @@ export function refuseTagsBesideFile({ tags, tagsFile }: Settings): void {
  * The tags kept in a file, undefined without a path or a file. Throws {@link OperatorError} if it cannot
  * be read or is not an object of strings.
  */
-export function readTagsFile(path: string): ReadonlyMap<string, string> | undefined {
+export function readTagsFile(path: string, warn?: Warn): ReadonlyMap<string, string> | undefined {
   if (path === "") return undefined;
   const text = askingSystem(`Failed to read tags file: open ${path}`, () => readTextIfThere(path));
   if (text === undefined) return undefined;
+  warnOfTrailingData({ path, text }, warn);
   return withPrefix("Failed to decode tags file", () => decodeTags(parseFirstJson(text)));
 }
 
@@ -54,6 +59,8 @@ function decodeTags(value: unknown): ReadonlyMap<string, string> {
  * A crash leaves the old file or the new one. Throws {@link OperatorError}.
  */
 export function writeTagsFile(path: string, tags: ReadonlyMap<string, string>): void {
-  const text = JSON.stringify(Object.fromEntries(sortedByKey(tags)), undefined, 2);
-  askingSystem(`Failed to write tags file: open ${path}`, () => replaceFile(path, text, "owner"));
+  const value = Object.fromEntries(sortedByKey(tags));
+  askingSystem(`Failed to write tags file: open ${path}`, () =>
+    replaceJsonValue(path, value, "owner"),
+  );
 }

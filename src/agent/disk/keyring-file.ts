@@ -2,12 +2,13 @@ import { encodeBase64 } from "../../base/base64.js";
 import { OperatorError, withPrefix } from "../../base/errors.js";
 import { isTexts } from "../../base/json-object.js";
 import { parseFirstJson } from "../../base/json-value.js";
+import { type Warn, warnOfTrailingData } from "../../base/trailing-data.js";
 import type { Bytes } from "../../base/units.js";
 import { readTextFile } from "../../files/read-text.js";
 import { Keyring } from "../../wire/keyring.js";
 import type { Settings } from "../config/settings.js";
 import { askingSystem } from "../system-errors.js";
-import { replaceFile } from "./replace-file.js";
+import { replaceJsonValue } from "./replace-json.js";
 
 /**
  * The keys that the settings ask for, undefined without encryption.
@@ -16,12 +17,13 @@ import { replaceFile } from "./replace-file.js";
  */
 export function loadKeyring(
   settings: Pick<Settings, "encryptKey" | "keyringFile">,
+  warn?: Warn,
 ): Keyring | undefined {
   const { encryptKey, keyringFile } = settings;
   if (keyringFile === "") return keyringOfKey(encryptKey);
   if (encryptKey !== "")
     throw new OperatorError("Encryption key not allowed while using a keyring");
-  const keys = readKeyringFile(keyringFile);
+  const keys = readKeyringFile(keyringFile, warn);
   if (keys.length === 0) throw new OperatorError("Keyring file contains no keys");
   const decoded = keys.map((key) =>
     withPrefix("Failed to decode key from keyring", () => decodeKey(key)),
@@ -35,9 +37,8 @@ export function loadKeyring(
  * {@link OperatorError}.
  */
 export function saveKeyring(path: string, keys: readonly Bytes[]): void {
-  const text = JSON.stringify(keys.map(encodeBase64), undefined, 2);
   const failure = `Failed to write keyring file: open ${path}`;
-  askingSystem(failure, () => replaceFile(path, text, "as before"));
+  askingSystem(failure, () => replaceJsonValue(path, keys.map(encodeBase64), "as before"));
 }
 
 /** The keyring of `-encrypt`, undefined without one. Throws {@link OperatorError} if `text` is no key. */
@@ -46,8 +47,9 @@ export function keyringOfKey(text: string): Keyring | undefined {
   return withPrefix("Invalid encryption key", () => new Keyring([decodeKey(text)]));
 }
 
-function readKeyringFile(path: string): readonly string[] {
+function readKeyringFile(path: string, warn?: Warn): readonly string[] {
   const text = askingSystem(`open ${path}`, () => readTextFile(path));
+  warnOfTrailingData({ path, text }, warn);
   const value = withPrefix("Failed to decode keyring file", () => parseFirstJson(text));
   if (isTexts(value)) return value;
   throw new OperatorError("Failed to decode keyring file: expected a list of strings");

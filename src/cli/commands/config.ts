@@ -24,11 +24,16 @@ const checkCommand: Command = {
     "Warnings, such as of a handler whose script is missing, leave it 0.",
   options: allOptions,
   run: async (args, terminal) => {
-    const { config, faults } = await checkConfig(givenToAgent(args, terminal));
+    const { config, faults, hasTrailingData } = await checkConfig(givenToAgent(args, terminal));
     const lines = [...config.warnings, ...(await handlerWarnings(config, terminal)), ...faults];
     for (const line of lines) terminal.out(`${escapeControls(line)}\n`);
-    if (faults.length === 0) terminal.out("The configuration is valid.\n");
-    return faults.length === 0 ? 0 : 1;
+    if (faults.length > 0) return 1;
+    terminal.out(
+      hasTrailingData
+        ? "The agent would start, but part of the configuration is ignored. See the warnings above.\n"
+        : "The configuration is valid.\n",
+    );
+    return 0;
   },
 };
 

@@ -3,6 +3,7 @@ import { OperatorError, withPrefix } from "../../base/errors.js";
 import { isObject, isTexts } from "../../base/json-object.js";
 import { parseFirstJson } from "../../base/json-value.js";
 import type { Member } from "../../base/member.js";
+import { type Warn, warnOfTrailingData } from "../../base/trailing-data.js";
 import { readTextFile } from "../../files/read-text.js";
 
 const statuses: readonly Member["status"][] = ["alive", "leaving", "left", "failed"];
@@ -27,8 +28,10 @@ export const sampleMembers: readonly Member[] = [
  * state handlers have them. Each has a name and an address, `addr` (`IP:PORT` or `IP`) or `ip` with or without
  * `port`; tags and status may be left out. Throws {@link OperatorError}.
  */
-export function readMembers(path: string): readonly Member[] {
-  const value = withPrefix(path, () => parseFirstJson(readTextFile(path, maxBytes)));
+export function readMembers(path: string, warn?: Warn): readonly Member[] {
+  const text = withPrefix(path, () => readTextFile(path, maxBytes));
+  warnOfTrailingData({ path, text }, warn);
+  const value = withPrefix(path, () => parseFirstJson(text));
   const list = isObject(value) ? value.members : value;
   if (!Array.isArray(list)) throw new OperatorError(`${path}: expected a list of members`);
   return list.map((one, index) =>

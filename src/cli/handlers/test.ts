@@ -57,13 +57,14 @@ export const handlerTestCommand: Command = {
   },
 };
 
-function taskOf(args: Arguments, { env }: Terminal): BenchTask {
+function taskOf(args: Arguments, terminal: Terminal): BenchTask {
   const [script, ...others] = args.positionals;
   if (script === undefined || others.length > 0) {
     throw new UsageError("Give the script as one argument, in quotes if it has blanks.");
   }
   const file = args.text("members");
-  const members = file === undefined ? sampleMembers : readMembers(file);
+  const warn = (warning: string): void => terminal.err(`${warning}\n`);
+  const members = file === undefined ? sampleMembers : readMembers(file, warn);
   const timeout = args.duration("timeout") ?? defaultTimeout;
   if (timeout <= 0) throw new UsageError("-timeout must be above 0.");
   const name = args.text("node") ?? hostname();
@@ -72,7 +73,7 @@ function taskOf(args: Arguments, { env }: Terminal): BenchTask {
     script,
     told: newsOf(args.text("event") ?? "member-join", args.text("payload") ?? "", members),
     self,
-    environment: env,
+    environment: terminal.env,
     cwd: process.cwd(),
     folders: [...new Set([process.cwd(), ...args.texts("watch-dir").map((dir) => resolve(dir))])],
     timeout,

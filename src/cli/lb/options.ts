@@ -29,7 +29,7 @@ export async function lbConfig(
   if (file === undefined)
     throw new UsageError("Which load balancer? Give -lb FILE, or set GOSSIPD_LB.");
   const { readLbConfig } = await import("../../lb/config/config-file.js");
-  const config = readLbConfig(file);
+  const config = readLbConfig(file, (warning) => terminal.err(`${warning}\n`));
   const name = args.text("balancer");
   if (name === undefined) return config;
   const balancers = config.balancers.filter((one) => one.name === name);

@@ -3,6 +3,7 @@ import { basename, dirname, resolve } from "node:path";
 import { OperatorError, withPrefix } from "../../base/errors.js";
 import { isObject, present } from "../../base/json-object.js";
 import { parseFirstJson } from "../../base/json-value.js";
+import { type Warn, warnOfTrailingData } from "../../base/trailing-data.js";
 import { decodeAnyText } from "../../files/file-text.js";
 import { readTextFile } from "../../files/read-text.js";
 import type { BalancerConfig, LbConfig, PoolConfig, ProxyConfig, ProxyKind } from "./config.js";
@@ -38,9 +39,11 @@ const section = "load_balancer";
  *
  * Throws {@link OperatorError}, a line for each fault.
  */
-export function readLbConfig(path: string): LbConfig {
+export function readLbConfig(path: string, warn?: Warn): LbConfig {
   const unread = `The load balancer's configuration ${path} cannot be read`;
   const text = withPrefix(unread, () => readTextFile(path));
+  const knownKeys = new Set([...keyNames(topKeys), "balancers", section]);
+  warnOfTrailingData({ path, text, knownKeys }, warn);
   const value = withPrefix(path, () => parseFirstJson(text));
   const folder = dirname(resolve(path));
   const isOfAgent = isObject(value) && present(value, "balancers") === undefined;

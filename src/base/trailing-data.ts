@@ -1,0 +1,31 @@
+import { describePosition, findTrailingData } from "./json-value.js";
+
+/** Receives one warning for the operator. */
+export type Warn = (warning: string) => void;
+
+export interface JsonFile {
+  readonly path: string;
+  readonly text: string;
+  /** The lower-case keys that a warning may name. */
+  readonly knownKeys?: ReadonlySet<string>;
+}
+
+/**
+ * Calls `warn` if a JSON file has data after its first value, which `parseFirstJson` ignores.
+ *
+ * This is not an error because Serf starts with such a file. The ignored data may hold secrets, so the
+ * warning quotes nothing from it except known keys.
+ */
+export function warnOfTrailingData({ knownKeys, path, text }: JsonFile, warn?: Warn): void {
+  const trailing = findTrailingData(text);
+  if (trailing === undefined) return;
+  const { start, valueEnd } = trailing;
+  const names = Array.from(text.slice(start).matchAll(/"(\w+)"\s*:/g), ([, key = ""]) => key);
+  const keys = new Set(names.map((key) => key.toLowerCase()).filter((key) => knownKeys?.has(key)));
+  const including = keys.size === 0 ? "" : `, including "${[...keys].join('", "')}"`;
+  warn?.(
+    `Warning: ${path}: trailing data is ignored from ${describePosition(text, start)} to the end of the file${including}. ` +
+      `The JSON value ends at ${describePosition(text, valueEnd - 1)}: ` +
+      "check for an extra closing bracket, move the data into the value, or delete it.",
+  );
+}

@@ -1,0 +1,143 @@
+import { once } from "node:events";
+import { appendFileSync, readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { expect, test } from "vitest";
+import { readTagsFile, writeTagsFile } from "../../src/agent/disk/agent-files.js";
+import { loadKeyring, saveKeyring } from "../../src/agent/disk/keyring-file.js";
+import { runCommandLine } from "../../src/cli/main.js";
+import { FakeTerminal } from "../cli/fake-terminal.js";
+import { embed } from "../lib/embedding.js";
+import { agentTest, untilPrinted } from "./agent-process.js";
+import { tempDir } from "./temp-dir.js";
+
+const usedKey = Buffer.alloc(16, 1).toString("base64");
+const ignoredKey = Buffer.alloc(16, 2).toString("base64");
+
+const balancer = {
+  config: "proxy.conf",
+  reload: ["true"],
+  pools: [{ members: "role=web", port: 8080 }],
+};
+const lb = JSON.stringify({ state_dir: "state", balancers: [balancer] });
+
+/** Each JSON file has trailing data from line 2, column 1. */
+const files = {
+  "agent.json": `{"profile": "local"}\n, "encrypt_key": "${ignoredKey}"}`,
+  "keyring.json": `["${usedKey}"]\n["${ignoredKey}"]\n`,
+  "tags.json": '{"role": "web"}\n{"zone": "a"}\n',
+  "lb.json": `${lb}\n}`,
+  "members.json": '[{"name": "a", "ip": "192.0.2.1"}]\n[]',
+  "proxy.conf": "# gossipd begin web\n# gossipd end web\n",
+};
+
+function warningFor(directory: string, name: string): string {
+  return `${join(directory, name)}: trailing data is ignored from line 2, column 1 `;
+}
+
+async function run(...args: string[]): Promise<{ code: number; stdout: string; stderr: string }> {
+  const terminal = new FakeTerminal({});
+  const code = await runCommandLine(args, terminal);
+  return { code, stdout: terminal.stdout, stderr: terminal.stderr };
+}
+
+test.for(["agent.json", "keyring.json", "tags.json", "lb.json"] as const)(
+  "config check warns once about %s, exits with 0 and does not call it valid",
+  async (name) => {
+    const directory = tempDir(files);
+    const flag = {
+      "agent.json": "-config-file",
+      "keyring.json": "-keyring-file",
+      "tags.json": "-tags-file",
+      "lb.json": "-lb",
+    }[name];
+    const path = join(directory, name);
+    const { code, stdout } = await run("config", "check", "-bind=127.0.0.1", flag, path);
+    expect(code).toBe(0);
+    expect(stdout.trimEnd().split("\n")).toEqual([
+      expect.stringContaining(warningFor(directory, name)),
+      "The agent would start, but part of the configuration is ignored. See the warnings above.",
+    ]);
+    expect(stdout).not.toContain(ignoredKey);
+  },
+);
+
+test("config show warns on stderr about a file in a config directory", async () => {
+  const directory = tempDir({ "agent.json": files["agent.json"] });
+  const { stderr } = await run("config", "show", "-bind=127.0.0.1", "-config-dir", directory);
+  expect(stderr).toContain(warningFor(directory, "agent.json"));
+  expect(stderr).toContain('including "encrypt_key"');
+});
+
+test("lb commands and handlers test warn on stderr", async () => {
+  const directory = tempDir(files);
+  const status = await run("lb", "status", "-lb", join(directory, "lb.json"));
+  expect(status.stderr).toContain(warningFor(directory, "lb.json"));
+  const members = join(directory, "members.json");
+  const shown = await run("handlers", "test", "-show", "-members", members, "true");
+  expect(shown.stderr).toContain(warningFor(directory, "members.json"));
+});
+
+agentTest(
+  "the agent starts and warns at any log level, also on reload",
+  async ({ directory, start }) => {
+    for (const [name, text] of Object.entries(files)) writeFileSync(join(directory, name), text);
+    const agent = await start([
+      "-log-level=err",
+      `-config-file=${directory}/agent.json`,
+      `-keyring-file=${directory}/keyring.json`,
+      `-tags-file=${directory}/tags.json`,
+      `-lb=${directory}/lb.json`,
+    ]);
+    for (const name of ["agent.json", "keyring.json", "tags.json", "lb.json"]) {
+      expect(agent.output).toContain(warningFor(directory, name));
+    }
+    // Without flags for the agent, doctor reads the load balancer's file that the agent names.
+    const doctor = await run("doctor", `-rpc-addr=${agent.rpc}`);
+    expect(doctor.stdout).toContain(warningFor(directory, "lb.json"));
+
+    writeFileSync(join(directory, "agent.json"), "{}\n\n}");
+    writeFileSync(join(directory, "lb.json"), `${lb}\n\n}`);
+    agent.signal("SIGHUP");
+    for (const name of ["agent.json", "lb.json"]) {
+      await untilPrinted(agent, `${name}: trailing data is ignored from line 3`);
+    }
+    expect(agent.output).not.toContain(ignoredKey);
+  },
+);
+
+test("the library warns through its log", async () => {
+  const directory = tempDir(files);
+  const lines: string[] = [];
+  await embed({ keyringFile: join(directory, "keyring.json"), log: (line) => lines.push(line) });
+  expect(lines.join("\n")).toContain(warningFor(directory, "keyring.json"));
+});
+
+test("the library emits a process warning if it has no log", async () => {
+  const directory = tempDir(files);
+  const emitted = once(process, "warning");
+  await embed({ tagsFile: join(directory, "tags.json") });
+  expect((await emitted)[0]).toMatchObject({
+    name: "GossipdWarning",
+    message: expect.stringContaining(warningFor(directory, "tags.json")),
+  });
+});
+
+test("rewriting the keyring file keeps the trailing data, which stays unused", () => {
+  const keyringFile = join(tempDir(files), "keyring.json");
+  const key = Buffer.alloc(16, 3);
+  saveKeyring(keyringFile, [key, Buffer.alloc(16, 4)]);
+  saveKeyring(keyringFile, [key]);
+  expect(readFileSync(keyringFile, "utf8")).toBe(
+    `[\n  "${key.toString("base64")}"\n]\n["${ignoredKey}"]\n`,
+  );
+  expect(loadKeyring({ encryptKey: "", keyringFile })?.keys()).toHaveLength(1);
+});
+
+test("rewriting the tags file keeps data that was appended since the last write", () => {
+  const path = join(tempDir(), "tags.json");
+  writeTagsFile(path, new Map([["role", "web"]]));
+  appendFileSync(path, '{"zone": "a"}');
+  writeTagsFile(path, new Map([["role", "db"]]));
+  expect(readFileSync(path, "utf8")).toBe('{\n  "role": "db"\n}{"zone": "a"}');
+  expect(readTagsFile(path)).toEqual(new Map([["role", "db"]]));
+});
