@@ -14,7 +14,7 @@ export const maxFileBytes = 1_048_576;
 /** Folders that hold no configuration. */
 export const skippedDirectories: ReadonlySet<string> = new Set([".git", "node_modules"]);
 
-export interface FileState extends Pick<Stats, "size" | "mtimeMs" | "mode"> {
+interface FileState extends Pick<Stats, "size" | "mtimeMs" | "mode"> {
   /** Undefined if it is too large or cannot be read. */
   readonly content: Buffer | undefined;
 }
