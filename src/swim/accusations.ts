@@ -1,5 +1,6 @@
 import type { Instant } from "../base/units.js";
 import type { Dead, Suspect } from "../wire/swim-messages.js";
+import { silentProbeIntervals } from "./isolation.js";
 import {
   type ClaimContext,
   isGone,
@@ -77,7 +78,7 @@ export function handleDead(
   why: Gone["why"] = "told",
   finished?: () => void,
 ): void {
-  const { counters, delegate, host, members, neighbours, sender } = parts;
+  const { counters, delegate, host, isolation, members, neighbours, sender } = parts;
   const { from, incarnation, node } = claim;
   const held = members.get(node);
   if (held === undefined) return;
@@ -86,7 +87,9 @@ export function handleDead(
   if (verdict !== "accept") return;
   const known = members.own(held);
   counters.deadClaims += 1;
-  sender.spread(claim, claim.node, finished);
+  const isPrivate = why === "timeout" && isSilent(parts, now);
+  if (isPrivate) isolation.noteVerdict(now, known);
+  else sender.spread(claim, claim.node, finished);
   const confirmations = known.suspicion?.agreeing ?? 0;
   const departure = stateAfter(claim);
   known.incarnation = incarnation;
@@ -128,6 +131,12 @@ export function declareDead(
     `Marking ${known.name} as failed, ${reason} (${confirmations} peer confirmations)`,
   );
   handleDead(parts, now, deadClaim(parts, known), why);
+}
+
+/** Returns true if the isolation check is on and we have received nothing for suspiciously long. */
+function isSilent({ config, isolation }: Parts, now: Instant): boolean {
+  const since = now - silentProbeIntervals * config.timing.probeInterval;
+  return config.isolation === true && isolation.silentSince(since);
 }
 
 function claimContext({ local, self }: Parts, known: KnownMember): ClaimContext {
@@ -202,12 +211,16 @@ function suspicionBounds({ config, lifeguard, members }: Parts): SuspicionBounds
 }
 
 function expire(parts: Parts, now: Instant, known: KnownMember, suspicion: Suspicion): void {
-  if (known.suspicion !== suspicion || now < suspicion.deadline) return;
-  const { config, counters, host, isolation } = parts;
+  if (known.suspicion !== suspicion) return;
+  const { config, counters, host } = parts;
   const { probeInterval } = config.timing;
-  // The suspect may have refuted without our hearing it.
-  const isCutOff = config.isolation === true && isolation.silentSince(now - 2 * probeInterval);
-  if (isCutOff && now < suspicion.latest) {
+  if (now < suspicion.deadline) {
+    // The suspicion was postponed after this timer was set.
+    host.timers.at(suspicion.deadline, (then) => expire(parts, then, known, suspicion));
+    return;
+  }
+  // The suspect may have refuted without our receiving it.
+  if (isSilent(parts, now) && now < suspicion.latest) {
     const next = Math.min(suspicion.latest, now + probeInterval);
     host.timers.at(next, (then) => expire(parts, then, known, suspicion));
     return;

@@ -40,6 +40,8 @@ class Probe {
   heard = false;
   /** The most that a timer of it came late. */
   delay: Millis = 0;
+  /** When the retry ends, if the probe was retried (see {@link Prober.handleContact}). */
+  retryDeadline: Instant | undefined;
 
   constructor(now: Instant, seq: number, target: KnownMember, interval: Millis) {
     this.seq = seq;
@@ -87,6 +89,33 @@ export class Prober {
     if (sameAddress(probe.target.address, from)) probe.heard = true;
   }
 
+  /**
+   * Must be called for every contact, before the contact is recorded.
+   *
+   * If all pings of the current probe were sent while we received nothing, their loss may have been our
+   * own network's fault, so the probe is retried (see isolation.ts). This happens at most once per probe,
+   * because the contact ends the silence.
+   */
+  handleContact(now: Instant): void {
+    const { config, host, isolation } = this.#parts;
+    const probe = this.#current;
+    if (config.isolation !== true || probe === undefined) return;
+    // A refusal shows that our packets reach the target's host.
+    if (!probe.indirect || probe.refusals > 0 || !isolation.silentSince(probe.sentAt)) return;
+    const { probeTimeout } = config.timing;
+    probe.retryDeadline = now + 2 * probeTimeout;
+    // The packet at hand may be an ack or a nack, which makes the retry unnecessary.
+    const needsRetry = (): boolean => this.#current === probe && probe.nacks === 0;
+    host.sendTimers.at(now, () => {
+      if (needsRetry()) this.#ping(probe);
+    });
+    host.sendTimers.at(now + probeTimeout, (then) => {
+      if (!needsRetry()) return;
+      this.#sendIndirectPings(probe);
+      if (!probe.contacted) this.#pingOverTcp(then, probe);
+    });
+  }
+
   #begin(now: Instant): void {
     const { acks, awareness, config, counters, host, lifeguard, local, members } = this.#parts;
     const { gossipToTheDeadTime, probeInterval, probeTimeout } = config.timing;
@@ -97,8 +126,10 @@ export class Prober {
     if (interval > probeInterval) counters.probesDegraded += 1;
     const seq = acks.expect({
       handleAck: (then, payload, from) => this.#handleAck(then, probe, payload, from),
-      handleNack: () => {
+      handleNack: (then) => {
         probe.nacks += 1;
+        if (probe.retryDeadline !== undefined && then >= probe.deadline)
+          this.#conclude(then, probe);
       },
     });
     const probe = new Probe(now, seq, target, interval);
@@ -148,11 +179,19 @@ export class Prober {
 
   #askOthers(now: Instant, probe: Probe): void {
     if (this.#current !== probe) return;
-    const { config, host, lifeguard, sender } = this.#parts;
+    const { config, host } = this.#parts;
     const { target } = probe;
     noteDelay(probe, now, config.timing.probeTimeout);
     probe.indirect = true;
     host.log.debug({}, `Failed UDP ping: ${target.name} (timeout reached)`);
+    this.#sendIndirectPings(probe);
+    if (probe.dialled === undefined) this.#pingOverTcp(now, probe);
+  }
+
+  #sendIndirectPings(probe: Probe): void {
+    const { config, lifeguard, sender } = this.#parts;
+    const { target } = probe;
+    probe.expectedNacks = 0;
     probe.helpers = pickOthers(this.#parts, config.timing.indirectChecks, target.name);
     for (const helper of probe.helpers) {
       const nack = lifeguard.probe && understands(helper, 4);
@@ -160,7 +199,6 @@ export class Prober {
       const request = sender.indirectPing(probe.seq, target.name, target.address, nack);
       sender.send(helper.address, request);
     }
-    if (probe.dialled === undefined) this.#pingOverTcp(now, probe);
   }
 
   /** Tells a member that is gone from a network that lets no UDP through. */
@@ -170,10 +208,10 @@ export class Prober {
     const { address, name } = probe.target;
     const ping = sender.ping(probe.seq, name);
     probe.dialFailed = false;
-    const deadline = Math.max(now, probe.deadline);
+    const deadline = Math.max(now, probe.deadline, probe.retryDeadline ?? now);
     probe.dialled = streams.dial(address, ping, deadline, (then, outcome) => {
       if (outcome.kind !== "failure") {
-        probe.contacted = outcome.kind === "ack" && outcome.seq === probe.seq;
+        probe.contacted ||= outcome.kind === "ack" && outcome.seq === probe.seq;
         if (probe.contacted) this.#refusals.handleContact(probe.target);
       } else {
         probe.dialFailed = true;
@@ -216,7 +254,13 @@ export class Prober {
     const { config, counters, host, isolation } = this.#parts;
     const { target } = probe;
     const { name } = target;
-    noteDelay(probe, now, probe.deadline - probe.sentAt);
+    const { retryDeadline = probe.deadline } = probe;
+    // A nack shows that a relay received our request, so there is no need to wait for the retry.
+    if (now < retryDeadline && probe.nacks === 0 && !probe.contacted && !probe.accused) {
+      host.sendTimers.at(retryDeadline, (then) => this.#conclude(then, probe));
+      return;
+    }
+    noteDelay(probe, now, Math.max(probe.deadline, retryDeadline) - probe.sentAt);
     if (probe.contacted) {
       const text = `Was able to connect to ${name} but other probes failed, network may be misconfigured`;
       host.log.warn({ member: name }, text);

@@ -65,7 +65,8 @@ export function exchange(
     return `received a message of kind ${outcome.kind}, expected push-pull`;
   };
   const deadline = now + config.timing.streamTimeout;
-  streams.dial(to, localState(parts, now, join), deadline, (then, outcome) => {
+  const isPeer = (member: SwimMember): boolean => sameAddress(member.address, to);
+  streams.dial(to, localState(parts, now, join, isPeer), deadline, (then, outcome) => {
     const failure = conclude(then, outcome);
     if (failure !== undefined) counters.pushPullsFailed += 1;
     if (!join) meter.sample("memberlist.pushPullNode", then - now);
@@ -95,8 +96,12 @@ export function answerExchange(
 ): void {
   const { counters, host } = parts;
   counters.pushPulls += 1;
+  // A request does not name its sender, and comes from an ephemeral port. A sender that knows no other
+  // member, as after a restart, ignores what we report about others.
+  const isPeer = ({ address }: SwimMember): boolean =>
+    request.members.length <= 1 || sameAddress(address, { ip: from.ip, port: address.port });
   // Before merging: the newcomer must not be told of itself as if we had known it.
-  reply(localState(parts, now, request.join));
+  reply(localState(parts, now, request.join, isPeer));
   const failure = merge(parts, now, from, request, false);
   if (failure === undefined) return;
   counters.pushPullsFailed += 1;
@@ -153,16 +158,29 @@ function mergeMember(parts: Parts, now: Instant, pushed: PushedMember, source: C
   }
 }
 
-/** All members that we know, whatever their state, and what the layer above adds. */
-function localState(parts: Parts, now: Instant, join: boolean): SentStreamMessage {
-  const { delegate, local, members, self } = parts;
+/**
+ * Returns all members that we know, whatever their state, and the delegate's state.
+ *
+ * Members that are suspect or dead only because we were isolated are left out: the peer would suspect them
+ * and gossip that (see isolation.ts). Reporting them as alive could resurrect one that really died. The
+ * peer's own entry is always included, so that the peer can refute it.
+ */
+function localState(
+  parts: Parts,
+  now: Instant,
+  join: boolean,
+  isPeer: (member: SwimMember) => boolean,
+): SentStreamMessage {
+  const { delegate, isolation, local, members, self } = parts;
   const isHidden = now < self.hiddenUntil;
-  const pieces = isHidden ? undefined : members.states?.encoded();
+  const pieces = isHidden || isolation.hasPrivateState ? undefined : members.states?.encoded();
   const userState = delegate.localState();
   if (pieces !== undefined) {
     return { kind: "push-pull", join, members: { length: members.known, pieces }, userState };
   }
-  const shown = [...members.all()].filter((member) => !isHidden || member !== local);
+  const shown = [...members.all()].filter((member) =>
+    member === local ? !isHidden : !isolation.isPrivate(member) || isPeer(member),
+  );
   return { kind: "push-pull", join, members: shown.map(asPushed), userState };
 }
 

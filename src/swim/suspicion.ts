@@ -36,6 +36,7 @@ export class Suspicion {
   readonly #bounds: SuspicionBounds;
   /** The first one does not count as a confirmation. At most {@link maxAccusers}. */
   readonly #accusers: Set<string>;
+  #notBefore: Instant = Number.NEGATIVE_INFINITY;
 
   constructor(now: Instant, accuser: string, bounds: SuspicionBounds, unheard = false) {
     this.unheard = unheard;
@@ -61,7 +62,8 @@ export class Suspicion {
 
   /** When the suspect is dead unless it refuted; may lie in the past after a confirmation. */
   get deadline(): Instant {
-    return this.#start + suspicionTimeout(this.confirmations, this.#bounds);
+    const timeout = suspicionTimeout(this.confirmations, this.#bounds);
+    return Math.max(this.#start + timeout, this.#notBefore);
   }
 
   /** When it ends if no member confirms. */
@@ -72,6 +74,11 @@ export class Suspicion {
   /** True if it ends before all the confirmations that were hoped for came. */
   get degraded(): boolean {
     return this.confirmations < this.#bounds.expected;
+  }
+
+  /** Keeps the suspicion open until `instant`. Only the first call counts, so that it always ends. */
+  postponeOnce(instant: Instant): void {
+    if (!Number.isFinite(this.#notBefore)) this.#notBefore = instant;
   }
 
   /** True if that is news; only news is gossiped on. */

@@ -11,6 +11,7 @@ import { add, packetKindOf, type ReceivedPacketKind, type SwimCounters } from ".
 import { Gossiper } from "./gossiper.js";
 import { createGround, noteFault } from "./ground.js";
 import type { Delegate, Host, StreamId } from "./host.js";
+import { IsolationRecovery } from "./isolation-recovery.js";
 import { type JoinResult, joinAll } from "./join.js";
 import type { LocalMember } from "./local-member.js";
 import { isGone, type SwimMember } from "./member.js";
@@ -50,6 +51,7 @@ export class Swim {
   readonly #gossiper: Gossiper;
   readonly #refusals: Refusals;
   readonly #prober: Prober;
+  readonly #recovery: IsolationRecovery;
 
   constructor(config: SwimConfig, host: Host, delegate: Delegate) {
     const ground = createGround(config, host, delegate);
@@ -65,6 +67,7 @@ export class Swim {
     this.#gossiper = new Gossiper(parts);
     this.#refusals = new Refusals(parts);
     this.#prober = new Prober(parts, this.#refusals);
+    this.#recovery = new IsolationRecovery(parts);
   }
 
   /** How badly we do ourselves: 0 is healthy. */
@@ -146,7 +149,7 @@ export class Swim {
       const packet = decodePacket(openPacket(datagram, config));
       const [first] = packet.messages;
       if (first !== undefined) kind = packetKindOf(first);
-      handleSound(this.#parts, now);
+      this.#handleContact(now);
       this.#prober.noteSound(from);
       for (const fault of packet.faults) noteFault(this.#parts, from, fault);
       for (const message of packet.messages) this.#handle(now, from, message);
@@ -159,7 +162,7 @@ export class Swim {
 
   /** `chunk` is ours from now on. */
   receiveStream(now: Instant, stream: StreamId, chunk: Bytes): void {
-    handleSound(this.#parts, now);
+    this.#handleContact(now);
     this.#parts.streams.receive(now, stream, chunk, (...request) => this.#serve(now, ...request));
   }
 
@@ -202,6 +205,13 @@ export class Swim {
   /** Sends one datagram with one message of the layer above; it may get lost. */
   sendUser(to: Address, payload: Bytes): void {
     this.#parts.sender.sendAlone(to, { kind: "user", payload });
+  }
+
+  /** The recovery and the prober need the length of the silence, which `handleSound` resets. */
+  #handleContact(now: Instant): void {
+    this.#recovery.handleContact(now);
+    this.#prober.handleContact(now);
+    handleSound(this.#parts, now);
   }
 
   #untilSpread(

@@ -1,0 +1,88 @@
+import type { Instant } from "../base/units.js";
+import { deadClaim } from "./accusations.js";
+import { type PrivateVerdict, silentProbeIntervals } from "./isolation.js";
+import type { Parts } from "./parts.js";
+import { exchangeWithAnyMember } from "./push-pull.js";
+
+/** A privately dead member that misses this many pings while we are connected is really dead. */
+const maxAttempts = 3;
+
+/** Bounds the burst of pings, and of refutations, after a long isolation from a large cluster. */
+const maxPingsPerRound = 64;
+
+/**
+ * Brings our view up to date when contact resumes after a long silence. This is part of the isolation
+ * check, which isolation.ts describes.
+ *
+ * Recovery runs in rounds, one probe interval apart, because links often come back one at a time.
+ */
+export class IsolationRecovery {
+  readonly #parts: Parts;
+  /** Identifies the latest recovery, so that the timers of an earlier one do nothing. */
+  #generation = 0;
+
+  constructor(parts: Parts) {
+    this.#parts = parts;
+  }
+
+  /** Must be called for every contact, before the contact is recorded. */
+  handleContact(now: Instant): void {
+    const { config, host, isolation, members } = this.#parts;
+    const silence = silentProbeIntervals * config.timing.probeInterval;
+    if (config.isolation !== true || !isolation.silentSince(now - silence)) return;
+    // The first contact of a new member ends no isolation.
+    if (!Number.isFinite(isolation.lastContact) && !isolation.hasPrivateState) return;
+    // A member that was suspected before the silence may have refuted during it.
+    for (const { suspicion } of members.all()) suspicion?.postponeOnce(now + silence);
+    for (const verdict of this.#verdicts()) verdict.attempts = 0;
+    this.#generation += 1;
+    const generation = this.#generation;
+    // The timer lets the packet that ended the silence be handled first.
+    host.sendTimers.at(now, (then) => this.#runRound(then, generation, 0));
+  }
+
+  #runRound(now: Instant, generation: number, round: number): void {
+    const { config, host, isolation, self } = this.#parts;
+    const { probeInterval, probeTimeout } = config.timing;
+    if (generation !== this.#generation || self.leaving) return;
+    // We are isolated again. The verdicts stay private until the next recovery.
+    if (isolation.silentSince(now - silentProbeIntervals * probeInterval)) return;
+    const pending: PrivateVerdict[] = [];
+    for (const verdict of this.#verdicts()) {
+      if (verdict.attempts < maxAttempts) pending.push(verdict);
+      else isolation.confirmVerdict(verdict);
+    }
+    if (round > 0 && pending.length === 0) return;
+    for (const verdict of pending.slice(0, maxPingsPerRound)) this.#challenge(now, verdict);
+    if (round < maxAttempts) {
+      // By then the members that answered are alive again, so there is a peer to pick.
+      host.sendTimers.at(now + probeTimeout, (then) => exchangeWithAnyMember(this.#parts, then));
+    }
+    host.sendTimers.at(now + probeInterval, (then) => this.#runRound(then, generation, round + 1));
+  }
+
+  /**
+   * Sends the verdict to the member alone, so that it refutes. A ping by name comes first: another member
+   * may have taken over the address, and that one would accept the verdict and gossip it.
+   */
+  #challenge(now: Instant, verdict: PrivateVerdict): void {
+    const { acks, config, host, isolation, sender } = this.#parts;
+    const { member } = verdict;
+    verdict.attempts += 1;
+    const seq = acks.expect({
+      handleAck: () => {
+        acks.forget(seq);
+        if (member.state !== "dead" || !isolation.isPrivate(member)) return;
+        // The member may not gossip to us, so the ack to this ping has to piggyback its refutation.
+        sender.tell([member], deadClaim(this.#parts, member), sender.ping(seq, member.name));
+      },
+    });
+    sender.sendAlone(member.address, sender.ping(seq, member.name));
+    host.timers.at(now + config.timing.probeInterval, () => acks.forget(seq));
+  }
+
+  #verdicts(): PrivateVerdict[] {
+    const { isolation, members } = this.#parts;
+    return isolation.privateVerdicts((name) => members.get(name));
+  }
+}
