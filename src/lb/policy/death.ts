@@ -1,4 +1,4 @@
-import type { Instant } from "../../base/units.js";
+import { type Instant, type Millis, seconds } from "../../base/units.js";
 import { inquire, type Look, patienceFor, serviceAt } from "./look.js";
 import type { Lost } from "./pool-entries.js";
 
@@ -16,6 +16,12 @@ import type { Lost } from "./pool-entries.js";
  * as ever, as far as that can be told: gossip may have failed, or its agent alone, not the member.
  */
 type Trace = "unknown" | "silent" | "stranger" | "service";
+
+/**
+ * After an isolation, failed service probes are ignored for this long. A result from the isolation stays
+ * cached until the next probe has finished, and links may come back one at a time.
+ */
+const reconnectGrace: Millis = seconds(3);
 
 /** Whether it may be gossip that fails, and not the server. `held`: all that the pool holds. */
 export function isDisputed(look: Look, entry: Lost, held: readonly Lost[]): boolean {
@@ -63,6 +69,11 @@ function noteTrace(look: Look, entry: Lost, held: readonly Lost[]): void {
     return;
   }
   const trace = traceOf(look, entry);
+  const graceEnd = look.reconnectedAt + reconnectGrace;
+  if (trace === "silent" && look.now < graceEnd) {
+    look.deadlines.push(graceEnd);
+    return;
+  }
   if (trace === "silent") loss.silent = true;
   if (trace === "stranger") loss.orphaned = true;
   if (!loss.silent || trace === "silent" || trace === "unknown") return;

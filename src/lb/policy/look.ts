@@ -21,6 +21,8 @@ export interface Look {
   readonly now: Instant;
   readonly candidates: Candidates;
   readonly isolated: boolean;
+  /** When the agent's last isolation ended; negative infinity if there was none. */
+  readonly reconnectedAt: Instant;
   readonly awareness: number;
   readonly probes: ProbeAnswers;
   readonly damping: Damping;

@@ -49,6 +49,8 @@ export class Policy {
   /** Of the last decision or order, and of the first. */
   #now: Instant = 0;
   #start: Instant = 0;
+  #wasIsolated = false;
+  #reconnectedAt: Instant = Number.NEGATIVE_INFINITY;
 
   /**
    * `remembered` is what {@link memory} gave to an earlier process, and `elapsed` how long ago that
@@ -72,6 +74,8 @@ export class Policy {
   decide(now: Instant, view: View, probes: ProbeAnswers): Decision {
     this.#begin(now);
     this.#warmUp.look(now, view);
+    if (this.#wasIsolated && !view.health.isolated) this.#reconnectedAt = now;
+    this.#wasIsolated = view.health.isolated;
     const roster = rosterOf(view, this.#tenancy.look(now, view));
     const { endedAt } = this.#warmUp;
     const frozen = endedAt === undefined;
@@ -87,6 +91,7 @@ export class Policy {
       const { name } = config;
       const look: Look = {
         isolated: view.health.isolated,
+        reconnectedAt: this.#reconnectedAt,
         awareness: view.health.awareness,
         pool: config,
         guard: this.#config.guard,
