@@ -7,8 +7,9 @@ import type { BalancerConfig } from "../../src/lb/config/config.js";
 import { Balancer } from "../../src/lb/machine/balancer.js";
 import type { Task, TaskOutcome } from "../../src/lb/machine/work.js";
 import type { LbMember } from "../../src/lb/model.js";
+import type { NetworkFault } from "../../src/sim/network.js";
 import type { Process } from "../../src/sim/process.js";
-import { World, type WorldNode } from "../../src/sim/world.js";
+import { type NodeConfig, World, type WorldNode } from "../../src/sim/world.js";
 import { FakeProxy, foreignOf } from "../lb/support/fake-proxy.js";
 import { sampleBalancer } from "../lb/support/samples.js";
 import { RecordedLog } from "../support/recorded-log.js";
@@ -21,6 +22,13 @@ const detection: Millis = seconds(15);
 
 /** ... and so much longer after trouble of the proxy or the disk: the pause before the next try. */
 const longestPause: Millis = seconds(35);
+
+export interface BalancedWorldOptions {
+  /** Settings of every agent. */
+  readonly config?: NodeConfig;
+  /** Whether the balancer probes services itself (default true). */
+  readonly probe?: boolean;
+}
 
 /**
  * A group of real members in virtual time, and a balancer among them: all that it wants done takes a while, may fail
@@ -53,15 +61,17 @@ export class BalancedWorld {
   #troubleUntil: Instant = 0;
   #edits = 0;
   #told = "";
+  /** The indexes of the nodes that the balancer's host cannot reach. */
+  readonly #unreachable = new Set<number>();
 
-  constructor(seed: number, web: number) {
-    this.world = new World({ seed });
+  constructor(seed: number, web: number, options: BalancedWorldOptions = {}) {
+    this.world = new World({ seed, config: options.config ?? {} });
     this.#random = new SeededRandom(seed, 0xba1);
     const host = { now: () => this.world.now, sleep: async () => {} };
     this.proxy = new FakeProxy(host, this.text);
     const [pool] = sampleBalancer().pools;
     if (pool === undefined) throw new Error("the sample has a pool");
-    const probe = { path: undefined, timeout: 200, tries: 1 };
+    const probe = options.probe === false ? undefined : { path: undefined, timeout: 200, tries: 1 };
     this.#config = sampleBalancer({ pools: [{ ...pool, probe }] });
     this.#agent = this.world.add("lb1");
     this.world.start(this.#agent);
@@ -87,9 +97,10 @@ export class BalancedWorld {
     process.feed((now) => process.serf.join(now, [seed], false, () => {}));
   }
 
-  crash(node: WorldNode): void {
+  /** With `hostDown` the host goes silent; otherwise it refuses connections. */
+  crash(node: WorldNode, hostDown = false): void {
     this.#free(node.process);
-    this.world.crash(node);
+    this.world.crash(node, "kept", hostDown);
   }
 
   leave(node: WorldNode): void {
@@ -99,6 +110,19 @@ export class BalancedWorld {
     this.world.at(this.world.now + seconds(6), () => {
       if (node.process === process) this.crash(node);
     });
+  }
+
+  /** Drops all traffic between two hosts, service probes included. Returns a function that restores it. */
+  disconnect(a: WorldNode, b: WorldNode): () => void {
+    const links = { from: [a.index], to: [b.index], both: true };
+    const fault: NetworkFault = { kind: "partition", period: 0, ...links };
+    this.world.network.begin(this.world.now, fault);
+    const peer = a === this.#agent ? b : b === this.#agent ? a : undefined;
+    if (peer !== undefined) this.#unreachable.add(peer.index);
+    return () => {
+      this.world.network.end(fault);
+      if (peer !== undefined) this.#unreachable.delete(peer.index);
+    };
   }
 
   /** A container that is no member starts, and ends again. */
@@ -318,6 +342,8 @@ export class BalancedWorld {
       case "probe": {
         const [{ ip, refusal }] = task.given;
         const there = this.containers.get(ip);
+        if (typeof there === "object" && this.#unreachable.has(there.process.node))
+          return undefined;
         if (refusal === true) return there === "stranger" ? undefined : "";
         if (there === undefined) return undefined;
         return there === "stranger" ? "404 database" : "200 web";

@@ -1,0 +1,94 @@
+import { SeededRandom } from "../../src/base/random.js";
+import { type Millis, seconds } from "../../src/base/units.js";
+import type { Process } from "../../src/sim/process.js";
+import { profiles } from "../../src/swim/config.js";
+import { BalancedWorld } from "./balanced-world.js";
+
+export interface IsolationScenario {
+  readonly seed: number;
+  readonly profile: "lan" | "local";
+  /** Whose host is isolated: the balancer's or that of the last web server. */
+  readonly isolated: "balancer" | "server";
+  /** How long the host is isolated. The seed adds up to one second. */
+  readonly duration: Millis;
+  /** The number of web servers (default 4). */
+  readonly servers?: number;
+  /** Whether the balancer probes services itself (default false). */
+  readonly probe?: boolean;
+  /** The links come back one after another, this far apart (default 0). */
+  readonly stagger?: Millis;
+  /** Whether the host of `web1` goes down halfway through the isolation. */
+  readonly crash?: boolean;
+}
+
+export interface IsolationOutcome {
+  /** Healthy web servers that a member other than the isolated one suspected or declared dead. */
+  readonly accused: readonly string[];
+  /** Healthy web servers that the proxy stopped sending requests to at any time. */
+  readonly drained: readonly string[];
+  /** The time from the end of the isolation until every view and the proxy were right for good. */
+  readonly convergedAfter: Millis | undefined;
+}
+
+/** How long the cluster is observed after the isolation ends. */
+const observationTime: Millis = seconds(45);
+
+/** Isolates one host from a healthy cluster with a balancer, reconnects it, and reports the damage. */
+export function runIsolation(scenario: IsolationScenario): IsolationOutcome {
+  const { seed, profile, duration, servers = 4, probe = false, stagger = 0, crash } = scenario;
+  const random = new SeededRandom(seed, 0x150);
+  const config = { timing: profiles[profile], isolation: true, compression: false };
+  const balanced = new BalancedWorld(seed, servers, { config, probe });
+  const { proxy, world } = balanced;
+  world.run(seconds(10 + 30 * random.next()));
+
+  const webs = world.nodes.slice(1);
+  const victim = crash === true ? world.node(1) : undefined;
+  const isolated = world.node(scenario.isolated === "balancer" ? 0 : servers);
+  const survivors = webs.filter((node) => node !== victim).map(({ name }) => name);
+  const healthy = survivors.filter((name) => name !== isolated.name);
+  const accused = new Set<string>();
+  const drained = new Set<string>();
+  const { observer } = world;
+  world.observer = {
+    touched: (process) => {
+      observer?.touched?.(process);
+      if (process.name === isolated.name) return;
+      for (const { name, state } of process.serf.swimMembers()) {
+        if (state !== "alive" && healthy.includes(name)) accused.add(name);
+      }
+    },
+  };
+  proxy.onChange = () => {
+    for (const name of healthy) if (!proxy.ready.includes(name)) drained.add(name);
+  };
+
+  const peers = world.nodes.filter((node) => node !== isolated);
+  const reconnects = peers.map((peer) => balanced.disconnect(isolated, peer));
+  world.run(duration / 2);
+  if (victim !== undefined) balanced.crash(victim, true);
+  world.run(duration / 2 + seconds(random.next()));
+  for (const reconnect of reconnects) {
+    reconnect();
+    world.run(stagger);
+  }
+
+  const expected = ["lb1", ...survivors].sort().join();
+  const isConverged = (): boolean =>
+    proxy.ready.join() === survivors.toSorted().join() &&
+    world.nodes.every(({ process }) => process?.up !== true || aliveNames(process) === expected);
+  let convergedAfter: Millis | undefined;
+  for (let elapsed = 0; elapsed < observationTime; elapsed += 250) {
+    convergedAfter = isConverged() ? (convergedAfter ?? elapsed) : undefined;
+    world.run(250);
+  }
+  return { accused: [...accused].sort(), drained: [...drained].sort(), convergedAfter };
+}
+
+function aliveNames({ serf }: Process): string {
+  const alive = serf.members().filter(({ status }) => status === "alive");
+  return alive
+    .map(({ name }) => name)
+    .sort()
+    .join();
+}

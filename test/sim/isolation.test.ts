@@ -1,0 +1,86 @@
+import { describe, expect, test } from "vitest";
+import { seconds } from "../../src/base/units.js";
+import { profiles } from "../../src/swim/config.js";
+import { seeds } from "../support/seeds.js";
+import { type ClusterNode, SerfCluster } from "../support/serf-cluster.js";
+import { type IsolationScenario, runIsolation } from "./isolation-scenario.js";
+
+interface Row extends Omit<IsolationScenario, "seed"> {
+  readonly title: string;
+  /** The number of seeds to run (default 6). */
+  readonly runs?: number;
+}
+
+const scenarios: readonly Row[] = [
+  // The probe in flight fails after the return.
+  { title: "a server, 0.5 s", isolated: "server", profile: "local", duration: 500 },
+  // A push/pull that started in isolation connects after the return.
+  { title: "a server, 7 s", isolated: "server", profile: "local", duration: seconds(7) },
+  // The isolated member has declared some or all of its peers dead.
+  { title: "a server, 22 s", isolated: "server", profile: "lan", duration: seconds(22) },
+  { title: "the balancer, 45 s", isolated: "balancer", profile: "local", duration: seconds(45) },
+  {
+    title: "a server, 7 s, while another one dies",
+    isolated: "server",
+    profile: "local",
+    duration: seconds(7),
+    crash: true,
+  },
+  {
+    title: "the balancer, 45 s, while a server dies",
+    isolated: "balancer",
+    profile: "lan",
+    duration: seconds(45),
+    crash: true,
+    probe: true,
+  },
+  // The balancer has cached failed service probes.
+  {
+    title: "the balancer, 30 s, with links that return one at a time",
+    runs: 12,
+    isolated: "balancer",
+    profile: "local",
+    duration: seconds(30),
+    stagger: 100,
+    probe: true,
+  },
+];
+
+test.for(scenarios)("no healthy server is suspected or drained after isolating $title", (row) => {
+  for (const seed of seeds(row.runs ?? 6)) {
+    expect(runIsolation({ ...row, seed }), `SEED=${seed}`).toEqual({
+      accused: [],
+      drained: [],
+      convergedAfter: expect.any(Number),
+    });
+  }
+});
+
+const options = { isolation: true, timing: profiles.local };
+
+describe.for(seeds(4))("with the isolation check (SEED=%i)", (seed) => {
+  test("the survivor of two members detects the crash, and accepts the restarted peer", () => {
+    const cluster = new SerfCluster({ seed });
+    const [a, b] = cluster.addGroup(["a", "b"], options) as [ClusterNode, ClusterNode];
+    cluster.crash(b);
+    expect(cluster.runUntil(() => a.view.b === "failed", seconds(6))).toBe(true);
+    cluster.join(cluster.add("b", { ...options, host: 2 }), a);
+    expect(cluster.runUntil(() => cluster.isOneGroup(), seconds(1))).toBe(true);
+  });
+
+  test("a suspicion that was refuted during the isolation does not expire after it", () => {
+    const cluster = new SerfCluster({ seed });
+    const nodes = cluster.addGroup(["a", "b", "c", "d", "e"], options);
+    const [a, b] = nodes as [ClusterNode, ClusterNode];
+    cluster.pause(b);
+    const isConfirmed = (): boolean =>
+      [...a.serf.suspicions()].some(({ node, accusers }) => node === "b" && accusers.length > 1);
+    expect(cluster.runUntil(isConfirmed, seconds(10))).toBe(true);
+    cluster.silence(a);
+    cluster.resume(b);
+    cluster.run(seconds(6));
+    cluster.heal(a);
+    expect(cluster.runUntil(() => a.stateOf("b") === "dead", seconds(30))).toBe(false);
+    expect(cluster.isOneGroup()).toBe(true);
+  });
+});
