@@ -7,6 +7,19 @@ import { Refusal } from "./refusal.js";
 import { json, missing, post, type Route, type RouteContext } from "./route.js";
 import { flag, record, ref, response, text } from "./schema.js";
 
+interface QueryResponse {
+  readonly from: string;
+  readonly payload: string | null;
+  readonly payloadBase64: string;
+}
+
+/** The response body of `POST /v1/query`. */
+interface QueryResult {
+  readonly acks: readonly string[];
+  readonly responses: readonly QueryResponse[];
+  readonly truncated: boolean;
+}
+
 /** A longer one is for RPC clients. */
 const longestQuery = 60_000;
 
@@ -111,7 +124,7 @@ function payloadOf(read: (key: "payload" | "payloadBase64") => string | undefine
 }
 
 /** Collects answers until the query is over, or the client goes away. */
-async function runQuery(c: RouteContext): Promise<object> {
+async function runQuery(c: RouteContext): Promise<QueryResult> {
   const read = await readFields(c, queryFields);
   const question: RpcQuestion = {
     timeout: read("timeoutMillis"),
@@ -124,7 +137,7 @@ async function runQuery(c: RouteContext): Promise<object> {
   };
   stayOpen(c, question.timeout ?? longestQuery);
   const acks: string[] = [];
-  const responses: object[] = [];
+  const responses: QueryResponse[] = [];
   let room = maxAnswerBytes;
   const { done, stop } = queryWithin(c.env.site.host.api, question, (answer) => {
     room -= answer.from.length + (answer.kind === "response" ? answer.payload.length : 0);

@@ -14,12 +14,21 @@ export const refusalCodes = {
 
 type RefusalStatus = keyof typeof refusalCodes;
 
+/** The body of every error response. */
+interface ErrorBody {
+  readonly error: {
+    readonly code: (typeof refusalCodes)[RefusalStatus];
+    readonly message: string;
+    readonly hint: string | undefined;
+  };
+}
+
 /** An answer instead of what the client asked for; mostly the client has to act. */
 export class Refusal extends Error {
   override readonly name = "Refusal";
   readonly status: RefusalStatus;
   /** To be sent as JSON. */
-  readonly body: object;
+  readonly body: ErrorBody;
 
   /** `message` says what is wrong, `hint` what to do about it. */
   constructor(status: RefusalStatus, message: string, hint?: string) {

@@ -40,6 +40,11 @@ interface AddressAnswer {
   readonly holder: string;
 }
 
+/** One line of JSON in an answer to `lb-drained` or `lb-status`. */
+type AnswerLine = DrainAnswer | AddressAnswer | StatusLine;
+
+type StatusLine = Omit<StatusAnswer, "form">;
+
 type Answerer = Pick<LoadBalancer, "drained" | "order" | "status">;
 
 /** What stands before the reason when an order could not be carried out. */
@@ -82,7 +87,13 @@ function statusLines({ balancers, virtualIp }: LbStatus): string | undefined {
   const shares = sorted.length + (virtualIp === null ? 0 : 1);
   const room = Math.floor(answerBytes / Math.max(1, shares)) - 200;
   const lines = sorted.map(({ name, version, applied, ok, holds, reason }) => {
-    const line = { balancer: name, version, applied, ok, holds: holds.length };
+    const line: Omit<StatusLine, "reason"> = {
+      balancer: name,
+      version,
+      applied,
+      ok,
+      holds: holds.length,
+    };
     return { ...line, reason: reason && clipped(reason, room) };
   });
   return fitting(virtualIp === null ? lines : [addressLine(virtualIp), ...lines]);
@@ -98,7 +109,7 @@ function clipped(text: string, length: number): string {
 }
 
 /** As many whole lines as an answer may have; undefined if there are none. */
-function fitting(lines: readonly object[]): string | undefined {
+function fitting(lines: readonly AnswerLine[]): string | undefined {
   let text = "";
   for (const line of lines) {
     const longer = `${text}${JSON.stringify(line)}\n`;

@@ -94,7 +94,7 @@ function readEnded(fields: Fields): JournalLine | undefined {
   return { kind: "ended", id: ended, end };
 }
 
-function plainMember({ address, name, status, tags }: Member): object {
+function plainMember({ address, name, status, tags }: Member) {
   const { ip, port } = address;
   return { name, ip: formatIp(ip), port, status, tags: Object.fromEntries(tags) };
 }

@@ -83,6 +83,12 @@ export const configCommand: Command = {
 
 type ShownSetting = ReturnType<typeof shownSetting>;
 
+/** One setting in the output of `config show -format json`. */
+type SettingJson = { readonly value: unknown } & (
+  | { readonly source: Source }
+  | { readonly sources: readonly Source[] | Readonly<Record<string, Source>> }
+);
+
 function shownSetting(option: Option, { origins, settings }: Config) {
   const { field, name } = option;
   return { name, value: writtenValue(option, settings[field]), origin: origins[field] };
@@ -102,8 +108,8 @@ function row(name: string, value: unknown, source: Source = defaultSource): stri
 }
 
 /** A single value has a `source`, a list or the tags have `sources` of the same shape. */
-function asJson({ name, origin, value }: ShownSetting): [string, object] {
+function asJson({ name, origin, value }: ShownSetting): [string, SettingJson] {
   if (Array.isArray(origin)) return [name, { value, sources: origin }];
   if (origin instanceof Map) return [name, { value, sources: Object.fromEntries(origin) }];
-  return [name, { value, source: origin }];
+  return [name, { value, source: origin as Source }];
 }

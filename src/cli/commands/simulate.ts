@@ -84,6 +84,7 @@ function givenCommand(args: Arguments, { seeds }: Job): string {
 }
 
 /** Rounded to microseconds, and null for what there is none of, so that every key is there. */
+function roundedForJson<Value>(value: Value): Value;
 function roundedForJson(value: unknown): unknown {
   if (value === undefined) return null;
   if (typeof value === "number") return Number(value.toFixed(3));

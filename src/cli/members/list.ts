@@ -67,7 +67,7 @@ export function membersJson(listing: MemberListing): string {
   return `${toJson({ members: list.length === 0 ? null : list })}\n`;
 }
 
-export function memberObject(member: Member, { held }: Pick<MemberListing, "held">): object {
+export function memberObject(member: Member, { held }: Pick<MemberListing, "held">) {
   const { current: version, max, min } = member.delegate;
   return {
     name: member.name,

@@ -70,7 +70,7 @@ function changeLines(format: string, before: MemberListing | undefined, after: M
     if (format === "text") {
       return `${clockText(now, now)}  ${escapeWord(member.name)}  ${escapeControls(words)}`;
     }
-    const change = before === undefined ? "known" : what;
+    const change: typeof what | "known" = before === undefined ? "known" : what;
     return JSON.stringify({ at: new Date(now), change, member: memberObject(member, after) });
   });
 }

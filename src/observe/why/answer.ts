@@ -37,7 +37,7 @@ export function writeAnswer(answer: WhyAnswer, node: string, now: WallTime): str
   });
 }
 
-function writeItem(item: Item, node: string, now: WallTime): readonly unknown[] {
+function writeItem(item: Item, node: string, now: WallTime) {
   const age = (at: WallTime): number => Math.max(0, Math.round(now - at));
   switch (item.kind) {
     case "fact": {
@@ -47,15 +47,15 @@ function writeItem(item: Item, node: string, now: WallTime): readonly unknown[] 
       const rest =
         "node" in fields && fields.node === node ? { ...fields, node: undefined } : fields;
       const repeated = times > 1 ? [times, age(until)] : [];
-      return [kind, seq, age(at), rest, ...repeated];
+      return [kind, seq, age(at), rest, ...repeated] as const;
     }
     case "loss": {
       const { at, how, node: other, unheard } = item.loss;
-      return ["-", other, age(at), how, ...(unheard ? [1] : [])];
+      return ["-", other, age(at), how, ...(unheard ? [1] : [])] as const;
     }
     case "rtt": {
       const { at, rtt } = item.roundTrip;
-      return ["+", age(at), Math.round(rtt * 100) / 100];
+      return ["+", age(at), Math.round(rtt * 100) / 100] as const;
     }
   }
 }
