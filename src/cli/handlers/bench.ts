@@ -71,7 +71,7 @@ export interface HostileChanges {
   readonly done: readonly string[];
   readonly left: readonly SharedChange[];
   /** Always null, because no file is overwritten. Programs that read the JSON output expect the field. */
-  readonly keptIn: null;
+  readonly keptIn: string | null;
 }
 
 /** Larger scripts are not searched for commands and paths. */

@@ -23,7 +23,7 @@ export interface TopReading {
   readonly health: number | null;
   readonly encrypted: boolean;
   /** Sorted by name. */
-  readonly members: readonly MemberReading[];
+  readonly members: readonly (MemberReading | MemberInfo)[];
   readonly handlers: readonly HandlerState[] | null;
   /** Null without any, or if they are not to be read here. */
   readonly balancers: readonly BalancerStatus[] | null;
