@@ -29,6 +29,9 @@ agentTest.for(readdirSync(releases))(
     const list = balancers.find((one: object) => "reload" in one);
     const own = { ...lb, balancers: [{ ...list, config: stored("servers") }] };
     writeFileSync(stored("lb.json"), JSON.stringify(own));
+    // A balancer ignores notes that were kept for another file, and this test has moved the file.
+    const notes = "lb/notes-command.json";
+    writeFileSync(stored(notes), found(notes).replaceAll(list.config, stored("servers")));
     const keyring = `-keyring-file=${stored("keyring")}`;
     const agent = await start([
       keyring,
