@@ -1,17 +1,70 @@
 import { readdirSync, readFileSync } from "node:fs";
-import { fileURLToPath } from "node:url";
-import { expect, test } from "vitest";
-import { surfaceOf } from "./surface.js";
+import { join, resolve } from "node:path";
+import { beforeAll, describe, expect, test } from "vitest";
+import { findCoverageGaps, findUnderivedFields } from "./json/coverage.js";
+import { deriveJsonSurface, type JsonSurface } from "./json/derive.js";
+import { jsonOutputs } from "./json/outputs.js";
+import { withAgent } from "./live/agent.js";
+import { sampleJson } from "./live/json-samples.js";
+import { observeSurface } from "./live/observe.js";
 
-const releases = fileURLToPath(new URL("../fixtures/releases/", import.meta.url));
+const root = resolve(import.meta.dirname, "../..");
+const releases = join(root, "test/fixtures/releases");
 
-// A line leaves such a list only with a commit that says which wrong result it was.
-test.for(readdirSync(releases))(
-  "all that release %s offers is still there",
-  { timeout: 120_000 },
-  async (release) => {
-    const today = new Set(await surfaceOf(fileURLToPath(new URL("../../", import.meta.url))));
-    const offered = readFileSync(`${releases}${release}/surface.txt`, "utf8").trimEnd().split("\n");
-    expect(offered.filter((line) => !today.has(line))).toEqual([]);
-  },
-);
+let json: JsonSurface;
+let observed: readonly string[];
+let samples: ReadonlyMap<string, unknown>;
+
+beforeAll(async () => {
+  json = deriveJsonSurface(root);
+  await withAgent(root, async (agent) => {
+    observed = await observeSurface(agent);
+    samples = await sampleJson(agent);
+  });
+}, 180_000);
+
+// A failure here means that a change breaks users' programs. Restore the public name in the code; do not edit
+// the recorded lines, unless the commit explains why the release's behaviour was a bug.
+describe.for(readdirSync(releases))("release %s", (release) => {
+  function findLostLines(file: string, current: readonly string[]): string[] {
+    const offered = new Set(current);
+    const recorded = readFileSync(join(releases, release, file), "utf8")
+      .trimEnd()
+      .split("\n");
+    return recorded.filter((line) => !offered.has(line));
+  }
+
+  test("keeps its flags, settings, exit codes, RPC, HTTP routes, metrics and handler input", () => {
+    expect(findLostLines("surface.txt", observed)).toEqual([]);
+  });
+
+  test("keeps every field and enum value of its public JSON", () => {
+    expect(findLostLines("json.txt", json.lines)).toEqual([]);
+  });
+});
+
+describe("the derived JSON", () => {
+  test("covers every command with -format, every HTTP route and every event kind", () => {
+    expect(findCoverageGaps(json, observed)).toEqual([]);
+  });
+
+  test("has lines for every listed output", () => {
+    const isFound = (name: string) => json.lines.some((line) => line.startsWith(`${name} | `));
+    expect(jsonOutputs.filter(({ name }) => !isFound(name))).toEqual([]);
+  });
+
+  test("has every field that a running agent and its commands return", () => {
+    const underived = [...samples].flatMap(([name, one]) => findUnderivedFields(json, name, one));
+    expect(underived).toEqual([]);
+  });
+
+  test.for([
+    ["command", "flag bogus -format VALUE", "gossipd bogus"],
+    ["route", "http GET /v1/bogus gives 200", "GET /v1/bogus"],
+    ["event kind", 'http Deed.kind may be "bogus"', '"bogus"'],
+  ] as const)("is reported as incomplete when the agent has an unknown %s", ([, line, name]) => {
+    expect(findCoverageGaps(json, [...observed, line])).toContainEqual(
+      expect.stringContaining(name),
+    );
+  });
+});

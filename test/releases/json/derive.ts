@@ -1,0 +1,62 @@
+import { isInterfaceDeclaration } from "typescript/unstable/ast";
+import { assignedLiterals } from "./assigned-literals.js";
+import { type JsonOutput, jsonOutputs } from "./outputs.js";
+import { locate, type Program, withProgram } from "./program.js";
+import { describeType } from "./shape.js";
+import { findJsonSites } from "./sites.js";
+
+/** The public JSON of a release, derived from the types in its source code. */
+export interface JsonSurface {
+  /** One fact per line, sorted: `NAME | PATH: TYPE` or `NAME | PATH = "VALUE"`. */
+  readonly lines: readonly string[];
+  /** The places in the CLI and the HTTP server that serialize a document that is not in `jsonOutputs`. */
+  readonly unlistedSites: readonly string[];
+}
+
+export function deriveJsonSurface(root: string): JsonSurface {
+  return withProgram(root, (program) => {
+    const { checker } = program;
+    const assigned = assignedLiterals(program);
+    const lines = rpcTopics(program).flatMap((type) =>
+      named("RPC ask", describeType(checker, type, assigned)),
+    );
+    const unlistedSites: string[] = [];
+    for (const { node, type } of findJsonSites(program)) {
+      const location = locate(program, node);
+      const shape = describeType(checker, type);
+      const outputs = jsonOutputs.filter((output) => matches(output, location, shape));
+      const facts = outputs.length === 0 ? [] : describeType(checker, type, assigned);
+      lines.push(...outputs.flatMap(({ name }) => named(name, facts)));
+      const hasFields = shape.some((line) => /\.\w/.test(line));
+      if (outputs.length === 0 && hasFields && /^src\/(cli|http)\//.test(location)) {
+        unlistedSites.push(location);
+      }
+    }
+    return { lines: [...new Set(lines)].sort(), unlistedSites };
+  });
+}
+
+function matches(output: JsonOutput, location: string, shape: readonly string[]): boolean {
+  return (
+    location.startsWith(output.directory) &&
+    output.identifiedBy.every((path) => shape.some((line) => line.startsWith(`${path}: `)))
+  );
+}
+
+function named(name: string, facts: readonly string[]): string[] {
+  // The type of a document itself follows from its paths. The contents of the OpenAPI document are
+  // recorded from a running agent, so only its top level is needed here.
+  const wanted = name === "GET /v1/openapi.json" ? /^\.\w+: / : /^[^:]/;
+  return facts.filter((fact) => wanted.test(fact)).map((fact) => `${name} | ${fact}`);
+}
+
+/**
+ * The RPC server dispatches `ask` by topic name and serializes an untyped result, so the documents come from
+ * the interface that maps each topic to its request and response.
+ */
+function rpcTopics({ checker, nodes }: Program) {
+  return nodes
+    .filter(isInterfaceDeclaration)
+    .filter(({ members }) => members.some((one) => one.getText().includes('"handlers-log":')))
+    .flatMap(({ name }) => checker.getTypeAtLocation(name) ?? []);
+}

@@ -1,0 +1,51 @@
+import { join } from "node:path";
+import type { Node, SourceFile } from "typescript/unstable/ast";
+import { API, type Checker } from "typescript/unstable/sync";
+
+/** The source code of one release, opened with today's compiler. */
+export interface Program {
+  readonly root: string;
+  readonly checker: Checker;
+  /** Every syntax node under `src`. */
+  readonly nodes: readonly Node[];
+}
+
+/**
+ * Opens `root/src` as a single project and passes it to `use`. The checker is lazy, so only the
+ * expressions that `use` asks about are checked. The browser code is left out because it only reads JSON.
+ */
+export function withProgram<Result>(root: string, use: (program: Program) => Result): Result {
+  const configPath = join(root, "tsconfig.surface.json");
+  const config = JSON.stringify({
+    extends: "./tsconfig.base.json",
+    compilerOptions: { composite: false, incremental: false, noEmit: true, types: ["node"] },
+    include: ["src/**/*.ts"],
+    exclude: ["src/page", "src/simulate-page", "src/demo", "src/kit"],
+  });
+  // The configuration exists only in memory. `undefined` makes the compiler use the real file system.
+  const fs = { readFile: (path: string) => (path === configPath ? config : undefined) };
+  const api = new API({ cwd: root, fs });
+  try {
+    const project = api.updateSnapshot({ openProjects: [configPath] }).getProject(configPath);
+    if (project === undefined) throw new Error(`the compiler could not open ${root}/src`);
+    const nodes: Node[] = [];
+    const visit = (node: Node): void => {
+      nodes.push(node);
+      node.forEachChild(visit);
+    };
+    for (const path of project.rootFiles) {
+      const file: SourceFile | undefined = project.program.getSourceFile(path);
+      if (file !== undefined) visit(file);
+    }
+    return use({ root, checker: project.checker, nodes });
+  } finally {
+    api.close();
+  }
+}
+
+/** Returns `src/dir/file.ts:LINE`. */
+export function locate({ root }: Program, node: Node): string {
+  const file = node.getSourceFile();
+  const { line } = file.getLineAndCharacterOfPosition(node.getStart());
+  return `${file.fileName.slice(join(root, "/").length)}:${line + 1}`;
+}

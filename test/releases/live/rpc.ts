@@ -1,0 +1,89 @@
+import { until } from "../../../src/kit/waiting.js";
+import { RawClient } from "../../rpc/raw-client.js";
+import { type RunningAgent, rpcToken } from "./agent.js";
+import { fieldsOf, isRecord } from "./sample.js";
+
+const nanosPerMilli = 1_000_000;
+
+/** RPC commands and their bodies, ordered so that each has a non-empty response. */
+const requests: readonly (readonly [string, object?])[] = [
+  ["members-filtered", { Tags: { role: "web" }, Status: "alive", Name: "a" }],
+  ["members"],
+  ["stats"],
+  ["join", { Existing: [], Replay: false }],
+  ["event", { Name: "deploy", Payload: Buffer.from("v2"), Coalesce: false }],
+  ["get-coordinate", { Node: "a" }],
+  ["list-keys"],
+  ["install-key", { Key: "5K9OtfP7efFrNKe5WCQvXvnaXJ5cWP0SvXiwe0kkjM4=" }],
+  ["remove-key", { Key: "5K9OtfP7efFrNKe5WCQvXvnaXJ5cWP0SvXiwe0kkjM4=" }],
+  ["use-key", { Key: "HvY8ubRZMgafUOWvrOadwOckVa1wN3QWAo46FVKbVN8=" }],
+  ...["application", "members", "self", "view"].map(
+    (Topic) => ["ask", { Topic, Body: "{}" }] as const,
+  ),
+  ["ask", { Topic: "reach", Body: '{"node":"a"}' }],
+];
+
+/** Built-in queries and their payloads. */
+const queries: readonly (readonly [string, string])[] = [
+  ["gossipd-view", '{"ask":"digest"}'],
+  ["gossipd-view", '{"ask":"buckets"}'],
+  ["gossipd-view", '{"ask":"list","buckets":[0]}'],
+  ["gossipd-why", '{"node":"a","within":60000,"page":0}'],
+  ["gossipd-reach", '{"node":"a"}'],
+  ["lb-drained", "a"],
+  ["lb-status", ""],
+  ["lb-order", '{"kind":"resume"}'],
+];
+
+/** Lists the fields of the responses to each RPC command. */
+export async function rpcLines({ get, ip }: RunningAgent): Promise<string[]> {
+  // The load balancer sets its tag some time after the start, and the responses list the tags.
+  await until("the balancer tag is set", async () =>
+    (await get("/v1/members")).includes('"balancer":'),
+  );
+  const client = await RawClient.connect(7373, { host: ip });
+  const asked: string[] = [];
+  const ask = (command: string, body?: object, name = command): void => {
+    client.request(command, asked.push(`rpc ${name}`) - 1, body);
+  };
+  ask("handshake", { Version: 1 });
+  ask("auth", { AuthKey: rpcToken });
+  ask("stream", { Type: "*" });
+  ask("monitor", { LogLevel: "DEBUG" });
+  for (const [command, body] of requests) {
+    ask(command, body, command === "ask" ? `ask ${Object.values(body ?? {})[0]}` : command);
+  }
+  for (const [Name, text] of queries) {
+    const own = { FilterNodes: [], FilterTags: {}, RelayFactor: 0, RequestAck: true };
+    const Payload = Buffer.from(text);
+    ask("query", { ...own, Name, Payload, Timeout: 3_000 * nanosPerMilli }, `query ${Name}`);
+  }
+  ask("tags", { Tags: { zone: "a" }, DeleteTags: [] });
+  ask("event", { Name: "deploy", Payload: Buffer.from("v2"), Coalesce: false });
+  ask("query", { Name: "load", Timeout: 3_000 * nanosPerMilli }, "query load");
+  const lines = new Set<string>();
+  let [current, missing] = ["", queries.length + 2];
+  while (missing > 0) {
+    const [value] = await client.take(1);
+    if (isRecord(value) && "Seq" in value) {
+      current = asked[Number(value.Seq)] ?? "";
+      lines.add(`${current}${value.Error === "" ? "" : ` fails: ${value.Error}`}`);
+      continue;
+    }
+    for (const field of fieldsOf(withParsedJson(value))) lines.add(`${current} gives ${field}`);
+    if (isRecord(value) && (value.Type === "done" || value.Event === "member-update")) missing -= 1;
+  }
+  client.destroy();
+  return [...lines];
+}
+
+/** Adds the JSON lines in a record's `Body` or `Payload` to the record, as the field `JSON`. */
+function withParsedJson(value: unknown): unknown {
+  if (!isRecord(value)) return value;
+  const { Body, Payload } = value;
+  const text = Body ?? (Payload === null ? "" : Buffer.from(String(Payload).slice(4), "hex"));
+  const lines = String(text)
+    .split("\n")
+    .filter((line) => line.startsWith("{"));
+  return lines.length === 0 ? value : { ...value, JSON: lines.map((line) => JSON.parse(line)) };
+}

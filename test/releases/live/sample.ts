@@ -1,0 +1,13 @@
+export function isRecord(value: unknown): value is Readonly<Record<string, unknown>> {
+  return typeof value === "object" && value !== null && !Array.isArray(value);
+}
+
+/** Returns the path of every field in a sample, such as `.members[].name`. */
+export function fieldsOf(sample: unknown, at = ""): string[] {
+  if (Array.isArray(sample)) return sample.flatMap((item) => fieldsOf(item, `${at}[]`));
+  if (!isRecord(sample)) return [];
+  return Object.entries(sample).flatMap(([name, value]) => [
+    `${at}.${name}`,
+    ...fieldsOf(value, `${at}.${name}`),
+  ]);
+}
