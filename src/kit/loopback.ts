@@ -15,15 +15,42 @@ const portAttempts = 200;
 
 const takenPorts = new Set<number>();
 
-let nextNet = Math.floor(Math.random() * 250);
+/** Each process takes its subnets from one of the blocks 127.16.0.0/16 to 127.215.0.0/16. */
+const firstBlock = 16;
+const blockCount = 200;
+const subnetsPerBlock = 250;
+
+let ownBlock: number | undefined;
+
+/** Starts at random, to avoid processes that the block's previous owner may have left running. */
+let nextSubnet = Math.floor(Math.random() * subnetsPerBlock);
 
 /**
- * A loopback net that this process has not had lately, and that no other run on this machine is likely to
- * use: the address of host 1 to 254.
+ * Returns a function that gives the address of host 1 to 254 in a loopback /24 that no other process
+ * is given. Every port is free on these addresses, so the caller needs no check before it binds one.
+ * A process gets the same subnet again after `subnetsPerBlock` calls.
  */
 export function freshNet(): (host: number) => string {
-  const net = `127.${16 + (process.pid % 200)}.${nextNet++ % 250}`;
-  return (host) => `${net}.${host}`;
+  ownBlock ??= claimBlock();
+  const subnet = `127.${ownBlock}.${nextSubnet++ % subnetsPerBlock}`;
+  return (host) => `${subnet}.${host}`;
+}
+
+/**
+ * Reserves a block until this process exits. The lock is an abstract Unix socket: binding it is atomic,
+ * it has the same scope as the addresses (the network namespace), and the kernel releases it on exit.
+ */
+function claimBlock(): number {
+  for (let offset = 0; offset < blockCount; offset += 1) {
+    const block = firstBlock + ((process.pid + offset) % blockCount);
+    // Only Linux has abstract sockets.
+    if (process.platform !== "linux") return block;
+    const lock = createServer().unref();
+    // A Unix socket is bound synchronously, so `listening` has the result before any error event.
+    lock.on("error", () => {}).listen(`\0gossipd-loopback-${block}`);
+    if (lock.listening) return block;
+  }
+  throw new OperatorError(`all ${blockCount} loopback address blocks are used by other processes`);
 }
 
 const addresses = (function* (): Generator<string, never> {
@@ -43,7 +70,11 @@ export function hasManyAddresses(): Promise<boolean> {
   return isFree("127.0.0.2", 0);
 }
 
-/** A port that is free at `ip` for TCP and UDP. Every port is handed out once, whatever the address. */
+/**
+ * Returns a port that is free at `ip` for TCP and UDP, and never the same port twice. Another process
+ * can take the port before the caller binds it, so this is only for the demo, which also has to run
+ * where 127.0.0.1 is the only loopback address. Tests use {@link freshIp} or port 0.
+ */
 export async function freePort(ip: string): Promise<number> {
   for (let attempt = 0; attempt < portAttempts; attempt += 1) {
     const port = firstPort + Math.floor(Math.random() * portCount);

@@ -1,10 +1,11 @@
+import { execFileSync } from "node:child_process";
 import { once } from "node:events";
 import { createServer, isIPv4 } from "node:net";
 import { expect, test } from "vitest";
 import { freePort, freshIp } from "../../src/kit/loopback.js";
 
 test("ports are free, below those of outgoing connections, and never given twice", async () => {
-  const ip = "127.0.0.1";
+  const ip = freshIp();
   const ports = new Set<number>();
   for (let count = 0; count < 20; count += 1) ports.add(await freePort(ip));
   expect(ports.size).toBe(20);
@@ -19,4 +20,19 @@ test("ports are free, below those of outgoing connections, and never given twice
 test("fresh addresses do not run out with their net", () => {
   const addresses = Array.from({ length: 600 }, freshIp);
   expect(new Set(addresses.filter(isIPv4)).size).toBe(600);
+});
+
+test("a process whose preferred address block is taken gets another one", () => {
+  const block = (ip: string): string | undefined => ip.split(".")[1];
+  const own = freshIp();
+  // The preferred block follows from the process ID.
+  const script = `
+    Object.defineProperty(process, "pid", { value: ${process.pid} });
+    const { freshIp } = await import("#kit/loopback.js");
+    console.log(freshIp());`;
+  const other = execFileSync(process.execPath, ["--input-type=module", "-e", script], {
+    encoding: "utf8",
+  }).trim();
+  expect(isIPv4(other)).toBe(true);
+  expect(block(other)).not.toBe(block(own));
 });
