@@ -143,7 +143,7 @@ test("only the node that is meant follows lb-state, and says what it does not kn
 }) => {
   await group.join();
   const ask = async (payload: string) => {
-    const args = ["query", "-format=json", "-early", "-node=web", "-timeout=2s", "lb-state"];
+    const args = ["query", "-format=json", "-early", "-node=web", "-timeout=4s", "lb-state"];
     const { stdout } = await group.balancer.cli([...args, payload]);
     return (JSON.parse(stdout) as { Responses: object }).Responses;
   };

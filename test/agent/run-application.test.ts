@@ -371,7 +371,7 @@ test("an application that ends while its agent joins is seen to leave", async ({
   expect((await other.statuses()).app).toBe("left");
 });
 
-test("one that ends while its agent waits for a silent seed is not taken for ready much longer", async ({
+test("leaves without waiting for the join of an unresponsive seed when the application exits", async ({
   peer,
   script,
 }) => {
@@ -382,10 +382,9 @@ test("one that ends while its agent waits for a silent seed is not taken for rea
   const own = script("sleep 1; exit 4", {
     flags: ["-profile=lan", `-join=${other.ip}`, `-join=127.0.0.1:${port}`],
   });
-  await own.untilWritten("The application has ended");
-  const ended = Date.now();
   expect(await own.exited).toBe(4);
-  expect(Date.now() - ended).toBeLessThan(8_000);
+  // An agent that waited for the seed would log the timeout of that join.
+  expect(own.stderr).not.toContain("i/o timeout");
   expect((await other.statuses()).app).toBe("left");
   silent.close();
 });

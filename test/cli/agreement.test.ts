@@ -148,7 +148,7 @@ test("real agents answer each other", async () => {
     [one, two].every((agent) => agent.members({ status: "alive" }).length === 2),
   );
   const port = Number(/:(\d+)$/.exec(one.rpcAddress ?? "")?.[1]);
-  const { code, stdout } = await run({ port } as Bench, "members", "-agree");
+  const { code, stdout } = await run({ host: "127.0.0.1", port }, "members", "-agree");
   expect(stdout).toContain("2 of 2 answered and agree\nsame here:  one, two\n");
   expect(code).toBe(0);
 });

@@ -2,6 +2,7 @@ import { stripVTControlCharacters } from "node:util";
 import { expect, onTestFinished, test } from "vitest";
 import { runCommandLine } from "../../src/cli/main.js";
 import { memberChanges } from "../../src/cli/members/changes.js";
+import { freshIp } from "../../src/kit/loopback.js";
 import { until } from "../../src/kit/waiting.js";
 import { Bench } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
@@ -77,7 +78,7 @@ test("without an agent it ends as members does", async () => {
 });
 
 test("an agent that goes away is sought, and what it says then is shown", async () => {
-  const bench = await Bench.start();
+  const bench = await Bench.start({ host: freshIp() });
   bench.api.known = [web];
   const { terminal, ran } = begin(bench, "members", "-watch");
   await until("the list", () => terminal.stdout.includes("alive"));
@@ -86,7 +87,7 @@ test("an agent that goes away is sought, and what it says then is shown", async 
   const again = new Bench({});
   onTestFinished(() => again.server.close());
   again.api.known = [{ ...web, status: "left" }];
-  await again.server.listen("127.0.0.1", bench.port);
+  await again.server.listen(bench.host, bench.port);
   await until("the change", () => terminal.stdout.includes("alive -> left"));
   terminal.interrupt();
   expect((await ran).code).toBe(0);

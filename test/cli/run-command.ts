@@ -15,8 +15,8 @@ export interface Running {
 }
 
 /** Begins a command against `bench`; `words` are its name and arguments. */
-export function begin(bench: Bench, ...words: readonly string[]): Running {
-  const terminal = new FakeTerminal({ SERF_RPC_ADDR: `127.0.0.1:${bench.port}` });
+export function begin(bench: Pick<Bench, "host" | "port">, ...words: readonly string[]): Running {
+  const terminal = new FakeTerminal({ SERF_RPC_ADDR: `${bench.host}:${bench.port}` });
   const ran = runCommandLine(words, terminal).then((code) => {
     return { code, stdout: terminal.stdout, stderr: terminal.stderr };
   });
@@ -24,7 +24,10 @@ export function begin(bench: Bench, ...words: readonly string[]): Running {
 }
 
 /** Runs a command to its end. */
-export async function run(bench: Bench, ...words: readonly string[]): Promise<Ran> {
+export async function run(
+  bench: Pick<Bench, "host" | "port">,
+  ...words: readonly string[]
+): Promise<Ran> {
   return await begin(bench, ...words).ran;
 }
 

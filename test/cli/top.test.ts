@@ -274,7 +274,7 @@ test("a real agent and its members are shown", async () => {
   await embed({ name: "two", join: [gossipOf(one)], tags: { role: "web" } });
   await until("both are members", () => one.members().length === 2);
   const port = Number(/:(\d+)$/.exec(one.rpcAddress ?? "")?.[1]);
-  const { code, stdout } = await run({ port } as Bench, "top", "-tag", "role=web");
+  const { code, stdout } = await run({ host: "127.0.0.1", port }, "top", "-tag", "role=web");
   expect(stdout).toMatch(/^one {2}127\.\S+ {2}gossipd \d\S+ {2}up \d+s {2}local {2}not encrypted /);
   expect(stdout).toMatch(/\n1 member: 1 alive {2}health 0 \(well\) {2}loop delay /);
   expect(stdout).toMatch(/\ntwo {3}127\.\S+ {2}alive .*role=web\n$/);

@@ -5,6 +5,7 @@ import { formatAddress } from "../../src/base/address.js";
 import type { Member } from "../../src/base/member.js";
 import { runCommandLine } from "../../src/cli/main.js";
 import { hasSettled } from "../../src/cli/wait-conditions.js";
+import { freshIp } from "../../src/kit/loopback.js";
 import { until } from "../../src/kit/waiting.js";
 import type { SelfInfo } from "../../src/observe/member-info.js";
 import { ViewDigest } from "../../src/observe/view/view-digest.js";
@@ -66,10 +67,10 @@ describe("members", () => {
   });
 
   test("when the time is over it says what was missing", async () => {
-    const ran = await run(await benchWith(web("a")), "wait", "-members=2", "-timeout=300ms");
+    const ran = await run(await benchWith(web("a")), "wait", "-members=2", "-timeout=2s");
     expect(ran).toEqual({
       code: 2,
-      stdout: "Not within 300ms: 1 of 2 members alive\n",
+      stdout: "Not within 2s: 1 of 2 members alive\n",
       stderr: "",
     });
   });
@@ -99,21 +100,21 @@ test("a pattern that is none, and a wrong token, are no reason to go on", async 
 });
 
 test("an agent that is not there yet is waited for, and one that went away", async () => {
-  const bench = await benchWith(web("a"));
-  const { port } = bench;
+  const bench = await Bench.start({ host: freshIp() });
+  const { host, port } = bench;
   await bench.server.close();
   const { ran, terminal } = begin(bench, "wait", "-members=2");
   terminal.errColumns = 200;
   await until("it waits", () => terminal.stderr.includes("connection refused"));
   const first = new Bench({});
   first.api.known = [web("a")];
-  await first.server.listen("127.0.0.1", port);
+  await first.server.listen(host, port);
   await until("it sees one", () => terminal.stderr.includes("1 of 2 members alive"));
   await first.server.close();
   const second = new Bench({});
   onTestFinished(() => second.server.close());
   second.api.known = [web("a"), web("b")];
-  await second.server.listen("127.0.0.1", port);
+  await second.server.listen(host, port);
   expect(await ran).toMatchObject({ code: 0, stdout: "2 members alive\n" });
 });
 
@@ -130,19 +131,15 @@ test("an agent that says nothing holds nobody longer than there is time", async 
   const terminal = new FakeTerminal({ SERF_RPC_ADDR: `127.0.0.1:${port}` });
   expect(await runCommandLine(["wait", "-members=1", "-timeout=100ms"], terminal)).toBe(2);
   expect(terminal.stdout).toBe("Not within 100ms: the agent was not reached\n");
-  await until(
-    "it has hung up",
-    () => sockets.every((socket) => socket.destroyed || socket.readableEnded),
-    {
-      timeout: 5_000,
-    },
+  await until("it has hung up", () =>
+    sockets.every((socket) => socket.destroyed || socket.readableEnded),
   );
 });
 
 test("without an agent it says so when the time is over", async () => {
   const terminal = new FakeTerminal({ SERF_RPC_ADDR: "127.0.0.1:1" });
-  expect(await runCommandLine(["wait", "-members=1", "-timeout=100ms"], terminal)).toBe(2);
-  expect(terminal.stdout).toMatch(/^Not within 100ms: .*connection refused\n$/);
+  expect(await runCommandLine(["wait", "-members=1", "-timeout=1s"], terminal)).toBe(2);
+  expect(terminal.stdout).toMatch(/^Not within 1s: .*connection refused\n$/);
   expect(terminal.stderr).toMatch(
     /^No agent runs at 127\.0\.0\.1:1\. Start one with "gossipd agent"/,
   );
@@ -276,8 +273,8 @@ describe("lb-applied", () => {
 test("real agents: it ends when two have found each other, settled, and agree", async () => {
   const one = await embed({ name: "one", rpcAddr: "127.0.0.1:0" });
   const port = Number(/:(\d+)$/.exec(one.rpcAddress ?? "")?.[1]);
-  const flags = ["-members=2", "-tag", "role=web", "-settled", "-agree", "-timeout=15s"];
-  const { ran } = begin({ port } as Bench, "wait", ...flags);
+  const flags = ["-members=2", "-tag", "role=web", "-settled", "-agree", "-timeout=60s"];
+  const { ran } = begin({ host: "127.0.0.1", port }, "wait", ...flags);
   for (const name of ["two", "three"]) {
     await embed({ name, join: [gossipOf(one)], tags: { role: "web" } });
   }

@@ -1,9 +1,9 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
-import { createServer } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
 import { examineApplication, readPortTag } from "../../src/doctor/application.js";
 import type { ApplicationState } from "../../src/observe/setup.js";
+import { closedPort } from "../support/ports.js";
 import { Folder, told, words } from "./files.js";
 
 const ended: ApplicationState = {
@@ -32,14 +32,6 @@ async function listening(host = "0.0.0.0"): Promise<{ child: ChildProcess; port:
   onTestFinished(() => void child.kill());
   const [said] = (await once(child.stdout as NodeJS.ReadableStream, "data")) as [Buffer];
   return { child, port: Number(said) };
-}
-
-async function shut(): Promise<number> {
-  const server = createServer().listen(0);
-  await once(server, "listening");
-  const address = server.address();
-  await new Promise((resolve) => server.close(resolve));
-  return typeof address === "object" && address !== null ? address.port : 0;
 }
 
 const check = (port: number) => ({ kind: "tcp" as const, target: `127.0.0.1:${port}` });
@@ -77,7 +69,7 @@ test("one behind a shell is looked at as well", async () => {
 test("one that listens elsewhere is told, with the line that says so and what changes it", async () => {
   const folder = new Folder();
   const { child, port } = await listening();
-  const wanted = await shut();
+  const wanted = closedPort;
   const config = folder.file("a.yaml", `# cache\nlisten_port: ${port}\n`, 0o644);
   const state = {
     command: ["/bin/sleep", "--config", config],

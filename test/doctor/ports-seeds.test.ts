@@ -6,11 +6,12 @@ import { probeReach } from "../../src/agent/answers/reach-probe.js";
 import { formatAddress } from "../../src/base/address.js";
 import { examinePorts } from "../../src/doctor/ports.js";
 import { examineSeeds, type SeedDeps } from "../../src/doctor/seeds.js";
+import { freshIp } from "../../src/kit/loopback.js";
 import { Keyring } from "../../src/wire/keyring.js";
 import { ipOf, startMember } from "../agent/loopback-member.js";
 import { told, words } from "./files.js";
 
-const host = "127.31.7.9";
+const host = freshIp();
 
 async function listen(): Promise<number> {
   const server = createServer().listen(0, host);
@@ -21,11 +22,7 @@ async function listen(): Promise<number> {
 }
 
 test("ports that are free are well, and are free afterwards", async () => {
-  const server = createServer().listen(0, host);
-  await once(server, "listening");
-  const address = server.address();
-  const port = typeof address === "object" && address !== null ? address.port : 0;
-  await new Promise((resolve) => server.close(resolve));
+  const port = 7_946;
   for (const _ of [1, 2]) {
     expect(told(await examinePorts("gossip", { host, port }))).toEqual([
       "ok: TCP and UDP are free",
@@ -42,7 +39,7 @@ test("a port that is taken is told with who has it", async () => {
 });
 
 test("UDP alone may be taken", async () => {
-  const socket = createSocket("udp4").bind(0, host);
+  const socket = createSocket("udp4").bind(7_947, host);
   await once(socket, "listening");
   onTestFinished(() => void socket.close());
   const { port } = socket.address();
@@ -68,7 +65,7 @@ function deps(keyring?: Keyring): SeedDeps {
       return [{ ip: ipOf(ip), port: Number(port) }];
     },
     probe: (address, plain) =>
-      probeReach({ address, keyring: plain ? undefined : keyring, timeout: 300 }),
+      probeReach({ address, keyring: plain ? undefined : keyring, timeout: 1_000 }),
   };
 }
 

@@ -3,11 +3,13 @@ import { createServer, type Server } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
 import { Applications } from "../../src/doctor/peers.js";
 import { examineServers, type ServerDeps } from "../../src/doctor/servers.js";
+import { freshIp } from "../../src/kit/loopback.js";
 import { parseListeners, portStateOf } from "../../src/system/listeners.js";
 import { ipOf } from "../agent/loopback-member.js";
+import { closedPort } from "../support/ports.js";
 import { told, words } from "./files.js";
 
-const ip = "127.23.9.8";
+const ip = freshIp();
 
 async function open(server: Server, host = ip, port = 0): Promise<number> {
   server.listen(port, host);
@@ -15,13 +17,6 @@ async function open(server: Server, host = ip, port = 0): Promise<number> {
   onTestFinished(() => void server.close());
   const address = server.address();
   return typeof address === "object" && address !== null ? address.port : 0;
-}
-
-async function shut(): Promise<number> {
-  const server = createServer();
-  const port = await open(server);
-  await new Promise((resolve) => server.close(resolve));
-  return port;
 }
 
 const nobody: ServerDeps = {
@@ -60,14 +55,14 @@ test("one that cuts them at once is to be looked at", async () => {
 });
 
 test("a port at which nobody listens is said to be one of a service that is not running", async () => {
-  const found = words(await examined(ip, await shut(), web1()));
+  const found = words(await examined(ip, closedPort, web1()));
   expect(found).toContain("connection refused: nothing listens");
   expect(found).toContain("start the service on web1");
   expect(found).toContain("on web1: gossipd doctor -service");
 });
 
 test("another port that is open at the address is named as the one that may be meant", async () => {
-  const [wrong, right] = [await shut(), await open(createServer())];
+  const [wrong, right] = [closedPort, await open(createServer())];
   const file = words(await examined(ip, wrong));
   expect(file).toContain(`the port may be wrong: ${right} (node`);
   expect(file).toContain(`change line 9 of x.cfg: port ${right} in place of ${wrong}`);
@@ -92,7 +87,7 @@ test("a name that nobody knows is told, with the line it stands in", async () =>
 });
 
 test("that the member itself has failed is told with it", async () => {
-  const found = words(await examined(ip, await shut(), web1({ status: "failed" })));
+  const found = words(await examined(ip, closedPort, web1({ status: "failed" })));
   expect(found).toContain("member web1 is failed: its agent does not run either");
 });
 
@@ -105,12 +100,12 @@ test("what is wrong with a member's application is told in place of guesses, and
   };
   const applications = new Applications({ application: async () => [fault] });
   const deps = { ...web1(), applications };
-  const found = words(await examined(ip, await shut(), deps));
+  const found = words(await examined(ip, closedPort, deps));
   expect(found).toContain(
     "web1: program /opt/x\nthere is no such file\n\non web1: cp /opt/y /opt/x",
   );
   expect(found).not.toContain("doctor -service");
-  expect(words(await examined(ip, await shut(), deps))).not.toContain("/opt/x");
+  expect(words(await examined(ip, closedPort, deps))).not.toContain("/opt/x");
 });
 
 test("what listens is read as the system tells it", () => {

@@ -153,6 +153,11 @@ test("two pools may ask one service for different things", async () => {
 });
 
 describe("a service", () => {
+  /** These tests use real sockets and time, so the timeout must outlast a loaded machine. */
+  function realQuestion(port: number, path?: string): ProbeQuestion {
+    return { ...question(port), probe: { ...probe, path, timeout: 60_000 } };
+  }
+
   async function service(status: number): Promise<number> {
     const server = createServer((_, response) => {
       response.statusCode = status;
@@ -173,12 +178,14 @@ describe("a service", () => {
     { path: "/", status: 404, answers: true },
     { path: "/health", status: 503, answers: false },
   ])("that answers $path with $status: $answers", async ({ path, status, answers }) => {
-    expect((await askService(question(await service(status), path))) !== undefined).toBe(answers);
+    expect((await askService(realQuestion(await service(status), path))) !== undefined).toBe(
+      answers,
+    );
   });
 
   test("is told from others by its status and headers", async () => {
-    expect(await askService(question(await service(404), "/"))).toBe("404");
-    expect(await askService(question(await service(404)))).toBe("");
+    expect(await askService(realQuestion(await service(404), "/"))).toBe("404");
+    expect(await askService(realQuestion(await service(404)))).toBe("");
   });
 
   test("that speaks something else answers", async () => {
@@ -189,11 +196,11 @@ describe("a service", () => {
       server.close();
     });
     const { port } = server.address() as AddressInfo;
-    expect(await askService(question(port, "/"))).toBeDefined();
+    expect(await askService(realQuestion(port, "/"))).toBeDefined();
   });
 
   test("that nobody offers does not answer", async () => {
-    expect(await askService(question(1))).toBeUndefined();
-    expect(await askService(question(1, "/"))).toBeUndefined();
+    expect(await askService(realQuestion(1))).toBeUndefined();
+    expect(await askService(realQuestion(1, "/"))).toBeUndefined();
   });
 });

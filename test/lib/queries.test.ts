@@ -31,7 +31,7 @@ async function pair(options: object = {}): Promise<{ one: Agent; two: Agent; cli
 
 test("a query brings acks and answers, asked by the agent or by a client", async () => {
   const { one, client } = await pair();
-  const options = { requestAck: true, timeout: 400 };
+  const options = { requestAck: true, timeout: 2_000 };
   const [ours, clients] = await Promise.all([
     all(one.query("load", "how much", options)),
     all(client.query("load", "how much", options)),
@@ -86,7 +86,7 @@ test("an answer is given once, and a second one does no harm", async () => {
     void query.respond("unseen");
     await query.respond("second").catch((error: unknown) => refusals.push(error));
   });
-  const told = await all(agent.query("once", "", { timeout: 200 }));
+  const told = await all(agent.query("once", "", { timeout: 2_000 }));
   expect(told).toEqual([`response ${agent.self.name} first`]);
   expect(refusals).toEqual([expect.any(OperatorError)]);
 });

@@ -11,15 +11,18 @@ export class Bench {
   /** `level message {fields}`, without debug. */
   readonly logged: string[] = [];
   readonly server: RpcServer;
+  host = "127.0.0.1";
   port = 0;
   /** How many times the server said that a leave was answered. */
   left = 0;
 
+  /** A test that closes the server and listens on its port again passes a `host` of its own. */
   static async start(
-    options: { authKey?: string; limits?: Partial<RpcLimits> } = {},
+    options: { authKey?: string; host?: string; limits?: Partial<RpcLimits> } = {},
   ): Promise<Bench> {
     const bench = new Bench(options);
-    bench.port = await bench.server.listen("127.0.0.1", 0);
+    bench.host = options.host ?? bench.host;
+    bench.port = await bench.server.listen(bench.host, 0);
     onTestFinished(() => bench.server.close());
     return bench;
   }

@@ -1,6 +1,6 @@
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { createServer, type Server } from "node:http";
-import { type AddressInfo, createServer as createTcpServer } from "node:net";
+import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
@@ -8,6 +8,7 @@ import { until } from "../../src/kit/waiting.js";
 import { askAll } from "../../src/supervise/ask.js";
 import type { ReadyCheck } from "../../src/supervise/checks.js";
 import { runs } from "../agent/run-process.js";
+import { closedPort } from "../support/ports.js";
 
 const patience = 5_000;
 
@@ -71,13 +72,9 @@ describe("a port", () => {
   });
 
   test("is refused when nobody does", async () => {
-    const other = createTcpServer();
-    await new Promise<void>((resolve) => other.listen(0, "127.0.0.1", resolve));
-    const { port: free } = other.address() as AddressInfo;
-    await new Promise((resolve) => other.close(resolve));
-    expect(await ask(tcp(free))).toBe(`TCP 127.0.0.1:${free}: connection refused`);
-    expect(await ask({ kind: "http", target: `http://127.0.0.1:${free}/` })).toBe(
-      `GET http://127.0.0.1:${free}/: connection refused`,
+    expect(await ask(tcp(closedPort))).toBe(`TCP 127.0.0.1:${closedPort}: connection refused`);
+    expect(await ask({ kind: "http", target: `http://127.0.0.1:${closedPort}/` })).toBe(
+      `GET http://127.0.0.1:${closedPort}/: connection refused`,
     );
   });
 

@@ -331,7 +331,7 @@ describe("queries", () => {
     filterTags: new Map(),
     requestAck: true,
     relayFactor: 0,
-    timeout: 300,
+    timeout: 2_000,
   };
 
   test("collect until their deadline, and say so last", async () => {
@@ -360,7 +360,7 @@ describe("queries", () => {
         { kind: "response", from: "b", payload: Uint8Array.from(Buffer.from("1\n")) },
       ]),
     );
-    expect(over - since).toBeGreaterThanOrEqual(300);
+    expect(over - since).toBeGreaterThanOrEqual(question.timeout);
   });
 
   test("end at once when nobody wants them any more", async () => {

@@ -8,6 +8,7 @@ import {
   openStatsite,
 } from "../../../src/agent/metrics/metric-servers.js";
 import { until } from "../../../src/kit/waiting.js";
+import { closedPort } from "../../support/ports.js";
 import { RecordedLog } from "../../support/recorded-log.js";
 
 function at(ip: string, port: number): MetricServer {
@@ -45,11 +46,7 @@ test.for(["127.0.0.1", "::1"])("statsd gets lines in packets, at %s", async (ip)
 
 test("a statsd server that is not there is told of once, and costs nothing else", async () => {
   const log = new RecordedLog();
-  const nobody = createSocket("udp4").bind(0, "127.0.0.1");
-  await once(nobody, "listening");
-  const { port } = nobody.address();
-  await new Promise<void>((resolve) => nobody.close(resolve));
-  const sink = openStatsd(at("127.0.0.1", port), log);
+  const sink = openStatsd(at("127.0.0.1", closedPort), log);
   onTestFinished(() => sink.close());
   await connected(sink);
   await until(

@@ -2,7 +2,7 @@ import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { connect, createServer } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { freePort } from "../../../src/kit/loopback.js";
+import { freshIp } from "../../../src/kit/loopback.js";
 import { until } from "../../../src/kit/waiting.js";
 import { Keyring } from "../../../src/wire/keyring.js";
 import { ipOf, type LoopbackMember, startMember, tcpLimits } from "../loopback-member.js";
@@ -107,14 +107,12 @@ describe("what cannot be reached", () => {
     await expect(openSockets(a.address, tcpLimits, a.log)).rejects.toThrow(
       `Failed to start TCP listener on "127.0.0.1" port ${port}: listen tcp 127.0.0.1:${port}: bind: address already in use`,
     );
-    const taken = await freePort("127.0.0.1");
-    const udp = createSocket("udp4").bind(taken, "127.0.0.1");
+    const [ip, taken] = [freshIp(), 7_946];
+    const udp = createSocket("udp4").bind(taken, ip);
     await once(udp, "listening");
     onTestFinished(() => void udp.close());
-    await expect(
-      openSockets({ ip: ipOf("127.0.0.1"), port: taken }, tcpLimits, a.log),
-    ).rejects.toThrow(
-      `Failed to start UDP listener on "127.0.0.1" port ${taken}: listen udp 127.0.0.1:${taken}: bind: address already in use`,
+    await expect(openSockets({ ip: ipOf(ip), port: taken }, tcpLimits, a.log)).rejects.toThrow(
+      `Failed to start UDP listener on "${ip}" port ${taken}: listen udp ${ip}:${taken}: bind: address already in use`,
     );
   });
 });
@@ -179,7 +177,7 @@ test("after a stall all that waits is read before any timer runs", async () => {
 });
 
 test("a stopped driver lets go of its port and of the process", async () => {
-  const a = await startMember("a", "127.0.0.1");
+  const a = await startMember("a", freshIp());
   const b = await startMember("b", "127.0.0.1");
   await b.join(a.address);
   await a.driver.stop();

@@ -3,6 +3,7 @@ import { type AddressInfo, connect, createServer } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
 import { TcpStreams } from "../../../src/agent/net/tcp.js";
 import { until } from "../../../src/kit/waiting.js";
+import { closedPort } from "../../support/ports.js";
 import { RecordedLog } from "../../support/recorded-log.js";
 import { ipOf, tcpLimits } from "../loopback-member.js";
 
@@ -32,11 +33,7 @@ async function endOf(host: string, port: number): Promise<End> {
 }
 
 test("a host on whose port nobody listens refuses the stream", async () => {
-  const server = createServer().listen(0, "127.0.0.1");
-  await once(server, "listening");
-  const { port } = server.address() as AddressInfo;
-  server.close();
-  await once(server, "close");
+  const port = closedPort;
   const { reason, refused } = await endOf("127.0.0.1", port);
   expect(reason).toBe(`dial tcp 127.0.0.1:${port}: connect: connection refused`);
   expect(refused).toBe(true);
