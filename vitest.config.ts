@@ -4,15 +4,40 @@ import { defineConfig, type Plugin } from "vitest/config";
 
 const root = import.meta.dirname;
 
-/** These replace modules that `src` imports, which only works with the sources. */
-const mocking = /\/(interface-address|local-network|no-descriptors)\.test\.ts$/;
+/**
+ * Tests that need nothing but Node.js, but too much time for `npm test`: seeded simulations, fault
+ * sweeps and processes that wait out real timeouts. They run in the `long` project.
+ */
+const longTests = [
+  "test/long/**/*.test.ts",
+  "test/agent/{agent-drain,run-application,stuck-agent}.test.ts",
+  "test/agent/handlers/handler-blocked.test.ts",
+  "test/cli/simulate.test.ts",
+  "test/handlers/update-block.test.ts",
+  "test/lb/{config-store,history,hostile-render,policy-histories,policy-load}.test.ts",
+  "test/serf/{partition,reclaim,return-adversity,return-elsewhere}.test.ts",
+  "test/sim/{balancer,history,mutants,reunion,scenario,swarm}.test.ts",
+  "test/{swim,wire}/junk.test.ts",
+];
 
-/** Tests import `src` as it is built, except for the page: to transform it anew takes a tenth of their time. */
-const built: Plugin = {
-  name: "built",
+/** Coverage is collected from the sources, so a coverage run does not use the compiler's output. */
+const measuresCoverage = process.argv.includes("--coverage");
+
+/** These tests mock modules that `src` imports, which only works when they import the sources. */
+const mockingTests = /\/(interface-address|local-network|no-descriptors)\.test\.ts$/;
+
+/**
+ * Resolves the tests' imports of `src` to the compiler's output, which saves a tenth of the run time.
+ * The web page is excluded because the compiler leaves its JSX in place.
+ */
+const compiledSources: Plugin = {
+  name: "compiled-sources",
   enforce: "pre",
+  apply: () => !measuresCoverage,
   resolveId(source, importer = "") {
-    if (!relative(root, importer).startsWith("test/") || mocking.test(importer)) return undefined;
+    if (!relative(root, importer).startsWith("test/") || mockingTests.test(importer)) {
+      return undefined;
+    }
     const path = source.startsWith(".") ? relative(root, resolve(importer, "..", source)) : "";
     return /^src\/(?!page\/).*\.js$/.test(path)
       ? resolve(root, path.replace("src", "dist"))
@@ -20,78 +45,74 @@ const built: Plugin = {
   },
 };
 
+/** Timeouts only end a test that hangs. They are far above what a test needs on a loaded machine. */
+const timeouts = {
+  testTimeout: 240_000,
+  hookTimeout: 240_000,
+  expect: { poll: { timeout: 60_000 } },
+};
+
+/** Options of the projects that import the compiler's output. */
+const compiled = {
+  ...timeouts,
+  // Recompiles what has changed, for a test file that is run by hand.
+  globalSetup: ["test/support/build.ts"],
+  server: { deps: { external: [/\/dist\//] } },
+  // Many tests wait for child processes, so there are more workers than cores.
+  maxWorkers: availableParallelism() + 2,
+  // Loading extra certificates can double the start-up time of Node.js, and no test needs them.
+  env: { NODE_EXTRA_CA_CERTS: "" },
+  // A new process for each file would take as long as the tests themselves. In return, a test file
+  // must not leave global state behind.
+  isolate: false,
+};
+
+// No project retries a test: a retry would hide the races that these tests exist to find.
 export default defineConfig({
   test: {
+    coverage: { include: ["src/**/*.{ts,tsx}"], reporter: ["text-summary", "html"] },
     projects: [
       {
-        plugins: [built],
+        plugins: [compiledSources],
         test: {
+          ...compiled,
           name: "fast",
-          globalSetup: ["test/support/build.ts"],
           include: ["test/**/*.test.ts"],
-          exclude: ["test/long/**", "test/peers/**", "test/traffic/**", "test/docker/**"],
-          // Many start processes and wait for them, so there are more workers than cores.
-          maxWorkers: availableParallelism() + 2,
-          // Node.js reads these at each start, which takes longer than the start itself; no test here needs them.
-          env: { NODE_EXTRA_CA_CERTS: "" },
-          // What is built already runs as it is.
-          server: { deps: { external: [/\/dist\//] } },
-          // A process and all modules anew for each file take as long as the tests. So a file leaves nothing
-          // behind that another would notice.
-          isolate: false,
-          // The setup file takes it from each test that only computes.
-          retry: 1,
-          setupFiles: ["test/support/second-try.ts"],
-          testTimeout: 240_000,
+          exclude: [...longTests, "test/peers/**", "test/traffic/**", "test/docker/**"],
         },
       },
       {
-        plugins: [built],
-        test: {
-          name: "long",
-          include: ["test/long/**/*.test.ts"],
-          server: { deps: { external: [/\/dist\//] } },
-          testTimeout: 240_000,
-          hookTimeout: 240_000,
-        },
+        plugins: [compiledSources],
+        test: { ...compiled, name: "long", include: longTests },
       },
       {
         test: {
+          ...timeouts,
           name: "peers",
           include: ["test/peers/**/*.test.ts"],
-          // Each file starts a cluster of real processes, which mostly wait: four files at a time.
+          // Each file starts a cluster of real processes, which are mostly idle.
           maxWorkers: 4,
-          testTimeout: 240_000,
-          hookTimeout: 120_000,
           env: { TEST_PATIENCE_MS: "90000" },
-          // Real processes on a busy machine; what passed only then is marked in the report.
-          retry: 1,
         },
       },
       {
         test: {
+          ...timeouts,
           name: "traffic",
           include: ["test/traffic/**/*.test.ts"],
-          // Real proxies under real load: one file at a time, or they measure each other.
+          // Each file puts real proxies under load and needs the cores for itself.
           fileParallelism: false,
-          testTimeout: 240_000,
-          hookTimeout: 120_000,
-          // Real processes on a busy machine; what passed only then is marked in the report.
-          retry: 1,
         },
       },
       {
         test: {
+          ...timeouts,
           name: "docker",
           include: ["test/docker/**/*.test.ts"],
-          // An engine, the base images and our own image come first.
+          // Starts an engine if necessary, and builds the images.
           globalSetup: ["test/docker/support/setup.ts"],
-          // One stack at a time, or they measure each other.
+          // Each file runs a whole stack and needs the cores for itself.
           fileParallelism: false,
-          testTimeout: 240_000,
-          hookTimeout: 240_000,
-          // Real containers on a busy machine; what passed only then is marked in the report.
-          retry: 1,
         },
       },
     ],
