@@ -8,7 +8,7 @@ import { gossipdBin } from "../../src/kit/agent-program.js";
 import { blocksOf, pages, root } from "../support/pages.js";
 import { missingNamespaces, missingPrograms } from "../support/programs.js";
 
-/** Other tests run these: test/install.sh, .ci/run, test/docker. */
+/** These commands are tested elsewhere: by test/install.sh, the scripts in .ci, and test/docker. */
 const elsewhere = /^(?:npm (?:install|run|test)|docker) .*\n/gm;
 
 /**

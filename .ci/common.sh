@@ -1,0 +1,92 @@
+# shellcheck shell=bash
+# Shared by .ci/run and .ci/full: package installation, timed stages and the closing summary.
+
+export CI=true
+export PATH=$PATH:/usr/sbin:/sbin
+
+if [ "$(id -u)" != 0 ]; then
+  echo "$0: must run as root, to install packages and create network namespaces" >&2
+  exit 2
+fi
+
+reports=$(mktemp -d)
+stage_results=()
+failed_stages=0
+
+mapfile -t gate_tests < <(grep '^[^#]' .ci/gate-tests)
+for file in "${gate_tests[@]}"; do
+  [ -f "$file" ] || { echo ".ci/gate-tests: $file does not exist" >&2; exit 2; }
+done
+
+# apt_install PACKAGE...: installs the Debian packages that are missing.
+apt_install() {
+  local package missing=()
+  for package; do
+    [ "$(dpkg-query -Wf '${db:Status-Status}' "$package" 2>/dev/null)" = installed ] ||
+      missing+=("$package")
+  done
+  ((${#missing[@]})) || return 0
+  apt-get update -qq
+  DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${missing[@]}" >/dev/null
+}
+
+# Installs the programs that the gate's tests run.
+install_gate_packages() {
+  apt_install serf haproxy nginx-light shellcheck socat busybox procps iproute2 curl bsdutils \
+    man-db systemd
+}
+
+# A Docker engine turns on filtering of bridged packets, which cuts the links between the tests'
+# network namespaces. The setting outlives the engine.
+disable_bridge_filter() {
+  [ ! -e /proc/sys/net/bridge ] || sysctl -qw net.bridge.bridge-nf-call-iptables=0
+}
+
+# with_report NAME COMMAND...: runs a Vitest command so that its tests count in the summary.
+with_report() {
+  "${@:2}" --reporter=default --reporter=json "--outputFile.json=$reports/$1.json"
+}
+
+# The build that every later stage uses. The compiler also type-checks what it compiles.
+stage_build() {
+  npm ci --ignore-scripts --loglevel=error
+  npm run --silent build
+}
+
+# run_stage NAME: runs the function stage_NAME and records its result and duration. A failure does
+# not stop the script, so that one run reports every failing stage.
+run_stage() {
+  local started=$SECONDS status result=passed
+  printf '\n==> %s\n' "$1"
+  # In an `if` or `||` list, bash would ignore errexit inside the stage.
+  set +e
+  (set -e; "stage_${1//-/_}")
+  status=$?
+  set -e
+  if ((status)); then
+    result=FAILED
+    failed_stages=$((failed_stages + 1))
+  fi
+  stage_results+=("$(printf '%-12s %5d s  %s' "$1" $((SECONDS - started)) "$result")")
+}
+
+# Installs the packages and builds. No other stage can run if either fails.
+prepare() {
+  local stage
+  for stage in packages build; do
+    run_stage "$stage"
+    ((failed_stages == 0)) || exit 1
+  done
+}
+
+print_summary() {
+  local status=$?
+  printf '\n==> summary\n'
+  printf '%s\n' "${stage_results[@]}"
+  printf '%-12s %5d s\n' total "$SECONDS"
+  node .ci/count-tests.js "$reports" || status=1
+  ((failed_stages == 0)) || status=1
+  rm -rf "$reports"
+  exit "$status"
+}
+trap print_summary EXIT
