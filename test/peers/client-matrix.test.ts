@@ -1,9 +1,12 @@
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import type { Kind } from "../../src/kit/agent-program.js";
 import { freshNet } from "../../src/kit/loopback.js";
 import { until } from "../../src/kit/waiting.js";
 import { Agent, allShow, runCli } from "../support/agents.js";
-import { Cells, comparable } from "../support/cells.js";
+import { type Cell, Cells, comparable, longQueryTimeout } from "../support/cells.js";
 import { missingPrograms } from "../support/programs.js";
 
 const kinds: readonly Kind[] = ["serf", "gossipd"];
@@ -13,7 +16,7 @@ const oldKey = "MDEyMzQ1Njc4OWFiY2RlZg==";
 const newKey = "ZmVkY2JhOTg3NjU0MzIxMA==";
 const unknownKey = "QUJDREVGR0hJSktMTU5PUA==";
 
-/** Both agents have them all. */
+/** Both agents have them all. `HOLD` names a file that exists until the test removes it. */
 const queryHandlers = [
   "load=echo from $SERF_SELF_NAME",
   "silent=true",
@@ -22,8 +25,9 @@ const queryHandlers = [
   "short=head -c 900 /dev/zero | tr '\\0' x",
   "long=head -c 1100 /dev/zero | tr '\\0' x",
   "twice=echo first",
-  "twice=sleep 0.2; echo second",
-  "late=sleep 1.2; echo late",
+  // Serf runs the two scripts in order. gossipd runs them concurrently, so there the second one waits.
+  'twice=[ "$SERF_SELF_NAME" = stock ] || while [ -e "$HOLD" ]; do sleep 0.1; done; echo second',
+  'late=while [ -e "$HOLD" ]; do sleep 0.1; done; echo late',
 ];
 
 /** The commands that command-line.test.ts does not put through the four cells. */
@@ -31,6 +35,8 @@ describe.skipIf(missingPrograms("serf").length > 0)("each client asks each agent
   const ip = freshNet();
   const agents = new Map<Kind, Agent>();
   const started: Agent[] = [];
+  const folder = mkdtempSync(join(tmpdir(), "gossipd-matrix-"));
+  const holdFile = join(folder, "hold");
   let cells: Cells;
   let host = 1;
 
@@ -40,6 +46,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("each client asks each agent
       name,
       ip: ip(host++),
       args: [`-encrypt=${oldKey}`, ...args],
+      env: { HOLD: holdFile },
     });
     started.push(agent);
     return agent;
@@ -55,7 +62,10 @@ describe.skipIf(missingPrograms("serf").length > 0)("each client asks each agent
     args: readonly string[],
     ask: (args: readonly string[]) => ReturnType<Cells["atOnce"]> = (all) => cells.atOnce(all),
   ): Promise<object> {
-    const [reference, ...others] = await ask(args);
+    return expectSame(await ask(args));
+  }
+
+  function expectSame([reference, ...others]: readonly Cell[]): object {
     const expected = comparable(reference?.result as never);
     for (const { client, agent, result } of others) {
       const found = { client, agent, ...comparable(result) };
@@ -78,6 +88,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("each client asks each agent
 
   afterAll(async () => {
     for (const agent of started) await agent.end();
+    rmSync(folder, { recursive: true, force: true });
   });
 
   test.concurrent.each([
@@ -112,19 +123,6 @@ describe.skipIf(missingPrograms("serf").length > 0)("each client asks each agent
   });
 
   test.concurrent.each([
-    [["query", "-timeout=1s", "load"]],
-    [["query", "-timeout=1s", "load", "payload"]],
-    [["query", "-timeout=1s", "-format=json", "load"]],
-    [["query", "-timeout=1s", "-format", "json", "-no-ack", "load"]],
-    [["query", "-timeout=1s", "-no-ack", "load"]],
-    [["query", "-timeout=1s", "-node=ours", "-node=nobody", "load"]],
-    [["query", "-timeout=1s", "-tag=role=w.b", "load"]],
-    [["query", "-timeout=1s", "-tag=role=e", "-tag=other=^$", "load"]],
-    [["query", "-timeout=1s", "-tag=role=(", "load"]],
-    [["query", "-timeout=1s", "-relay-factor=1", "load"]],
-    [["query", "-timeout=1s", "silent"]],
-    [["query", "-timeout=1s", "-format=json", "-no-ack", "nobody-answers"]],
-    [["query", "-timeout=1s", "_serf_ping"]],
     [["query", "_serf_ping", "payload"]],
     [["query", "_serf_other"]],
     [["query", "-format=yaml", "load"]],
@@ -138,31 +136,75 @@ describe.skipIf(missingPrograms("serf").length > 0)("each client asks each agent
     await sameInAllCells(args);
   });
 
+  describe("queries that run until their timeout", () => {
+    const commands = [
+      ["query", longQueryTimeout, "load"],
+      ["query", longQueryTimeout, "load", "payload"],
+      ["query", longQueryTimeout, "-format=json", "load"],
+      ["query", longQueryTimeout, "-format", "json", "-no-ack", "load"],
+      ["query", longQueryTimeout, "-no-ack", "load"],
+      ["query", longQueryTimeout, "-node=ours", "-node=nobody", "load"],
+      ["query", longQueryTimeout, "-tag=role=w.b", "load"],
+      ["query", longQueryTimeout, "-tag=role=e", "-tag=other=^$", "load"],
+      ["query", longQueryTimeout, "-tag=role=(", "load"],
+      ["query", longQueryTimeout, "-relay-factor=1", "load"],
+      ["query", longQueryTimeout, "silent"],
+      ["query", longQueryTimeout, "-format=json", "-no-ack", "nobody-answers"],
+      ["query", longQueryTimeout, "_serf_ping"],
+    ];
+    const results = new Map<readonly string[], Cell[]>();
+
+    beforeAll(async () => {
+      await Promise.all(commands.map(async (args) => results.set(args, await cells.query(args))));
+    });
+
+    test.for(commands.map((args) => [args] as const))("%j prints the same everywhere", ([args]) => {
+      expectSame(results.get(args) as Cell[]);
+    });
+  });
+
   test("a query without a timeout waits for all of the default", async () => {
-    const { lines } = (await sameInAllCells(["query", "load"])) as { lines: string[] };
+    const { lines } = expectSame(await cells.query(["query", "load"])) as { lines: string[] };
     expect(lines).toContain("Total Responses: 2");
   });
 
-  // The late one comes last: the handlers of Serf's agent wait for it.
-  test.each([
-    ["fails", undefined],
-    ["complains", "2\n"],
-    ["short", "x".repeat(900)],
-    ["long", undefined],
-    ["twice", "first\n"],
-    ["late", undefined],
-  ])(
-    "the query %s is answered alike by both agents, whatever its handler does",
-    async (name, answer) => {
-      const asked = await sameInAllCells(["query", "-timeout=1s", "-format=json", name]);
+  describe("both agents answer alike, whatever the handler does", () => {
+    // "late" has to be last, because its handler blocks all other handlers of the Serf agent.
+    const cases = [
+      { name: "fails", answer: undefined },
+      { name: "complains", answer: "2\n" },
+      { name: "short", answer: "x".repeat(900) },
+      { name: "long", answer: undefined },
+      { name: "twice", answer: "first\n" },
+      { name: "late", answer: undefined },
+    ];
+    const results = new Map<string, Cell[]>();
+
+    async function ask({ name }: { name: string }): Promise<void> {
+      results.set(name, await cells.query(["query", longQueryTimeout, "-format=json", name]));
+    }
+
+    beforeAll(async () => {
+      writeFileSync(holdFile, "");
+      try {
+        await Promise.all(cases.slice(0, -1).map(ask));
+        await ask({ name: "late" });
+      } finally {
+        rmSync(holdFile);
+      }
+    });
+
+    test.for(cases)("query $name", ({ name, answer }) => {
       const Responses = answer === undefined ? {} : { stock: answer, ours: answer };
-      expect(asked).toMatchObject({ json: { Acks: ["ours", "stock"], Responses } });
-      expect((asked as { json: { Responses: object } }).json.Responses).toEqual(Responses);
-    },
-  );
+      expect(expectSame(results.get(name) as Cell[])).toEqual({
+        code: 0,
+        json: { Acks: ["ours", "stock"], Responses },
+      });
+    });
+  });
 
   test.concurrent.each([[["reachability"]], [["reachability", "-verbose"]]])("%s", async (args) => {
-    const outcome = await sameInAllCells(args);
+    const outcome = expectSame(await cells.query(args));
     expect(outcome).toMatchObject({ code: 0, last: "Successfully contacted all live nodes" });
   });
 
@@ -230,17 +272,17 @@ describe.skipIf(missingPrograms("serf").length > 0)("each client asks each agent
     const victims = new Map<string, Agent>();
 
     beforeAll(async () => {
-      const join = `-join=${agentOf("serf").gossip}`;
+      const seed = `-join=${agentOf("serf").gossip}`;
       const key = `-encrypt=${newKey}`;
       for (const { client, kind } of pairs) {
         const cell = `${client}-${kind}`;
-        leavers.set(cell, await start(kind, `leaver-${cell}`, [key, join]));
-        victims.set(cell, await start("serf", `victim-${cell}`, [key, join]));
+        leavers.set(cell, await start(kind, `leaver-${cell}`, [key, seed]));
+        victims.set(cell, await start("serf", `victim-${cell}`, [key, seed]));
       }
       const names = [...leavers.values(), ...victims.values()].map(({ name }) => name);
       await bothShow(Object.fromEntries(names.map((name) => [name, "alive"])));
       for (const agent of victims.values()) agent.signal("SIGKILL");
-    }, 120_000);
+    });
 
     test.each(pairs)("leave: $client lets a $kind agent go", async ({ client, kind }) => {
       const agent = leavers.get(`${client}-${kind}`) as Agent;
