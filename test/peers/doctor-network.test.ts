@@ -26,9 +26,12 @@ describe.skipIf(skips)("between machines", () => {
   beforeAll(async () => {
     network = new Network(3, { connected: true });
     hosts = [network.host(0), network.host(1), network.host(2)];
+    // No agent reconnects to a failed member by itself, so a partition lasts until the test heals it.
+    const config = join(folder, "agent.json");
+    writeFileSync(config, JSON.stringify({ reconnect_interval: "24h" }));
     for (const [index, { ip, within }] of hosts.entries()) {
       const join = index === 0 ? [] : [`-join=${hosts[0].ip}`];
-      const args = ["-profile=local", `-tag=port=8080`, ...join];
+      const args = ["-profile=local", `-config-file=${config}`, "-tag=port=8080", ...join];
       agents.push(await Agent.start({ kind: "gossipd", name: `m${index}`, ip, within, args }));
     }
     await allShow(agents.slice(0, 1), { m1: "alive", m2: "alive" });
@@ -37,7 +40,12 @@ describe.skipIf(skips)("between machines", () => {
   afterEach(async () => {
     for (const mend of mending.splice(0)) mend();
     for (const web of webs.splice(0)) await web.child.kill();
-    await allShow(agents.slice(0, 1), { m0: "alive", m1: "alive", m2: "alive" });
+    await until("every agent sees all members alive", async () => {
+      const views = await Promise.all(agents.map((agent) => agent.statuses()));
+      if (views.every((view) => Object.values(view).join() === "alive,alive,alive")) return true;
+      await agents[0]?.cli(["join", hosts[1].ip, hosts[2].ip]);
+      return false;
+    });
   });
 
   afterAll(async () => {
@@ -55,9 +63,25 @@ describe.skipIf(skips)("between machines", () => {
     const [{ ip: own, within }] = hosts;
     const words = ["doctor", `-rpc-addr=${own}:7373`, "-format=json", ...flags] as const;
     const child = new Program("doctor", [process.execPath, gossipdBin, ...words], { within });
-    const ended = await child.ended;
-    const code = Number(/exit status (\d+)/.exec(ended)?.[1]);
+    const code = (await child.exited) ?? Number.NaN;
     return { code, ...(JSON.parse(child.said) as Omit<Diagnosed, "code">) };
+  }
+
+  /**
+   * Runs doctor until it reports `finding`, for a fault that lasts until the end of the test. Doctor
+   * gives each probe 900 ms, and reports a different fault if a starved agent answers later than that.
+   */
+  async function untilReported(finding: string, ...flags: readonly string[]): Promise<Diagnosed> {
+    let last = "";
+    return await until(
+      `doctor reports "${finding}"`,
+      async () => {
+        const diagnosed = await diagnose(...flags);
+        last = wordsOf(diagnosed);
+        return last.includes(finding) && diagnosed;
+      },
+      { last: () => last },
+    );
   }
 
   /** An HAProxy's file with one server on the second machine. */
@@ -71,28 +95,26 @@ describe.skipIf(skips)("between machines", () => {
   }
 
   test("where all gets through, nothing is found", async () => {
-    await until("nothing is found", async () => (await diagnose()).code === 0);
-    const said = await diagnose();
-    expect(said.findings.map(({ found }) => found)).toContain(
-      `${hosts[0].ip}:7946 is reached over TCP and UDP (asked of 2)`,
-    );
+    const reached = `${hosts[0].ip}:7946 is reached over TCP and UDP (asked of 2)`;
+    await until("both peers confirm the address and nothing is wrong", async () => {
+      const { code, findings } = await diagnose();
+      return code === 0 && findings.some(({ found }) => found === reached);
+    });
   });
 
   test("a machine to which only TCP gets through is named", async () => {
     for (const from of [hosts[0], hosts[2]]) {
       lose({ from: from, to: hosts[1], protocol: "udp", port: 7_946 });
     }
-    const said = await diagnose();
+    const said = await untilReported(`m1 at ${hosts[1].ip}:7946: UDP does not get through`);
     expect(said.code).toBe(1);
-    expect(wordsOf(said)).toContain(`m1 at ${hosts[1].ip}:7946: UDP does not get through`);
   });
 
   test("a machine of its own to which only TCP gets through is told so", async () => {
     for (const from of [hosts[1], hosts[2]]) {
       lose({ from: from, to: hosts[0], protocol: "udp", port: 7_946 });
     }
-    const said = await diagnose();
-    expect(wordsOf(said)).toContain(
+    const said = await untilReported(
       "none of m1, m2 is heard, though they answer when they are asked directly",
     );
     expect(wordsOf(said)).toContain("UDP packets to the gossip port of this machine do not arrive");
@@ -100,7 +122,7 @@ describe.skipIf(skips)("between machines", () => {
 
   test("one of them from which UDP does not arrive is told by itself, through the others", async () => {
     lose({ from: hosts[2], to: hosts[0], protocol: "udp", port: 7_946 });
-    expect(wordsOf(await diagnose())).toContain("no confirmation from m2");
+    await untilReported("no confirmation from m2");
   });
 
   test("a service on another machine: not running, on another port, on loopback, behind a firewall", async () => {
@@ -123,26 +145,25 @@ describe.skipIf(skips)("between machines", () => {
   });
 
   test("a member that is taken for failed, but is there, is a cluster in two parts", async () => {
-    // m2 answers but calls no member, so only the rare attempt to reconnect can come before the doctor.
+    // m2 answers probes, but cannot send to a gossip port, so its refutation reaches nobody.
     for (const protocol of ["udp", "tcp"] as const) lose({ from: hosts[2], protocol, port: 7_946 });
-    const said = await until("the parts stay apart while the doctor looks", async () => {
-      const mend = network.isolate(hosts[2], 7_946);
+    const endIsolation = network.isolate(hosts[2], 7_946);
+    try {
       await allShow(agents.slice(0, 2), { m2: "failed" });
-      mend();
-      const diagnosed = await diagnose();
-      return (await agents[0]?.statuses())?.m2 === "failed" && diagnosed;
-    });
-    expect(wordsOf(said)).toContain("is taken for failed, but an agent answers there");
+    } finally {
+      endIsolation();
+    }
+    const said = await untilReported("is taken for failed, but an agent answers there");
     expect(wordsOf(said)).toContain(
       `gossipd join -rpc-addr=${hosts[0].ip}:7373 ${hosts[2].ip}:7946`,
     );
   });
 
   test("a member that has gone is told from one whose machine has", async () => {
-    agents[2]?.signal("SIGSTOP");
+    agents[2]?.freeze();
+    mending.push(() => agents[2]?.thaw());
     await allShow(agents.slice(0, 1), { m2: "failed" });
     const stopped = wordsOf(await diagnose());
-    agents[2]?.signal("SIGCONT");
     expect(stopped).toMatch(/member m2 at \S+\nis taken for failed, and does not answer \(mute\)/);
   });
 });

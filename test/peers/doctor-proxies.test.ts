@@ -1,8 +1,8 @@
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { networkInterfaces, tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { freshNet } from "../../src/kit/loopback.js";
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
+import { freshIp, freshNet } from "../../src/kit/loopback.js";
 import { until } from "../../src/kit/waiting.js";
 import { Agent, allShow, runCli } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
@@ -95,28 +95,37 @@ describe.skipIf(missing.length > 0)("a load balancer that gossipd keeps", () => 
 
   test("that is paused, or whose proxy has stopped, is told so", async () => {
     await runCli("gossipd", ["lb", "pause", `-rpc-addr=${lb.rpc}`]);
-    await until("it is paused", async () =>
-      wordsOf(await asked()).includes("balancer edge\nis paused"),
-    );
-    expect(wordsOf(await asked())).toContain(
-      `gossipd lb resume -rpc-addr=${lb.rpc} -balancer edge`,
-    );
-    await runCli("gossipd", ["lb", "resume", `-rpc-addr=${lb.rpc}`]);
+    try {
+      await until("it is paused", async () =>
+        wordsOf(await asked()).includes("balancer edge\nis paused"),
+      );
+      expect(wordsOf(await asked())).toContain(
+        `gossipd lb resume -rpc-addr=${lb.rpc} -balancer edge`,
+      );
+    } finally {
+      await runCli("gossipd", ["lb", "resume", `-rpc-addr=${lb.rpc}`]);
+    }
     await until("all is well", async () => (await asked()).code === 0);
     await haproxy.child.stop();
-    const stopped = await asked();
-    expect(faultsOf(stopped).join("\n")).toMatch(/proxy-process: .*HAProxy does not answer/);
-    expect(wordsOf(stopped)).toContain(`start it: haproxy -W -D -f ${haproxy.place.config}`);
-    await haproxy.run();
+    try {
+      const stopped = await asked();
+      expect(faultsOf(stopped).join("\n")).toMatch(/proxy-process: .*HAProxy does not answer/);
+      expect(wordsOf(stopped)).toContain(`start it: haproxy -W -D -f ${haproxy.place.config}`);
+    } finally {
+      await haproxy.run();
+    }
     await until("all is well again", async () => (await asked()).code === 0);
   });
 
   test("whose service does not listen is told with the machine on which it should", async () => {
     await web.child.kill();
-    const said = await asked();
-    expect(faultsOf(said)[0]).toMatch(/^backend: server web\/\S+ at \S+: connection refused/);
-    expect(wordsOf(said)).toContain("start the service on web1");
-    web = await WebProcess.start({ name: "web1", ip: ip(2), port: web.port });
+    try {
+      const said = await asked();
+      expect(faultsOf(said)[0]).toMatch(/^backend: server web\/\S+ at \S+: connection refused/);
+      expect(wordsOf(said)).toContain("start the service on web1");
+    } finally {
+      web = await WebProcess.start({ name: "web1", ip: ip(2), port: web.port });
+    }
     await until("all is well again", async () => (await asked()).code === 0);
   });
 
@@ -157,6 +166,7 @@ describe.skipIf(missing.length > 0)("an nginx that nobody keeps", () => {
 
   test("is told to have no server that answers, to be refused, and not to run", async () => {
     const web = await WebProcess.start({ name: "web1", ip: ip(2) });
+    onTestFinished(() => web.child.kill());
     const text =
       (port: number) => (place: { folder: string; pidFile: string; ip: string; port: number }) =>
         `pid ${place.pidFile};
@@ -174,6 +184,7 @@ http {
 }
 `;
     const nginx = await Nginx.start({ ip: ip(1), text: text(web.port) });
+    onTestFinished(() => nginx.end());
     const flags = [`-proxy-config=${nginx.place.config}`, `-rpc-addr=${ip(99)}:7373`];
     const about = (said: Diagnosed): readonly string[] =>
       faultsOf(said).filter((one) => !one.startsWith("agent:"));
@@ -191,7 +202,6 @@ http {
     expect(refused[0]).toMatch(
       /^proxy-config: .*nginx refuses the file: .*unknown directive "lissten"/,
     );
-    await nginx.end();
   });
 });
 
@@ -202,7 +212,7 @@ describe.skipIf(missing.length > 0)("a keepalived", () => {
   async function said(text: string): Promise<string> {
     const file = join(folder, "keepalived.conf");
     writeFileSync(file, text);
-    return wordsOf(await diagnose([`-keepalived=${file}`, "-rpc-addr=127.0.0.1:1"]));
+    return wordsOf(await diagnose([`-keepalived=${file}`, `-rpc-addr=${freshIp()}:7373`]));
   }
 
   const there = Object.keys(networkInterfaces()).find((name) => name !== "lo") ?? "lo";

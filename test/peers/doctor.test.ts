@@ -1,3 +1,4 @@
+import { once } from "node:events";
 import {
   chmodSync,
   copyFileSync,
@@ -7,11 +8,12 @@ import {
   rmSync,
   writeFileSync,
 } from "node:fs";
+import { type AddressInfo, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
+import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { gossipdBin } from "../../src/kit/agent-program.js";
-import { freePort, freshNet } from "../../src/kit/loopback.js";
+import { freshNet } from "../../src/kit/loopback.js";
 import { Program } from "../../src/kit/program.js";
 import { until } from "../../src/kit/waiting.js";
 import { handlersDir } from "../handlers/sandbox.js";
@@ -41,12 +43,11 @@ describe.skipIf(missing.length > 0)(
     let haproxy: Haproxy;
     let lb: Agent;
     const webs = [
-      { name: "cache1", host: 11, port: 0 },
-      { name: "cache2", host: 12, port: 0 },
+      { name: "cache1", host: 11, port: 11_211 },
+      { name: "cache2", host: 12, port: 12_211 },
     ];
 
     beforeAll(async () => {
-      for (const web of webs) web.port = await freePort(ip(web.host));
       haproxy = await Haproxy.start({
         ip: ip(1),
         text: (place) => `${globalSection(place)}
@@ -139,6 +140,11 @@ backend cache
       return flags;
     }
 
+    function restoreAfterTest(file: string): void {
+      copyFileSync(file, `${file}.kept`);
+      onTestFinished(() => renameSync(`${file}.kept`, file));
+    }
+
     const asked = (): readonly string[] => [`-rpc-addr=${lb.rpc}`];
 
     test("are well when they are", async () => {
@@ -210,18 +216,24 @@ backend cache
     });
 
     test("that listen on the loopback of their machine alone are told so", async () => {
-      const { port } = webs[0] ?? { port: 0 };
-      const service = new Program("narrow", commandOf(install("narrow"), "127.0.0.1", port));
-      services.push(service);
-      await until("it listens", () => service.said.includes("listens"));
-      expect(wordsOf(await diagnose(asked()))).toContain(
+      // 127.0.0.1 is shared with other tests, so the kernel chooses the port.
+      const service = createServer((socket) => socket.destroy()).listen(0, "127.0.0.1");
+      onTestFinished(() => void service.close());
+      await once(service, "listening");
+      const { port } = service.address() as AddressInfo;
+      const config = join(folder, "loopback.cfg");
+      writeFileSync(
+        config,
+        `${defaultsSection}backend cache\n    server cache1 ${ip(11)}:${port}\n`,
+      );
+      expect(wordsOf(await diagnose([...asked(), `-proxy-config=${config}`]))).toContain(
         `listens on port ${port} of 127.0.0.1 alone`,
       );
     });
 
     test("are compared with what HAProxy has loaded", async () => {
       const { config } = haproxy.place;
-      copyFileSync(config, `${config}.kept`);
+      restoreAfterTest(config);
       const text = `${globalSection(haproxy.place)}${defaultsSection}
 frontend users
     bind ${haproxy.place.ip}:${haproxy.place.port}
@@ -231,7 +243,6 @@ backend cache
 `;
       writeFileSync(config, text);
       const said = await diagnose(asked());
-      renameSync(`${config}.kept`, config);
       expect(faultsOf(said).join("\n")).toMatch(
         /reload: .*cache\/other is in the file alone; cache\/cache1 is in the process alone/,
       );
@@ -242,12 +253,11 @@ backend cache
 
     test("cannot be helped by a file that HAProxy refuses: its own words say why", async () => {
       const { config } = haproxy.place;
-      copyFileSync(config, `${config}.kept`);
+      restoreAfterTest(config);
       writeFileSync(config, "global\ndefaults\nfrontend x\n    bindd *:80\n");
       const refused = await diagnose(asked());
       rmSync(config);
       const gone = await diagnose(asked());
-      renameSync(`${config}.kept`, config);
       expect(faultsOf(refused)[0]).toMatch(
         /^proxy-config: .*HAProxy refuses .*unknown keyword 'bindd'/,
       );
