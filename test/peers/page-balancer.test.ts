@@ -41,7 +41,7 @@ test("the page shows what a real HAProxy serves beside what is wanted, while the
     const becomes = (match: string, server: string) =>
       card
         .locator(`[data-server="${server}"][data-match="${match}"]`)
-        .waitFor({ state: "attached", timeout: 60_000 });
+        .waitFor({ state: "attached" });
     await becomes("same", "web-1");
     await becomes("same", "web-2");
 

@@ -47,9 +47,7 @@ function watched(): Promise<Agent> {
 }
 
 const standing = (page: Page, name: string, is: string) =>
-  page.waitForSelector(`.board [data-member="${name}"][data-standing="${is}"]`, {
-    timeout: 30_000,
-  });
+  page.waitForSelector(`.board [data-member="${name}"][data-standing="${is}"]`);
 
 async function told(page: Page, text: RegExp): Promise<void> {
   let lines: readonly string[] = [];
@@ -57,7 +55,7 @@ async function told(page: Page, text: RegExp): Promise<void> {
     lines = await page.locator(".timeline li").allTextContents();
     return lines.some((line) => text.test(line));
   };
-  await until(`the time line says ${text}`, read, { timeout: 30_000, last: () => lines });
+  await until(`the time line says ${text}`, read, { last: () => lines });
 }
 
 test("a page shows joins, changes of tags, failures with their cause, and departures as they happen", async () => {
@@ -111,7 +109,7 @@ test("a page says that its agent is gone, and goes on when it is back", async ()
   await watched();
   const back = await start("db", 3, `-join=${ip(2)}`);
   await back.cli(["join", ip(1)]);
-  await page.waitForSelector('[data-connection="live"]', { timeout: 30_000 });
+  await page.waitForSelector('[data-connection="live"]');
   await standing(page, "db", "alive");
   await told(page, /This agent started/);
   expect(followed(page).foreign).toEqual([]);

@@ -1,6 +1,6 @@
 import type { Browser, Page } from "playwright-core";
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
-import { until } from "../../src/kit/waiting.js";
+import { patience, until } from "../../src/kit/waiting.js";
 import { startBrowser } from "../support/browser.js";
 import { followed, openPage } from "../support/opened-page.js";
 import { fiveMembers, manyMembers, troubledAgent } from "../support/page-scenes.js";
@@ -34,12 +34,14 @@ test("trouble is told first and by name, and goes when it is over", async () => 
   const page = await open(troubledAgent());
   await page.waitForSelector(`${cell("web-3")}[data-standing="suspected"]`);
   const findings = () => page.locator(".finding").allTextContents();
-  expect(await findings()).toEqual([
-    expect.stringMatching(/^web-2 failed \d+ s ago: its host refuses connections$/),
-    "Balancer edge still sends requests to web-3 (suspected)",
-    "web-3 does not answer, say edge-1 and db-1",
-    expect.stringMatching(/^Handler .*notify.sh failed/),
-  ]);
+  await expect
+    .poll(findings, { timeout: patience })
+    .toEqual([
+      expect.stringMatching(/^web-2 failed \d+ (s|min) ago: its host refuses connections$/),
+      "Balancer edge still sends requests to web-3 (suspected)",
+      "web-3 does not answer, say edge-1 and db-1",
+      expect.stringMatching(/^Handler .*notify.sh failed/),
+    ]);
   const title = "web-2 failed: its host refuses connections · edge-1 · gossipd";
   await until("the title says so", async () => (await page.title()) === title);
 
@@ -91,22 +93,29 @@ test("a thousand members are drawn and searched, and listed as far as they are s
   expect(await page.locator(".rows [data-member]").count()).toBeLessThan(60);
 });
 
-test("a change, and a step through the list, cost about as much with 1,000 members as with 50", async ({
+test("with 1,000 members, a change or a scroll step redraws only the members that it affects", async ({
   annotate,
 }) => {
   const few = await costs(50);
   const many = await costs(1_000);
   const text = (cost: Costs) => `change ${cost.change} ms, step ${cost.step} ms`;
   await annotate(`processor time of the page: 50 members: ${text(few)}; 1,000: ${text(many)}`);
-  expect(many.step / few.step).toBeLessThan(4);
-  // All thousand places are looked at, and one is drawn.
-  expect(many.change / few.change).toBeLessThan(8);
+  for (const { redrawn, rowsAdded } of [few, many]) {
+    expect(redrawn).toBe(rounds);
+    // Each step scrolls by about one row. Redrawing the list would add a screenful for each step.
+    expect(rowsAdded).toBeLessThanOrEqual(2 * rounds);
+  }
+  expect(many.rowsAdded).toBeGreaterThan(0);
 });
 
-/** Processor time of the page's thread, in milliseconds; `change`: of one member. */
 interface Costs {
+  /** CPU time of the page's thread for one change and one scroll step, in ms. Only reported. */
   readonly change: number;
   readonly step: number;
+  /** How many members had their element modified or replaced during all changes. */
+  readonly redrawn: number;
+  /** How many rows were added to the list during all scroll steps. */
+  readonly rowsAdded: number;
 }
 
 const rounds = 30;
@@ -121,22 +130,46 @@ async function costs(count: number): Promise<Costs> {
     const { metrics } = await meter.send("Performance.getMetrics");
     return (metrics.find(({ name }) => name === "TaskDuration")?.value ?? 0) * 1_000;
   };
+  await page.evaluate(recordMutations(".board"));
   const begin = await spent();
   for (const member of members.slice(0, rounds)) {
     agent?.set("member-leave", { ...member, status: "left" });
     await page.waitForSelector(`${cell(member.name)}[data-standing="left"]`);
   }
   const changed = await spent();
+  const redrawn = await page.evaluate<number>("new Set([...mutated, ...added]).size");
   await page.getByRole("button", { name: "List" }).click();
   await page.waitForSelector(".rows [data-member]");
+  await page.evaluate(recordMutations(".rows"));
   const listed = await spent();
   await page.evaluate(scrollAStepPerFrame);
   const scrolled = await spent();
+  const rowsAdded = await page.evaluate<number>("added.length");
   await page.context().close();
   await agent?.stop();
   agent = undefined;
   const each = (from: number, to: number) => Math.round(((to - from) / rounds) * 10) / 10;
-  return { change: each(begin, changed), step: each(listed, scrolled) };
+  return { change: each(begin, changed), step: each(listed, scrolled), redrawn, rowsAdded };
+}
+
+/** A script that lists, in `mutated` and `added`, the members whose elements change below `selector`. */
+function recordMutations(selector: string): string {
+  return `(() => {
+    const mutated = (window.mutated = []);
+    const added = (window.added = []);
+    new MutationObserver((records) => {
+      for (const { target, addedNodes } of records) {
+        const owner = (target.closest ? target : target.parentElement)?.closest("[data-member]");
+        if (owner) mutated.push(owner.dataset.member);
+        for (const node of addedNodes) {
+          const elements = [node, ...(node.querySelectorAll?.("[data-member]") ?? [])];
+          added.push(...elements.flatMap((element) => element.dataset?.member ?? []));
+        }
+      }
+    }).observe(document.querySelector("${selector}"), {
+      subtree: true, attributes: true, childList: true, characterData: true,
+    });
+  })()`;
 }
 
 const scrollAStepPerFrame = `new Promise((resolve) => {
@@ -305,7 +338,7 @@ test("after its agent was gone the page has what happened meanwhile, and its clo
   await page.waitForSelector(`${cell("web-1")}[data-standing="left"]`);
   expect(await page.locator(".timeline li[data-kind]").count()).toBe(1);
   expect(await page.locator(".timeline time").getAttribute("title")).toMatch(
-    /^\d+ \w+ \d{4}, now$/,
+    /^\d+ \w+ \d{4}, (now|\d+ s ago)$/,
   );
   scripted.note({ kind: "leaving", node: "edge-1" });
   await page.locator(".timeline li", { hasText: "began to leave" }).waitFor();

@@ -1,4 +1,5 @@
 import type { Browser, BrowserContextOptions, Page } from "playwright-core";
+import { patience } from "../../src/kit/waiting.js";
 
 /** What a page did that it should not have. */
 interface Conduct {
@@ -17,6 +18,7 @@ export async function openPage(
   options: BrowserContextOptions = {},
 ): Promise<Page> {
   const context = await browser.newContext({ viewport: { width: 1440, height: 900 }, ...options });
+  context.setDefaultTimeout(patience);
   const page = await context.newPage();
   const conduct: Conduct = { foreign: [], errors: [] };
   conducts.set(page, conduct);
