@@ -6,6 +6,7 @@ import { Load } from "../traffic/support/load-client.js";
 import { AutoscaleStack } from "./autoscale/stack.js";
 import { docker } from "./support/engine.js";
 import { note } from "./support/figures.js";
+import { expectRecovered } from "./support/losses.js";
 
 const stack = new AutoscaleStack();
 const { project } = stack;
@@ -82,23 +83,20 @@ test("a container that is killed is replaced, and its name comes back", async ()
   const [victim = ""] = await stack.containers("web-2");
   const began = performance.now();
   await docker("kill", victim);
+  const killed = performance.now();
   await waitUntil("another has its place", async () => {
     const [now] = await stack.containers("web-2");
-    return (
-      now !== undefined && now !== victim && load.firstOn("web-2", began + 1_000) !== undefined
-    );
+    return now !== undefined && now !== victim && load.firstOn("web-2", killed) !== undefined;
   });
-  const took = (load.firstOn("web-2", began + 1_000) ?? began) - began;
-  await load.more(150);
-  const { lost, total } = await load.stop();
+  const took = (load.firstOn("web-2", killed) ?? began) - began;
+  const { lost, total } = await expectRecovered(load);
   note({
     ...{ stack: "autoscale", breaks: "a web container is killed under load" },
     ...{ happens: "another one takes its name and serves" },
     ...{ took, lost: lost.length, of: total },
   });
-  expect(took).toBeLessThan(20_000);
-  // Those that were with it, at most.
-  expect(lost.length).toBeLessThan(20);
+  // Only requests that were in flight to the container may be lost. Later ones go to another server.
+  expect(lost.filter(({ sent }) => sent >= killed)).toEqual([]);
   expect(
     (await stack.events()).some(({ kind, text }) => kind === "ended" && text.includes("137")),
   ).toBe(true);
@@ -112,11 +110,15 @@ test("a controller that is killed changes nothing, and takes over what runs when
   const controller = await project.container("controller");
   const began = performance.now();
   await docker("kill", controller);
-  await sleep(4_000);
-  await load.more(150);
-  expect(await stack.containers()).toEqual(before);
-  await docker("start", controller);
-  await stack.open();
+  try {
+    // The length of the outage is an input of this test, and no assertion depends on it.
+    await sleep(4_000);
+    await load.more(150);
+    expect(await stack.containers()).toEqual(before);
+  } finally {
+    await docker("start", controller);
+    await stack.open();
+  }
   await stack.untilReady(4);
   const took = performance.now() - began;
   await load.more(150);

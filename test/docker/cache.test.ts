@@ -1,9 +1,10 @@
-import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
+import { afterAll, afterEach, beforeAll, expect, onTestFinished, test } from "vitest";
 import { waitUntil } from "../../src/kit/waiting.js";
 import { Load } from "../traffic/support/load-client.js";
 import { commandsOf, diagnose, wordsOf } from "./cache/doctor.js";
 import { docker } from "./support/engine.js";
 import { note } from "./support/figures.js";
+import { expectRecovered } from "./support/losses.js";
 import { Project } from "./support/project.js";
 
 const project = new Project({ stack: "cache" });
@@ -88,12 +89,13 @@ async function programOf(service: string): Promise<string> {
   return (await project.exec(service, `for p in /proc/[0-9]*; do ${look}; done; true`)).trim();
 }
 
+const clients = { fresh: 4, kept: 4 };
+
+/** Sends requests until the load is stopped or the test ends. */
 function load(): Load {
-  return Load.start({
-    target: { host, port: 8080 },
-    clients: { fresh: 4, kept: 4 },
-    rate: 100,
-  });
+  const requests = Load.start({ target: { host, port: 8080 }, clients, rate: 100 });
+  onTestFinished(async () => void (await requests.stop()));
+  return requests;
 }
 
 test("at birth all answers are 503, and say how to learn why", async () => {
@@ -217,9 +219,9 @@ test("a program that is killed is started again", async () => {
   });
   await waitUntil("all are ready again", isReady);
   const took = performance.now() - began;
-  await requests.more(100);
-  const report = await requests.stop();
-  expect(report.lost.length).toBeLessThan(report.total / 10);
+  const report = await expectRecovered(requests);
+  // Only requests in flight may be lost, and a client has one at a time.
+  expect(report.lost.length).toBeLessThanOrEqual(clients.fresh + clients.kept);
   note({
     stack: "cache",
     breaks: "the program of a node is killed",

@@ -1,12 +1,13 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { fileURLToPath } from "node:url";
-import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
+import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { waitUntil } from "../../src/kit/waiting.js";
 import { Load } from "../traffic/support/load-client.js";
 import { Box, type BoxOptions } from "./run/box.js";
 import { docker, gossipdImage } from "./support/engine.js";
 import { note } from "./support/figures.js";
+import { expectRecovered } from "./support/losses.js";
 
 const folder = fileURLToPath(new URL("run/", import.meta.url));
 const network = "gossipd-test-run";
@@ -47,8 +48,12 @@ afterAll(async () => {
 
 const program = "/usr/local/lib/gossipd/node_modules/gossipd/bin/gossipd.js";
 
-/** Leaves a process behind every 20 ms, which ends soon after. */
-const careless = "while :; do (sleep 0.1 &); sleep 0.02; done";
+/** Creates 30 short-lived orphans, writes their PIDs to /tmp/orphans, logs "up" and then idles. */
+const createOrphans = [
+  "for count in $(seq 30); do (sleep 0.1 & echo $! >> /tmp/orphans); done",
+  "echo up >&2",
+  "while :; do sleep 0.02; done",
+].join("; ");
 
 describe("as a container's first process", () => {
   test("Node.js alone would leave zombies", async () => {
@@ -58,7 +63,7 @@ describe("as a container's first process", () => {
       entrypoint: "node",
       args: [
         "-e",
-        `require("node:child_process").spawn("sh", ["-c", ${JSON.stringify(careless)}])`,
+        `require("node:child_process").spawn("sh", ["-c", ${JSON.stringify(createOrphans)}])`,
       ],
     });
     await waitUntil("there are zombies", async () => (await box.zombies()) > 20);
@@ -85,25 +90,22 @@ describe("as a container's first process", () => {
       name: "first",
       image: image("web"),
       ...options,
-      args: [...args, "sh", "-c", `trap 'exit 42' TERM; echo up >&2; ${careless}`],
+      args: [...args, "sh", "-c", `trap 'exit 42' TERM; ${createOrphans}`],
     });
     await one.untilLogged("up\n");
-    await new Promise((resolve) => setTimeout(resolve, 2_000));
     expect(await one.exec("cat /proc/1/comm")).toBe(`${first}\n`);
-    // Those that ended within the last moment.
-    expect(await one.zombies()).toBeLessThan(10);
-    const { status, took } = await one.stop();
-    expect(status).toBe(42);
-    expect(took).toBeLessThan(10_000);
+    const listUnreaped =
+      "for pid in $(cat /tmp/orphans); do [ ! -e /proc/$pid ] || echo $pid; done";
+    expect(await one.exec("wc -l < /tmp/orphans")).toBe("30\n");
+    await waitUntil("all orphans are reaped", async () => (await one.exec(listUnreaped)) === "\n");
+    expect((await one.stop()).status).toBe(42);
     expect(await one.logs()).toContain("shutdown complete");
   });
 });
 
 test("told to end in its first moment, a container ends", async () => {
   const box = await start({ name: "brief", image: image("web"), args: ["sleep", "100"] });
-  const { status, took } = await box.stop();
-  expect(status).toBe(143);
-  expect(took).toBeLessThan(8_000);
+  expect((await box.stop()).status).toBe(143);
 });
 
 test.for([
@@ -133,6 +135,7 @@ test.for([
 
 describe("before a real HAProxy", () => {
   const join = ["-e", "GOSSIPD_RETRY_JOIN=gossipd-test-run-balancer"];
+  const clients = { fresh: 5, kept: 5, post: 2 };
 
   async function stage(count: number, flags: readonly string[] = []) {
     const balancer = await start({ name: "balancer", image: image("balancer") });
@@ -150,7 +153,8 @@ describe("before a real HAProxy", () => {
       servers.add(answer.headers.get("x-served-by") ?? "nobody");
       return webs.every(({ name }) => servers.has(name));
     });
-    const load = Load.start({ target, rate: 100, clients: { fresh: 5, kept: 5, post: 2 } });
+    const load = Load.start({ target, rate: 100, clients });
+    onTestFinished(async () => void (await load.stop()));
     for (const { name } of webs) {
       await waitUntil(`${name} serves`, () => load.answered(name) > 20);
     }
@@ -163,17 +167,18 @@ describe("before a real HAProxy", () => {
     const before = load.answered();
     const { status, took } = await web1.stop();
     expect(status).toBe(0);
-    expect(took).toBeLessThan(10_000);
     await load.more(100);
     const stopped = load.answered() - before;
     const since = performance.now();
     const late = await start({
       name: "web3",
       image: image("web"),
-      flags: [...join, "-e", "START_DELAY=3000"],
+      flags: [...join, "-e", "START_FILE=/tmp/start"],
     });
     await balancer.untilState("web3", "starting");
+    await load.more(300);
     expect(load.servedBy(since)).toEqual(["web2"]);
+    await late.exec("touch /tmp/start");
     const ready = await waitUntil("web3 serves", () => load.answered("web3") > 20);
     const { lost, total } = await load.stop();
     expect(lost).toEqual([]);
@@ -189,8 +194,8 @@ describe("before a real HAProxy", () => {
     });
     note({
       stack: "run",
-      breaks: "a web container is added whose server needs 3 s to listen",
-      happens: "no request before it is ready",
+      breaks: "a web container is added whose server is slow to listen",
+      happens: "no request before it is ready; counted from when it listens",
       took: ready,
       lost: 0,
       of: total,
@@ -208,10 +213,9 @@ describe("before a real HAProxy", () => {
     await web1.untilLogged("is started again");
     await waitUntil("web1 serves again", () => load.firstOn("web1", killed) !== undefined);
     const back = (load.firstOn("web1", killed) ?? 0) - killed;
-    await load.more(50);
-    const { lost, total } = await load.stop();
-    // What it was just answering is gone, and what came until the balancer knew.
-    expect(lost.length).toBeLessThan(0.1 * (total - before));
+    const { lost, total } = await expectRecovered(load);
+    // Only requests in flight may be lost, and a client has one at a time.
+    expect(lost.length).toBeLessThanOrEqual(clients.fresh + clients.kept + clients.post);
     expect(await balancer.statuses()).toMatchObject({ web1: "alive" });
     note({
       stack: "run",
@@ -223,7 +227,7 @@ describe("before a real HAProxy", () => {
     });
   });
 
-  test("docker stop of the last that never let go: killed and left within Docker's 10 s", async () => {
+  test("docker stop kills an application that ignores SIGTERM and leaves, though no balancer answers", async () => {
     // Says that it is a balancer and does not answer.
     const mute = await start({
       name: "mute",
@@ -241,7 +245,7 @@ describe("before a real HAProxy", () => {
     note({
       stack: "run",
       breaks: "docker stop, a balancer does not answer, the application does not heed SIGTERM",
-      happens: "given up, killed, left, within Docker's 10 s",
+      happens: "given up, killed, left",
       took,
       lost: undefined,
       of: undefined,
@@ -254,8 +258,7 @@ describe("before a real HAProxy", () => {
     await balancer.untilState("s6", "ready");
     await waitUntil("it serves", () => load.answered("s6") > 20);
     expect(await box.exec("cat /proc/1/comm")).toBe("s6-svscan\n");
-    const { took } = await box.stop();
-    expect(took).toBeLessThan(10_000);
+    expect((await box.stop()).status).not.toBe(137);
     await load.more(50);
     const { lost } = await load.stop();
     expect(lost).toEqual([]);

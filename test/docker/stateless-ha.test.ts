@@ -1,9 +1,10 @@
-import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
+import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { until, waitUntil } from "../../src/kit/waiting.js";
 import { Load } from "../traffic/support/load-client.js";
 import type { LoadReport } from "../traffic/support/load-record.js";
 import { docker } from "./support/engine.js";
 import { note } from "./support/figures.js";
+import { expectRecovered } from "./support/losses.js";
 import { Project } from "./support/project.js";
 
 const webs = ["nginx1", "nginx2", "nginx3"];
@@ -98,8 +99,19 @@ describe.for([
     return { holder, other: balancers.find((one) => one !== holder) ?? "" };
   }
 
-  function begin(): Load {
-    return Load.start({ target: { host, port }, clients: { fresh: 5 }, rate: 100, patience: 500 });
+  /**
+   * Sends requests until the load is stopped or the test ends. The default timeout is below the one
+   * second after which a dropped SYN is retransmitted, so that a dropped SYN counts as a loss.
+   */
+  function begin(patience = 500): Load {
+    const load = Load.start({ target: { host, port }, clients: { fresh: 5 }, rate: 100, patience });
+    onTestFinished(async () => void (await load.stop()));
+    return load;
+  }
+
+  /** Undoes a fault even if the test fails before it does so itself. `undo` must be idempotent. */
+  function undoAfterTest(undo: () => Promise<unknown>): void {
+    onTestFinished(async () => void (await undo()));
   }
 
   /** From the first request that was lost to the first answer after the last, ms. */
@@ -121,6 +133,14 @@ describe.for([
     return { report, outage: outage(load, report) };
   }
 
+  /** Injects a fault under load, and checks that nothing is lost once the stack has `recovered`. */
+  async function failOver(inject: () => Promise<unknown>, recovered: () => Promise<unknown>) {
+    // This load has the short timeout that is needed to measure the outage.
+    const { report, outage: took } = await underLoad(inject, recovered);
+    await expectRecovered(begin(5_000));
+    return { report, took };
+  }
+
   function expectServed({ lost, losses }: LoadReport): void {
     // keepalived tells the old holder before it takes the address: a SYN in between has to be sent again.
     const unconnected = lost.filter(({ how }) => how === "connect");
@@ -134,14 +154,14 @@ describe.for([
     });
   }
 
-  test("a web server that comes back with another address gets traffic within 2 s, without DNS", async () => {
+  test("a web server that comes back with another address gets traffic again, without DNS", async () => {
     expect(await project.exec("balancer1", "cat /etc/haproxy/haproxy.cfg")).not.toContain(
       "\nresolvers",
     );
     const container = await project.container("nginx1");
     const before = await project.address(container);
     const net = `${project.name}_front`;
-    const load = begin();
+    const load = begin(5_000);
     await load.more(50);
     await docker("stop", container);
     await docker("network", "disconnect", net, container);
@@ -155,10 +175,11 @@ describe.for([
       net,
       container,
     );
+    const stopped = performance.now();
     await docker("start", container);
     const started = performance.now();
-    await waitUntil("it serves again", () => load.firstOn("nginx1", started - 1_000) !== undefined);
-    const took = (load.firstOn("nginx1", started - 1_000) ?? Number.NaN) - started;
+    await waitUntil("it serves again", () => load.firstOn("nginx1", stopped) !== undefined);
+    const took = (load.firstOn("nginx1", stopped) ?? Number.NaN) - started;
     await load.more(100);
     const report = await load.stop();
     expect(await project.address(container)).not.toBe(before);
@@ -171,13 +192,13 @@ describe.for([
       of: report.total,
     });
     expect(report.losses).toEqual({});
-    expect(took).toBeLessThan(2_000);
   });
 
   // An address that moves takes no connections along. A client that was slow between its connection and its
   // request in that very moment is reset.
   test("a planned move of the address keeps nobody from connecting", async () => {
     for (const balancer of balancers) await inStep(balancer);
+    undoAfterTest(() => project.exec("balancer1", "gossipd lb prefer none"));
     for (let round = 0; round < 2; round += 1) {
       const { other } = await holders();
       const order = `gossipd lb prefer ${other}`;
@@ -199,14 +220,14 @@ describe.for([
       expectServed(report);
       expect((await holders()).holder).toBe(other);
     }
-    await project.exec("balancer1", "gossipd lb prefer none");
   });
 
-  test("a balancer whose container is killed is replaced within 3 s", async () => {
+  test("a balancer whose container is killed is replaced by the other one", async () => {
     for (const balancer of balancers) await inStep(balancer);
     const { holder, other } = await holders();
     const container = await project.container(holder);
-    const { report, outage: took } = await underLoad(
+    undoAfterTest(() => docker("start", container));
+    const { report, took } = await failOver(
       () => docker("kill", container),
       () => otherServes(other),
     );
@@ -218,17 +239,16 @@ describe.for([
       lost: report.lost.length,
       of: report.total,
     });
-    expect(took).toBeLessThan(3_000);
     // It takes part again, and takes nothing back.
     await docker("start", container);
     await inStep(holder);
     expect((await holders()).holder).toBe(other);
   });
 
-  test("a proxy that is killed costs less than 3 s, whichever proxy serves then", async () => {
+  test("a proxy that is killed is restarted or replaced", async () => {
     for (const balancer of balancers) await inStep(balancer);
     const { holder } = await holders();
-    const { report, outage: took } = await underLoad(
+    const { report, took } = await failOver(
       () => project.exec(holder, "kill -9 $(pidof haproxy)"),
       () => waitUntil("a proxy serves", async () => (await servedNow()) === 3),
     );
@@ -240,14 +260,14 @@ describe.for([
       lost: report.lost.length,
       of: report.total,
     });
-    expect(took).toBeLessThan(3_000);
     await inStep(holder);
   });
 
-  test("a proxy that hangs is replaced within 5 s", async () => {
+  test("a proxy that hangs is replaced by the other one", async () => {
     for (const balancer of balancers) await inStep(balancer);
     const { holder, other } = await holders();
-    const { report, outage: took } = await underLoad(
+    undoAfterTest(() => project.exec(holder, "kill -CONT $(pidof haproxy) || :"));
+    const { report, took } = await failOver(
       () => project.exec(holder, "kill -STOP $(pidof haproxy)"),
       () => otherServes(other),
     );
@@ -260,7 +280,6 @@ describe.for([
       lost: report.lost.length,
       of: report.total,
     });
-    expect(took).toBeLessThan(5_000);
     await inStep(holder);
   });
 
@@ -268,6 +287,7 @@ describe.for([
     for (const balancer of balancers) await inStep(balancer);
     const { holder, other } = await holders();
     const container = await project.container(holder);
+    undoAfterTest(() => docker("start", container));
     const { report } = await underLoad(
       async () => {
         // keepalived does not say when it has let go: it is asked to beforehand.

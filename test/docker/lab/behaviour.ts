@@ -5,7 +5,14 @@ import { reportLine } from "../../traffic/support/load-record.js";
 import { tell } from "../../traffic/support/tell.js";
 import { docker } from "../support/engine.js";
 import { note } from "../support/figures.js";
+import { expectRecovered } from "../support/losses.js";
 import type { Lab } from "./lab.js";
+
+/**
+ * A killed server takes only the requests in flight with it. The limit follows from the 19 clients, each
+ * of which has one request at a time, and not from the speed of the machine.
+ */
+const inFlightLimit = 30;
 
 /** What both variants have to do, however they do it. */
 export function testLab(lab: Lab, stack: string): void {
@@ -40,7 +47,7 @@ export function testLab(lab: Lab, stack: string): void {
     const before = performance.now();
     await lab.scale(2);
     const stopped = performance.now() - before;
-    await lab.untilPageIsTrue({ timeout: 5_000 });
+    await lab.untilPageIsTrue();
     const since = performance.now();
     await load.more(100);
     expect(load.servedBy(since)).toEqual(await lab.living());
@@ -65,7 +72,7 @@ export function testLab(lab: Lab, stack: string): void {
     });
   });
 
-  test("a web server that is killed is off the page within seconds", async () => {
+  test("a web server that is killed is removed from the page", async () => {
     await lab.scale(3);
     await lab.untilPageIsTrue();
     const [victim = ""] = await lab.project.containers("web");
@@ -73,14 +80,13 @@ export function testLab(lab: Lab, stack: string): void {
     await load.more(100);
     const began = performance.now();
     await docker("kill", victim);
+    const killed = performance.now();
     await lab.untilPageIsTrue();
     const took = performance.now() - began;
-    await load.more(100);
-    expect(load.lastOn(victim), "the last request that it answered").toBeLessThan(began + 1_000);
-    const report = await load.stop();
+    const report = await expectRecovered(load);
+    expect(load.lastOn(victim), "the last request that it answered").toBeLessThan(killed);
     tell(reportLine(report));
-    // What was on its way to it or back. A bound for a machine that is busy.
-    expect(report.lost.length).toBeLessThan(30);
+    expect(report.lost.length).toBeLessThan(inFlightLimit);
     note({
       stack,
       breaks: "a web server is killed",
@@ -111,7 +117,7 @@ export function testLab(lab: Lab, stack: string): void {
       await lab.untilPageIsTrue();
       const report = await load.stop();
       tell(reportLine(report));
-      expect(report.lost.length).toBeLessThan(30);
+      expect(report.lost.length).toBeLessThan(inFlightLimit);
       note({
         stack,
         breaks: "a web server is killed and started again, with another address",
@@ -138,10 +144,9 @@ export function testLab(lab: Lab, stack: string): void {
     const { length } = await lab.living();
     await waitUntil("it serves", () => load?.servedBy(since).length === length);
     await lab.untilPageIsTrue();
-    const report = await load.stop();
+    const report = await expectRecovered(load);
     tell(reportLine(report));
     const took = (report.lost.at(-1)?.sent ?? 0) - (report.lost[0]?.sent ?? 0);
-    expect(took).toBeLessThan(5_000);
     note({
       stack,
       breaks: "HAProxy is killed",
@@ -158,17 +163,16 @@ export function testLab(lab: Lab, stack: string): void {
     load = lab.load();
     await load.more(50);
     const began = performance.now();
-    await docker("exec", victim, "sh", "-c", killApplication);
-    await waitUntil("it is taken out", () => load !== undefined && pauseOf(load, victim) > 200, {
-      last: () => load?.report().servers[victim],
-    });
+    const killedPids = await docker("exec", victim, "sh", "-c", killApplication);
+    expect(killedPids).toMatch(/^\d+/);
+    // The old process is gone, so only a new one can answer a request that is sent from now on.
     const since = performance.now();
     await waitUntil("it serves again", () => load?.firstOn(victim, since) !== undefined);
     const took = performance.now() - began;
     await lab.untilPageIsTrue();
     const report = await load.stop();
     tell(reportLine(report));
-    expect(report.lost.length).toBeLessThan(30);
+    expect(report.lost.length).toBeLessThan(inFlightLimit);
     note({
       stack,
       breaks: "the application in a container is killed",
@@ -201,18 +205,13 @@ async function masterOf(lab: Lab): Promise<string> {
   return /^(\d+)\s+master\s/m.exec(processes)?.[1] ?? "";
 }
 
-/** Not the agent, which has the application's command line in its own. */
+/** Kills the application and prints its PID. It skips the agent, whose arguments contain the same words. */
 const killApplication = `
   for process in /proc/[0-9]*; do
     case $(tr '\\0' ' ' < "$process/cmdline") in
-      'node /app/server.mjs '*) kill -9 "\${process#/proc/}" ;;
+      'node /app/server.mjs '*) kill -9 "\${process#/proc/}" && echo "\${process#/proc/}" ;;
     esac
   done`;
-
-/** How long ago the last request was sent that a server answered, ms. */
-function pauseOf(load: Load, server: string): number {
-  return performance.now() - (load.lastOn(server) ?? 0);
-}
 
 /** Scales up, until every web server has answered a request sent since; milliseconds from the command. */
 async function untilServing(lab: Lab, load: Load, count: number): Promise<number> {

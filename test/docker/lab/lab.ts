@@ -1,4 +1,4 @@
-import { type WaitOptions, waitUntil } from "../../../src/kit/waiting.js";
+import { waitUntil } from "../../../src/kit/waiting.js";
 import { Load } from "../../traffic/support/load-client.js";
 import { docker } from "../support/engine.js";
 import { Project } from "../support/project.js";
@@ -84,7 +84,7 @@ export class Lab {
   }
 
   /** Waits until the page shows the containers that run, and nobody else. */
-  async untilPageIsTrue(options: WaitOptions = {}): Promise<number> {
+  async untilPageIsTrue(): Promise<number> {
     let seen: unknown;
     return await waitUntil(
       "the page shows exactly the living",
@@ -93,7 +93,7 @@ export class Lab {
         seen = { page, living };
         return page.join() === living.join();
       },
-      { every: 100, last: () => seen, ...options },
+      { every: 100, last: () => seen },
     );
   }
 }

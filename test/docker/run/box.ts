@@ -77,10 +77,13 @@ export class Box {
     );
   }
 
-  /** `docker stop`: how long it took, and the status of the container's first process. */
+  /**
+   * Runs `docker stop`, and returns its duration and the exit status of PID 1. The grace period is long
+   * enough that Docker only kills a container that hangs, which then has status 137.
+   */
   async stop(): Promise<{ took: number; status: number }> {
     const began = performance.now();
-    await docker("stop", this.#id);
+    await docker("stop", "-t", "120", this.#id);
     const took = performance.now() - began;
     return { took, status: Number(await docker("inspect", "-f", "{{.State.ExitCode}}", this.#id)) };
   }

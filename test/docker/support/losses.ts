@@ -1,0 +1,16 @@
+import { expect } from "vitest";
+import type { Load } from "../../traffic/support/load-client.js";
+import type { LoadReport } from "../../traffic/support/load-record.js";
+
+/**
+ * Call this once the stack has recovered from a fault. It lets `load` send 100 more requests, stops it,
+ * and checks that none of them was lost. How many were lost before depends on the speed of the machine.
+ */
+export async function expectRecovered(load: Load): Promise<LoadReport> {
+  const recoveredAt = performance.now();
+  await load.more(100);
+  const report = await load.stop();
+  const lostLater = report.lost.filter(({ sent }) => sent >= recoveredAt);
+  expect(lostLater, "requests lost after the recovery").toEqual([]);
+  return report;
+}
