@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import type { Kind } from "../../src/kit/agent-program.js";
 import { freshNet } from "../../src/kit/loopback.js";
-import { pause, until } from "../../src/kit/waiting.js";
+import { holds, until } from "../../src/kit/waiting.js";
 import { Agent } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
 
@@ -102,7 +102,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("one program takes the other
               JSON.stringify(expected, ["name", "addr", "tags", "status", ...Object.keys(tags)])
           );
         },
-        { timeout: 60_000, every: 200, last: () => seen },
+        { every: 200, last: () => seen },
       );
     }
   }
@@ -116,14 +116,17 @@ describe.skipIf(missingPrograms("serf").length > 0)("one program takes the other
     await untilTogether(agent, { colour: run });
     await fire(`${run}-old`);
     await untilReceived(agent, `${run}-old`);
-    // Serf writes out what it buffers when something is added half a second later.
-    await pause(700);
-    await fire(`${run}-last`);
-    await untilReceived(agent, `${run}-last`);
-    const { stdout } = await agent.cli(["info"]);
-    const next = Number(/event_time = (\d+)/.exec(stdout)?.[1]);
-    const line = `event-clock: ${next - 1}\n`;
-    await until("the event is in the snapshot", () => files.read("snapshot").includes(line));
+    // Serf flushes its snapshot only when it appends a line at least 500 ms after the last flush, so
+    // events are sent until one of them triggers a flush.
+    let count = 0;
+    await until("the last event is in the snapshot", async () => {
+      count += 1;
+      await fire(`${run}-${count}-last`);
+      await untilReceived(agent, `${run}-${count}-last`);
+      const { stdout } = await agent.cli(["info"]);
+      const next = Number(/event_time = (\d+)/.exec(stdout)?.[1]);
+      return await holds(() => files.read("snapshot").includes(`event-clock: ${next - 1}\n`), 700);
+    });
   }
 
   async function change(operation: "-install" | "-use" | "-remove", key: string): Promise<void> {

@@ -71,16 +71,16 @@ async function say(node: ChurnNode): Promise<void> {
   const event = `event-${ledger.count + 1}`;
   note(`${node.name} says ${event}`);
   ledger.say(event);
-  node.busyUntil = performance.now() + speakingTime;
   expect(await node.cli("event", "-coalesce=false", event, "x")).toMatchObject({ code: 0 });
+  node.busyUntil = performance.now() + speakingTime;
 }
 
 async function tag(node: ChurnNode): Promise<void> {
   const value = String(intBelow(random, 1_000_000));
   note(`${node.name} tags itself n=${value}`);
   node.tags.n = value;
-  node.busyUntil = performance.now() + speakingTime;
   expect(await node.cli("tags", "-set", `n=${value}`)).toMatchObject({ code: 0 });
+  node.busyUntil = performance.now() + speakingTime;
 }
 
 async function ask(node: ChurnNode): Promise<void> {
@@ -150,7 +150,7 @@ async function rotateKeys(): Promise<void> {
         last = result;
         return result.code === 0;
       },
-      { timeout: 60_000, every: 500, last: () => last },
+      { every: 500, last: () => last },
     );
   }
   key = next;

@@ -14,6 +14,9 @@ const kinds: readonly Kind[] = ["serf", "gossipd"];
 const firstKey = "MDEyMzQ1Njc4OWFiY2RlZg==";
 const secondKey = "ZmVkY2JhOTg3NjU0MzIxMA==";
 
+/** The test has to receive the query and respond to it within this time. It fits in 32 bits. */
+const queryTimeoutNanos = 4_000_000_000;
+
 type Ask = (command: string, body?: object) => Promise<unknown>;
 
 /** What came of every command, in the words of the library. */
@@ -127,7 +130,7 @@ async function nodeSerf(agent: Agent): Promise<Outcomes> {
     await stopped(events.stream);
     await ask("event", { Name: "deploy", Payload: "v3", Coalesce: false });
     const asked = await listening((done) => serf.stream({ Type: "query:load" }, done));
-    const question = { Name: "load", Payload: "now", RequestAck: true, Timeout: 1_000_000_000 };
+    const question = { Name: "load", Payload: "now", RequestAck: true, Timeout: queryTimeoutNanos };
     const answers = await listening((done) => serf.query(question, done));
     const { ID } = (await until("the question", () => asked.seen[0])) as { ID: number };
     await ask("respond", { ID, Payload: "answer" });
@@ -142,7 +145,11 @@ async function nodeSerf(agent: Agent): Promise<Outcomes> {
     outcomes.undone = await askAll(ask, agent.gossip, undo);
     outcomes.events = comparable(events.seen);
     outcomes.asked = comparable(asked.seen);
-    outcomes.answers = comparable(answers.seen);
+    // When a query ends, Serf sometimes streams records without a sender from its closed channels.
+    const records = answers.seen as { Type: string; From: string }[];
+    outcomes.answers = comparable(
+      records.filter(({ Type, From }) => Type === "done" || From !== ""),
+    );
     outcomes.logKeys = Object.keys(lines[0] as object);
     return outcomes;
   } finally {
@@ -184,7 +191,7 @@ async function serfRpc(agent: Agent): Promise<Outcomes> {
   await ask("stream", { Type: "user:deploy,query:load" });
   await ask("event", { Name: "deploy", Payload: "v2", Coalesce: false });
   outcomes.event = comparable(await find("the event", ({ Event }) => Event === "user"));
-  await ask("query", { Name: "load", Payload: "now", Timeout: 1_000_000_000 });
+  await ask("query", { Name: "load", Payload: "now", Timeout: queryTimeoutNanos });
   const question = await find("the question", ({ Event }) => Event === "query");
   outcomes.question = comparable(question);
   await ask("respond", { ID: (question as { ID: number }).ID, Payload: "answer" });

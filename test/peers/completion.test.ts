@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { gossipdBin } from "../../src/kit/agent-program.js";
-import { freshNet } from "../../src/kit/loopback.js";
+import { freshIp, freshNet } from "../../src/kit/loopback.js";
 import { until } from "../../src/kit/waiting.js";
 import { Agent, runCli } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
@@ -34,7 +34,7 @@ describe.for<Shell>(["bash", "zsh", "fish"])("%s", (shell) => {
     const path = `${join(folder, "bin")}:${process.env.PATH}`;
     // Nothing answers there: what asks an agent has to be silent about it.
     Object.assign(environment, process.env, { HOME: folder, PATH: path, TERM: "xterm" });
-    environment.SERF_RPC_ADDR = "127.0.0.1:1";
+    environment.SERF_RPC_ADDR = `${freshIp()}:7373`;
   });
 
   afterAll(() => {

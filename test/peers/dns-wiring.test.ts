@@ -25,8 +25,8 @@ const both = "10.77.0.11 10.77.0.12";
 /** Asks a name server, or the system's if it is empty, for the addresses of a name. */
 const lookUp = `
 const { lookup, Resolver } = require("node:dns").promises;
-const [server, name] = process.argv.slice(1);
-const resolver = new Resolver({ timeout: 1000, tries: 1 });
+const [server, name, timeout = 30000] = process.argv.slice(1);
+const resolver = new Resolver({ timeout: Number(timeout), tries: 1 });
 if (server !== "") resolver.setServers([server]);
 const found = server === "" ? lookup(name, { all: true }).then((all) => all.map((one) => one.address))
   : resolver.resolve4(name);
@@ -124,6 +124,7 @@ describe.skipIf(skipped)("programs and resolvers find members by name, as docs/d
     const member = ["-tag=role=web", "-tag=port=8080", "-join=10.77.0.1"];
     await Promise.all(both.split(" ").map((ip, index) => start(`web${index + 1}`, ip, ...member)));
     run(process.execPath, "-e", webServer);
+    await until("both members are in DNS", () => found("127.0.0.1:8600") === both);
   });
 
   afterAll(async () => {
@@ -193,9 +194,12 @@ remote-control:
       expect(found(server, "web2.node.gossipd")).toBe("10.77.0.12");
     }
     await agents[0]?.cli(["maint", "web2"]);
-    await until("the agent knows", () => found("127.0.0.1:8600") === "10.77.0.11");
-    expect(servers.map((server) => found(server))).toEqual(servers.map(() => "10.77.0.11"));
-    await agents[0]?.cli(["ready", "web2"]);
+    try {
+      await until("the agent knows", () => found("127.0.0.1:8600") === "10.77.0.11");
+      expect(servers.map((server) => found(server))).toEqual(servers.map(() => "10.77.0.11"));
+    } finally {
+      await agents[0]?.cli(["ready", "web2"]);
+    }
   });
 
   test("nginx", async () => {
@@ -273,9 +277,11 @@ http://127.0.0.1:8082 {
     } as const;
     agents.push(await Agent.start(closed));
     const [first = "", ...rest] = [...network.host(1).within, process.execPath, "-e", lookUp];
-    const ask = (server: string): string =>
-      execFileSync(first, [...rest, server, "here.node.gossipd"], { encoding: "utf8" }).trim();
-    expect(ask("10.77.0.1:8600")).toBe("10.77.0.1");
-    expect(ask("10.77.0.1:8601")).toBe("ETIMEOUT");
+    const ask = (server: string, timeout: number): string =>
+      execFileSync(first, [...rest, server, "here.node.gossipd", `${timeout}`], {
+        encoding: "utf8",
+      }).trim();
+    expect(ask("10.77.0.1:8600", 30_000)).toBe("10.77.0.1");
+    expect(ask("10.77.0.1:8601", 1_000)).toBe("ETIMEOUT");
   });
 });

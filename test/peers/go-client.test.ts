@@ -114,7 +114,7 @@ describe.skipIf(missing())("Serf's own client package", () => {
     });
     const exits = await Promise.all([askPatiently("serf"), askPatiently("gossipd")]);
     expect(exits).toEqual([0, 0]);
-  }, 180_000);
+  }, 600_000);
 
   afterAll(async () => {
     for (const agent of agents) await agent.end();

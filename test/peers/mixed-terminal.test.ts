@@ -37,7 +37,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("two of ours and one of Serf
   });
 
   test("a wait for an agent of Serf to settle goes by its list", async () => {
-    const flags = ["-settled", "-tag=kind=gossipd", "-members=2", "-exactly", "-timeout=20s"];
+    const flags = ["-settled", "-tag=kind=gossipd", "-members=2", "-exactly"];
     expect(await named("s1").cli(["wait", ...flags], "gossipd")).toEqual({
       code: 0,
       stdout: "2 of 2 members alive with tag kind=gossipd, settled\n",

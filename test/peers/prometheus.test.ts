@@ -105,8 +105,10 @@ describe.skipIf(missing.length > 0)(`Prometheus (missing: ${missing.join(", ")})
       const up = await prometheus.query("up == 1");
       return up.length === 3;
     });
-    const alive = await prometheus.query('gossipd_members{status="alive"}');
-    expect(alive.map(({ value }) => value)).toEqual([3, 3, 3]);
+    await until("every agent reports three live members", async () => {
+      const alive = await prometheus.query('gossipd_members{status="alive"}');
+      return alive.map(({ value }) => value).join() === "3,3,3";
+    });
     const inStep = 'gossipd_balancer_in_step{balancer="edge"} == 1';
     await until("the balancer is in step", async () => (await prometheus.query(inStep)).length > 0);
     const scraped = "count by (instance) (scrape_samples_scraped)";
@@ -143,8 +145,12 @@ describe.skipIf(missing.length > 0)(`Prometheus (missing: ${missing.join(", ")})
       },
       { every: 250, last: () => seen },
     );
-    const [failure] = await prometheus.query("gossipd_handler_failures_total > 0");
-    expect(failure?.metric).toMatchObject({ instance: http(1), script: "false" });
+    // A scrape that times out hides an agent's series until the next one succeeds.
+    const failure = await until(
+      "the failure is counted",
+      async () => (await prometheus.query("gossipd_handler_failures_total > 0"))[0],
+    );
+    expect(failure.metric).toMatchObject({ instance: http(1), script: "false" });
   });
 
   test("the alerts fire for a member whose process is killed", async () => {
@@ -159,7 +165,9 @@ describe.skipIf(missing.length > 0)(`Prometheus (missing: ${missing.join(", ")})
       },
       { every: 250, last: () => seen },
     );
-    const [failed] = await prometheus.query('max(gossipd_members{status="failed"})');
-    expect(failed?.value).toBe(1);
+    await until("one member is reported as failed", async () => {
+      const [failed] = await prometheus.query('max(gossipd_members{status="failed"})');
+      return failed?.value === 1;
+    });
   });
 });

@@ -66,7 +66,7 @@ class Cluster {
           seen = await agent.statuses();
           return JSON.stringify(seen) === JSON.stringify(expected);
         },
-        { timeout: 45_000, every: 200, last: () => seen },
+        { every: 200, last: () => seen },
       );
     }
   }
@@ -96,7 +96,7 @@ async function askAll(agent: Agent, names: readonly string[], ...args: string[])
       answers = await ask(agent, ...args);
       return Object.keys(answers.Responses).length >= names.length;
     },
-    { timeout: 60_000, every: 50, last: () => answers },
+    { every: 50, last: () => answers },
   );
   return answers;
 }
@@ -110,7 +110,7 @@ async function keys(agent: Agent, ...args: string[]): Promise<CliResult> {
       result = await agent.cli(["keys", ...args], "serf");
       return result.code === 0;
     },
-    { timeout: 60_000, every: 50, last: () => result },
+    { every: 50, last: () => result },
   );
   return result;
 }

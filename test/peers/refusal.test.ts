@@ -48,11 +48,13 @@ describe.skipIf(missingPrograms("serf").length > 0)("three Serf agents and four 
     async (name) => {
       await kill(name);
       await show({ [name]: "failed" });
+      for (const agent of agents.values()) {
+        await until(`${agent.name} logs the failure`, () =>
+          agent.output.includes(`EventMemberFailed: ${name}`),
+        );
+      }
       expect(declarers(name).length).toBeGreaterThan(0);
       for (const declarer of declarers(name)) expect(["g1", "g2", "g3"]).toContain(declarer);
-      for (const agent of agents.values()) {
-        expect(agent.output).toContain(`EventMemberFailed: ${name}`);
-      }
     },
   );
 

@@ -106,7 +106,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       return (await peer.members()).find((one) => one.name === name);
     }
 
-    async function allSee(name: string, status: string, address: string, timeout = 60_000) {
+    async function allSee(name: string, status: string, address: string) {
       for (const peer of peers) {
         let seen: CliMember | undefined;
         await until(
@@ -115,9 +115,19 @@ describe.skipIf(missingPrograms("serf").length > 0)(
             seen = await member(peer, name);
             return seen?.status === status && seen.addr === `${address}:7946`;
           },
-          { timeout, every: 100, last: () => seen },
+          { every: 100, last: () => seen },
         );
       }
+    }
+
+    /** Waits until the handlers of all peers have seen a new event, and therefore all earlier ones. */
+    async function flushHandlers(): Promise<void> {
+      const source = peers[0] as Agent;
+      const before = peers.map((peer) => told(peer, source.name).length);
+      await source.cli(["tags", "-set", `barrier=${host}`]);
+      await until("the handlers of all peers see the update", () =>
+        peers.every((peer, index) => told(peer, source.name).length > (before[index] ?? 0)),
+      );
     }
 
     /** Starts a node, kills it, and starts it elsewhere; returns the new one. */
@@ -131,7 +141,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       first.signal("SIGKILL");
       await first.exited;
       if (moment === "after it failed") {
-        await allSee(name, "failed", first.ip, 60_000);
+        await allSee(name, "failed", first.ip);
         for (const peer of peers) {
           const failed = `member-failed ${name} ${first.ip}`;
           await until(`${peer.name} tells that ${name} failed`, () =>
@@ -240,8 +250,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
           for (const peer of ours) {
             await until(`${peer.name} tells where ${name} is`, () => arrivals(peer).length > 0);
           }
-          // What came too much would come within the next window.
-          await pause(4_000);
+          await flushHandlers();
           // One of Serf's that hears of the return from ours within its window merges it with the departure.
           for (const peer of peers) expect(arrivals(peer).length).toBeLessThanOrEqual(1);
           for (const peer of ours) {

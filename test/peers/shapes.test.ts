@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import type { Kind } from "../../src/kit/agent-program.js";
 import { freshNet } from "../../src/kit/loopback.js";
-import { pause, until } from "../../src/kit/waiting.js";
+import { until } from "../../src/kit/waiting.js";
 import { compress } from "../../src/wire/lzw.js";
 import { encodeSerfMessage } from "../../src/wire/serf-codec.js";
 import { Agent } from "../support/agents.js";
@@ -19,7 +19,6 @@ async function watch(kind: Kind): Promise<Seen[]> {
   const bytesOf = (address: string): Uint8Array => Buffer.from(address.split(".").map(Number));
   const seen = (what: string, transport: "udp" | "tcp" = "udp"): Promise<boolean> =>
     until(`${kind} sends ${what}`, () => observer.of(what, transport).length > 0, {
-      timeout: 20_000,
       last: () => observer.seen.map(({ kinds }) => kinds.join("+")),
     });
   try {
@@ -74,7 +73,11 @@ async function watch(kind: Kind): Promise<Seen[]> {
     await seen("suspect");
     await seen("ping", "tcp");
     observer.answersPings = true;
-    await pause(500);
+    // The observer refutes the suspicion, or it could be declared dead before the leave is sent to it.
+    observer.send(agent.ip, { ...observer.alive, incarnation: 2 });
+    const acksBefore = observer.of("ack").length;
+    observer.send(agent.ip, { kind: "ping", seq: 9, node: "subject", ...none });
+    await until(`${kind} has read the refutation`, () => observer.of("ack").length > acksBefore);
     await agent.cli(["leave"]);
     await seen("user.leave");
     return observer.seen;
@@ -90,7 +93,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("frames on the wire", () => 
 
   beforeAll(async () => {
     [serf, ours] = await Promise.all([watch("serf"), watch("gossipd")]);
-  }, 120_000);
+  });
 
   afterAll(() => {
     serf = [];

@@ -8,7 +8,7 @@ import { promisify } from "node:util";
 import { expect, onTestFinished, test } from "vitest";
 import { gossipdBin } from "../../src/kit/agent-program.js";
 import { freshNet } from "../../src/kit/loopback.js";
-import { until } from "../../src/kit/waiting.js";
+import { patience, until, within } from "../../src/kit/waiting.js";
 import { Agent, allShow } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
 
@@ -44,15 +44,19 @@ test.skipIf(skips)(
       return agent;
     };
     const seed = await start(1);
+    // A lookup takes at least 150 s to fail, which is longer than any wait below.
+    const resolverOptions = "options timeout:30 attempts:5";
     const agent = await start(2, {
       args: ["-retry-join=seed.internal", `-retry-join=${ip(1)}`],
-      within: withFile(`search a.internal\nnameserver ${ip(53)}\n`, "/etc/resolv.conf"),
+      within: withFile(
+        `search a.internal\nnameserver ${ip(53)}\n${resolverOptions}\n`,
+        "/etc/resolv.conf",
+      ),
     });
-    await allShow([seed], { m2: "alive" }, 5_000);
+    await allShow([seed], { m2: "alive" });
     await until("the name server is asked", () => questions.length > 0);
     agent.signal("SIGTERM");
-    const late = new Promise((resolve) => setTimeout(resolve, 10_000, "late").unref());
-    expect(await Promise.race([agent.exited, late])).toBe(0);
+    expect(await within("the shutdown", patience, agent.exited)).toBe(0);
   },
 );
 
@@ -60,8 +64,8 @@ test.skipIf(skips)("an agent that cannot find its own address by name says so", 
   const server = freshNet()(53);
   await silentServer(server);
   const names = `nameserver ${server}\noptions timeout:1 attempts:1\n`;
-  const [unshare = "", ...within] = withFile(names, "/etc/resolv.conf");
-  const words = [...within, process.execPath, gossipdBin, "agent", "-advertise=me.internal"];
+  const [unshare = "", ...wrapper] = withFile(names, "/etc/resolv.conf");
+  const words = [...wrapper, process.execPath, gossipdBin, "agent", "-advertise=me.internal"];
   const failure = await promisify(execFile)(unshare, words).catch((error: unknown) => error);
   expect(failure).toMatchObject({
     code: 1,

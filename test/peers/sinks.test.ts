@@ -104,14 +104,14 @@ describe.skipIf(missingPrograms("serf").length > 0)("metrics, ours and Serf's", 
     for (const [one, other] of [kinds, kinds.toReversed()] as [Kind, Kind][]) {
       await agent(one).cli(["join", agent(other).gossip]);
       await agent(one).cli(["event", `event of:${one}`, "payload"]);
-      await agent(one).cli(["query", "-timeout=1s", "question"]);
+      await agent(one).cli(["query", "-timeout=5s", "question"]);
     }
     // The queues are looked at every half a minute.
     for (const kind of kinds) {
       await until(
         `${kind} tells of its queues`,
         () => server(kind).names.includes("serf.queue.Query|ms"),
-        { timeout: 45_000, last: () => server(kind).names },
+        { last: () => server(kind).names },
       );
     }
   });
@@ -151,7 +151,13 @@ describe.skipIf(missingPrograms("serf").length > 0)("metrics, ours and Serf's", 
   test.each(kinds)("%s dumps its metrics in one form", async (kind) => {
     agent(kind).signal("SIGUSR1");
     const last = (): string => agent(kind).errors;
-    await until("the dump is complete", () => last().includes("serf.events'"), { last });
+    const invoked = "[S] 'serf-agent.agent.invoke.cat_>_/dev/null;_echo_a:b_c': Count: ";
+    const parts = [invoked, "[G] ", " Stddev: ", "[C] 'serf-agent.serf.events': Count: "];
+    await until(
+      "the dump has every kind of metric and ends with a complete line",
+      () => parts.every((part) => last().includes(part)) && last().endsWith("\n"),
+      { last },
+    );
     const time = String.raw`\d{4}-\d\d-\d\d \d\d:\d\d:\d\d`;
     const zone = String.raw`[+-]\d{4} [A-Z0-9+-]+`;
     const number = String.raw`-?\d+\.\d{3}`;
@@ -163,10 +169,6 @@ describe.skipIf(missingPrograms("serf").length > 0)("metrics, ours and Serf's", 
     );
     const lines = last().trimEnd().split("\n");
     expect(lines.filter((line) => !form.test(line))).toEqual([]);
-    const invoked = "[S] 'serf-agent.agent.invoke.cat_>_/dev/null;_echo_a:b_c': Count: ";
-    for (const part of [invoked, "[G] ", " Stddev: ", "[C] 'serf-agent.serf.events': Count: "]) {
-      expect(lines.some((line) => line.includes(part))).toBe(true);
-    }
   });
 });
 

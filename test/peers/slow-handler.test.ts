@@ -21,17 +21,17 @@ const { connect } = createRequire(import.meta.url)("node-serf") as {
 
 const eventCount = 5_000;
 
-/** Sleeps for longer than the flood lasts, so that all of it arrives while one run is under way. */
+/** Blocks until the test removes the file `hold`, so that the whole flood arrives during one run. */
 const script = (folder: string): string => `#!/bin/sh
 {
   echo "run $SERF_EVENT"
   cat
   echo end
 } >> ${folder}/$SERF_EVENT.log
-sleep 10
+while [ -e ${folder}/hold ]; do sleep 0.1; done
 `;
 
-describe.skipIf(missingPrograms("serf").length > 0)("a handler that sleeps 10 s", () => {
+describe.skipIf(missingPrograms("serf").length > 0)("a handler that blocks", () => {
   const ip = freshNet();
   const folder = mkdtempSync(join(tmpdir(), "gossipd-slow-"));
   const started: Agent[] = [];
@@ -47,11 +47,12 @@ describe.skipIf(missingPrograms("serf").length > 0)("a handler that sleeps 10 s"
   beforeAll(async () => {
     const path = join(folder, "slow.sh");
     writeFileSync(path, script(folder), { mode: 0o755 });
+    writeFileSync(join(folder, "hold"), "");
     slow = await start({
       kind: "gossipd",
       name: "slow",
       ip: ip(1),
-      args: [`-event-handler=member-join,member-update,user=${path}`],
+      args: ["-handler-timeout=1h", `-event-handler=member-join,member-update,user=${path}`],
     });
     peer = await start({
       kind: "serf",
@@ -76,7 +77,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("a handler that sleeps 10 s"
   test("delays neither members, joins nor RPC, and its last run sees the final state", async () => {
     await until("the handler runs", () => {
       try {
-        return readFileSync(join(folder, "member-join.log"), "utf8").includes("peer");
+        return lastRun("member-join").size > 0;
       } catch {
         return false;
       }
@@ -94,21 +95,16 @@ describe.skipIf(missingPrograms("serf").length > 0)("a handler that sleeps 10 s"
         const body = { Name: `e${number % 7}`, Payload: `${number}`, Coalesce: false };
         client.event(body, (error) => (error ? reject(error) : resolve()));
       });
-    const slowest = { members: 0 };
     for (let number = 0; number < eventCount; number += 1) {
       await send(number);
       if (number % 500 === 0) {
-        const began = performance.now();
         expect((await slow.members()).map(({ name }) => name)).toContain("peer");
-        slowest.members = Math.max(slowest.members, performance.now() - began);
         await peer.cli(["tags", "-set", `round=${number}`]);
       }
     }
     client.end();
     await peer.cli(["tags", "-set", "round=final"]);
 
-    // The command's own limit, not a measure of speed: a stuck agent would run into it.
-    expect(slowest.members).toBeLessThan(10_000);
     const late = await start({
       kind: "gossipd",
       name: "late",
@@ -118,20 +114,18 @@ describe.skipIf(missingPrograms("serf").length > 0)("a handler that sleeps 10 s"
     await until("the newcomer is seen", async () => (await slow.statuses()).late === "alive");
     expect(await late.statuses()).toMatchObject({ slow: "alive", peer: "alive" });
 
-    await until(
-      "the last run for updates saw the final tags",
-      () => {
-        try {
-          return /round=final/.test(lastRun("member-update").get("peer") ?? "");
-        } catch {
-          return false;
-        }
-      },
-      { timeout: 120_000 },
-    );
-    await until("a run was told of the newcomer", () => lastRun("member-join").has("late"), {
-      timeout: 120_000,
+    // All of the above happened while the first run was still blocked.
+    expect(readFileSync(join(folder, "member-join.log"), "utf8").match(/^run /gm)).toHaveLength(1);
+    rmSync(join(folder, "hold"));
+
+    await until("the last run for updates saw the final tags", () => {
+      try {
+        return /round=final/.test(lastRun("member-update").get("peer") ?? "");
+      } catch {
+        return false;
+      }
     });
+    await until("a run was told of the newcomer", () => lastRun("member-join").has("late"));
     expect(slow.output).toMatch(/dropped|merged/i);
   });
 });

@@ -122,7 +122,7 @@ class Stage {
         const agrees = entries.every(([key, value]) => isDeepStrictEqual(cause[key], value));
         return agrees ? last : undefined;
       },
-      { timeout: 20_000, every: 2_000, last: () => last },
+      { every: 2_000, last: () => last },
     );
   }
 

@@ -16,7 +16,10 @@ import (
 )
 
 // However an agent behaves, the run ends by then.
-const limit = 60 * time.Second
+const limit = 5 * time.Minute
+
+// How long to wait for something that is expected to happen.
+const patience = 60 * time.Second
 
 type outcome struct {
 	Call  string      `json:"call"`
@@ -46,7 +49,7 @@ func must(call string, err error) {
 
 // Asks again until the answer is as wanted: what travels by gossip takes its time.
 func eventually(call string, ask func() (interface{}, bool, error)) {
-	for end := time.Now().Add(20 * time.Second); ; time.Sleep(50 * time.Millisecond) {
+	for end := time.Now().Add(patience); ; time.Sleep(50 * time.Millisecond) {
 		value, done, err := ask()
 		if done || err != nil || time.Now().After(end) {
 			report(call, value, err)
@@ -79,7 +82,7 @@ func nextRecord(call string, records <-chan map[string]interface{}) map[string]i
 		}
 		report(call, shape(record), nil)
 		return record
-	case <-time.After(10 * time.Second):
+	case <-time.After(patience):
 		report(call, "nothing came", nil)
 		return nil
 	}
@@ -121,7 +124,7 @@ func connections(addr, token string) {
 	_, err = bare.Members()
 	report("Members after Close", nil, err)
 	report("IsClosed after Close", bare.IsClosed(), nil)
-	config := &client.Config{Addr: addr, AuthKey: token, Timeout: 3 * time.Second}
+	config := &client.Config{Addr: addr, AuthKey: token, Timeout: patience}
 	patient, err := client.ClientFromConfig(config)
 	must("ClientFromConfig with a timeout", err)
 	_, err = patient.MembersFiltered(nil, "(", "")
@@ -219,7 +222,7 @@ func (s session) query(call string, param client.QueryParam) {
 	}
 	param.RespCh = responses
 	if param.Timeout == 0 {
-		param.Timeout = time.Second
+		param.Timeout = 5 * time.Second
 	}
 	if err := s.main.Query(&param); err != nil {
 		report(call, nil, err)
@@ -261,7 +264,7 @@ func (s session) queries() {
 		select {
 		case err := <-answered:
 			report(call, nil, err)
-		default:
+		case <-time.After(patience):
 			report(call, "no question came", nil)
 		}
 	}
