@@ -14,8 +14,11 @@ const kinds: readonly Kind[] = ["serf", "gossipd"];
 const firstKey = "MDEyMzQ1Njc4OWFiY2RlZg==";
 const secondKey = "ZmVkY2JhOTg3NjU0MzIxMA==";
 
-/** The test has to receive the query and respond to it within this time. It fits in 32 bits. */
-const queryTimeoutNanos = 4_000_000_000;
+/**
+ * The time the test has to respond to a query. It has to stay below 2^31, because both libraries encode
+ * larger numbers as floats, and the query then never completes.
+ */
+const queryTimeoutNanos = 2_000_000_000;
 
 type Ask = (command: string, body?: object) => Promise<unknown>;
 
