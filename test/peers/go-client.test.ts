@@ -91,16 +91,6 @@ describe.skipIf(missing())("Serf's own client package", () => {
     return await main.exited;
   }
 
-  /** Serf's client may crash of itself: it closes the channel of a stream under who is just writing to it. */
-  async function askPatiently(kind: Kind): Promise<number | null> {
-    try {
-      return await ask(kind);
-    } catch (error) {
-      if (!String(error).includes("panic: send on closed channel")) throw error;
-      return await ask(kind);
-    }
-  }
-
   beforeAll(async () => {
     await run(findProgram("go") as string, ["build", "-o", program, "."], {
       cwd: source,
@@ -112,7 +102,7 @@ describe.skipIf(missing())("Serf's own client package", () => {
         GOCACHE: join(folder, "cache"),
       },
     });
-    const exits = await Promise.all([askPatiently("serf"), askPatiently("gossipd")]);
+    const exits = await Promise.all([ask("serf"), ask("gossipd")]);
     expect(exits).toEqual([0, 0]);
   }, 600_000);
 

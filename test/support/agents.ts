@@ -7,7 +7,7 @@ import {
   rpcPort,
 } from "../../src/kit/agent-program.js";
 import { Program } from "../../src/kit/program.js";
-import { until } from "../../src/kit/waiting.js";
+import { patience, until } from "../../src/kit/waiting.js";
 import { RpcClient } from "../../src/rpc/client.js";
 
 export interface CliResult {
@@ -32,7 +32,7 @@ export async function runCli(
   args: readonly string[],
   {
     env = {},
-    timeout = 20_000,
+    timeout = patience,
     within = [],
   }: {
     env?: Record<string, string>;

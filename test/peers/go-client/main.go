@@ -209,6 +209,14 @@ func (s session) monitor() {
 	report("a log line ends with a newline", strings.HasSuffix(line, "\n"), nil)
 	_, err = s.main.Monitor(logutils.LogLevel("INFO"), make(chan string, 1))
 	report("Monitor twice", nil, err)
+	// Stop closes the channel without a lock, so the client panics if it is delivering a line at
+	// that moment. Read past the backlog first, up to the line that a marker event causes.
+	must("UserEvent as a marker", s.main.UserEvent("end-of-backlog", nil, false))
+	for line := range lines {
+		if strings.Contains(line, "Received event: user-event: end-of-backlog") {
+			break
+		}
+	}
 	report("Stop of the monitor", nil, s.main.Stop(handle))
 	_, err = s.peer.Monitor(logutils.LogLevel("loud"), make(chan string, 1))
 	report("Monitor at an unknown level", nil, err)
