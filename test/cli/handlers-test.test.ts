@@ -154,7 +154,7 @@ test("the changes to files are shown as they are after the run as the agent does
     +web1\\t192.0.2.1\\tweb\\tport=8080,role=web
     +web2\\t192.0.2.2\\tweb\\tport=8080,role=web,zone=b
 With hostile tags: exit status 0
-  changed in a private copy only: ${dir}/list
+  left as it was before this run: ${dir}/list
 Warnings: none
 `);
   expect(readFileSync(join(dir, "list"), "utf8").split("\n")).toHaveLength(3);
@@ -198,8 +198,25 @@ describe("the hostile run", () => {
     expect(ids).toEqual(["value-split"]);
   });
 
-  test("reports test data in a real file and saves the previous content", async () => {
-    const { dir, report, warnings } = await tried('cat >"$DIR/list"');
+  test("removes its test data from a real file when nothing else changed", async () => {
+    const script = 'tee "$DIR/list" | while read -r name _; do : >"$DIR/pool-$name"; done';
+    const { dir, ids, report } = await tried(script);
+    expect(readdirSync(dir).sort()).toEqual(["list", "pool-web1", "pool-web2"]);
+    expect(readFileSync(join(dir, "list"), "utf8")).toBe(report.files[0]?.after);
+    expect(ids).toEqual([]);
+  });
+
+  test("saves the previous content of a real file that is removed", async () => {
+    const cwd = folder();
+    writeFileSync(join(cwd, "site"), "kept\n");
+    const { report } = await tried('if grep -q x7a; then rm "$DIR/site"; fi', { cwd });
+    expect(readFileSync(report.hostile?.putBack.left[0]?.backup ?? "", "utf8")).toBe("kept\n");
+  });
+
+  test("reports test data that is mixed with other changes, and saves the previous content", async () => {
+    const { dir, ids, report, warnings } = await tried('{ cat; echo other; } >>"$DIR/list"');
+    expect(ids).toEqual([]);
+    expect(await benchText(report, warnings)).toContain(`Action needed: ${dir}/list contains`);
     const [change] = report.hostile?.putBack.left ?? [];
     expect(readFileSync(join(dir, "list"), "utf8")).toContain(report.hostile?.marker);
     expect(readFileSync(change?.backup ?? "", "utf8")).toBe(report.files[0]?.after);

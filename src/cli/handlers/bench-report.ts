@@ -93,11 +93,17 @@ export async function benchText(
   }
   lines.push(warnings.length === 0 ? "Warnings: none\n" : "Warnings:\n");
   for (const { text } of warnings) lines.push(`  - It ${escapeControls(text)}\n`);
+  // This is no fault of the script, so it is not a warning and leaves the exit code alone.
+  for (const { backup, hasTestData, path } of hostile?.putBack.left ?? []) {
+    if (!hasTestData) continue;
+    const fix = backup === null ? "Remove it." : `Remove it, or restore the file from ${backup}.`;
+    lines.push(`${escapeControls(`Action needed: ${path} contains hostile test data. ${fix}`)}\n`);
+  }
   return lines.join("");
 }
 
 function hostileChangesText({ done, left }: HostileChanges): string {
-  const lines = done.map((path) => `changed in a private copy only: ${path}`);
+  const lines = done.map((path) => `left as it was before this run: ${path}`);
   for (const { backup, path, reason } of left) {
     lines.push(`not reverted: ${path} (${reason})`);
     if (backup !== null) lines.push(`  previous content: ${backup}`);
