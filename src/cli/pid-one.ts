@@ -117,7 +117,10 @@ function survivesShell(env: Environment): boolean {
  * This detects a binary for another architecture or C library.
  */
 function isWorkingInit(path: string): boolean {
-  return isExecutable(path) && spawnSync(path, ["--version"], { stdio: "ignore" }).status === 0;
+  return (
+    isExecutable(path) &&
+    spawnSync(path, ["--version"], { stdio: "ignore", timeout: 5_000 }).status === 0
+  );
 }
 
 /** Emulates the default action of SIGINT and SIGTERM, which the kernel does not apply to PID 1. */
