@@ -28,7 +28,7 @@ import type { KnownMember, MemberRecord } from "./member.js";
  * `-disable-isolation-check` (SwimConfig.isolation) turns it off; the silence is then only reported.
  */
 
-/** A silence of this many probe intervals cannot occur while a peer answers our probes. */
+/** A silence of this many probe intervals is rare while a peer is reachable, so it suggests isolation. */
 export const silentProbeIntervals = 2;
 
 /** A member that we declared dead while isolated. */
