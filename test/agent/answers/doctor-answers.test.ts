@@ -140,7 +140,8 @@ test("a peer says whether a port of its own is open, to all or only on its loopb
   expect((await ask({ port: shut }))?.port).toMatchObject({ listens: "loopback" });
   // The list is capped and sorted, so the machine's other listeners may displace a high port.
   const others = (await ask({ port: shut }))?.port?.others ?? [];
-  expect(Math.min(...others)).toBeLessThanOrEqual(open);
+  const isDisplaced = others.length === 16 && Math.max(...others) < open;
+  if (!isDisplaced) expect(others).toContain(open);
   expect((await ask({ port: 1 }))?.port).toMatchObject({ listens: "no" });
 });
 
