@@ -1,9 +1,9 @@
 import { readFileSync } from "node:fs";
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { waitUntil } from "../../src/kit/waiting.js";
 import { missingPrograms } from "../support/programs.js";
+import { startLoad } from "./start-load.js";
 import { CrowdProcess } from "./support/crowd-process.js";
-import { Load } from "./support/load-client.js";
 import { reportLine } from "./support/load-record.js";
 import { full, size } from "./support/size.js";
 import { Stage } from "./support/stage.js";
@@ -24,7 +24,6 @@ interface Status {
 
 describe.skipIf(missingPrograms("haproxy").length > 0)("many changes at once", () => {
   let stage: Stage;
-  const crowds: CrowdProcess[] = [];
 
   beforeAll(async () => {
     stage = await Stage.open({
@@ -35,18 +34,15 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("many changes at once", (
     await stage.inStep();
   });
 
-  afterAll(async () => {
-    await Promise.all(crowds.map((crowd) => crowd.child.kill()));
-    await stage?.end();
-  });
+  afterAll(() => stage?.end());
 
   test("a member that joins has its first request soon", async () => {
-    const load = Load.start({ target: stage.haproxy.target, clients: { fresh: 10 }, rate: 200 });
+    const load = startLoad({ target: stage.haproxy.target, clients: { fresh: 10 }, rate: 200 });
     const times: number[] = [];
     try {
       for (let round = 1; round <= size(3, 30); round += 1) {
         const crowd = await CrowdProcess.start(stage, { prefix: `single${round}-`, count: 1 });
-        crowds.push(crowd);
+        onTestFinished(() => crowd.child.kill());
         const name = crowd.names[0] ?? "";
         const began = performance.now();
         void crowd.join();
@@ -70,8 +66,8 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("many changes at once", (
   test(`${burst} joins within 2 s: all serve soon, at most one reload, nothing lost`, async () => {
     const before = await stage.haproxy.master();
     const crowd = await CrowdProcess.start(stage, { prefix: "burst", count: burst, spread: 2_000 });
-    crowds.push(crowd);
-    const load = Load.start({
+    onTestFinished(() => crowd.child.kill());
+    const load = startLoad({
       target: stage.haproxy.target,
       clients: { fresh: 10, kept: 20, post: 10, slow: 4 },
       rate: 300,
@@ -110,9 +106,9 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("many changes at once", (
   test(`${flappers} members that flap: held out after a while, and a death costs one GET at most`, async () => {
     const before = await stage.haproxy.master();
     const crowd = await CrowdProcess.start(stage, { prefix: "flap", count: flappers });
-    crowds.push(crowd);
+    onTestFinished(() => crowd.child.kill());
     await crowd.join();
-    const load = Load.start({
+    const load = startLoad({
       target: stage.haproxy.target,
       // No POST: what is under way at one that dies is lost, and may not be repeated.
       clients: { fresh: 10, kept: 20 },

@@ -1,8 +1,8 @@
 import { describe, expect, onTestFinished, test } from "vitest";
 import { waitUntil } from "../../src/kit/waiting.js";
 import { missingPrograms } from "../support/programs.js";
+import { startLoad } from "./start-load.js";
 import { type CrashResult, crash } from "./support/crash.js";
-import { Load } from "./support/load-client.js";
 import { type LoadReport, reportLine } from "./support/load-record.js";
 import { Stage } from "./support/stage.js";
 import { tell } from "./support/tell.js";
@@ -75,7 +75,7 @@ describe.skipIf(missing.length > 0)("a web node is lost under load", () => {
     onTestFinished(() => stage.end());
     await stage.addAll(["web1", "web2", "web3", "web4"]);
     await stage.inStep();
-    const load = Load.start({
+    const load = startLoad({
       target: stage.haproxy.target,
       clients: { fresh: 10, kept: 10, post: 10, slow: 4, slowPost: 4 },
       rate: 200,
@@ -95,6 +95,7 @@ describe.skipIf(missing.length > 0)("a web node is lost under load", () => {
       await stage.inStep();
       await load.more(200);
     } finally {
+      for (const { agent } of frozen) agent.thaw();
       await load.stop();
     }
     const report = load.report();

@@ -1,8 +1,9 @@
 import { readFileSync } from "node:fs";
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { afterAll, beforeAll, beforeEach, describe, expect, test } from "vitest";
 import { pause, waitUntil } from "../../src/kit/waiting.js";
 import { missingNamespaces, missingPrograms } from "../support/programs.js";
-import { Load } from "./support/load-client.js";
+import { startLoad } from "./start-load.js";
+import type { Load } from "./support/load-client.js";
 import { reportLine } from "./support/load-record.js";
 import { Network } from "./support/network.js";
 import { full, size } from "./support/size.js";
@@ -53,7 +54,13 @@ describe.skipIf(unable).for(waysToBelieve)(
       });
       await stage.addAll(Array.from({ length: nodes }, (_, index) => `web${index + 1}`));
       await stage.inStep();
-      all = await stage.served();
+      all = [...stage.nodes.values()].map(({ address }) => address).sort();
+    });
+
+    // A test that failed has restored the network, but has not waited for the cluster to recover.
+    beforeEach(async () => {
+      await seesFailed(0);
+      await stage.inStep();
     });
 
     afterAll(async () => {
@@ -87,7 +94,7 @@ describe.skipIf(unable).for(waysToBelieve)(
     }
 
     function load(): Load {
-      return Load.start({
+      return startLoad({
         target: stage.haproxy.target,
         clients,
         rate: 150,
@@ -147,10 +154,13 @@ describe.skipIf(unable).for(waysToBelieve)(
 
     test("the balancer is cut off: its pool stays, and serves again as soon as it is back", async () => {
       const mend = network.isolate(network.host(0));
-      // Beyond the time at which each of them would be given up.
-      await passes(foundWithin, async () => expect(await stage.served()).toEqual(all));
-      tell(`members: ${(await statuses()).join()}; held: ${holds().join(", ") || "none"}`);
-      mend();
+      try {
+        // Beyond the time at which each of them would be given up.
+        await passes(foundWithin, async () => expect(await stage.served()).toEqual(all));
+        tell(`members: ${(await statuses()).join()}; held: ${holds().join(", ") || "none"}`);
+      } finally {
+        mend();
+      }
       await recovered();
     });
 

@@ -15,7 +15,8 @@ import { tempDir } from "../agent/temp-dir.js";
 import { missingPrograms } from "../support/programs.js";
 import { KeptByBalancer, type NamedMember } from "./kept-by-balancer.js";
 import { bind, mayMount, remount, smallDisk } from "./mounts.js";
-import { Load } from "./support/load-client.js";
+import { startLoad } from "./start-load.js";
+import type { Load } from "./support/load-client.js";
 import { reportLine } from "./support/load-record.js";
 import { Nginx, recommendedNginx } from "./support/nginx.js";
 import { WebProcess } from "./support/web-process.js";
@@ -154,7 +155,7 @@ async function included(
   });
   kept.tell(members.slice(0, 1));
   await kept.inStep();
-  const load = Load.start({ target: nginx.target, clients: { fresh: 4 }, rate: 100 });
+  const load = startLoad({ target: nginx.target, clients: { fresh: 4 }, rate: 100 });
   await load.more(20);
   return { nginx, file, kept, members, load };
 }

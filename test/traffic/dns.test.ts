@@ -6,8 +6,8 @@ import { freshNet } from "../../src/kit/loopback.js";
 import { question } from "../dns/asking.js";
 import { runCli } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
+import { startLoad } from "./start-load.js";
 import { AgentProcess } from "./support/agent-process.js";
-import { Load } from "./support/load-client.js";
 import { full } from "./support/size.js";
 import { Stage } from "./support/stage.js";
 import { tell } from "./support/tell.js";
@@ -50,7 +50,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("members behind HAProxy",
         await stage.addAll(["web1", "web2", "web3"]);
         await stage.inStep();
         const clients = { fresh: 8, kept: 8, post: 4, freshPost: 4 };
-        const load = Load.start({ target: stage.haproxy.target, clients, rate: 200 });
+        const load = startLoad({ target: stage.haproxy.target, clients, rate: 200 });
         const lost: Record<string, string> = {};
         let before = 0;
         /** Requests that HAProxy may repeat, and those that it may not. */

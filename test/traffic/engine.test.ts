@@ -22,8 +22,9 @@ import type { BalancerStatus } from "../../src/lb/report/status.js";
 import { missingPrograms } from "../support/programs.js";
 import { RecordedLog } from "../support/recorded-log.js";
 import { print, running, webServer, withoutLoss } from "./haproxy-stage.js";
+import { startLoad } from "./start-load.js";
 import { type Haproxy, serves } from "./support/haproxy.js";
-import { Load } from "./support/load-client.js";
+import type { Load } from "./support/load-client.js";
 import { size } from "./support/size.js";
 import type { WebProcess } from "./support/web-process.js";
 
@@ -331,7 +332,7 @@ real(
       const first = keeper(death);
       await first.becomes("keeps", () => first.said.includes("keeps"));
       await serves(haproxy, addresses(before));
-      load ??= Load.start({ target: haproxy.target, clients: { fresh: 2, kept: 4 }, rate: 100 });
+      load ??= startLoad({ target: haproxy.target, clients: { fresh: 2, kept: 4 }, rate: 100 });
       edit(haproxy, (text) =>
         text.replace(/\n( {4}# note .*\n)?backend web\n/, `\n    # note ${death}\nbackend web\n`),
       );

@@ -4,8 +4,8 @@ import { parseServerLine } from "../../src/lb/haproxy/server-lines.js";
 import { missingPrograms } from "../support/programs.js";
 import { configFor, desiredOf, Rig } from "./haproxy-rig.js";
 import { memberOf, print, running, webServer, withoutLoss } from "./haproxy-stage.js";
+import { startLoad } from "./start-load.js";
 import { type Haproxy, recommendedConfig } from "./support/haproxy.js";
-import { Load } from "./support/load-client.js";
 
 const real = test.skipIf(missingPrograms("haproxy").length > 0);
 
@@ -71,7 +71,7 @@ real(
     await rig.proxy.reload(desiredOf([memberOf(first)]), rig.text);
     const weighty = { ...memberOf(added), weight: 30 };
     await rig.settle(desiredOf([memberOf(first), weighty]));
-    const load = Load.start({ target: haproxy.target, clients: { kept: 6 }, rate: 300 });
+    const load = startLoad({ target: haproxy.target, clients: { kept: 6 }, rate: 300 });
     await load.more(600);
     await load.stop();
     const all = await stats(haproxy, [
@@ -107,7 +107,7 @@ real(
     const rig = new Rig(haproxy.place, configFor(haproxy.place, dynamic));
     for (let round = 0; round < 5; round += 1) {
       await rig.settle(desiredOf([stays, goes]));
-      const load = Load.start({ target: haproxy.target, clients: { slow: 8 } });
+      const load = startLoad({ target: haproxy.target, clients: { slow: 8 } });
       await load.more(8);
       const before = (await haproxy.servers()).find(
         ({ port, ip }) => ip === goes.ip && port === goes.port,

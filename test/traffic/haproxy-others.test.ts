@@ -6,8 +6,8 @@ import { ConfigStore } from "../../src/lb/file/config-store.js";
 import { missingPrograms } from "../support/programs.js";
 import { configFor, desiredOf, Rig } from "./haproxy-rig.js";
 import { memberOf, print, running, webServer, withoutLoss } from "./haproxy-stage.js";
+import { startLoad } from "./start-load.js";
 import { ask, type HaproxyPlace, recommendedConfig } from "./support/haproxy.js";
-import { Load } from "./support/load-client.js";
 
 const real = test.skipIf(missingPrograms("haproxy").length > 0);
 
@@ -174,7 +174,7 @@ real("old workers are counted until their last connection ends", async () => {
   const desired = desiredOf([memberOf(web)]);
   await rig.settle(desired);
   for (let round = 1; round <= 3; round += 1) {
-    const download = Load.start({ target: haproxy.target, clients: { download: 1 } });
+    const download = startLoad({ target: haproxy.target, clients: { download: 1 } });
     await until("it is under way", async () =>
       (await rig.observe()).servers.some(({ inUse }) => inUse > 0),
     );
@@ -293,7 +293,7 @@ real("a server is in use for as long as a process from before a reload sends fro
   const [first, second] = [one, two].map(memberOf);
   if (first === undefined || second === undefined) return;
   await rig.settle(desiredOf([first]));
-  const download = Load.start({ target: haproxy.target, clients: { download: 1 } });
+  const download = startLoad({ target: haproxy.target, clients: { download: 1 } });
   await until("it is under way", async () => (await rig.observe()).servers[0]?.inUse === 1);
   const both = desiredOf([first, second]);
   await rig.settle(both);

@@ -3,8 +3,8 @@ import { expect, test } from "vitest";
 import { missingPrograms } from "../support/programs.js";
 import { desiredOf, Rig } from "./haproxy-rig.js";
 import { memberOf, print, running, webServer, withoutLoss } from "./haproxy-stage.js";
+import { startLoad } from "./start-load.js";
 import { recommendedConfig } from "./support/haproxy.js";
-import { Load } from "./support/load-client.js";
 import { reportLine } from "./support/load-record.js";
 
 const real = test.skipIf(missingPrograms("haproxy").length > 0);
@@ -15,7 +15,7 @@ real("20 reloads under 800 kept-alive requests a second lose none", async () => 
   const rig = new Rig(haproxy.place);
   const desired = desiredOf([one, two].map(memberOf));
   await rig.settle(desired);
-  const load = Load.start({ target: haproxy.target, clients: { kept: 32, post: 32 }, rate: 800 });
+  const load = startLoad({ target: haproxy.target, clients: { kept: 32, post: 32 }, rate: 800 });
   await load.more(200);
   const times: number[] = [];
   for (let round = 0; round < 20; round += 1) {

@@ -8,8 +8,9 @@ import { RuntimeSocket } from "../../src/lb/haproxy/sockets.js";
 import type { Server } from "../../src/lb/model.js";
 import { missingPrograms } from "../support/programs.js";
 import { SlotRunner, type SlotRunnerOptions, wanted } from "./slot-runner.js";
+import { startLoad } from "./start-load.js";
 import { defaultsSection, globalSection, Haproxy, type HaproxyPlace } from "./support/haproxy.js";
-import { Load, type LoadOptions } from "./support/load-client.js";
+import type { Load, LoadOptions } from "./support/load-client.js";
 import { reportLine } from "./support/load-record.js";
 import { WebProcess } from "./support/web-process.js";
 
@@ -35,9 +36,7 @@ async function started(options: {
 }
 
 function loadOn(haproxy: Haproxy, options: Omit<LoadOptions, "target">): Load {
-  const load = Load.start({ target: haproxy.target, ...options });
-  onTestFinished(async () => void (await load.stop()));
-  return load;
+  return startLoad({ target: haproxy.target, ...options });
 }
 
 async function lostNothing(load: Load): Promise<number> {

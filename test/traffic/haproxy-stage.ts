@@ -1,8 +1,9 @@
 import { expect, onTestFinished } from "vitest";
 import { freshNet } from "../../src/kit/loopback.js";
 import type { Member } from "./haproxy-rig.js";
+import { startLoad } from "./start-load.js";
 import { Haproxy, type HaproxyOptions } from "./support/haproxy.js";
-import { Load } from "./support/load-client.js";
+import type { Load } from "./support/load-client.js";
 import { reportLine } from "./support/load-record.js";
 import { WebProcess } from "./support/web-process.js";
 
@@ -36,7 +37,7 @@ export async function withoutLoss<T>(
   work: (load: Load) => Promise<T>,
 ): Promise<T> {
   const clients = { fresh: 4, kept: 8, post: 8 };
-  const load = Load.start({ target: haproxy.target, clients, rate: 200 });
+  const load = startLoad({ target: haproxy.target, clients, rate: 200 });
   await load.more(20);
   const result = await work(load);
   await load.more(20);

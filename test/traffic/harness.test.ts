@@ -1,7 +1,7 @@
 import { expect, onTestFinished, test } from "vitest";
 import { missingPrograms } from "../support/programs.js";
+import { startLoad } from "./start-load.js";
 import { Haproxy } from "./support/haproxy.js";
-import { Load } from "./support/load-client.js";
 import { reportLine } from "./support/load-record.js";
 import { Nginx, recommendedNginx } from "./support/nginx.js";
 import { WebProcess } from "./support/web-process.js";
@@ -38,7 +38,7 @@ backend web
           });
     onTestFinished(() => proxy.end());
     const clients = { fresh: 1, kept: 1, post: 1, freshPost: 1, slow: 1, slowPost: 1, download: 1 };
-    const load = Load.start({ target: proxy.target, clients, rate: 100 });
+    const load = startLoad({ target: proxy.target, clients, rate: 100 });
     await load.more(120);
     const report = await load.stop();
     expect(report.lost, reportLine(report)).toEqual([]);

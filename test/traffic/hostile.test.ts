@@ -9,11 +9,12 @@ import { Program } from "../../src/kit/program.js";
 import { waitUntil } from "../../src/kit/waiting.js";
 import { hostileMembers } from "../handlers/hostile.js";
 import { missingPrograms } from "../support/programs.js";
+import { startLoad } from "./start-load.js";
 import { AgentProcess } from "./support/agent-process.js";
 import { ConfigWatch } from "./support/config-watch.js";
 import { Haproxy } from "./support/haproxy.js";
 import type { HostileOrder } from "./support/hostile-crowd.js";
-import { Load } from "./support/load-client.js";
+import type { Load } from "./support/load-client.js";
 import { reportLine } from "./support/load-record.js";
 import { Nginx, type NginxPlace, recommendedNginx } from "./support/nginx.js";
 import { RecordingSocket } from "./support/recording-socket.js";
@@ -254,13 +255,13 @@ describe.skipIf(missingPrograms("haproxy", "nginx").length > 0)("members that sa
       { last: () => [status(), edge.said.slice(-2_000)] },
     );
     const loads = [
-      Load.start({
+      startLoad({
         target: haproxy.target,
         clients: { fresh: 4, kept: 6, post: 4, slow: 2 },
         rate: 100,
       }),
       // Kept connections do not survive every reload of nginx.
-      Load.start({ target: nginx.target, clients: { fresh: 6, freshPost: 2 }, rate: 60 }),
+      startLoad({ target: nginx.target, clients: { fresh: 6, freshPost: 2 }, rate: 60 }),
     ];
     const all = hostiles(good.web);
     try {

@@ -6,9 +6,10 @@ import { freshNet } from "../../src/kit/loopback.js";
 import { Program } from "../../src/kit/program.js";
 import { waitUntil } from "../../src/kit/waiting.js";
 import { missingPrograms } from "../support/programs.js";
+import { startLoad } from "./start-load.js";
 import { AgentProcess } from "./support/agent-process.js";
 import { Haproxy, serves } from "./support/haproxy.js";
-import { Load } from "./support/load-client.js";
+import type { Load } from "./support/load-client.js";
 import { reportLine } from "./support/load-record.js";
 import { lbConfig } from "./support/stage.js";
 import { WebProcess } from "./support/web-process.js";
@@ -132,7 +133,7 @@ async function run(
 
 /** Load while a test goes on; nothing may get lost unless the test says so. */
 function load(scene: Scene): Load {
-  return Load.start({
+  return startLoad({
     target: scene.haproxy.target,
     clients: { fresh: 2, kept: 4, post: 2 },
     rate: 200,

@@ -1,7 +1,8 @@
 import { once } from "node:events";
 import { type AddressInfo, createServer, type Socket } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
-import { type ClientName, Load } from "./support/load-client.js";
+import { startLoad } from "./start-load.js";
+import type { ClientName } from "./support/load-client.js";
 import type { LoadReport } from "./support/load-record.js";
 
 const body = "web1\n";
@@ -25,7 +26,7 @@ async function lossesOf(
   await once(server, "listening");
   onTestFinished(() => void server.close());
   const { port } = server.address() as AddressInfo;
-  const load = Load.start({
+  const load = startLoad({
     target: { host: "127.0.0.1", port },
     clients: { [client]: 1 },
     rate: 100,
@@ -78,7 +79,7 @@ test("a kept connection that was closed while it was idle is no loss", async () 
 });
 
 test("nobody who listens is a loss for every request", async () => {
-  const load = Load.start({ target: { host: "127.0.0.1", port: 1 }, clients: { kept: 1 } });
+  const load = startLoad({ target: { host: "127.0.0.1", port: 1 }, clients: { kept: 1 } });
   await load.more(3);
   const { losses, answered } = await load.stop();
   expect(Object.keys(losses)).toEqual(["kept connect ECONNREFUSED"]);

@@ -1,7 +1,7 @@
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { waitUntil } from "../../src/kit/waiting.js";
 import { missingPrograms } from "../support/programs.js";
-import { Load } from "./support/load-client.js";
+import { startLoad } from "./start-load.js";
 import { type LoadReport, reportLine } from "./support/load-record.js";
 import { Stage, type WebNode } from "./support/stage.js";
 import { tell } from "./support/tell.js";
@@ -12,14 +12,15 @@ const mark = 2_000 * 3;
 describe.skipIf(missingPrograms("haproxy").length > 0)("the same name at a new address", () => {
   let stage: Stage;
 
-  beforeAll(async () => {
+  // Each test stops a node, so a failure must not leave the stage to the next one.
+  beforeEach(async () => {
     stage = await Stage.open({ wiring: "built-in" });
     for (const name of ["web1", "web2", "web3"])
       await stage.add(name, { says: `${name} at first` });
     await stage.inStep();
   });
 
-  afterAll(() => stage?.end());
+  afterEach(() => stage?.end());
 
   /** Does `move` with the node under load; what clients noticed, and when the new place had traffic. */
   async function underLoad(
@@ -27,7 +28,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("the same name at a new a
     move: (old: WebNode) => Promise<void>,
   ): Promise<{ report: LoadReport; followed: number }> {
     const says = `${name} elsewhere`;
-    const load = Load.start({
+    const load = startLoad({
       target: stage.haproxy.target,
       clients: { fresh: 5, kept: 10, post: 10, slow: 4 },
       rate: 200,

@@ -3,7 +3,7 @@ import { waitUntil } from "../../src/kit/waiting.js";
 import { missingPrograms } from "../support/programs.js";
 import { KeptByBalancer, type NamedMember } from "./kept-by-balancer.js";
 import { KeptNginx, nginxWithGeneration, serverAt } from "./kept-nginx.js";
-import { Load } from "./support/load-client.js";
+import { startLoad } from "./start-load.js";
 import { type LoadReport, reportLine } from "./support/load-record.js";
 import { Nginx } from "./support/nginx.js";
 import { WebProcess } from "./support/web-process.js";
@@ -47,7 +47,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx under load", () => {
     kept.tell(left);
     await kept.inStep();
     const clients = { freshPost: 4, fresh: 4, slowPost: 4 };
-    const load = Load.start({ target: nginx.target, clients, rate: 200 });
+    const load = startLoad({ target: nginx.target, clients, rate: 200 });
     const waits: number[] = [];
     for (const leaver of members.slice(0, rounds)) {
       await load.more(40);
@@ -78,7 +78,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx under load", () => {
     await kept.apply(pools[0] ?? []);
     const reloads = isFull ? 20 : 6;
     const losses = { byHand: 0, byChange: 0 };
-    const load = Load.start({
+    const load = startLoad({
       target: kept.nginx.target,
       clients: { kept: 32, post: 32 },
       rate: 800,
@@ -142,7 +142,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx under load", () => {
     await kept.fails("nginx does not run: there is no process id in");
     await nginx.run();
     await kept.inStep();
-    const load = Load.start({ target: nginx.target, clients: { fresh: 2 }, rate: 100 });
+    const load = startLoad({ target: nginx.target, clients: { fresh: 2 }, rate: 100 });
     await load.more(20);
     expect((await load.stop()).losses).toEqual({});
     await nginx.child.stop();

@@ -11,7 +11,7 @@ import { nginxProcesses } from "../../src/lb/nginx/installation.js";
 import { tempDir } from "../agent/temp-dir.js";
 import { missingPrograms } from "../support/programs.js";
 import { KeptNginx, nginxWithGeneration, serverAt } from "./kept-nginx.js";
-import { Load } from "./support/load-client.js";
+import { startLoad } from "./start-load.js";
 import { reportLine } from "./support/load-record.js";
 import { WebProcess } from "./support/web-process.js";
 
@@ -111,6 +111,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx", () => {
     await nginx.child.stop();
     // While its port is taken, nginx tries again every 500 ms with the file as it has read it.
     const owner = createServer().listen(nginx.place.port, ip);
+    onTestFinished(() => void owner.close());
     await once(owner, "listening");
     const started = nginx.run();
     await waitUntil("it has read the file", () => nginx.log.includes("try again to bind()"));
@@ -130,7 +131,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx", () => {
     const owner = createServer().listen(taken, ip);
     await once(owner, "listening");
     onTestFinished(() => void owner.close());
-    const load = Load.start({
+    const load = startLoad({
       target: kept.nginx.target,
       clients: { fresh: 2, kept: 2 },
       rate: 100,

@@ -2,9 +2,9 @@ import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { intBelow, SeededRandom } from "../../src/base/random.js";
 import { waitUntil } from "../../src/kit/waiting.js";
 import { missingPrograms } from "../support/programs.js";
+import { startLoad } from "./start-load.js";
 import { ConfigWatch } from "./support/config-watch.js";
 import { fileAndRuntime } from "./support/file-state.js";
-import { Load } from "./support/load-client.js";
 import { reportLine } from "./support/load-record.js";
 import { type Deed, planDeeds } from "./support/random-plan.js";
 import { size } from "./support/size.js";
@@ -88,7 +88,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("at random", () => {
       const patrol = lookForLate(late, over.signal);
       for (const name of up) await perform({ kind: "join", node: name });
       await stage.inStep();
-      const load = Load.start({
+      const load = startLoad({
         target: stage.haproxy.target,
         clients: { fresh: 5, kept: 5 },
         rate: 60,

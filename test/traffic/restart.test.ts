@@ -2,7 +2,7 @@ import { readFileSync } from "node:fs";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { waitUntil } from "../../src/kit/waiting.js";
 import { missingPrograms } from "../support/programs.js";
-import { Load } from "./support/load-client.js";
+import { startLoad } from "./start-load.js";
 import { reportLine } from "./support/load-record.js";
 import { Stage } from "./support/stage.js";
 import { tell } from "./support/tell.js";
@@ -26,7 +26,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("the balancer's agent", (
     // Processes of earlier configurations may end meanwhile.
     const { lingering: _, ...master } = await stage.haproxy.master();
     const before = { file: file(), served: await stage.served() };
-    const load = Load.start({
+    const load = startLoad({
       target: stage.haproxy.target,
       clients: { fresh: 5, kept: 10, post: 5, slow: 2 },
       rate: 150,

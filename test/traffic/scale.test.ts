@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { missingPrograms } from "../support/programs.js";
+import { startLoad } from "./start-load.js";
 import { fileAndRuntime } from "./support/file-state.js";
-import { Load } from "./support/load-client.js";
 import { reportLine } from "./support/load-record.js";
 import { full, size } from "./support/size.js";
 import { Stage } from "./support/stage.js";
@@ -38,7 +38,7 @@ describe.skipIf(unable).for(modes)("scaled under load, by %s", (mode) => {
     `${rounds} times from 2 to 10 and back: nothing lost, file equals runtime`,
     async () => {
       const before = await stage.haproxy.master();
-      const load = Load.start({
+      const load = startLoad({
         target: stage.haproxy.target,
         clients: { fresh: 10, kept: 20, post: 10, freshPost: 5, slow: 4, slowPost: 4, download: 2 },
         rate: 250,
@@ -73,7 +73,7 @@ describe.skipIf(unable).for(modes)("scaled under load, by %s", (mode) => {
 
   test("replaced one by one, each new one before the old one goes: nothing lost", async () => {
     const before = await stage.haproxy.master();
-    const load = Load.start({
+    const load = startLoad({
       target: stage.haproxy.target,
       clients: { fresh: 10, kept: 20, post: 10, slow: 4, slowPost: 4 },
       rate: 250,

@@ -1,13 +1,14 @@
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
+import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { packageRoot } from "../../src/kit/agent-program.js";
 import { Program } from "../../src/kit/program.js";
 import { waitUntil } from "../../src/kit/waiting.js";
 import { TrackFile, trackValues } from "../../src/lb/report/track-file.js";
 import { missingNamespaces, missingPrograms } from "../support/programs.js";
 import { RecordedLog } from "../support/recorded-log.js";
+import { startLoad } from "./start-load.js";
 import {
   ask,
   defaultsSection,
@@ -15,7 +16,6 @@ import {
   Haproxy,
   type HaproxyPlace,
 } from "./support/haproxy.js";
-import { Load } from "./support/load-client.js";
 import { type LoadReport, reportLine } from "./support/load-record.js";
 import { type Host, Network } from "./support/network.js";
 import { WebProcess } from "./support/web-process.js";
@@ -138,12 +138,17 @@ backend web
     return found[0] as BalancerHost;
   }
 
+  async function waitForHolder(expected: BalancerHost): Promise<void> {
+    const isHolder = async (): Promise<boolean> => (await holder()) === expected;
+    await waitUntil(`${expected.host.ip} has the address`, isHolder, { every: 50 });
+  }
+
   const otherThan = (one: BalancerHost): BalancerHost =>
     balancers[0] === one ? balancers[1] : balancers[0];
 
   /** 100 new connections a second to the address while `change` happens, until the answers come again. */
   async function watched(what: string, change: () => void): Promise<LoadReport> {
-    const load = Load.start({
+    const load = startLoad({
       target: { host: address, port: balancers[0].haproxy.place.port },
       clients: { fresh: 10 },
       rate: 100,
@@ -197,6 +202,7 @@ backend web
 
   test("a balancer whose cable is pulled is replaced, and both agree when it is back", async () => {
     const from = await holder();
+    onTestFinished(() => network.plug(from.host, true));
     const report = await watched("unplugged", () => network.plug(from.host, false));
     expect(outage(report)).toBeLessThan(2_000);
     network.plug(from.host, true);
@@ -210,10 +216,11 @@ backend web
     const pid = from.haproxy.child.pid;
     expect(await ask(from.haproxy.place.statsSocket, "show info")).toContain("Pid:");
     process.kill(pid, "SIGKILL");
-    await waitUntil("the other has it", async () => (await holder()) === otherThan(from), {
-      every: 50,
-    });
-    await from.haproxy.run();
+    try {
+      await waitForHolder(otherThan(from));
+    } finally {
+      await from.haproxy.run();
+    }
   });
 });
 
