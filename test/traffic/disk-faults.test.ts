@@ -9,6 +9,7 @@ import {
 } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
+import { freshIp } from "../../src/kit/loopback.js";
 import { waitUntil } from "../../src/kit/waiting.js";
 import { ConfigStore } from "../../src/lb/file/config-store.js";
 import { tempDir } from "../agent/temp-dir.js";
@@ -21,7 +22,7 @@ import { reportLine } from "./support/load-record.js";
 import { Nginx, recommendedNginx } from "./support/nginx.js";
 import { WebProcess } from "./support/web-process.js";
 
-const ip = "127.0.0.78";
+const ip = freshIp();
 
 /** Leaves no byte free. */
 function fill(folder: string): string {

@@ -1,7 +1,6 @@
 import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { freePort } from "../../src/kit/loopback.js";
 import { fieldOf } from "../../src/lb/haproxy/answers.js";
 import { neededDescriptors } from "../../src/lb/haproxy/check.js";
 import { ConfigText } from "../../src/lb/haproxy/config-text.js";
@@ -102,7 +101,8 @@ real("an address that another process has is refused, though bind lines may chan
   });
   expect((await haproxy.master()).failed).toBe(0);
   // Once the cause is gone it is loaded.
-  const port = await freePort(web.ip);
+  // The address belongs to this test, and its web server has a port above 20,000.
+  const port = 8_081;
   const free = text.replace(bind, `    bind ${web.ip}:${port}\n`);
   await withoutLoss(haproxy, async () => {
     rig.write(free);

@@ -1,4 +1,5 @@
 import { expect, onTestFinished, test } from "vitest";
+import { freshIp } from "../../src/kit/loopback.js";
 import { missingPrograms } from "../support/programs.js";
 import { startLoad } from "./start-load.js";
 import { Haproxy } from "./support/haproxy.js";
@@ -6,7 +7,7 @@ import { reportLine } from "./support/load-record.js";
 import { Nginx, recommendedNginx } from "./support/nginx.js";
 import { WebProcess } from "./support/web-process.js";
 
-const host = "127.0.0.75";
+const host = freshIp();
 
 test.skipIf(missingPrograms("haproxy", "nginx").length > 0).for(["haproxy", "nginx"] as const)(
   "every kind of client has its answer through %s, and the server counts it",

@@ -1,6 +1,7 @@
 import { once } from "node:events";
 import { type AddressInfo, createServer, type Socket } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
+import { freshIp } from "../../src/kit/loopback.js";
 import { startLoad } from "./start-load.js";
 import type { ClientName } from "./support/load-client.js";
 import type { LoadReport } from "./support/load-record.js";
@@ -79,7 +80,7 @@ test("a kept connection that was closed while it was idle is no loss", async () 
 });
 
 test("nobody who listens is a loss for every request", async () => {
-  const load = startLoad({ target: { host: "127.0.0.1", port: 1 }, clients: { kept: 1 } });
+  const load = startLoad({ target: { host: freshIp(), port: 1 }, clients: { kept: 1 } });
   await load.more(3);
   const { losses, answered } = await load.stop();
   expect(Object.keys(losses)).toEqual(["kept connect ECONNREFUSED"]);

@@ -1,4 +1,5 @@
 import { describe, expect, onTestFinished, test } from "vitest";
+import { freshIp } from "../../src/kit/loopback.js";
 import { waitUntil } from "../../src/kit/waiting.js";
 import { missingPrograms } from "../support/programs.js";
 import { KeptByBalancer, type NamedMember } from "./kept-by-balancer.js";
@@ -8,7 +9,7 @@ import { type LoadReport, reportLine } from "./support/load-record.js";
 import { Nginx } from "./support/nginx.js";
 import { WebProcess } from "./support/web-process.js";
 
-const ip = "127.0.0.77";
+const ip = freshIp();
 const isFull = process.env.TEST_LB_FULL !== undefined;
 
 function print(what: string, report: LoadReport): void {

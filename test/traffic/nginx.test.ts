@@ -4,7 +4,7 @@ import { createServer as createHttpServer } from "node:http";
 import { type AddressInfo, createServer } from "node:net";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { freePort } from "../../src/kit/loopback.js";
+import { freshIp } from "../../src/kit/loopback.js";
 import { waitUntil } from "../../src/kit/waiting.js";
 import type { Server } from "../../src/lb/model.js";
 import { nginxProcesses } from "../../src/lb/nginx/installation.js";
@@ -15,7 +15,7 @@ import { startLoad } from "./start-load.js";
 import { reportLine } from "./support/load-record.js";
 import { WebProcess } from "./support/web-process.js";
 
-const ip = "127.0.0.76";
+const ip = freshIp();
 
 async function web(name: string): Promise<WebProcess> {
   const process = await WebProcess.start({ name, ip });
@@ -127,9 +127,9 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx", () => {
     const kept = await KeptNginx.start({ ip, keys: { reload_timeout: "10s" } });
     const one = await web("web1");
     await kept.apply([of(one)]);
-    const taken = await freePort(ip);
-    const owner = createServer().listen(taken, ip);
+    const owner = createServer().listen(0, ip);
     await once(owner, "listening");
+    const { port: taken } = owner.address() as AddressInfo;
     onTestFinished(() => void owner.close());
     const load = startLoad({
       target: kept.nginx.target,
