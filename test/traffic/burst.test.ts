@@ -28,6 +28,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("many changes at once", (
   beforeAll(async () => {
     stage = await Stage.open({
       wiring: "built-in",
+      patientChecks: true,
       balancer: { slots: 64, damping: { suppress: 1.8 }, guard: { keep_share: 0 } },
     });
     await stage.addAll(["web1", "web2"]);

@@ -71,7 +71,7 @@ describe.skipIf(missing.length > 0)("a web node is lost under load", () => {
   });
 
   test("half of the agents stand still for 2 s, their servers do not: nothing is lost", async () => {
-    const stage = await Stage.open({ wiring: "built-in" });
+    const stage = await Stage.open({ wiring: "built-in", patientChecks: true });
     onTestFinished(() => stage.end());
     await stage.addAll(["web1", "web2", "web3", "web4"]);
     await stage.inStep();

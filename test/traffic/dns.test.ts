@@ -45,7 +45,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("members behind HAProxy",
   test.for([given, ...(full ? others : [])])(
     "join, drain and die, kept in step by $by",
     async ({ by, pause, wiring }) => {
-      const stage = await Stage.open({ wiring });
+      const stage = await Stage.open({ wiring, patientChecks: true });
       try {
         await stage.addAll(["web1", "web2", "web3"]);
         await stage.inStep();

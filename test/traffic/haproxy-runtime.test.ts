@@ -24,7 +24,11 @@ async function started(options: {
   readonly runner?: SlotRunnerOptions;
 }): Promise<{ haproxy: Haproxy; runner: SlotRunner; webs: readonly WebProcess[] }> {
   const { text } = options;
-  const haproxy = await Haproxy.start({ ip: net(1), ...(text === undefined ? {} : { text }) });
+  const haproxy = await Haproxy.start({
+    ip: net(1),
+    patientChecks: true,
+    ...(text === undefined ? {} : { text }),
+  });
   onTestFinished(() => haproxy.end());
   const webs = await Promise.all(
     Array.from({ length: options.webs }, (_, index) =>

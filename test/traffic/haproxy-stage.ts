@@ -19,7 +19,7 @@ export async function webServer(name: string, host: number): Promise<WebProcess>
 
 /** An HAProxy until the end of the test. */
 export async function running(options: Partial<HaproxyOptions> = {}): Promise<Haproxy> {
-  const haproxy = await Haproxy.start({ ip: net(1), ...options });
+  const haproxy = await Haproxy.start({ ip: net(1), patientChecks: true, ...options });
   onTestFinished(() => haproxy.end());
   return haproxy;
 }

@@ -186,7 +186,7 @@ describe.skipIf(missingPrograms("haproxy", "nginx").length > 0)("members that sa
   }
 
   beforeAll(async () => {
-    haproxy = await Haproxy.start({ ip: net(1) });
+    haproxy = await Haproxy.start({ ip: net(1), patientChecks: true });
     // Its own file stands there until the template is rendered.
     nginx = await Nginx.start({ ip: net(1) });
     const { folder } = nginx.place;

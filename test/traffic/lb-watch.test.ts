@@ -30,7 +30,7 @@ class Scene {
   #hosts = 1;
 
   static async open(keys: object = {}): Promise<Scene> {
-    const scene = new Scene(await Haproxy.start({ ip: freshNet()(1) }), keys);
+    const scene = new Scene(await Haproxy.start({ ip: freshNet()(1), patientChecks: true }), keys);
     onTestFinished(() => scene.haproxy.end());
     return scene;
   }

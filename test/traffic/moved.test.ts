@@ -14,7 +14,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("the same name at a new a
 
   // Each test stops a node, so a failure must not leave the stage to the next one.
   beforeEach(async () => {
-    stage = await Stage.open({ wiring: "built-in" });
+    stage = await Stage.open({ wiring: "built-in", patientChecks: true });
     for (const name of ["web1", "web2", "web3"])
       await stage.add(name, { says: `${name} at first` });
     await stage.inStep();

@@ -28,6 +28,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("at random", () => {
   beforeAll(async () => {
     stage = await Stage.open({
       wiring: "built-in",
+      patientChecks: true,
       profile: "local",
       // What holds removals back has its own tests.
       balancer: { guard: { keep_share: 0 }, damping: false },

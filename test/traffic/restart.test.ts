@@ -14,7 +14,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("the balancer's agent", (
   let stage: Stage;
 
   beforeAll(async () => {
-    stage = await Stage.open({ wiring: "built-in" });
+    stage = await Stage.open({ wiring: "built-in", patientChecks: true });
     await stage.addAll(["web1", "web2", "web3"]);
     await stage.inStep();
   });

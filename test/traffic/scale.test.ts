@@ -26,6 +26,7 @@ describe.skipIf(unable).for(modes)("scaled under load, by %s", (mode) => {
   beforeAll(async () => {
     stage = await Stage.open({
       wiring: "built-in",
+      patientChecks: true,
       balancer: { mode, ...(reloads ? { governor: { reload_gap: "1s" } } : {}) },
     });
     await stage.addAll(stay);

@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { freePort } from "#kit/loopback.js";
 import { Program } from "#kit/program.js";
-import { waitUntil } from "#kit/waiting.js";
+import { patience, waitUntil } from "#kit/waiting.js";
 
 /** Where a proxy of a test has its things. */
 export interface HaproxyPlace {
@@ -30,6 +30,11 @@ export interface HaproxyOptions {
     readonly args: readonly string[];
     readonly env?: Readonly<Record<string, string>>;
   };
+  /**
+   * Gives health checks 20 s instead of 500 ms. On a busy machine HAProxy otherwise marks a healthy server
+   * down and closes its sessions. For every test that does not rely on the checks to find a hung server.
+   */
+  readonly patientChecks?: boolean;
   /** See {@link Program}. */
   readonly within?: readonly string[];
 }
@@ -89,7 +94,11 @@ export class Haproxy {
       pidFile: join(folder, "haproxy.pid"),
       stateFile: join(folder, "state"),
     };
-    writeFileSync(place.config, text(place));
+    const timeout = options.patientChecks === true ? "20s" : "500ms";
+    writeFileSync(
+      place.config,
+      text(place).replace("timeout check 500ms", `timeout check ${timeout}`),
+    );
     return new Haproxy(options, place);
   }
 
@@ -266,7 +275,9 @@ export function ask(path: string, command: string): Promise<string> {
     let text = "";
     // A master answers and then waits for our end of the connection to be closed.
     const socket = connect({ path, allowHalfOpen: true }, () => socket.end(`${command}\n`));
-    socket.setTimeout(5_000, () => socket.destroy(new Error(`${path}: no answer to ${command}`)));
+    socket.setTimeout(patience, () =>
+      socket.destroy(new Error(`${path}: no answer to ${command}`)),
+    );
     socket.setEncoding("utf8").on("data", (part: string) => {
       text += part;
     });

@@ -29,6 +29,8 @@ export interface StageOptions {
   readonly lb?: Readonly<Record<string, unknown>>;
   /** The proxy's file; default: the one that belongs to the wiring. */
   readonly text?: (place: HaproxyPlace) => string;
+  /** See `HaproxyOptions.patientChecks`. */
+  readonly patientChecks?: boolean;
   /** Machines of their own: the first for the proxy and its agent, the others for web nodes. */
   readonly network?: Network;
 }
@@ -149,6 +151,7 @@ export class Stage {
       ip: net(1),
       processes: wiring === "classic" ? "single" : "master",
       ...(text === undefined ? {} : { text }),
+      patientChecks: options.patientChecks ?? false,
       within,
     });
     const classic = wiring === "classic" ? new Classic(haproxy.place, webPort) : undefined;
