@@ -1,6 +1,6 @@
 import { readFileSync } from "node:fs";
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "vitest";
-import { pause, waitUntil } from "../../src/kit/waiting.js";
+import { patience, pause, waitUntil } from "../../src/kit/waiting.js";
 import { missingNamespaces, missingPrograms } from "../support/programs.js";
 import { startLoad } from "./start-load.js";
 import type { Load } from "./support/load-client.js";
@@ -12,9 +12,7 @@ import { tell } from "./support/tell.js";
 
 const nodes = size(4, 6);
 
-/** Of all kinds together: so many requests are under way at most. */
 const clients = { fresh: 10, kept: 10, post: 5 };
-const underWay = 25;
 const gossipPort = 7_946;
 
 /** As long as a failure takes to be found with the profile `local`, and then some, ms. */
@@ -84,7 +82,7 @@ describe.skipIf(unable).for(waysToBelieve)(
           seen = await statuses();
           return seen.filter((status) => status === "failed").length === count;
         },
-        { timeout: 4 * foundWithin, every: 100, last: () => seen },
+        { timeout: foundWithin + patience, every: 100, last: () => seen },
       );
     }
 
@@ -132,15 +130,19 @@ describe.skipIf(unable).for(waysToBelieve)(
       const stream = load();
       const gone = stage.node("web1");
       const host = network.host(1);
+      let removedAt = 0;
       try {
         await stream.more(100);
         network.plug(host, false);
         const took = await waitUntil("it is out of service", async () => {
           return !(await stage.served()).includes(gone.address);
         });
+        removedAt = performance.now();
         tell(`out of service after ${took.toFixed(0)} ms`);
         await stream.more(100);
-        expect(await stage.served()).toEqual(all.filter((address) => address !== gone.address));
+        // The server stays in `drain` until its requests in flight have ended or it is declared failed.
+        const rest = all.filter((address) => address !== gone.address);
+        await expect.poll(() => stage.served(), { timeout: patience }).toEqual(rest);
       } finally {
         network.plug(host, true);
         await stream.stop();
@@ -148,7 +150,7 @@ describe.skipIf(unable).for(waysToBelieve)(
       const report = stream.report();
       tell(reportLine(report));
       // HAProxy tries elsewhere what waits for an answer, but not what still connects as it marks a server down.
-      expect(report.lost.length).toBeLessThanOrEqual(underWay);
+      expect(report.lost.filter(({ sent }) => sent > removedAt)).toEqual([]);
       await recovered();
     });
 
@@ -172,9 +174,9 @@ describe.skipIf(unable).for(waysToBelieve)(
         await seesFailed(halves.length);
         if (asks) {
           const rest = all.slice(halves.length);
-          await expect.poll(() => stage.served(), { timeout: foundWithin }).toEqual(rest);
+          await expect.poll(() => stage.served(), { timeout: patience }).toEqual(rest);
         } else {
-          await seesHold(foundWithin);
+          await seesHold();
           // Held in the pool; that they do not answer is for the proxy's own checks to see.
           await waitUntil("some of them are in service again", async () => {
             return (await stage.served()).length > nodes / 2;
@@ -213,9 +215,8 @@ describe.skipIf(unable).for(waysToBelieve)(
       }
     }
 
-    async function seesHold(timeout: number): Promise<void> {
+    async function seesHold(): Promise<void> {
       await waitUntil("the status tells of a hold", () => holds().length > 0, {
-        timeout,
         every: 50,
         last: () => readFileSync(stage.statusFile, "utf8"),
       });

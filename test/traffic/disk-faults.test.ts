@@ -200,20 +200,24 @@ describe.skipIf(missingPrograms("nginx").length > 0)(
     });
 
     test.for([
-      { fault: "hangs", line: "sleep 60", words: "did not end within 300 ms and was killed" },
+      { fault: "hangs", line: "sleep 60", words: "and was killed" },
       {
         fault: "refuses",
         line: "echo '[emerg] not today' >&2; exit 1",
         words: "[emerg] not today",
       },
       { fault: "is broken", line: "kill -9 $$", words: "was ended by SIGKILL" },
-    ])("while its checker $fault", async ({ line, words }) => {
+    ])("while its checker $fault", async ({ fault: kind, line, words }) => {
       const folder = tempDir();
       const [fault, binary] = [join(folder, "fault"), join(folder, "nginx-with-faults")];
       const script = `#!/bin/sh\nif [ "$1" = -t ] && [ -e ${fault} ]; then ${line}; fi\nexec nginx "$@"\n`;
       writeFileSync(binary, script);
       chmodSync(binary, 0o755);
-      const parts = await included(folder, { binary, check_timeout: "300ms" });
+      // The timeout also applies to the checks that have to succeed.
+      const parts = await included(folder, {
+        binary,
+        check_timeout: kind === "hangs" ? "3s" : "1m",
+      });
       // A file of the same shape is not checked again.
       writeFileSync(parts.file, `# by hand\n${readFileSync(parts.file, "utf8")}`);
       writeFileSync(fault, "");

@@ -1,8 +1,8 @@
 import { execFile } from "node:child_process";
-import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { describe, expect, test } from "vitest";
 import { freshNet } from "../../src/kit/loopback.js";
+import { waitUntil } from "../../src/kit/waiting.js";
 import { question } from "../dns/asking.js";
 import { runCli } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
@@ -12,17 +12,15 @@ import { full } from "./support/size.js";
 import { Stage } from "./support/stage.js";
 import { tell } from "./support/tell.js";
 
-/** HAProxy asks each second; what it is not told in time keeps sending requests to who is gone. */
-const farewell = 3_000;
-
-const given = { by: "DNS, each given 3 s to go", wiring: "dns", pause: farewell } as const;
+/** With `drainsFirst`, members stop only after HAProxy, which polls DNS every second, has removed them. */
+const given = { by: "DNS, each drained first", wiring: "dns", drainsFirst: true } as const;
 const others = [
-  { by: "-lb", wiring: "built-in", pause: 0 },
-  { by: "DNS, each gone at once", wiring: "dns", pause: 0 },
+  { by: "-lb", wiring: "built-in", drainsFirst: false },
+  { by: "DNS, each gone at once", wiring: "dns", drainsFirst: false },
 ] as const;
 
 describe.skipIf(missingPrograms("haproxy").length > 0)("members behind HAProxy", () => {
-  test("by DNS have their weights, and are out 2 s after a drain", async () => {
+  test("by DNS have their weights, and are removed after a drain", async () => {
     const stage = await Stage.open({ wiring: "dns" });
     try {
       await stage.add("web1");
@@ -32,11 +30,9 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("members behind HAProxy",
       const weights = servers.filter(({ state }) => state === "ready").map(({ weight }) => weight);
       expect(weights.sort()).toEqual([100, 50]);
       await order(stage, "drain", "web2");
-      const began = performance.now();
-      while ((await stage.served()).includes(address)) await sleep(20);
-      const time = performance.now() - began;
+      const time = await waitUntilRemoved(stage, [address]);
       tell(`out of HAProxy's servers ${time.toFixed()} ms after the drain`);
-      expect(time).toBeLessThan(2_000);
+      expect(await stage.served()).toEqual([stage.node("web1").address]);
     } finally {
       await stage.end();
     }
@@ -44,7 +40,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("members behind HAProxy",
 
   test.for([given, ...(full ? others : [])])(
     "join, drain and die, kept in step by $by",
-    async ({ by, pause, wiring }) => {
+    async ({ by, drainsFirst, wiring }) => {
       const stage = await Stage.open({ wiring, patientChecks: true });
       try {
         await stage.addAll(["web1", "web2", "web3"]);
@@ -65,9 +61,12 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("members behind HAProxy",
         await stage.inStep();
         expect(lostBy("joining")).toBe(0);
         const leaving = ["web1", "web2"];
-        if (pause > 0) {
+        if (drainsFirst) {
           await Promise.all(leaving.map((name) => order(stage, "drain", name)));
-          await sleep(pause);
+          await waitUntilRemoved(
+            stage,
+            leaving.map((name) => stage.node(name).address),
+          );
         }
         await Promise.all(leaving.map((name) => stage.remove(name)));
         await stage.inStep();
@@ -124,6 +123,12 @@ test("a flood of questions makes nobody suspect the agent that is asked", async 
     await Promise.all(agents.map((agent) => agent.kill()));
   }
 });
+
+function waitUntilRemoved(stage: Stage, addresses: readonly string[]): Promise<number> {
+  return waitUntil(`HAProxy has removed ${addresses.join(", ")}`, async () =>
+    (await stage.served()).every((served) => !addresses.includes(served)),
+  );
+}
 
 async function order({ balancer }: Stage, command: string, name: string): Promise<void> {
   const { code, stdout } = await runCli("gossipd", [

@@ -71,7 +71,8 @@ real(
     await rig.proxy.reload(desiredOf([memberOf(first)]), rig.text);
     const weighty = { ...memberOf(added), weight: 30 };
     await rig.settle(desiredOf([memberOf(first), weighty]));
-    const load = startLoad({ target: haproxy.target, clients: { kept: 6 }, rate: 300 });
+    // With one client, the number of connections does not depend on how many requests overlap.
+    const load = startLoad({ target: haproxy.target, clients: { kept: 1 }, rate: 300 });
     await load.more(600);
     await load.stop();
     const all = await stats(haproxy, [

@@ -6,7 +6,7 @@ import { ConfigStore } from "../../src/lb/file/config-store.js";
 import { missingPrograms } from "../support/programs.js";
 import { configFor, desiredOf, Rig } from "./haproxy-rig.js";
 import { memberOf, print, running, webServer, withoutLoss } from "./haproxy-stage.js";
-import { startLoad } from "./start-load.js";
+import { holdRequests } from "./start-load.js";
 import { ask, type HaproxyPlace, recommendedConfig } from "./support/haproxy.js";
 
 const real = test.skipIf(missingPrograms("haproxy").length > 0);
@@ -173,20 +173,18 @@ real("old workers are counted until their last connection ends", async () => {
   );
   const desired = desiredOf([memberOf(web)]);
   await rig.settle(desired);
+  const reports = [];
   for (let round = 1; round <= 3; round += 1) {
-    const download = startLoad({ target: haproxy.target, clients: { download: 1 } });
-    await until("it is under way", async () =>
-      (await rig.observe()).servers.some(({ inUse }) => inUse > 0),
-    );
+    reports.push((await holdRequests(haproxy.target, web)).report);
     await rig.proxy.reload(desired, rig.text);
-    expect((await rig.observe()).lingering).toBeGreaterThanOrEqual(1);
-    expect((await bySystem.observe()).lingering).toBe((await rig.observe()).lingering);
-    if (round < 3) void download.stop();
-    else {
-      const report = await download.stop();
-      expect(report.lost).toEqual([]);
-    }
+    await until(
+      `${round} old workers remain`,
+      async () => (await rig.observe()).lingering === round,
+    );
+    expect((await bySystem.observe()).lingering).toBe(round);
   }
+  await web.release();
+  for (const { lost } of await Promise.all(reports)) expect(lost).toEqual([]);
   await until("all are gone", async () => (await rig.observe()).lingering === 0);
   expect((await bySystem.observe()).lingering).toBe(0);
 });
@@ -293,19 +291,23 @@ real("a server is in use for as long as a process from before a reload sends fro
   const [first, second] = [one, two].map(memberOf);
   if (first === undefined || second === undefined) return;
   await rig.settle(desiredOf([first]));
-  const download = startLoad({ target: haproxy.target, clients: { download: 1 } });
-  await until("it is under way", async () => (await rig.observe()).servers[0]?.inUse === 1);
+  const held = await holdRequests(haproxy.target, one);
   const both = desiredOf([first, second]);
   await rig.settle(both);
   await rig.proxy.reload(both, rig.text);
-  const ended = download.stop();
-  await rig.settle(desiredOf([{ ...first, admission: "drain" }, second]));
+  const releaseWhenAwaited = async (): Promise<void> => {
+    await until("the drain waits", () => rig.waits.has("web/s01: 1 request under way"));
+    await one.release();
+  };
+  await Promise.all([
+    rig.settle(desiredOf([{ ...first, admission: "drain" }, second])),
+    releaseWhenAwaited(),
+  ]);
   // All that it had under way is over only now: it may stop.
   await one.child.kill();
-  const report = await ended;
+  const report = await held.report;
   expect(report.losses).toEqual({});
   expect(report.answered).toBe(1);
-  expect(rig.waits).toContain("web/s01: 1 request under way");
 });
 
 real(

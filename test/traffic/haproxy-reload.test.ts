@@ -1,5 +1,6 @@
 import { existsSync } from "node:fs";
 import { expect, test } from "vitest";
+import { until } from "../../src/kit/waiting.js";
 import { missingPrograms } from "../support/programs.js";
 import { desiredOf, Rig } from "./haproxy-rig.js";
 import { memberOf, print, running, webServer, withoutLoss } from "./haproxy-stage.js";
@@ -52,7 +53,14 @@ real(
       await load.more(50);
       const first = load.firstOn("new", began) ?? Number.NaN;
       print(`first request on the new address after ${(first - began).toFixed()} ms`);
-      expect(load.servedBy(performance.now() - 10)).not.toContain("old");
+      // The old worker serves one more request on each connection that it still has.
+      await until(
+        "the old worker exits",
+        async () => (await haproxy.master()).lingering.length === 0,
+      );
+      const since = performance.now();
+      await load.more(50);
+      expect(load.servedBy(since)).toEqual(["new"]);
     });
     expect((await haproxy.servers()).filter(({ state }) => state === "ready")).toMatchObject([
       { ip: next.ip, port: next.port },

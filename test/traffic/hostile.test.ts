@@ -236,7 +236,7 @@ describe.skipIf(missingPrograms("haproxy", "nginx").length > 0)("members that sa
     for (const folder of [cwd, state]) rmSync(folder, { recursive: true, force: true });
   });
 
-  test(`${count} of them are refused, told of once, and never more than that`, async () => {
+  test(`${count} of them are refused, and logged at most once a minute`, async () => {
     // Hostile where nobody looks: no reason to refuse it.
     const good = await node("web1", 2, { note: 'canary0; "$(id)`{{ x }}\n# gossipd end web' });
     const haproxyWatch = new ConfigWatch(haproxy.place.config);
@@ -264,8 +264,8 @@ describe.skipIf(missingPrograms("haproxy", "nginx").length > 0)("members that sa
       startLoad({ target: nginx.target, clients: { fresh: 6, freshPost: 2 }, rate: 60 }),
     ];
     const all = hostiles(good.web);
+    const began = performance.now();
     try {
-      const began = performance.now();
       for (let at = 0; at < all.length; at += 10) await order(all.slice(at, at + 10));
       await waitUntil(
         "both balancers refuse all of them",
@@ -334,6 +334,8 @@ describe.skipIf(missingPrograms("haproxy", "nginx").length > 0)("members that sa
 
     // The log.
     const said = edge.said;
+    // A refusal whose reason has changed is logged again, at most once a minute.
+    const mostLines = 1 + Math.floor((performance.now() - began) / 60_000);
     expect(said).not.toMatch(unprintable);
     const lines = said.split("\n").filter((line) => line.includes("member is refused"));
     for (let index = 0; index < count; index += 1) {
@@ -341,10 +343,13 @@ describe.skipIf(missingPrograms("haproxy", "nginx").length > 0)("members that sa
         const own = lines.filter(
           (line) => line.includes(tokenOf(index)) && line.includes(`balancer=${balancer} `),
         );
-        expect(own, `${balancer}: ${all[index]?.name}`).toHaveLength(1);
+        const label = `${balancer}: ${all[index]?.name}`;
+        expect(own.length, label).toBeGreaterThanOrEqual(1);
+        expect(own.length, label).toBeLessThanOrEqual(mostLines);
       }
     }
-    expect(lines).toHaveLength(2 * (count + 1));
+    expect(lines.length).toBeGreaterThanOrEqual(2 * (count + 1));
+    expect(lines.length).toBeLessThanOrEqual(2 * (count + 1) * mostLines);
     for (const line of lines) expect(line.length).toBeLessThan(700);
 
     // The status, for people and for programs.

@@ -4,7 +4,7 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import { commands } from "../../src/kit/agent-program.js";
 import { freshNet } from "../../src/kit/loopback.js";
 import { Program } from "../../src/kit/program.js";
-import { waitUntil } from "../../src/kit/waiting.js";
+import { until, waitUntil } from "../../src/kit/waiting.js";
 import { missingPrograms } from "../support/programs.js";
 import { startLoad } from "./start-load.js";
 import { AgentProcess } from "./support/agent-process.js";
@@ -189,16 +189,13 @@ describe.skipIf(missing.length > 0)("gossipd lb watch beside a real agent of Ser
       const members = await web1.agent.members();
       return members.get("edge")?.tags.balancer === "edge";
     });
-    const ask = async (...words: readonly string[]): Promise<string> => {
-      const { said } = await run(
-        "serf",
-        "query",
-        `-rpc-addr=${web1.agent.ip}:7373`,
-        "-timeout=1s",
-        ...words,
-      );
-      return /Response from 'edge': (.*)/.exec(said)?.[1] ?? said;
-    };
+    // A query ends after its timeout whether or not the response has arrived. All of these are idempotent.
+    const ask = (...words: readonly string[]): Promise<string> =>
+      until(`edge responds to ${words.join(" ")}`, async () => {
+        const rpc = `-rpc-addr=${web1.agent.ip}:7373`;
+        const { said } = await run("serf", "query", rpc, "-timeout=1s", ...words);
+        return /Response from 'edge': (.*)/.exec(said)?.[1];
+      });
     let answer = await ask("lb-drained", "web1");
     expect(JSON.parse(answer)).not.toMatchObject({ state: "out" });
     const says = (state: string) => async () => {

@@ -31,7 +31,6 @@ async function lossesOf(
     target: { host: "127.0.0.1", port },
     clients: { [client]: 1 },
     rate: 100,
-    patience: 200,
   });
   await load.more(4);
   return await load.stop();
@@ -58,12 +57,6 @@ test.for<[string, ClientName, (socket: Socket, request: number) => void, object]
     { "fresh cut closed after 3 of 5 bytes": 1 },
   ],
   [
-    "an answer that does not come",
-    "post",
-    (socket, request) => request === 1 && socket.write(whole),
-    { "post timeout nothing in 200 ms": 1 },
-  ],
-  [
     "an answer that is no 200",
     "fresh",
     (socket) => socket.end("HTTP/1.1 503 no\r\ncontent-length: 0\r\n\r\n"),
@@ -71,6 +64,20 @@ test.for<[string, ClientName, (socket: Socket, request: number) => void, object]
   ],
 ])("a loss is told for what it is: %s", async ([, client, serve, losses]) => {
   expect((await lossesOf(client, serve)).losses).toEqual(losses);
+});
+
+test("a request that is never answered is lost by timeout", async () => {
+  const server = createServer((socket) => socket.on("error", () => {}).resume());
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  onTestFinished(() => void server.close());
+  const { port } = server.address() as AddressInfo;
+  const load = startLoad({
+    target: { host: "127.0.0.1", port },
+    clients: { post: 1 },
+    patience: 200,
+  });
+  await load.more(1);
+  expect(Object.keys((await load.stop()).losses)).toEqual(["post timeout nothing in 200 ms"]);
 });
 
 test("a kept connection that was closed while it was idle is no loss", async () => {

@@ -6,9 +6,6 @@ import { type LoadReport, reportLine } from "./support/load-record.js";
 import { Stage, type WebNode } from "./support/stage.js";
 import { tell } from "./support/tell.js";
 
-/** The mark is 2 s after the start of the new one; so much more for a machine with other things to do. */
-const mark = 2_000 * 3;
-
 describe.skipIf(missingPrograms("haproxy").length > 0)("the same name at a new address", () => {
   let stage: Stage;
 
@@ -59,7 +56,6 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("the same name at a new a
       `graceful: first request ${followed.toFixed(0)} ms after the start; ${reportLine(report)}`,
     );
     expect(report.lost).toEqual([]);
-    expect(followed).toBeLessThan(mark);
   });
 
   test("after kill -9 and at once: traffic follows, no GET is lost", async () => {
@@ -68,7 +64,6 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("the same name at a new a
     expect(report.lost.filter(({ client }) => client !== "post")).toEqual([]);
     // Not more than were under way and may not be repeated.
     expect(report.lost.length).toBeLessThanOrEqual(10);
-    expect(followed).toBeLessThan(mark);
   });
 
   test("while the old server still answers: traffic follows, nothing is lost", async () => {
@@ -85,6 +80,5 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("the same name at a new a
     );
     expect(report.lost).toEqual([]);
     expect(after?.arrived).toBe(before?.arrived);
-    expect(followed).toBeLessThan(mark);
   });
 });

@@ -25,6 +25,10 @@ async function webs(count: number): Promise<WebProcess[]> {
   return started;
 }
 
+function countReloads(nginx: Nginx): number {
+  return nginx.log.split("signal 1 (SIGHUP) received from").length - 1;
+}
+
 const draining = (member: NamedMember): NamedMember => ({ ...member, tags: { state: "draining" } });
 
 describe.skipIf(missingPrograms("nginx").length > 0)("nginx under load", () => {
@@ -71,13 +75,14 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx under load", () => {
     expect(report.lost).toEqual([]);
   });
 
-  test("loses on a reload what reloads by hand lose of kept connections, and nothing else", async () => {
+  test("is reloaded once per change, and loses only idle kept connections, as by hand", async () => {
     const kept = await KeptNginx.start({ ip });
     const [one, two] = await webs(2);
     if (one === undefined || two === undefined) throw new Error("no web servers");
     const pools = [one, two].map(({ port }) => [serverAt("web", ip, port)]);
     await kept.apply(pools[0] ?? []);
     const reloads = isFull ? 20 : 6;
+    const reloadsBefore = countReloads(kept.nginx);
     const losses = { byHand: 0, byChange: 0 };
     const load = startLoad({
       target: kept.nginx.target,
@@ -107,8 +112,8 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx under load", () => {
       report,
     );
     expect(report.lost.filter(({ how }) => how !== "reused" && how !== "write")).toEqual([]);
-    // Which idle connections are just used again is chance: 13 more in so few reloads is no difference.
-    expect(losses.byChange).toBeLessThanOrEqual(2 * losses.byHand + 13);
+    // How many idle connections a reload hits is chance. A change must cost one reload, as by hand.
+    expect(countReloads(kept.nginx) - reloadsBefore).toBe(2 * reloads);
   });
 
   test("is reloaded at most once in each gap, however often the pool changes", async () => {
@@ -127,7 +132,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx under load", () => {
     }
     await kept.inStep();
     const seconds = (performance.now() - began) / 1_000;
-    const reloads = nginx.log.split("signal 1 (SIGHUP) received from").length - 1;
+    const reloads = countReloads(nginx);
     process.stdout.write(`30 changes in ${seconds.toFixed(1)} s: ${reloads} reloads\n`);
     expect(reloads).toBeGreaterThan(0);
     expect(reloads).toBeLessThanOrEqual(1 + Math.ceil(seconds / gap));

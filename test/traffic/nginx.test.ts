@@ -197,7 +197,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx", () => {
     const { port: otherPort } = other.address() as AddressInfo;
     const kept = await KeptNginx.start({
       ip,
-      keys: { reload_timeout: "1s", generation: `http://${ip}:${otherPort}/` },
+      keys: { reload_timeout: "5s", generation: `http://${ip}:${otherPort}/` },
     });
     await expect(kept.apply([serverAt("web1", ip, port)])).rejects.toThrow(
       `http://${ip}:${otherPort}/ answers "0123456789ab", which is not the generation of the file`,

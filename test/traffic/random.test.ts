@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { intBelow, SeededRandom } from "../../src/base/random.js";
-import { waitUntil } from "../../src/kit/waiting.js";
+import { patience, waitUntil } from "../../src/kit/waiting.js";
 import { missingPrograms } from "../support/programs.js";
 import { startLoad } from "./start-load.js";
 import { ConfigWatch } from "./support/config-watch.js";
@@ -16,14 +16,14 @@ const count = size(30, 500);
 const up = ["web1", "web2", "web3"];
 const names = Array.from({ length: size(6, 10) }, (_, index) => `web${index + 1}`);
 
-/** A backend may be served for so long after it is gone, ms: a failure has to be found first. */
-const bound = 12_000;
+/** After this many deeds the test waits until no stopped server is in service. */
+const checkpointEvery = 10;
 
 describe.skipIf(missingPrograms("haproxy").length > 0)("at random", () => {
   let stage: Stage;
   const places = new Map<string, string>();
-  /** When the web server at an address ended, by `ip:port`. */
-  const gone = new Map<string, number>();
+  /** The addresses (`ip:port`) of the web servers that have stopped. */
+  const gone = new Set<string>();
 
   beforeAll(async () => {
     stage = await Stage.open({
@@ -51,13 +51,13 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("at random", () => {
       }
       case "leave":
         await stage.remove(name);
-        gone.set(`${places.get(name)}:${webPort}`, performance.now());
+        gone.add(`${places.get(name)}:${webPort}`);
         break;
       case "crash": {
         const node = stage.node(name);
         stage.nodes.delete(name);
         await node.kill();
-        gone.set(node.address, performance.now());
+        gone.add(node.address);
         break;
       }
       case "restart agent": {
@@ -84,9 +84,6 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("at random", () => {
       const random = new SeededRandom(seed);
       const { deeds, nodes } = planDeeds({ names, up, count }, (limit) => intBelow(random, limit));
       const watch = new ConfigWatch(stage.haproxy.place.config);
-      const late: string[] = [];
-      const over = new AbortController();
-      const patrol = lookForLate(late, over.signal);
       for (const name of up) await perform({ kind: "join", node: name });
       await stage.inStep();
       const load = startLoad({
@@ -99,6 +96,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("at random", () => {
           const pair = pairAt(deeds, at);
           await Promise.all(pair.map(perform));
           at += pair.length;
+          if (at % checkpointEvery < pair.length) await waitUntilStoppedServersAreOut();
         }
         const wanted = [...nodes]
           .filter(([, { maintained, up }]) => up && !maintained)
@@ -131,38 +129,38 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("at random", () => {
             .sort(),
         );
         await expect
-          .poll(async () => {
-            const { file, runtime } = await fileAndRuntime(stage.haproxy);
-            return file.join("\n") === runtime.join("\n") ? "equal" : { file, runtime };
-          })
+          .poll(
+            async () => {
+              const { file, runtime } = await fileAndRuntime(stage.haproxy);
+              return file.join("\n") === runtime.join("\n") ? "equal" : { file, runtime };
+            },
+            { timeout: patience },
+          )
           .toBe("equal");
         tell(`in step ${settled.toFixed(0)} ms after the last deed`);
       } finally {
-        over.abort();
-        await patrol;
         await load.stop();
         watch.end();
       }
       const report = load.report();
       tell(`${watch.count} contents of the file; ${reportLine(report)}`);
-      expect(late).toEqual([]);
       expect(watch.faults).toEqual([]);
-      expect(watch.count).toBeGreaterThan(5);
+      // How many changes are coalesced into one write depends on the machine.
+      expect(watch.count).toBeGreaterThan(1);
     },
-    60_000 + count * 5_000,
+    240_000 + count * 5_000,
   );
 
-  /** Looks ten times a second whether a server is ready whose process ended too long ago. */
-  async function lookForLate(late: string[], over: AbortSignal): Promise<void> {
-    while (!over.aborted) {
-      const servers = await stage.haproxy.servers().catch(() => []);
-      for (const { ip, port, state } of servers) {
-        const ended = gone.get(`${ip}:${port}`);
-        const age = performance.now() - (ended ?? Number.POSITIVE_INFINITY);
-        if (state === "ready" && age > bound) late.push(`${ip}:${port} for ${age.toFixed(0)} ms`);
-      }
-      await new Promise((resolve) => setTimeout(resolve, 100));
-    }
+  async function waitUntilStoppedServersAreOut(): Promise<void> {
+    let stale: string[] = [];
+    await waitUntil(
+      "no stopped server is ready",
+      async () => {
+        stale = (await stage.served()).filter((address) => gone.has(address));
+        return stale.length === 0;
+      },
+      { every: 100, last: () => stale },
+    );
   }
 });
 

@@ -1,4 +1,5 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { patience, waitUntil } from "../../src/kit/waiting.js";
 import { missingPrograms } from "../support/programs.js";
 import { startLoad } from "./start-load.js";
 import { fileAndRuntime } from "./support/file-state.js";
@@ -51,7 +52,9 @@ describe.skipIf(unable).for(modes)("scaled under load, by %s", (mode) => {
           expect(await fileEqualsRuntime(stage)).toBe(true);
           const since = performance.now();
           await load.more(100);
-          expect(load.servedBy(since), "all serve").toEqual([...all].sort());
+          await waitUntil("all serve", () => load.servedBy(since).length === all.length, {
+            last: () => load.servedBy(since),
+          });
           for (const half of [come.slice(0, 4), come.slice(4)]) {
             await Promise.all(half.map((name) => stage.remove(name)));
           }
@@ -69,7 +72,7 @@ describe.skipIf(unable).for(modes)("scaled under load, by %s", (mode) => {
       expect(report.lost).toEqual([]);
       expect(await stage.haproxy.master()).toEqual(before);
     },
-    30_000 + rounds * 60_000,
+    (1 + rounds) * 120_000,
   );
 
   test("replaced one by one, each new one before the old one goes: nothing lost", async () => {
@@ -105,7 +108,7 @@ async function fileEqualsRuntime(stage: Stage): Promise<true> {
         const { file, runtime } = await fileAndRuntime(stage.haproxy);
         return file.join("\n") === runtime.join("\n") ? "equal" : { file, runtime };
       },
-      { timeout: 5_000 },
+      { timeout: patience },
     )
     .toBe("equal");
   return true;

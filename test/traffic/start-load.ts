@@ -1,9 +1,35 @@
 import { onTestFinished } from "vitest";
+import { patience, until } from "../../src/kit/waiting.js";
 import { Load, type LoadOptions } from "./support/load-client.js";
+import type { LoadReport } from "./support/load-record.js";
+import type { WebProcess } from "./support/web-process.js";
 
 /** Starts a load that stops when the running test finishes, whether it passes or fails. */
 export function startLoad(options: LoadOptions): Load {
   const load = Load.start(options);
   onTestFinished(async () => void (await load.stop()));
   return load;
+}
+
+/**
+ * Sends `count` requests that stay in flight until `web.release()`, and waits until they have reached `web`.
+ * The report resolves when all of them have ended.
+ */
+export async function holdRequests(
+  target: LoadOptions["target"],
+  web: WebProcess,
+  count = 1,
+): Promise<{ readonly report: Promise<LoadReport> }> {
+  const { arrived } = await web.arrivals();
+  const load = Load.start({ target, clients: { held: count }, patience });
+  try {
+    await until(
+      "the requests arrive",
+      async () => (await web.arrivals()).arrived >= arrived + count,
+    );
+  } catch (error) {
+    void load.stop();
+    throw error;
+  }
+  return { report: load.stop() };
 }

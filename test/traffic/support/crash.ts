@@ -1,6 +1,6 @@
 import { waitUntil } from "#kit/waiting.js";
 import { Load } from "./load-client.js";
-import type { LoadReport } from "./load-record.js";
+import type { LoadReport, LostRequest } from "./load-record.js";
 import { Stage, type StageOptions, type WebNode } from "./stage.js";
 
 export interface CrashResult {
@@ -10,6 +10,8 @@ export interface CrashResult {
   /** How many requests failed after the fault, and from the fault to the last of them, ms. */
   readonly lost: number;
   readonly suffered: number;
+  /** The lost requests that were sent after the proxy had taken the server out. */
+  readonly lostAfterRemoval: readonly LostRequest[];
 }
 
 export interface CrashOptions extends StageOptions {
@@ -61,6 +63,7 @@ export async function crash(options: CrashOptions): Promise<CrashResult> {
       report,
       rewired,
       lost: after.length,
+      lostAfterRemoval: after.filter(({ sent }) => sent > began + rewired),
       suffered: Math.max(0, ...after.map(({ at }) => at - began)),
     };
   } finally {

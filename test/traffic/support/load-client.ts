@@ -22,6 +22,8 @@ const clientKinds = {
   slowPost: { method: "POST", path: "/slow?ms=300", keepAlive: true },
   /** 1 MB over 2 s. */
   download: { method: "GET", path: "/download?ms=2000&bytes=1000000", keepAlive: false },
+  /** In flight until `WebProcess.release` is called. */
+  held: { method: "GET", path: "/held", keepAlive: false },
 } satisfies Readonly<Record<string, ClientKind>>;
 
 export type ClientName = keyof typeof clientKinds;
@@ -41,7 +43,7 @@ export interface LoadOptions {
 }
 
 /** Clients of these kinds have their pace from the server. */
-const unpaced: ReadonlySet<string> = new Set(["slow", "slowPost", "download"]);
+const unpaced: ReadonlySet<string> = new Set(["slow", "slowPost", "download", "held"]);
 
 /**
  * A stream of requests over raw sockets. No request is ever sent twice: what fails is lost, as its user

@@ -46,6 +46,11 @@ export class WebProcess {
     return `${this.ip}:${this.port}`;
   }
 
+  /** Completes the responses of all `held` clients. */
+  async release(): Promise<void> {
+    await fetch(`http://${this.address}/release`, { headers: { connection: "close" } });
+  }
+
   /** What has arrived at it, asked by a way around all proxies. */
   async arrivals(): Promise<Arrivals> {
     const answer = await fetch(`http://${this.address}/count`, {

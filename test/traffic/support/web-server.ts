@@ -7,6 +7,8 @@ import { setTimeout as sleep } from "node:timers/promises";
  *   /                        at once
  *   /slow?ms=300             after so long
  *   /download?ms=2000&bytes=1000000   so much over so long
+ *   /held                    the first byte at once, the rest after /release
+ *   /release                 completes all held responses: not counted
  *   /health                  for the proxy's checks: not counted
  *   /count                   what arrived (see Arrivals): not counted
  *
@@ -25,6 +27,9 @@ export interface Arrivals {
 }
 
 const arrivals = { arrived: 0, answered: 0, last: 0 };
+
+/** Each function completes one held response. */
+const held: (() => void)[] = [];
 
 /** Pieces of a download per second of its time. */
 const piecesPerSecond = 20;
@@ -48,11 +53,21 @@ async function answer(request: IncomingMessage, response: ServerResponse): Promi
     response.end(`${JSON.stringify(arrivals satisfies Arrivals)}\n`);
     return;
   }
+  if (pathname === "/release") {
+    for (const release of held.splice(0)) release();
+    response.end();
+    return;
+  }
   arrivals.arrived += 1;
   arrivals.last = Date.now();
   const millis = Number(searchParams.get("ms") ?? 0);
   if (pathname === "/download") {
     await download(response, millis, Number(searchParams.get("bytes") ?? 0));
+  } else if (pathname === "/held") {
+    response.setHeader("content-length", 2);
+    response.write(".");
+    await new Promise<void>((resolve) => held.push(resolve));
+    response.end(".");
   } else {
     if (millis > 0) await sleep(millis);
     if (!server.listening) response.setHeader("connection", "close");
