@@ -5,8 +5,10 @@ import { Load } from "#traffic/load-client.js";
 import { reportLine } from "#traffic/load-record.js";
 import { Stage, type StageOptions } from "#traffic/stage.js";
 import { shown } from "../peers/tables.js";
+import { reactions } from "./reactions.js";
 
 export const lbUsage = `       npm run bench -- lb [--rounds N] [--only NAME,...] [--markdown]
+       npm run bench -- lb --reactions [--rounds N] [--markdown]
 `;
 
 /** Who keeps the same HAProxy in step. */
@@ -44,8 +46,14 @@ export async function benchLb(args: readonly string[]): Promise<void> {
       rounds: { type: "string", default: "10" },
       only: { type: "string", default: Object.keys(candidates).join(";") },
       markdown: { type: "boolean", default: false },
+      reactions: { type: "boolean", default: false },
     },
   });
+  if (values.reactions) {
+    const lines = await measureReactions(Number(values.rounds));
+    process.stdout.write(values.markdown ? markdown(lines) : plain(lines));
+    return;
+  }
   const names = Object.keys(candidates).filter((name) => values.only.split(";").includes(name));
   const samples = new Map<string, Samples>();
   for (const name of names) {
@@ -58,6 +66,16 @@ export async function benchLb(args: readonly string[]): Promise<void> {
   );
   const lines = tableOf(names, samples);
   process.stdout.write(values.markdown ? markdown(lines) : plain(lines));
+}
+
+async function measureReactions(rounds: number): Promise<string[][]> {
+  const lines = [["milliseconds", "p50", "max"]];
+  for (const [title, run] of Object.entries(reactions)) {
+    const samples: number[] = [];
+    while (samples.length < rounds) samples.push(await run());
+    lines.push([title, shown(quantile(samples, 0.5)), shown(quantile(samples, 1))]);
+  }
+  return lines;
 }
 
 async function measure(name: string, options: StageOptions, rounds: number): Promise<Samples> {

@@ -1,0 +1,173 @@
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { freshNet } from "#kit/loopback.js";
+import { waitUntil } from "#kit/waiting.js";
+import { readLbConfig } from "#lb/config/config-file.js";
+import { LoadBalancer } from "#lb/load-balancer.js";
+import type { LbMember } from "#lb/model.js";
+import { silent } from "#sim/process.js";
+import { crash } from "#traffic/crash.js";
+import { CrowdProcess } from "#traffic/crowd-process.js";
+import { Haproxy, recommendedConfig, serves } from "#traffic/haproxy.js";
+import { Load } from "#traffic/load-client.js";
+import { lbConfig, Stage, type StageOptions } from "#traffic/stage.js";
+
+/** Each scenario sets up its own proxy and resolves with one sample, in milliseconds. */
+export const reactions: Readonly<Record<string, () => Promise<number>>> = {
+  "host frozen: slowest request": measureFrozenHost,
+  "server frozen, agent alive: until marked down": measureFrozenServer,
+  "member restarted at a new address: until its first request": measureMove,
+  "50 joins in 2 s: from the last join until all have had a request": measureBurst,
+  "drain by DNS: until out of service": measureDnsDrain,
+  "1,000 joins in one view: until all are in service": measureMassJoin,
+  "new primary of an exclusive pool: until it alone is in service": measurePrimarySwitch,
+  "server disabled by hand: until it is back in service": measureDriftRepair,
+};
+
+const frozen = { wiring: "built-in", nodes: 4, rate: 200, patience: 25_000 } as const;
+
+async function measureFrozenHost(): Promise<number> {
+  const { report } = await crash({ ...frozen, fault: (node) => node.freeze() });
+  return Math.max(...Object.values(report.latency).map(({ max }) => max));
+}
+
+async function measureFrozenServer(): Promise<number> {
+  const { rewired } = await crash({
+    ...frozen,
+    fault: (node) => node.web.child.freeze(),
+    outOfService: "by checks",
+  });
+  return rewired;
+}
+
+function measureMove(): Promise<number> {
+  return withStage({ wiring: "built-in" }, async (stage, load) => {
+    await stage.node("web1").kill();
+    await stage.add("web1", { says: "moved" });
+    return await waitUntil("the new address has a request", () => load.answered("moved") > 0);
+  });
+}
+
+function measureBurst(): Promise<number> {
+  return withStage({ wiring: "built-in", balancer: { slots: 64 } }, async (stage, load) => {
+    const crowd = await CrowdProcess.start(stage, { prefix: "burst", count: 50, spread: 2_000 });
+    try {
+      await crowd.join();
+      return await waitUntil("all have had a request", () =>
+        crowd.names.every((name) => load.answered(name) > 0),
+      );
+    } finally {
+      await crowd.child.kill();
+    }
+  });
+}
+
+function measureDnsDrain(): Promise<number> {
+  return withStage({ wiring: "dns" }, async (stage) => {
+    const { address, agent } = stage.node("web1");
+    const [took] = await Promise.all([
+      waitUntil("it is out of service", async () => !(await stage.served()).includes(address)),
+      agent.setTags({ state: "draining" }),
+    ]);
+    return took;
+  });
+}
+
+function measureMassJoin(): Promise<number> {
+  const options = { balancer: { slots: 1_100 }, pool: { max_servers: 1_100 } };
+  return withBalancer(options, async (serve) => {
+    await serve(1, 1);
+    return await serve(1, 1_001);
+  });
+}
+
+function measurePrimarySwitch(): Promise<number> {
+  return withBalancer({ pool: { exclusive: {} } }, async (serve) => {
+    await serve(1, 1);
+    return await serve(2, 1);
+  });
+}
+
+function measureDriftRepair(): Promise<number> {
+  return withBalancer({}, async (serve, haproxy) => {
+    await serve(1, 2);
+    const ready = (await haproxy.servers()).filter(({ state }) => state === "ready");
+    await haproxy.ask(`set server web/${ready[0]?.name} state maint`);
+    return await serves(
+      haproxy,
+      ready.map(({ ip, port }) => `${ip}:${port}`),
+    );
+  });
+}
+
+/** Runs `measure` against a cluster of three web nodes under load. */
+async function withStage(
+  options: StageOptions,
+  measure: (stage: Stage, load: Load) => Promise<number>,
+): Promise<number> {
+  const stage = await Stage.open(options);
+  let load: Load | undefined;
+  try {
+    await stage.addAll(["web1", "web2", "web3"]);
+    await stage.inStep();
+    load = Load.start({
+      target: stage.haproxy.target,
+      clients: { fresh: 10, kept: 20 },
+      rate: 300,
+    });
+    return await measure(stage, load);
+  } finally {
+    await load?.stop();
+    await stage.end();
+  }
+}
+
+/** Makes `count` members from number `first` the pool, and resolves with the time until they are served. */
+type Serve = (first: number, count: number) => Promise<number>;
+
+/** Runs `measure` against a balancer in this process, without gossip, web servers or health checks. */
+async function withBalancer(
+  { balancer = {}, pool = {} }: Pick<StageOptions, "balancer" | "pool">,
+  measure: (serve: Serve, haproxy: Haproxy) => Promise<number>,
+): Promise<number> {
+  const net = freshNet();
+  const haproxy = await Haproxy.start({
+    ip: net(1),
+    text: (place) => recommendedConfig(place).replace(/^ *default-server.*\n/gm, ""),
+  });
+  let loadBalancer: LoadBalancer | undefined;
+  const members = new Map<number, LbMember>();
+  const serve: Serve = async (first, count) => {
+    for (const [index, member] of members) members.set(index, { ...member, status: "left" });
+    const addresses: string[] = [];
+    for (let index = first; index < first + count; index += 1) {
+      const [ip, port] = [net(2), String(10_000 + index)];
+      const tags = new Map(Object.entries({ role: "web", port }));
+      members.set(index, { name: `web${index}`, ip, tags, status: "alive", suspected: false });
+      addresses.push(`${ip}:${port}`);
+    }
+    const began = performance.now();
+    const health = { isolated: false, awareness: 0 };
+    loadBalancer?.update({ self: "edge", members: [...members.values()], health, joined: true });
+    await serves(haproxy, addresses, { every: 2 });
+    return performance.now() - began;
+  };
+  try {
+    const file = join(haproxy.place.folder, "lb.json");
+    const keys = { balancer, pool: { probe: false, server_options: undefined, ...pool } };
+    writeFileSync(file, JSON.stringify(lbConfig(haproxy.place, keys)));
+    loadBalancer = await LoadBalancer.open(readLbConfig(file), {
+      log: silent,
+      now: () => performance.now(),
+      wallClock: () => new Date().toISOString(),
+      after: (delay, run) => {
+        const timer = setTimeout(run, delay);
+        return () => clearTimeout(timer);
+      },
+    });
+    return await measure(serve, haproxy);
+  } finally {
+    await loadBalancer?.stop();
+    await haproxy.end();
+  }
+}
