@@ -1,9 +1,10 @@
 #!/usr/bin/env node
-// CommonJS, by the package.json beside it: Node.js starts it sooner.
+// This file is CommonJS (see bin/package.json), because the ES module loader slows down start-up.
 const { enableCompileCache } = require("node:module");
 
-// Compiled code is kept where the program is, so that only who may change the program may change it.
-// Node has this from 22.1 on; where the directory cannot be written it does nothing.
+// Without the compile cache, the agent takes 25 % more CPU time to start. The cache is inside the
+// package, so that only users who may change the program can change it. It needs Node.js 22.8 or
+// later, and does nothing if the directory is not writable.
 enableCompileCache?.(`${__dirname}/../dist/.compile-cache`);
 
 require("../dist/bundle/cli/main.cjs").start();

@@ -19,15 +19,20 @@ RUN apt-get update \
 WORKDIR /src
 COPY package.json package-lock.json .npmrc ./
 RUN npm ci --ignore-scripts
-COPY tsconfig*.json esbuild.*.js README.md LICENSE ./
+COPY tsconfig*.json README.md LICENSE ./
+COPY scripts/build scripts/build
 COPY bin bin
 COPY handlers handlers
 COPY docker/monitoring docker/monitoring
 COPY src src
 RUN npm run --silent prepare
-# The package as npm would install it, with what it depends on, and nothing of what built it.
+# Install the package and its dependencies as npm would, so that image scanners find them. The only optional
+# dependency is a native add-on of msgpackr, which gossipd never loads. Tests, type declarations and source maps
+# of dependencies are not used at run time.
 RUN npm pack --ignore-scripts --silent --pack-destination /tmp \
-    && npm ci --omit=dev --ignore-scripts --silent \
+    && npm ci --omit=dev --omit=optional --ignore-scripts --silent \
+    && find node_modules -type d -name test -prune -exec rm -r {} + \
+    && find node_modules -type f \( -name '*.map' -o -name '*.d.ts' -o -name '*.d.[cm]ts' \) -delete \
     && rm -f node_modules/.package-lock.json \
     && mkdir -p /out/bin /out/lib/gossipd/licences node_modules/gossipd \
     && tar -xzf /tmp/gossipd-*.tgz --strip-components=1 -C node_modules/gossipd \

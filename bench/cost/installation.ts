@@ -48,9 +48,11 @@ export function install(major: string): Installation {
   for (const part of ["bin", "dist/bundle", "package.json"]) {
     cpSync(join(root, part), join(own, part), { recursive: true });
   }
-  const { dependencies } = JSON.parse(readFileSync(join(root, "package.json"), "utf8"));
-  for (const name of Object.keys(dependencies)) {
-    cpSync(join(root, "node_modules", name), join(home, "node_modules", name), { recursive: true });
+  for (const path of productionPackages()) {
+    cpSync(join(root, path), join(home, path), {
+      recursive: true,
+      filter: (file) => !/(\/test|\.map|\.d\.[cm]?ts)$/.test(file),
+    });
   }
   const gossipd = join(folder, "bin/gossipd");
   const launcher = readFileSync(join(root, "docker/image/gossipd.sh"), "utf8");
@@ -72,6 +74,16 @@ export function install(major: string): Installation {
       for (const path of [folder, shared]) rmSync(path, { recursive: true });
     },
   };
+}
+
+/** Returns the directories that the Dockerfile's `npm ci --omit=dev --omit=optional` installs. */
+function productionPackages(): string[] {
+  const { packages } = JSON.parse(readFileSync(join(root, "package-lock.json"), "utf8")) as {
+    packages: Record<string, { dev?: boolean; optional?: boolean; devOptional?: boolean }>;
+  };
+  return Object.entries(packages)
+    .filter(([path, { dev, optional, devOptional }]) => path && !(dev || optional || devOptional))
+    .map(([path]) => path);
 }
 
 function bytesOf(folder: string): number {

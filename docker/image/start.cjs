@@ -1,48 +1,62 @@
-// Starts the image's gossipd from the code that compile.sh has made.
+// The image's entry point: like bin/gossipd.js, but with the V8 code cache that compile.sh recorded.
 //
-// Node.js has a cache of its own, which bin/gossipd.js uses. But only the user that wrote it reads it, and it lacks the
-// functions that are compiled when they first run, which are most. V8 takes no code of another version or of other
-// flags: it compiles the file then.
+// Node's own compile cache is per user, and omits functions that are compiled on their first call,
+// which most are. This cache is shared by all users and comes from a real run. Without it, the agent
+// takes 30 % more CPU time to start. If the V8 version or flags differ, V8 rejects the cache and
+// compiles the source as usual.
 const { existsSync, readFileSync, writeFileSync } = require("node:fs");
+const { createRequire } = require("node:module");
 const { join } = require("node:path");
 const { Script } = require("node:vm");
 
-const folder = join(__dirname, "node_modules/gossipd/dist/bundle/cli");
+const bundleDir = join(__dirname, "node_modules/gossipd/dist/bundle/cli");
+const requirePackage = createRequire(join(bundleDir, "main.cjs"));
 const modules = new Map();
-/** While the image is built: the scripts by the files for their code. */
-let toKeep;
+/** The compiled scripts by cache file. Only set while compile.sh records the cache. */
+let recorded;
 
-/** The `require` of the program's files, which lie side by side. */
-function load(name) {
-  if (!name.startsWith("./")) return require(name);
+/** The `require` of the bundle's chunks. Built-in modules and packages go to Node's own loader. */
+function requireChunk(name) {
+  if (!name.startsWith("./")) return requirePackage(name);
   if (modules.has(name)) return modules.get(name).exports;
-  const filename = join(folder, name);
-  // The agent knows this error: its files were replaced.
+  const filename = join(bundleDir, name);
+  // Let Node.js throw MODULE_NOT_FOUND, by which the agent recognizes that its files were replaced.
   if (!existsSync(filename)) return require(filename);
-  const script = compiled(filename);
+  const script = compile(filename);
   const module = { exports: {} };
   modules.set(name, module);
-  script.runInThisContext()(module.exports, load, module, filename, folder);
+  try {
+    script.runInThisContext()(module.exports, requireChunk, module, filename, bundleDir);
+  } catch (error) {
+    // Like Node.js, do not keep a half-initialized module: the next call tries again.
+    modules.delete(name);
+    throw error;
+  }
   return module.exports;
 }
 
-function compiled(filename) {
-  const code = `${filename}.code`;
+function compile(filename) {
+  const cacheFile = `${filename}.code`;
   const source = readFileSync(filename, "utf8");
+  // The wrapper has a line of its own, so that positions in stack traces match the source map.
   const script = new Script(
-    `(function (exports, require, module, __filename, __dirname) {${source}\n})`,
-    { filename, cachedData: existsSync(code) ? readFileSync(code) : undefined },
+    `(function (exports, require, module, __filename, __dirname) {\n${source}\n})`,
+    {
+      filename,
+      lineOffset: -1,
+      cachedData: existsSync(cacheFile) ? readFileSync(cacheFile) : undefined,
+    },
   );
-  toKeep?.set(code, script);
+  recorded?.set(cacheFile, script);
   return script;
 }
 
-/** At the end, or before the agent sets flags of V8: code that is written later would fit no start. */
-function keepCode() {
-  toKeep = new Map();
+/** Writes the cache at exit, or before the agent changes V8 flags, which would invalidate it. */
+function recordCodeCache() {
+  recorded = new Map();
   const write = () => {
-    for (const [file, script] of toKeep ?? []) writeFileSync(file, script.createCachedData());
-    toKeep = undefined;
+    for (const [file, script] of recorded ?? []) writeFileSync(file, script.createCachedData());
+    recorded = undefined;
   };
   const v8 = require("node:v8");
   const { setFlagsFromString } = v8;
@@ -53,5 +67,5 @@ function keepCode() {
   process.on("exit", write);
 }
 
-if (process.env.KEEP_GOSSIPD_CODE === "yes") keepCode();
-load("./main.cjs").start();
+if (process.env.KEEP_GOSSIPD_CODE === "yes") recordCodeCache();
+requireChunk("./main.cjs").start();

@@ -11,5 +11,5 @@ fi
 npm run --silent packages
 echo "Building takes about 10 seconds ..."
 node_modules/.bin/tsc -b src/demo src/lib
-node esbuild.config.js
+node scripts/build/main.js
 exec node dist/demo/main.js "$@"

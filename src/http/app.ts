@@ -32,7 +32,7 @@ const commonHeaders: Readonly<Record<string, string>> = {
   "x-content-type-options": "nosniff",
 };
 
-/** In the bundle; beside the files of all commands. */
+/** Relative to the bundles in dist/bundle/cli and dist/bundle/lib. */
 const bundledPage = new URL("../page/page.html", import.meta.url);
 
 /** The agent reads the file for each visitor: visitors come seldom, and so the page takes no memory. */

@@ -1,111 +1,117 @@
+import { spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
-import { expect, test } from "vitest";
+import { join } from "node:path";
+import type { Metafile } from "esbuild";
+import { describe, expect, test } from "vitest";
 import { registry } from "../../src/cli/registry.js";
+import { packageRoot } from "../../src/kit/agent-program.js";
 
-interface BundledFile {
-  readonly file: string;
-  /** Other files and packages that Node loads before it. */
-  readonly imports: readonly string[];
-  readonly sources: readonly string[];
-}
-
-const files: readonly BundledFile[] = JSON.parse(
-  readFileSync(new URL("../../dist/commands.json", import.meta.url), "utf8"),
+const { inputs }: Metafile = JSON.parse(
+  readFileSync(join(packageRoot, "dist/cli-modules/metafile.json"), "utf8"),
 );
 
-function fileWith(source: string): BundledFile {
-  const found = files.find(({ sources }) => sources.includes(source));
-  if (found === undefined) throw new Error(`${source} is in no file`);
-  return found;
-}
-
-/** What Node loads before `source` of the program runs: our files and packages, without what is loaded on demand. */
-function loadedBy(source: string): string[] {
-  const queue = [fileWith("src/cli/main.ts"), fileWith(source)];
-  const loaded = new Set(queue);
-  for (const { imports } of loaded) {
-    for (const next of files) if (imports.includes(next.file)) loaded.add(next);
+/** Returns the source files and packages that are evaluated before `source` runs. */
+function staticImportsOf(source: string): string[] {
+  expect(inputs).toHaveProperty([source]);
+  const found = new Set(["src/cli/main.ts", source]);
+  for (const path of found) {
+    // The stub of a lazy import requires its module on first use only.
+    if (path.startsWith("lazy:")) continue;
+    for (const next of inputs[path]?.imports ?? []) {
+      if (next.kind !== "dynamic-import") found.add(next.path);
+    }
   }
-  return [...loaded].flatMap(({ imports, sources }) => [
-    ...imports,
-    ...sources.map((path) => path.replace("node_modules/", "")),
-  ]);
+  return [...found].map((path) => path.replace("node_modules/", ""));
 }
 
-/** The file that the registry imports for a command. */
+/** Returns the file that the registry imports for a command. */
 function sourceOf(command: string): string {
   const load = registry.find(({ name }) => name === command)?.load;
   return `src/cli/${/commands\/[\w-]+/.exec(String(load))?.[0]}.ts`;
 }
 
-/** What Node loads before a command runs. */
-function loadedByCommand(name: string): string[] {
-  return loadedBy(sourceOf(name));
+function matching(paths: readonly string[], pattern: RegExp): string[] {
+  return paths.filter((path) => pattern.test(path));
 }
 
 const clients = registry
   .map(({ name }) => name)
   .filter((name) => !["agent", "config", "completion", "doctor", "run"].includes(name));
 
-test.for(clients)("%s loads neither the agent, nor the core, nor the logger", (name) => {
-  const loaded = loadedByCommand(name);
-  expect(loaded).toContain(sourceOf(name));
-  if (!["keygen", "simulate", "version"].includes(name)) {
-    expect(loaded.filter((file) => file.startsWith("msgpackr/"))).not.toEqual([]);
-  }
-  // How text is written, and words that are alike, are in a small file that agents and some clients share.
-  const foreign =
-    /^src\/(agent|swim|serf|sim|wire(?!\/(text|plain-bytes)\.))\/|^(uplot|pino|re2js|commander)/;
-  expect(loaded.filter((file) => foreign.test(file))).toEqual([]);
-});
+describe("modules that are evaluated at start-up", () => {
+  test.for(clients)("%s does not load the agent, the protocol core or the logger", (name) => {
+    // Clients share the text codec with the agent.
+    const unwanted =
+      /^src\/(agent|swim|serf|sim|wire(?!\/(text|plain-bytes)\.))\/|^(uplot|pino|re2js|commander)/;
+    expect(matching(staticImportsOf(sourceOf(name)), unwanted)).toEqual([]);
+  });
 
-test("the simulator and its plots are in files of their own, which no command loads", () => {
-  const sources = files.flatMap((file) => file.sources);
-  expect(sources.filter((path) => /^(src\/sim|node_modules\/uplot)\//.test(path))).toEqual([]);
-});
-
-test.for(["agent", "config"])(
-  "%s loads nothing of the load balancer before it is needed",
-  (name) => {
-    const loaded = loadedByCommand(name);
+  test.for(["agent", "config"])("%s does not load the load balancer", (name) => {
+    const loaded = staticImportsOf(sourceOf(name));
     expect(loaded).toContain("src/agent/config/lb-config.ts");
-    // That one belongs to `members`, which says who is held out.
-    const foreign = /^(src\/lb\/(?!report\/read-status\.)|liquidjs\/|diff\/)/;
-    expect(loaded.filter((file) => foreign.test(file))).toEqual([]);
-  },
-);
+    expect(matching(loaded, /^(src\/lb\/|liquidjs|diff)/)).toEqual([]);
+  });
 
-test.for(["agent", "doctor"])("%s loads nothing of what runs applications", (name) => {
-  const loaded = loadedByCommand(name);
-  expect(
-    loaded.filter((file) => /^src\/supervise\/(application|ask|guard|supervisor)\.ts/.test(file)),
-  ).toEqual([]);
+  test.for(["agent", "doctor"])("%s does not load the application supervisor", (name) => {
+    const unwanted = /^src\/supervise\/(application|ask|guard|supervisor)\.ts/;
+    expect(matching(staticImportsOf(sourceOf(name)), unwanted)).toEqual([]);
+  });
+
+  test("agent does not load the HTTP server or Prometheus metrics", () => {
+    const loaded = staticImportsOf(sourceOf("agent"));
+    expect(loaded).toContain("src/agent/answers/http-service.ts");
+    const unwanted = /^(src\/(http|agent\/prometheus)\/|hono|@hono|prom-client|preact)/;
+    expect(matching(loaded, unwanted)).toEqual([]);
+  });
+
+  test("the HTTP server does not load its routes before the first request", () => {
+    const unwanted = /^(src\/http\/app\.ts|hono|@hono|prom-client)/;
+    expect(matching(staticImportsOf("src/http/server.ts"), unwanted)).toEqual([]);
+  });
 });
 
-test("the agent loads nothing of Prometheus before it is asked for", () => {
-  const loaded = loadedByCommand("agent");
-  expect(loaded.filter((file) => /^prom-client|^src\/agent\/prometheus/.test(file))).toEqual([]);
+test("the command line bundle contains neither the simulator nor its plots", () => {
+  expect(matching(Object.keys(inputs), /^(src\/sim|node_modules\/uplot)\//)).toEqual([]);
 });
 
-test("of prom-client only what is used is in the bundle", () => {
-  const metrics = files.filter(({ sources }) =>
-    sources.some((path) => path.startsWith("node_modules/prom-client/")),
-  );
-  expect(metrics.length).toBe(1);
-  const foreign = /^node_modules\/(@opentelemetry|tdigest|bintrees)\//;
-  expect(metrics[0]?.sources.filter((path) => foreign.test(path))).toEqual([]);
+test("prom-client is imported by file, because its index loads every metric type", () => {
+  const imported = Object.values(inputs).flatMap(({ imports }) => imports.map(({ path }) => path));
+  expect(imported).toContain("prom-client/lib/counter.js");
+  expect(imported).not.toContain("prom-client");
 });
 
-test("an agent loads nothing of HTTP, its page and metrics before it is told to serve them", () => {
-  const loaded = loadedByCommand("agent");
-  expect(loaded).toContain("src/agent/answers/http-service.ts");
-  const foreign = /^(src\/(http|agent\/prometheus)|hono|@hono|prom-client|preact)\//;
-  expect(loaded.filter((file) => foreign.test(file))).toEqual([]);
+/** Runs the built program and returns what it passes to `require`. */
+function requiredBy(...args: string[]): string[] {
+  const script = `const Module = require("node:module");
+    const { require: load } = Module.prototype;
+    Module.prototype.require = function (id) {
+      console.log("require " + id);
+      return load.call(this, id);
+    };
+    process.argv = ${JSON.stringify(["node", "gossipd", ...args])};
+    require("./bin/gossipd.js");`;
+  const { stdout } = spawnSync(process.execPath, ["-e", script], {
+    cwd: packageRoot,
+    encoding: "utf8",
+  });
+  return [...new Set(stdout.match(/(?<=^require ).*/gm))];
+}
+
+function chunksIn(required: readonly string[]): string[] {
+  const names = required.flatMap((id) => /(?<=\/)[a-z]+(?=[\w-]*\.cjs$)/.exec(id) ?? []);
+  return [...new Set(names)].sort();
+}
+
+test("the agent starts from three chunks, and defers unused built-in modules and re2js", () => {
+  const required = requiredBy("agent", "-profile=moon");
+  expect(chunksIn(required)).toEqual(["agent", "main", "shared"]);
+  expect(matching(required, /^(re2js|node:(child_process|zlib|dns\/promises))$/)).toEqual([]);
 });
 
-test("nothing of what answers HTTP requests is loaded before the first one comes", () => {
-  const loaded = loadedBy("src/http/server.ts");
-  expect(loaded).toContain("src/http/server.ts");
-  const foreign = /^(src\/http\/app\.ts|hono|@hono|prom-client|node:http2)/;
-  expect(loaded.filter((file) => foreign.test(file))).toEqual([]);
+test.for(["members", "health"])("%s needs only the entry file", (name) => {
+  expect(chunksIn(requiredBy(name, "-rpc-addr=127.0.0.1:1"))).toEqual(["main"]);
+});
+
+test.for(clients)("%s does not load the agent's chunk", (name) => {
+  expect(chunksIn(requiredBy(name, "-h"))).not.toContain("agent");
 });

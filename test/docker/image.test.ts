@@ -1,6 +1,7 @@
 import { readFileSync } from "node:fs";
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from "vitest";
 import { parseAllDocuments } from "yaml";
+import manifest from "../../package.json" with { type: "json" };
 import { waitUntil } from "../../src/kit/waiting.js";
 import { buildImage, type Host, Hosts, toolsImage } from "./image/hosts.js";
 import { docker, gossipdImage } from "./support/engine.js";
@@ -66,6 +67,24 @@ describe("what is in the image", () => {
     expect(said).not.toContain("rejected: true");
     await waitUntil("it is well", async () => (await host.tries("gossipd", "health")).isWell);
     expect(await host.logs()).not.toContain("Warning");
+  });
+
+  test("contains the manifest of every dependency, for image scanners", async () => {
+    const modules = "/usr/local/lib/gossipd/node_modules";
+    const shell = ["run", "--rm", "--entrypoint", "sh", gossipdImage, "-ec"];
+    const manifests = Object.keys(manifest.dependencies).map((name) => `${name}/package.json`);
+    await docker(...shell, `cd ${modules}; ls ${manifests.join(" ")}`);
+  });
+
+  test("loads external dependencies on demand", async () => {
+    const host = await hosts.start("lazy", { command: ["agent", "-http-addr", "7380"] });
+    await waitUntil("it is healthy", async () => (await host.tries("gossipd", "health")).isWell);
+    expect(await host.exec("gossipd", "members", "-name", "(lazy|other)+")).toContain("alive");
+    expect(await host.exec("gossipd", "members", "-h")).toContain("-format");
+    const scrape = 'fetch("http://127.0.0.1:7380/metrics").then((r) => r.text()).then(console.log)';
+    expect(await host.exec("/usr/local/lib/gossipd/node", "-e", scrape)).toContain(
+      "# TYPE gossipd_",
+    );
   });
 
   test("it needs neither a writable file system nor a capability", async () => {

@@ -1,7 +1,7 @@
 import { type SpawnSyncReturns, spawnSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import manifest from "../../package.json" with { type: "json" };
@@ -30,7 +30,9 @@ beforeAll(() => {
     writeFileSync(join(where, "package.json"), '{"type":"module"}');
   }
   for (const name of [...Object.keys(manifest.dependencies), "@types"]) {
-    symlinkSync(join(root, "node_modules", name), join(installed, "node_modules", name));
+    const link = join(installed, "node_modules", name);
+    mkdirSync(dirname(link), { recursive: true });
+    symlinkSync(join(root, "node_modules", name), link);
   }
 }, 60_000);
 
@@ -38,7 +40,7 @@ afterAll(() => rmSync(folder, { recursive: true }));
 
 test("the package holds programs, declarations, handlers, pages with what they show, and licences alone", () => {
   const wanted =
-    /^(?:LICENSE|README\.md|package\.json|bin\/(?:gossipd\.js|package\.json)|handlers\/(?:lb\/)?[\w-]+\.(?:sh|cfg|conf|json|md)|docs\/[\w-]+\.md|bench\/results\.md|src\/page\/screenshots\/[\w-]+\.png|docker\/.+|dist\/bundle\/THIRD-PARTY\.txt|dist\/bundle\/(?:cli|lib)\/[\w.-]+\.c?js|dist\/bundle\/simulate\/worker\.js|dist\/bundle\/simulate-page\/page\.(?:css|js)|dist\/bundle\/page\/page\.html|dist\/bundle\/gossipd\.1|dist\/bundle\/(?:lib|base|observe)\/[\w-]+\.d\.c?ts)$/;
+    /^(?:LICENSE|README\.md|package\.json|bin\/(?:gossipd\.js|package\.json)|handlers\/(?:lb\/)?[\w-]+\.(?:sh|cfg|conf|json|md)|docs\/[\w-]+\.md|bench\/results\.md|src\/page\/screenshots\/[\w-]+\.png|docker\/.+|dist\/bundle\/THIRD-PARTY\.txt|dist\/bundle\/(?:cli|lib)\/[\w.-]+\.c?js(?:\.map)?|dist\/bundle\/simulate\/worker\.js(?:\.map)?|dist\/bundle\/simulate-page\/page\.(?:css|js)|dist\/bundle\/page\/page\.html|dist\/bundle\/gossipd\.1|dist\/bundle\/(?:lib|base|observe)\/[\w-]+\.d\.c?ts)$/;
   expect(files.filter((path) => !wanted.test(path))).toEqual([]);
   expect(files).toEqual(
     expect.arrayContaining([

@@ -1,0 +1,28 @@
+// Builds dist/bundle, the compiled part of the npm package. Run it from the repository root, after
+// `tsc -b src/lib` has emitted the library's declarations. docs/cost.md has the measurements behind
+// each optimization.
+import { readFileSync, rmSync, writeFileSync } from "node:fs";
+import { bundleCli } from "./cli.js";
+import { writeDeclarations } from "./declarations.js";
+import { bundleLibrary, bundleSimulator, writeManPage } from "./node.js";
+import { bundleReportAssets, bundleStatusPage } from "./pages.js";
+import { bundledPackages, checkDeclared, licenceNotices } from "./third-party.js";
+
+const outdir = "dist/bundle";
+const manifest = JSON.parse(readFileSync("package.json", "utf8"));
+
+rmSync(outdir, { recursive: true, force: true });
+const results = await Promise.all([
+  bundleCli(outdir),
+  bundleLibrary(outdir),
+  bundleSimulator(outdir),
+  bundleReportAssets(outdir),
+  bundleStatusPage(outdir),
+]);
+await writeManPage(outdir, manifest.version);
+writeDeclarations(outdir);
+
+const metafiles = results.flat().map(({ metafile }) => metafile);
+const packages = bundledPackages(metafiles.flatMap(({ inputs }) => Object.keys(inputs)));
+checkDeclared(packages, manifest.dependencies);
+writeFileSync(`${outdir}/THIRD-PARTY.txt`, licenceNotices(packages));

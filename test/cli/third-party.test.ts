@@ -1,0 +1,31 @@
+import { join } from "node:path";
+import { expect, test } from "vitest";
+import { packageRoot } from "../../src/kit/agent-program.js";
+
+const { bundledPackages, checkDeclared } = await import(
+  join(packageRoot, "scripts/build/third-party.js")
+);
+
+const packages = [{ name: "leven", version: "4.1.0" }];
+
+test("finds each bundled package once, including scoped ones", () => {
+  const paths = ["msgpackr/pack.js", "msgpackr/unpack.js", "@pinojs/redact/index.js"].map((path) =>
+    join(packageRoot, "node_modules", path),
+  );
+  expect(bundledPackages(["src/cli/main.ts", ...paths])).toMatchObject([
+    { name: "@pinojs/redact" },
+    { name: "msgpackr" },
+  ]);
+});
+
+test("accepts a bundled package that is pinned to the bundled version", () => {
+  expect(() => checkDeclared(packages, { leven: "4.1.0" })).not.toThrow();
+});
+
+test.for([
+  ["undeclared", {}],
+  ["declared with a range", { leven: "^4.1.0" }],
+  ["pinned to another version", { leven: "4.0.0" }],
+] as const)("rejects a bundled package that is %s", ([, dependencies]) => {
+  expect(() => checkDeclared(packages, dependencies)).toThrow("--save-exact leven@4.1.0");
+});
