@@ -26,8 +26,8 @@ case $* in
   agent* | run*) export GOSSIPD_HEALTH_FILE="$health" ;;
 esac
 
-# One thread compiles and collects garbage: each further one would keep memory of its own. Most other flags of V8
-# cost 25 ms at each start, as Node.js then compiles its own modules again.
-set -- "$home/node" --no-concurrent-recompilation --single-threaded-gc "$home/start.cjs" "$@"
+# Optimizing on the main thread saves 3 MB after ten minutes, because each compiler thread keeps memory of its own.
+# Measure before adding a flag: most V8 flags invalidate the code cache of Node's built-in modules.
+set -- "$home/node" --no-concurrent-recompilation "$home/start.cjs" "$@"
 [ $$ -ne 1 ] || exec "$home/tini" -- "$@"
 exec "$@"
