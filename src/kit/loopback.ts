@@ -71,9 +71,9 @@ export function hasManyAddresses(): Promise<boolean> {
 }
 
 /**
- * Returns a port that is free at `ip` for TCP and UDP, and never the same port twice. Another process
- * can take the port before the caller binds it, so this is only for the demo, which also has to run
- * where 127.0.0.1 is the only loopback address. Tests use {@link freshIp} or port 0.
+ * Returns a port that is free at `ip` for TCP and UDP, and never the same port twice. On a shared address
+ * another process can take the port before the caller binds it, so tests pass an address from
+ * {@link freshNet}. The demo accepts that risk because it also runs where 127.0.0.1 is the only address.
  */
 export async function freePort(ip: string): Promise<number> {
   for (let attempt = 0; attempt < portAttempts; attempt += 1) {

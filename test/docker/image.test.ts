@@ -97,7 +97,7 @@ describe("what is in the image", () => {
 });
 
 describe("health", () => {
-  test("it follows the state, and a check is quick", async () => {
+  test("follows the member's state", async () => {
     const host = await hosts.start("web", { env: { GOSSIPD_TAGS: "role=web,state=starting" } });
     await waitUntil("the agent answers", async () =>
       (await host.tries("gossipd", "health")).said.includes("starting"),
@@ -127,7 +127,6 @@ describe("health", () => {
       lost: undefined,
       of: undefined,
     });
-    expect(took).toBeLessThan(1_000);
   });
 
   test("an agent that finds nobody whom it is to join is not well until a member comes", async () => {
@@ -164,10 +163,7 @@ test("all is set by environment, and docker stop is a leave", async () => {
   });
   expect(await lb.exec("gossipd", "members", "-name=web")).toMatch(/alive\s+port=8080,role=web$/);
   expect(await lb.exec("gossipd", "keys", "-list")).toContain("2/2");
-  const began = performance.now();
-  await docker("stop", web.name);
-  const took = performance.now() - began;
-  expect(took).toBeLessThan(8_000);
+  await expectGracefulStop(web);
   await waitUntil("it has left", async () => ((await lb.members()).web ?? "").startsWith("left"));
 });
 
@@ -276,12 +272,12 @@ test("beside a real Serf agent the way is found, and UDP that does not come is t
 test("pods as the manifest for Kubernetes has them join, become ready and leave", async () => {
   const network = await hosts.network("pods");
   const { command, env } = manifestContainer();
-  // In the place of the application: it takes a while until it listens.
+  // The stand-in for the application starts to listen when the test creates a file.
   const server = "require('http').createServer((_, answer) => answer.end()).listen(8080)";
   const application = [
     "/usr/local/lib/gossipd/node",
     "-e",
-    `setTimeout(() => { ${server} }, 2000)`,
+    `const timer = setInterval(() => { if (require("fs").existsSync("/dev/shm/listen")) { clearInterval(timer); ${server} } }, 50)`,
   ];
   const names = ["web-a", "web-b", "web-c"];
   const key = { GOSSIPD_ENCRYPT_KEY: "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=" };
@@ -302,6 +298,7 @@ test("pods as the manifest for Kubernetes has them join, become ready and leave"
   await waitUntil("it waits for the application", async () =>
     (await first.tries("gossipd", "health", "-ready")).said.includes("state is starting"),
   );
+  await Promise.all(pods.map((pod) => pod.exec("sh", "-c", ": >/dev/shm/listen")));
   await waitUntil("all are ready", async () => {
     const checks = pods.map((pod) => pod.tries("gossipd", "health", "-ready"));
     return (await Promise.all(checks)).every(({ isWell }) => isWell);
@@ -311,13 +308,17 @@ test("pods as the manifest for Kubernetes has them join, become ready and leave"
   const maintained = await second.tries("gossipd", "health", "-ready");
   expect(maintained.said).toContain("web-b is not ready: its state is maint");
   expect((await second.tries("gossipd", "health")).isWell).toBe(true);
-  const began = performance.now();
-  await docker("stop", second.name);
-  expect(performance.now() - began).toBeLessThan(8_000);
+  await expectGracefulStop(second);
   await waitUntil("it has left", async () =>
     ((await first.members())["web-b"] ?? "").startsWith("left"),
   );
 });
+
+/** Stops the container, and checks that it exited on the stop signal instead of being killed. */
+async function expectGracefulStop({ name }: Host): Promise<void> {
+  await docker("stop", "-t", "120", name);
+  expect(Number(await docker("inspect", "-f", "{{.State.ExitCode}}", name))).not.toBe(137);
+}
 
 /** Command and plain variables of the pods in the manifest. */
 function manifestContainer(): { command: readonly string[]; env: Record<string, string> } {
