@@ -10,13 +10,15 @@ const root = import.meta.dirname;
  */
 const longTests = [
   "test/long/**/*.test.ts",
-  "test/agent/{agent-drain,run-application,stuck-agent}.test.ts",
+  "test/agent/{agent-drain,agent-end,run-application,run-terminal,stuck-agent}.test.ts",
   "test/agent/handlers/handler-blocked.test.ts",
   "test/cli/simulate.test.ts",
   "test/handlers/update-block.test.ts",
   "test/lb/{config-store,history,hostile-render,policy-histories,policy-load}.test.ts",
-  "test/serf/{partition,reclaim,return-adversity,return-elsewhere}.test.ts",
-  "test/sim/{balancer,history,mutants,reunion,scenario,swarm}.test.ts",
+  "test/serf/{name-contest,partition,reclaim,return-adversity,return-elsewhere}.test.ts",
+  "test/sim/{balancer,history,isolation,mutants,reunion,scenario,swarm}.test.ts",
+  "test/observe/why.test.ts",
+  "test/swim/group.test.ts",
   "test/{swim,wire}/junk.test.ts",
 ];
 
