@@ -1,6 +1,7 @@
 import { availableParallelism } from "node:os";
 import { relative, resolve } from "node:path";
 import { defineConfig, type Plugin } from "vitest/config";
+import { BaseSequencer, type TestSpecification } from "vitest/node";
 
 const root = import.meta.dirname;
 
@@ -69,9 +70,22 @@ const compiled = {
   isolate: false,
 };
 
+/**
+ * Starts the compatibility tests first. In a fresh clone Vitest orders files by size, which starts these
+ * small but slow files last and leaves the other workers idle at the end.
+ */
+class ReleasesFirst extends BaseSequencer {
+  override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
+    const rank = ({ moduleId }: TestSpecification): number =>
+      moduleId.includes("/test/releases/") ? 0 : 1;
+    return (await super.sort(files)).sort((a, b) => rank(a) - rank(b));
+  }
+}
+
 // No project retries a test: a retry would hide the races that these tests exist to find.
 export default defineConfig({
   test: {
+    sequence: { sequencer: ReleasesFirst },
     coverage: { include: ["src/**/*.{ts,tsx}"], reporter: ["text-summary", "html"] },
     projects: [
       {
