@@ -154,7 +154,7 @@ test("the changes to files are shown as they are after the run as the agent does
     +web1\\t192.0.2.1\\tweb\\tport=8080,role=web
     +web2\\t192.0.2.2\\tweb\\tport=8080,role=web,zone=b
 With hostile tags: exit status 0
-  left as it was before this run: ${dir}/list
+  changed in a private copy only: ${dir}/list
 Warnings: none
 `);
   expect(readFileSync(join(dir, "list"), "utf8").split("\n")).toHaveLength(3);
@@ -198,12 +198,13 @@ describe("the hostile run", () => {
     expect(ids).toEqual(["value-split"]);
   });
 
-  test("removes its test data from a real file when nothing else changed", async () => {
-    const script = 'tee "$DIR/list" | while read -r name _; do : >"$DIR/pool-$name"; done';
-    const { dir, ids, report } = await tried(script);
-    expect(readdirSync(dir).sort()).toEqual(["list", "pool-web1", "pool-web2"]);
-    expect(readFileSync(join(dir, "list"), "utf8")).toBe(report.files[0]?.after);
-    expect(ids).toEqual([]);
+  test("keeps a real file that is named after test data, which another program may have created", async () => {
+    const { dir, report } = await tried('while read -r name _; do : >"$DIR/$name"; done');
+    const named = readdirSync(dir).filter((name) => name.includes(report.hostile?.marker ?? "?"));
+    expect(named).not.toEqual([]);
+    expect(report.hostile?.putBack.left.filter(({ hasTestData }) => hasTestData)).toHaveLength(
+      named.length,
+    );
   });
 
   test("saves the previous content of a real file that is removed", async () => {
@@ -213,7 +214,7 @@ describe("the hostile run", () => {
     expect(readFileSync(report.hostile?.putBack.left[0]?.backup ?? "", "utf8")).toBe("kept\n");
   });
 
-  test("reports test data that is mixed with other changes, and saves the previous content", async () => {
+  test("reports test data in a real file and saves the previous content", async () => {
     const { dir, ids, report, warnings } = await tried('{ cat; echo other; } >>"$DIR/list"');
     expect(ids).toEqual([]);
     expect(await benchText(report, warnings)).toContain(`Action needed: ${dir}/list contains`);

@@ -103,7 +103,7 @@ export async function benchText(
 }
 
 function hostileChangesText({ done, left }: HostileChanges): string {
-  const lines = done.map((path) => `left as it was before this run: ${path}`);
+  const lines = done.map((path) => `changed in a private copy only: ${path}`);
   for (const { backup, path, reason } of left) {
     lines.push(`not reverted: ${path} (${reason})`);
     if (backup !== null) lines.push(`  previous content: ${backup}`);

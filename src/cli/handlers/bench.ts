@@ -24,7 +24,7 @@ import { copyDirectory } from "./directory-copy.js";
 import { type ChangedFile, changesBetween, checkWatchable, folderState } from "./folder-state.js";
 import { HostileMembers, type Mishandling } from "./hostile-members.js";
 import { findOutsideChanges } from "./outside-changes.js";
-import { cleanUpSharedChanges, type SharedChange } from "./shared-changes.js";
+import { describeSharedChanges, type SharedChange } from "./shared-changes.js";
 import { type ScriptTrial, tryOut } from "./trial.js";
 
 /** What a script is tried out with. */
@@ -67,10 +67,10 @@ interface HostileRun {
 
 /** The files that changed during the hostile run. The field names are part of the JSON output. */
 export interface HostileChanges {
-  /** Files that keep no trace of the run: only their private copy changed, or the test data was removed. */
+  /** Files that the script changed only in its private copy of the working directory, by their real paths. */
   readonly done: readonly string[];
   readonly left: readonly SharedChange[];
-  /** Always null, because only test data is removed. Programs that read the JSON output expect the field. */
+  /** Always null, because no file is overwritten. Programs that read the JSON output expect the field. */
   readonly keptIn: string | null;
 }
 
@@ -117,7 +117,7 @@ export async function runBench(task: BenchTask): Promise<BenchReport> {
 
 /**
  * Runs the script with hostile members in a private copy of the working directory, which is then deleted.
- * In the real directories only test data is removed. Other changes could be any program's, and are reported.
+ * Changes to the real directories are only reported, because any program could have made them.
  */
 async function runHostile(task: BenchTask, sources: string[]): Promise<HostileRun | undefined> {
   const { cwd, folders, script, timeout, told } = task;
@@ -145,9 +145,8 @@ async function runHostile(task: BenchTask, sources: string[]): Promise<HostileRu
     ]);
     const mishandling = hostile.findMishandling([trial.output, ...written, ...commands.flat()]);
     const { marker } = hostile;
-    const { cleaned, left } = cleanUpSharedChanges(sharedChanges, sharedBefore, marker);
-    const copied = copyChanges.map((file) => join(cwd, relative(copy, file.path)));
-    const done = [...copied, ...cleaned];
+    const done = copyChanges.map((file) => join(cwd, relative(copy, file.path)));
+    const left = describeSharedChanges(sharedChanges, sharedBefore, marker);
     return { trial, marker, mishandling, putBack: { done, left, keptIn: null }, commands };
   } finally {
     rmSync(scratch, { recursive: true, force: true });

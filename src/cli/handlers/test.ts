@@ -18,7 +18,7 @@ export const handlerTestCommand: Command = {
   usage: "[options] SCRIPT",
   about:
     "Runs a script as the agent would, with the same environment and standard input. No agent is needed. SCRIPT is a command line as in -event-handler, without filters. The script really runs, in the current directory. The report shows its exit status, its output, and the files that changed meanwhile in the current directory and in each -watch-dir. " +
-    "For member and state events, the script then runs again with hostile tags (spaces, glob patterns and commands) in a private copy of the current directory, which is deleted afterwards. The copy is not a sandbox: writes to absolute paths, to parent directories and to files over 1 MiB reach the real files. A change to a watched file is reverted only if it adds nothing but test data. Any other change may be another program's, so it is reported and the file's previous content is saved. " +
+    "For member and state events, the script then runs again with hostile tags (spaces, glob patterns and commands) in a private copy of the current directory, which is deleted afterwards. The copy is not a sandbox: writes to absolute paths, to parent directories and to files over 1 MiB reach the real files. Changes to real files are never reverted, because another program may have made them. They are reported, and the previous content of each watched file is saved. " +
     "The exit code is 0 if the script succeeded without warnings, and 1 otherwise.",
   options: flags({
     "-members FILE":
