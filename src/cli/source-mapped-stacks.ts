@@ -14,7 +14,8 @@ const frameLocation = /^\/([^/]+):(\d+):(\d+)(\)?)$/;
 /** Node's own formatter, which also adds the codes of its errors to the first line. */
 const formatStack = Error.prepareStackTrace;
 
-if (formatStack !== undefined) {
+// `node --frozen-intrinsics` makes the hook read-only.
+if (formatStack !== undefined && !Object.isFrozen(Error)) {
   Error.prepareStackTrace = (error, frames) => {
     const stack: string = formatStack(error, frames);
     try {
