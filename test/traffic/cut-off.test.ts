@@ -150,6 +150,8 @@ describe.skipIf(unable).for(waysToBelieve)(
       const report = stream.report();
       tell(reportLine(report));
       // HAProxy tries elsewhere what waits for an answer, but not what still connects as it marks a server down.
+      const maxInFlight = clients.fresh + clients.kept + clients.post;
+      expect(report.lost.length).toBeLessThanOrEqual(maxInFlight);
       expect(report.lost.filter(({ sent }) => sent > removedAt)).toEqual([]);
       await recovered();
     });

@@ -464,7 +464,7 @@ real.for([
       await haproxy.ask(`set server web/${server?.name} state maint`);
     },
   },
-])("a proxy that is $title is found by the watch and put right", async ({ act }) => {
+])("a proxy that is $title is detected and corrected", async ({ act }) => {
   const [one, two] = [await webServer("web1", 211), await webServer("web2", 212)];
   const haproxy = await running();
   const old = readFileSync(haproxy.place.config, "utf8");

@@ -75,7 +75,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx under load", () => {
     expect(report.lost).toEqual([]);
   });
 
-  test("is reloaded once per change, and loses only idle kept connections, as by hand", async () => {
+  test("is reloaded once per change, and loses only idle kept connections, like a manual reload", async () => {
     const kept = await KeptNginx.start({ ip });
     const [one, two] = await webs(2);
     if (one === undefined || two === undefined) throw new Error("no web servers");
@@ -112,7 +112,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx under load", () => {
       report,
     );
     expect(report.lost.filter(({ how }) => how !== "reused" && how !== "write")).toEqual([]);
-    // How many idle connections a reload hits is chance. A change must cost one reload, as by hand.
+    // How many idle connections a reload hits is chance. A change must cost exactly one reload.
     expect(countReloads(kept.nginx) - reloadsBefore).toBe(2 * reloads);
   });
 

@@ -16,7 +16,7 @@ const count = size(30, 500);
 const up = ["web1", "web2", "web3"];
 const names = Array.from({ length: size(6, 10) }, (_, index) => `web${index + 1}`);
 
-/** After this many deeds the test waits until no stopped server is in service. */
+/** After this many actions the test waits until no stopped server is in service. */
 const checkpointEvery = 10;
 
 describe.skipIf(missingPrograms("haproxy").length > 0)("at random", () => {

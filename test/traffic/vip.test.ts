@@ -198,6 +198,8 @@ backend web
       const { lost } = await moveAddress(to, () => to.track.set(trackValues.preferred));
       // Connections do not move with the address, so each client can lose the one that it has open.
       expect(lost.length).toBeLessThanOrEqual(clients);
+      // The new holder resets such a connection. A timeout would mean that nobody held the address.
+      expect(lost.filter(({ how }) => how === "timeout")).toEqual([]);
       await expectNoMove(to, () => to.track.set(trackValues.normal));
     }
   });
