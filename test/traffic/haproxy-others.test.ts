@@ -3,6 +3,7 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import { until } from "../../src/kit/waiting.js";
 import { ConfigStore } from "../../src/lb/file/config-store.js";
+import { isListening } from "../../src/system/listeners.js";
 import { missingPrograms } from "../support/programs.js";
 import { configFor, desiredOf, Rig } from "./haproxy-rig.js";
 import { memberOf, print, running, webServer, withoutLoss } from "./haproxy-stage.js";
@@ -18,6 +19,8 @@ const reloadedByOther = async ({ masterSocket }: HaproxyPlace, worker: number): 
     const current = /# workers\n(\d+)/.exec(text)?.[1];
     return current !== undefined && Number(current) !== worker;
   });
+  // Until it handles its stop signal, the old worker also answers on the runtime socket.
+  await until("the old worker has stopped listening", async () => !(await isListening(worker)));
 };
 
 /** HAProxy tells its start in whole seconds: only a start in a later second shows that it has read the file. */
