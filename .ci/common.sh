@@ -36,12 +36,6 @@ install_gate_packages() {
     man-db systemd
 }
 
-# A Docker engine turns on filtering of bridged packets, which cuts the links between the tests'
-# network namespaces. The setting outlives the engine.
-disable_bridge_filter() {
-  [ ! -e /proc/sys/net/bridge ] || sysctl -qw net.bridge.bridge-nf-call-iptables=0
-}
-
 # with_report NAME COMMAND...: runs a Vitest command so that its tests count in the summary.
 with_report() {
   "${@:2}" --reporter=default --reporter=json "--outputFile.json=$reports/$1.json"
