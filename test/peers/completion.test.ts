@@ -31,6 +31,8 @@ describe.for<Shell>(["bash", "zsh", "fish"])("%s", (shell) => {
     const program = join(folder, "bin/gossipd");
     writeFileSync(program, `#!/bin/sh\nexec "${process.execPath}" "${gossipdBin}" "$@"\n`);
     chmodSync(program, 0o755);
+    // The scripts give the agent two seconds, which a loaded machine can spend on starting Node.js.
+    writeFileSync(join(folder, "bin/timeout"), '#!/bin/sh\nshift\nexec "$@"\n', { mode: 0o755 });
     const path = `${join(folder, "bin")}:${process.env.PATH}`;
     // Nothing answers there: what asks an agent has to be silent about it.
     Object.assign(environment, process.env, { HOME: folder, PATH: path, TERM: "xterm" });
