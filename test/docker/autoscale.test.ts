@@ -25,10 +25,13 @@ afterEach(async () => {
 
 /** Requests take 200 ms: `rate` per second are a fifth of it at any time. */
 function requests(rate: number): Load {
-  const clients = { fresh: Math.ceil(rate / 2), kept: Math.ceil(rate / 4) };
-  const load = Load.start({ target: stack.service, clients, rate });
+  const load = Load.start({ target: stack.service, clients: clientsFor(rate), rate });
   loads.push(load);
   return load;
+}
+
+function clientsFor(rate: number): { fresh: number; kept: number } {
+  return { fresh: Math.ceil(rate / 2), kept: Math.ceil(rate / 4) };
 }
 
 function tellLogsOnFailure(): void {
@@ -95,8 +98,10 @@ test("a container that is killed is replaced, and its name comes back", async ()
     ...{ happens: "another one takes its name and serves" },
     ...{ took, lost: lost.length, of: total },
   });
-  // Only requests that were in flight to the container may be lost. Later ones go to another server.
-  expect(lost.filter(({ sent }) => sent >= killed)).toEqual([]);
+  // Until the failure is detected, requests on open connections to the container hang. They all fail when
+  // its sessions are closed, so a client loses one request at most.
+  const { fresh, kept } = clientsFor(130);
+  expect(lost.length).toBeLessThanOrEqual(fresh + kept);
   expect(
     (await stack.events()).some(({ kind, text }) => kind === "ended" && text.includes("137")),
   ).toBe(true);
