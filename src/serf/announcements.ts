@@ -4,7 +4,7 @@ import { type Instant, type Millis, seconds } from "../base/units.js";
 import type { JoinResult } from "../swim/join.js";
 import { encodeSerfMessage } from "../wire/serf-codec.js";
 import type { JoinIntent, LamportTime, LeaveIntent } from "../wire/serf-messages.js";
-import type { SerfParts } from "./parts.js";
+import type { SerfParts } from "./context.js";
 
 /*
  * Says which member joins and which leaves, and contradicts members that say that we leave while we stay.

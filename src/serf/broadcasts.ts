@@ -2,7 +2,7 @@ import type { Bytes } from "../base/units.js";
 import { BroadcastQueue } from "../swim/broadcast-queue.js";
 import { copiedTo } from "../swim/scaling.js";
 import { packetRoom, userPartBytes } from "../swim/sender.js";
-import type { SerfGround } from "./ground.js";
+import type { SerfGround } from "./base-context.js";
 import type { Membership } from "./membership.js";
 
 type BroadcastNeeds = SerfGround & { readonly membership: Membership };

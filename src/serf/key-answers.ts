@@ -6,7 +6,7 @@ import { DecodeError, tryDecode } from "../wire/errors.js";
 import { noBytes } from "../wire/plain-bytes.js";
 import { decodeSerfMessage, encodeSerfMessage } from "../wire/serf-codec.js";
 import type { KeyResponse } from "../wire/serf-messages.js";
-import type { SerfGround } from "./ground.js";
+import type { SerfGround } from "./base-context.js";
 
 /** What changes a keyring. */
 export const keyChanges = ["install", "use", "remove"] as const;

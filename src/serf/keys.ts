@@ -5,7 +5,7 @@ import { DecodeError, tryDecode } from "../wire/errors.js";
 import { noBytes } from "../wire/plain-bytes.js";
 import { decodeSerfMessage, encodeSerfMessage } from "../wire/serf-codec.js";
 import type { KeyResponse } from "../wire/serf-messages.js";
-import type { SerfParts } from "./parts.js";
+import type { SerfParts } from "./context.js";
 import { plainQuestion } from "./queries.js";
 
 type KeyAnswer = Pick<KeyResponse, "keys" | "message" | "result">;

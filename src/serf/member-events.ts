@@ -4,8 +4,8 @@ import type { Member, MemberEventKind, VersionRange } from "../base/member.js";
 import { Overlay } from "../base/overlay.js";
 import type { Timers } from "../base/timers.js";
 import type { Instant, Millis } from "../base/units.js";
+import type { SerfGround } from "./base-context.js";
 import type { LastTold, Presence } from "./events.js";
-import type { SerfGround } from "./ground.js";
 import { sameTags } from "./tags.js";
 
 /** What became of a member, as {@link Membership} sees it. */

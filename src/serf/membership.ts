@@ -4,7 +4,7 @@ import type { Instant } from "../base/units.js";
 import type { SwimMember } from "../swim/member.js";
 import type { PreparedEntries } from "../swim/member-store.js";
 import type { JoinIntent, LamportTime, LeaveIntent } from "../wire/serf-messages.js";
-import type { SerfGround } from "./ground.js";
+import type { SerfGround } from "./base-context.js";
 import { IntentBuffer } from "./intents.js";
 import type { MemberEvents } from "./member-events.js";
 import { type LeaveRumour, type MembershipRecord, memberOf } from "./membership-record.js";

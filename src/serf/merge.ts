@@ -3,8 +3,8 @@ import { isGone } from "../swim/member.js";
 import { encodeSerfMessage } from "../wire/serf-codec.js";
 import type { LamportTime, SentSerfPushPull, SerfPushPull } from "../wire/serf-messages.js";
 import { handleLeaveIntent, handleOwnStatus } from "./announcements.js";
+import type { SerfParts } from "./context.js";
 import { successor } from "./lamport.js";
-import type { SerfParts } from "./parts.js";
 
 /*
  * Serf's part of a push/pull: clocks, statuses and recent user events.

@@ -5,7 +5,7 @@ import { type Bytes, type Instant, type Millis, minutes, seconds } from "../base
 import { DecodeError, tryDecode } from "../wire/errors.js";
 import { decodeSerfMessage } from "../wire/serf-codec.js";
 import { encodeText } from "../wire/text.js";
-import type { SerfParts } from "./parts.js";
+import type { SerfParts } from "./context.js";
 import { plainQuestion, type RunningQuery } from "./queries.js";
 import type { KnownRival } from "./rivals.js";
 

@@ -9,8 +9,8 @@ import {
   type QueryMessage,
   type QueryResponse,
 } from "../wire/serf-messages.js";
+import type { SerfGround } from "./base-context.js";
 import type { Broadcasts } from "./broadcasts.js";
-import type { SerfGround } from "./ground.js";
 import type { QueryInbox } from "./query-inbox.js";
 
 type QueryNeeds = SerfGround & { readonly broadcasts: Broadcasts; readonly inbox: QueryInbox };

@@ -3,7 +3,7 @@ import type { Bytes, Instant } from "../base/units.js";
 import { DecodeError, tryDecode } from "../wire/errors.js";
 import { decodeFilter } from "../wire/serf-codec.js";
 import { flagAck, flagNoBroadcast, type QueryMessage } from "../wire/serf-messages.js";
-import type { SerfGround } from "./ground.js";
+import type { SerfGround } from "./base-context.js";
 import { InternalQueries, isInternal } from "./internal-queries.js";
 import { expressionCost, PatternCache } from "./pattern.js";
 import { type QueryOrigin, type ReplyParts, sendAck, sendResponse } from "./query-replies.js";

@@ -5,7 +5,7 @@ import type { Bytes } from "../base/units.js";
 import { isIp } from "../wire/plain-bytes.js";
 import { encodeSerfMessage } from "../wire/serf-codec.js";
 import { flagAck, type QueryMessage, type RelayMessage } from "../wire/serf-messages.js";
-import type { SerfGround } from "./ground.js";
+import type { SerfGround } from "./base-context.js";
 import type { Membership } from "./membership.js";
 
 /*

@@ -5,7 +5,7 @@ import { repeat } from "../base/timers.js";
 import type { Instant } from "../base/units.js";
 import { encodeSerfMessage } from "../wire/serf-codec.js";
 import type { LeaveIntent } from "../wire/serf-messages.js";
-import type { SerfParts } from "./parts.js";
+import type { SerfParts } from "./context.js";
 
 /** Forgets members that have been gone for too long, and tries to find the others again. */
 export function startReaper(parts: SerfParts, now: Instant): void {

@@ -1,5 +1,5 @@
 import type { LamportTime, QueryMessage, UserEventMessage } from "../wire/serf-messages.js";
-import type { SerfGround } from "./ground.js";
+import type { SerfGround } from "./base-context.js";
 import type { LamportClock } from "./lamport.js";
 
 /** Everything of one Lamport time, by what tells one thing from the other. */

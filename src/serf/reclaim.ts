@@ -3,8 +3,8 @@ import { type Instant, type Millis, seconds } from "../base/units.js";
 import type { Rival } from "../swim/host.js";
 import type { FormerPlace } from "../swim/local-member.js";
 import { isGone } from "../swim/member.js";
+import type { SerfParts } from "./context.js";
 import { NameContest, type Opinion, pollMembers } from "./name-contest.js";
-import type { SerfParts } from "./parts.js";
 import { isWorthAsking, type KnownRival, Rivals } from "./rivals.js";
 
 /** Waits before the members are asked (again) where they hold us, in gossip intervals. */

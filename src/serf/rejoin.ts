@@ -2,7 +2,7 @@ import type { Address } from "../base/address.js";
 import { formatAddress, sameAddress } from "../base/address.js";
 import { intBelow, shuffle } from "../base/random.js";
 import type { Instant } from "../base/units.js";
-import type { SerfParts } from "./parts.js";
+import type { SerfParts } from "./context.js";
 
 type KnownNode = { readonly name: string; readonly address: Address };
 

@@ -5,7 +5,7 @@ import type { Log } from "../base/log.js";
 import { shuffle } from "../base/random.js";
 import { type Instant, type Millis, seconds } from "../base/units.js";
 import { joinGroups } from "./announcements.js";
-import type { SerfParts } from "./parts.js";
+import type { SerfParts } from "./context.js";
 
 /** Where members are found: a DNS name, the local network, or anything else that knows addresses. */
 export interface SeedSource {

@@ -1,4 +1,4 @@
-import type { SerfParts } from "./parts.js";
+import type { SerfParts } from "./context.js";
 
 /** Numbers about a member, for `info`. */
 export type SerfStats = Readonly<ReturnType<typeof statsOf>>;

@@ -10,9 +10,9 @@ import { decodeAckPayload, decodeSerfMessage, encodeAckPayload } from "../wire/s
 import type { SerfMessage } from "../wire/serf-messages.js";
 import { handleLeaveIntent } from "./announcements.js";
 import type { BroadcastKind, Broadcasts } from "./broadcasts.js";
+import type { SerfParts } from "./context.js";
 import type { Membership } from "./membership.js";
 import { encodeState, mergeState } from "./merge.js";
-import type { SerfParts } from "./parts.js";
 import { forwardReply } from "./query-replies.js";
 import { Reclaim } from "./reclaim.js";
 import { encodeOwnTags } from "./tags.js";

@@ -5,9 +5,9 @@ import { noBytes } from "../wire/plain-bytes.js";
 import { encodeSerfMessage } from "../wire/serf-codec.js";
 import type { EventSlot, UserEventMessage } from "../wire/serf-messages.js";
 import { decodeText, encodeText } from "../wire/text.js";
+import type { SerfGround } from "./base-context.js";
 import type { Broadcasts } from "./broadcasts.js";
 import type { UserEvent } from "./events.js";
-import type { SerfGround } from "./ground.js";
 import { type CoalescePeriods, CoalesceWindow } from "./member-events.js";
 import { noteDropped, RecentTimes } from "./recent-times.js";
 

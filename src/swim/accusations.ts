@@ -1,5 +1,6 @@
 import type { Instant } from "../base/units.js";
 import type { Dead, Suspect } from "../wire/swim-messages.js";
+import type { Parts } from "./context.js";
 import { silentProbeIntervals } from "./isolation.js";
 import {
   type ClaimContext,
@@ -9,7 +10,6 @@ import {
   type SwimMember,
 } from "./member.js";
 import type { Gone } from "./observation.js";
-import type { Parts } from "./parts.js";
 import { minSuspicion } from "./scaling.js";
 import { Suspicion, type SuspicionBounds } from "./suspicion.js";
 

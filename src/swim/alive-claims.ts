@@ -2,6 +2,7 @@ import { formatAddress, sameAddress, sameBytes } from "../base/address.js";
 import type { Bytes, Instant } from "../base/units.js";
 import { isIp, noBytes } from "../wire/plain-bytes.js";
 import type { Alive } from "../wire/swim-messages.js";
+import type { Parts } from "./context.js";
 import type { Host } from "./host.js";
 import {
   type ClaimContext,
@@ -11,7 +12,6 @@ import {
   nodeNameFault,
   type SwimMember,
 } from "./member.js";
-import type { Parts } from "./parts.js";
 
 /*
  * What follows from the claim that a member is alive: whether we believe it, and whether it is a join then.

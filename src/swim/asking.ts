@@ -1,7 +1,7 @@
 import { type Address, sameAddress } from "../base/address.js";
 import type { Instant } from "../base/units.js";
 import type { Ping } from "../wire/swim-messages.js";
-import { type Ground, pickOthers } from "./ground.js";
+import { type Ground, pickOthers } from "./base-context.js";
 import type { Sender } from "./sender.js";
 import type { Streams } from "./streams.js";
 

@@ -1,6 +1,6 @@
 import type { Instant, Millis } from "../base/units.js";
+import type { Parts } from "./context.js";
 import type { KnownMember, SwimMember } from "./member.js";
-import type { Parts } from "./parts.js";
 import { packetRoom } from "./sender.js";
 
 /**

@@ -3,7 +3,7 @@ import { setNewest } from "../base/collections.js";
 import { type Instant, minutes } from "../base/units.js";
 import type { Alive } from "../wire/swim-messages.js";
 import { type Asking, askAtEach } from "./asking.js";
-import type { Ground } from "./ground.js";
+import type { Ground } from "./base-context.js";
 import type { KnownMember, SwimMember } from "./member.js";
 
 /** Members that are asked for at one time; claims about more are dropped, and come again. */

@@ -1,7 +1,7 @@
 import type { Instant } from "../base/units.js";
 import { deadClaim } from "./accusations.js";
+import type { Parts } from "./context.js";
 import { type PrivateVerdict, silentProbeIntervals } from "./isolation.js";
-import type { Parts } from "./parts.js";
 import { exchangeWithAnyMember } from "./push-pull.js";
 
 /** A privately dead member that misses this many pings while we are connected is really dead. */

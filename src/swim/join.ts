@@ -1,6 +1,6 @@
 import type { Address } from "../base/address.js";
 import type { Instant } from "../base/units.js";
-import type { Parts } from "./parts.js";
+import type { Parts } from "./context.js";
 import { exchange } from "./push-pull.js";
 
 /** How a join ended; it succeeded if any member was contacted. */

@@ -4,7 +4,7 @@ import type { Bytes, Instant } from "../base/units.js";
 import { maxMetaBytes } from "../wire/limits.js";
 import { noBytes } from "../wire/plain-bytes.js";
 import type { Alive, PushedMember } from "../wire/swim-messages.js";
-import type { Ground } from "./ground.js";
+import type { Ground } from "./base-context.js";
 import type { ClaimSource } from "./host.js";
 import type { KnownMember, SwimMember } from "./member.js";
 import type { Sender } from "./sender.js";

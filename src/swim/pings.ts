@@ -3,9 +3,9 @@ import { type Bytes, type Instant, type Millis, seconds } from "../base/units.js
 import { isIp } from "../wire/plain-bytes.js";
 import type { IndirectPing, Ping } from "../wire/swim-messages.js";
 import { deadClaim } from "./accusations.js";
+import type { Parts } from "./context.js";
 import { Conflicts } from "./inquiries.js";
 import { isGone } from "./member.js";
-import type { Parts } from "./parts.js";
 import { exchange } from "./push-pull.js";
 import type { SendReply } from "./streams.js";
 

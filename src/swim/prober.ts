@@ -1,10 +1,10 @@
 import { type Address, formatAddress, sameAddress } from "../base/address.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
 import { handleSuspect, suspectClaim } from "./accusations.js";
-import { pickOthers } from "./ground.js";
+import { pickOthers } from "./base-context.js";
+import type { Parts } from "./context.js";
 import { type KnownMember, understands } from "./member.js";
 import type { TroubledProbe } from "./observation.js";
-import type { Parts } from "./parts.js";
 import type { Refusals } from "./refusals.js";
 import type { Dialled } from "./streams.js";
 

@@ -3,10 +3,10 @@ import type { Bytes, Instant, Millis } from "../base/units.js";
 import type { PushedMember, PushPullMessage, SentStreamMessage } from "../wire/swim-messages.js";
 import { handleDead, handleSuspect, suspectClaim } from "./accusations.js";
 import { handleAlive, isSound } from "./alive-claims.js";
-import { noteFault, pickOthers } from "./ground.js";
+import { noteFault, pickOthers } from "./base-context.js";
+import type { Parts } from "./context.js";
 import type { ClaimSource } from "./host.js";
 import { asPushed, isGone, type SwimMember } from "./member.js";
-import type { Parts } from "./parts.js";
 import { pushPullInterval } from "./scaling.js";
 import type { SendReply, StreamOutcome } from "./streams.js";
 

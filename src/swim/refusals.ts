@@ -2,9 +2,9 @@ import { type Address, sameAddress } from "../base/address.js";
 import type { Instant, Millis } from "../base/units.js";
 import type { Suspect } from "../wire/swim-messages.js";
 import { deadClaim, declareDead, handleSuspect, suspectClaim } from "./accusations.js";
-import { pickOthers } from "./ground.js";
+import { pickOthers } from "./base-context.js";
+import type { Parts } from "./context.js";
 import type { MemberRecord } from "./member.js";
-import type { Parts } from "./parts.js";
 import { isConclusive, type Suspicion } from "./suspicion.js";
 
 /** Suspects that are looked at, or were and may be again; beyond, others are left to Lifeguard. */

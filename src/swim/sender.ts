@@ -4,9 +4,9 @@ import { compoundOverheadBytes, compoundPartBytes, packCompound } from "../wire/
 import { envelopeOverheadBytes, type PacketSealing, sealPacket } from "../wire/envelope.js";
 import { encodePacketMessage } from "../wire/packet.js";
 import type { Claim, IndirectPing, PacketMessage, Ping } from "../wire/swim-messages.js";
+import type { Ground } from "./base-context.js";
 import type { SwimConfig } from "./config.js";
 import { add, type PacketKind, packetKindOf } from "./counters.js";
-import type { Ground } from "./ground.js";
 import { type SwimMember, understands } from "./member.js";
 
 const none: readonly Bytes[] = [];

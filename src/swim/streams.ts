@@ -2,8 +2,8 @@ import { type Address, formatAddress } from "../base/address.js";
 import type { Bytes, Instant } from "../base/units.js";
 import { StreamReader, sealStream } from "../wire/stream.js";
 import type { ErrorMessage, SentStreamMessage, StreamMessage } from "../wire/swim-messages.js";
+import { type Ground, noteFault } from "./base-context.js";
 import { add } from "./counters.js";
-import { type Ground, noteFault } from "./ground.js";
 import type { StreamId } from "./host.js";
 
 /** Connections of others that are open at once. */

@@ -1,5 +1,5 @@
 import { type Instant, type Millis, seconds } from "../base/units.js";
-import type { Ground } from "./ground.js";
+import type { Ground } from "./base-context.js";
 
 /** So many members may come between two exchanges without being a surge. */
 const fewArrivals = 2;

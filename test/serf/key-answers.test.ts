@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
 import type { Bytes } from "../../src/base/units.js";
+import type { SerfParts } from "../../src/serf/context.js";
 import { changeKeys, listKeys } from "../../src/serf/key-answers.js";
-import type { SerfParts } from "../../src/serf/parts.js";
 import { Keyring } from "../../src/wire/keyring.js";
 import { decodeSerfMessage, encodeSerfMessage } from "../../src/wire/serf-codec.js";
 import type { KeyResponse } from "../../src/wire/serf-messages.js";

@@ -1,9 +1,9 @@
 import type { Address } from "../../src/base/address.js";
 import { SeededRandom } from "../../src/base/random.js";
 import type { Bytes, Instant, Millis } from "../../src/base/units.js";
+import type { SerfHost } from "../../src/serf/base-context.js";
 import type { SerfConfig } from "../../src/serf/config.js";
 import type { MemberEvent, SerfEvent, SerfOutput } from "../../src/serf/events.js";
-import type { SerfHost } from "../../src/serf/ground.js";
 import { Serf } from "../../src/serf/serf.js";
 import {
   compactSnapshot,

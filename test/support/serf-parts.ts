@@ -1,8 +1,8 @@
 import { SeededRandom } from "../../src/base/random.js";
+import { createSerfGround } from "../../src/serf/base-context.js";
 import { type SerfConfig, serfDefaults } from "../../src/serf/config.js";
-import { createSerfGround } from "../../src/serf/ground.js";
+import type { SerfParts } from "../../src/serf/context.js";
 import { MemberEvents } from "../../src/serf/member-events.js";
-import type { SerfParts } from "../../src/serf/parts.js";
 import { profiles } from "../../src/swim/config.js";
 import { noBytes } from "../../src/wire/plain-bytes.js";
 import { peerAddress } from "./lone-serf.js";

@@ -2,9 +2,9 @@ import { describe, expect, test } from "vitest";
 import { mapped } from "../../src/base/address.js";
 import { handleDead, handleSuspect } from "../../src/swim/accusations.js";
 import { handleAlive } from "../../src/swim/alive-claims.js";
-import { createGround } from "../../src/swim/ground.js";
+import { createGround } from "../../src/swim/base-context.js";
+import { createParts } from "../../src/swim/context.js";
 import { Members } from "../../src/swim/members.js";
-import { createParts } from "../../src/swim/parts.js";
 import { decodePacket } from "../../src/wire/packet.js";
 import type { Dead, PacketMessage, Suspect } from "../../src/wire/swim-messages.js";
 import {

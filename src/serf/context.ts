@@ -1,8 +1,8 @@
 import type { Delegate, Host } from "../swim/host.js";
 import { Swim } from "../swim/swim.js";
+import { createSerfGround, type SerfGround, type SerfHost } from "./base-context.js";
 import { Broadcasts } from "./broadcasts.js";
 import type { SerfConfig } from "./config.js";
-import { createSerfGround, type SerfGround, type SerfHost } from "./ground.js";
 import { successor } from "./lamport.js";
 import { MemberEvents } from "./member-events.js";
 import { Membership } from "./membership.js";

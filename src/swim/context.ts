@@ -1,6 +1,6 @@
 import type { Instant } from "../base/units.js";
 import { Asking } from "./asking.js";
-import type { Ground } from "./ground.js";
+import type { Ground } from "./base-context.js";
 import { Inquiries } from "./inquiries.js";
 import { LocalMember } from "./local-member.js";
 import { Sender } from "./sender.js";
