@@ -4,7 +4,7 @@ import { type Instant, type Millis, seconds } from "../base/units.js";
 import type { JoinResult } from "../swim/join.js";
 import { encodeSerfMessage } from "../wire/serf-codec.js";
 import type { JoinIntent, LamportTime, LeaveIntent } from "../wire/serf-messages.js";
-import type { SerfParts } from "./context.js";
+import type { SerfContext } from "./context.js";
 
 /*
  * Says which member joins and which leaves, and contradicts members that say that we leave while we stay.
@@ -15,13 +15,13 @@ const patience: Millis = seconds(1);
 
 /** As {@link Serf.join}. */
 export function joinGroups(
-  parts: SerfParts,
+  ctx: SerfContext,
   now: Instant,
   targets: readonly Address[],
   replay: boolean,
   done: (result: JoinResult) => void,
 ): void {
-  const { own, swim } = parts;
+  const { own, swim } = ctx;
   // A source of seeds may answer in an input that has not passed Serf.
   own.now = now;
   if (own.state !== "alive") throw new OperatorError("Serf can't Join after Leave or Shutdown");
@@ -29,13 +29,13 @@ export function joinGroups(
   swim.join(now, targets, (result) => {
     if (!replay) own.joinsIgnoringOld -= 1;
     // Serf announces it all the same, and a member that hears that last takes our leave for a failure.
-    if (own.state === "alive" && result.contacted > 0) announceJoin(parts, own.now);
+    if (own.state === "alive" && result.contacted > 0) announceJoin(ctx, own.now);
     done(result);
   });
 }
 
 /** Says that we are here, later than anything that was heard. */
-function announceJoin({ broadcasts, clocks, config, membership }: SerfParts, now: Instant): void {
+function announceJoin({ broadcasts, clocks, config, membership }: SerfContext, now: Instant): void {
   const intent: JoinIntent = { kind: "join", ltime: clocks.member.time, node: config.name };
   membership.handleJoinIntent(now, intent);
   broadcasts.add("intent", encodeSerfMessage(intent));
@@ -46,8 +46,8 @@ function announceJoin({ broadcasts, clocks, config, membership }: SerfParts, now
  * in which we still answer, until all have heard it. If gossip does not finish in time we only warn,
  * as the newest Serf does.
  */
-export function leaveGroup(parts: SerfParts, now: Instant, done: () => void): void {
-  const { config, log, memberEvents, own, recorder, swim, timers, userEvents } = parts;
+export function leaveGroup(ctx: SerfContext, now: Instant, done: () => void): void {
+  const { config, log, memberEvents, own, recorder, swim, timers, userEvents } = ctx;
   if (own.state === "leaving") throw new OperatorError("Leave already in progress");
   if (own.state === "left") {
     done();
@@ -61,7 +61,7 @@ export function leaveGroup(parts: SerfParts, now: Instant, done: () => void): vo
     memberEvents.flush(end);
     done();
   };
-  announceLeave(parts, now, { node: config.name, prune: false }, (then, intentInTime) => {
+  announceLeave(ctx, now, { node: config.name, prune: false }, (then, intentInTime) => {
     if (!intentInTime) log.warn({}, "timeout while waiting for graceful leave");
     swim.leave(then, config.broadcastTimeout, (claimInTime) => {
       if (!claimInTime) log.warn({}, "timeout waiting for leave broadcast");
@@ -78,12 +78,12 @@ export function leaveGroup(parts: SerfParts, now: Instant, done: () => void): vo
  * the one that is still here is not told, and so treated as leaving for ever.
  */
 export function announceLeave(
-  parts: SerfParts,
+  ctx: SerfContext,
   now: Instant,
   { node, prune }: Pick<LeaveIntent, "node" | "prune">,
   done: (now: Instant, inTime: boolean) => void,
 ): void {
-  const { broadcasts, clocks, config, membership, own, swim, timers } = parts;
+  const { broadcasts, clocks, config, membership, own, swim, timers } = ctx;
   const deadline = now + config.broadcastTimeout;
   let over = false;
   const conclude = (then: Instant, inTime: boolean): void => {
@@ -95,7 +95,7 @@ export function announceLeave(
   const finished = (): void => timers.at(own.now, (then) => conclude(then, true));
   const intent: LeaveIntent = { kind: "leave", ltime: clocks.member.time, node, prune };
   const hasListeners = membership.hasOthersHere();
-  handleLeaveIntent(parts, now, intent);
+  handleLeaveIntent(ctx, now, intent);
   if (hasListeners) broadcasts.add("intent", encodeSerfMessage(intent), finished);
   else finished();
   const watchAfter = (then: Instant): void => {
@@ -114,24 +114,24 @@ export function announceLeave(
  * this life or in one that the snapshot remembers, it was said in our name: that we leave, and gossip
  * has missed us. Serf lets it stand. A join that is under way is given the time to say so itself.
  */
-export function handleOwnStatus(parts: SerfParts, now: Instant, ltime: LamportTime): void {
-  const { config, log, membership, staying, timers } = parts;
+export function handleOwnStatus(ctx: SerfContext, now: Instant, ltime: LamportTime): void {
+  const { config, log, membership, staying, timers } = ctx;
   const said = (): LamportTime => membership.statusLtime(config.name) ?? 0;
   if (ltime <= Math.max(said(), config.snapshot?.clock ?? 0)) return;
   timers.at(now + patience, (then) => {
     if (!staying() || said() > ltime) return;
     log.debug({ ltime }, "Refuting what was said of us");
-    announceJoin(parts, then);
+    announceJoin(ctx, then);
   });
 }
 
 /** Takes in that a member leaves; true if others should hear of it. */
-export function handleLeaveIntent(parts: SerfParts, now: Instant, intent: LeaveIntent): boolean {
-  const { log, membership } = parts;
-  const verdict = membership.handleLeaveIntent(now, intent, parts.staying());
+export function handleLeaveIntent(ctx: SerfContext, now: Instant, intent: LeaveIntent): boolean {
+  const { log, membership } = ctx;
+  const verdict = membership.handleLeaveIntent(now, intent, ctx.staying());
   if (verdict === "refute") {
     log.debug({ ltime: intent.ltime }, "Refuting an older leave intent");
-    announceJoin(parts, now);
+    announceJoin(ctx, now);
   }
   return verdict === "spread";
 }

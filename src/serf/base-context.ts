@@ -1,5 +1,6 @@
 import type { Log } from "../base/log.js";
 import { type Meter, noMeter } from "../base/meter.js";
+import type { Random } from "../base/random.js";
 import { TimerQueue, type Timers } from "../base/timers.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
 import type { Host } from "../swim/host.js";
@@ -54,12 +55,48 @@ export class OwnState {
   }
 }
 
-/** What every part of one Serf machine stands on. A part that calls another one adds it to this type. */
-export interface SerfGround extends Readonly<ReturnType<typeof createSerfGround>> {
+/**
+ * The configuration, clocks and host services of one Serf node.
+ *
+ * `SerfContext` in context.ts adds the shared components. Those components depend on this
+ * interface instead, plus the other components that they call, because context.ts imports them.
+ */
+export interface SerfBaseContext {
+  readonly config: SerfConfig;
+  /** This node's mutable state, including the outputs that the driver has yet to drain. */
+  readonly own: OwnState;
+  /** The Lamport clocks for join and leave intents, user events and queries. */
+  readonly clocks: Readonly<Record<"member" | "event" | "query", LamportClock>>;
+  /** The sink for Serf's telemetry. */
+  readonly meter: Meter;
+  readonly random: Random;
+  readonly log: Log;
+  /** The timers of both Serf and SWIM. The driver waits for the earliest. */
+  readonly timers: TimerQueue;
+  readonly counters: SerfCounters;
+  /** The Vivaldi network coordinates of this node and its peers. */
+  readonly coordinates: CoordinateClient;
+  /** Emits the records for the snapshot file. Undefined if no snapshot is configured. */
+  readonly recorder: SnapshotRecorder | undefined;
+  /** The SWIM layer. It is created last, so component constructors must not use it. */
   readonly swim: Swim;
+  /** Persists the keyring if the host supports that; see {@link SerfHost.saveKeyring}. */
+  readonly saveKeyring: (keys: readonly Bytes[]) => void;
+  /** Returns the duration of `count` gossip intervals. */
+  readonly rounds: (count: number) => Millis;
+  /** Returns false once this node has started to leave or has lost a name conflict. */
+  readonly staying: () => boolean;
+  /** Queues an event for delivery to handlers, RPC streams and library users. */
+  readonly emit: (event: SerfEvent) => void;
+  /** Reports a membership change to the host immediately, before events are coalesced. */
+  readonly noteChange: () => void;
 }
 
-export function createSerfGround(config: SerfConfig, host: SerfHost) {
+/** Creates everything but `swim`, which needs the other components as its delegate. */
+export function createSerfBaseContext(
+  config: SerfConfig,
+  host: SerfHost,
+): Omit<SerfBaseContext, "swim"> {
   const { name, snapshot } = config;
   const { meter = noMeter, random } = host;
   const own = new OwnState(config.tags);
@@ -81,15 +118,11 @@ export function createSerfGround(config: SerfConfig, host: SerfHost) {
     coordinates: new CoordinateClient(name, random),
     recorder: snapshot && new SnapshotRecorder(snapshot, clocks.member, record),
     saveKeyring: (keys: readonly Bytes[]): void => host.saveKeyring?.(keys),
-    /** The time of `count` gossip intervals. */
     rounds: (count: number): Millis => count * config.timing.gossipInterval,
-    /** False as soon as we begin to leave, or give up our name. */
     staying: () => own.state === "alive" && !own.stopped,
-    /** Tells users: handlers, streams and programs. */
     emit(event: SerfEvent): void {
       own.outbox.push({ kind: "event", event });
     },
-    /** What is known of the members has changed; at once, before events are collected. */
     noteChange(): void {
       own.seeds?.noteChange(own.now);
       host.noteChange?.();

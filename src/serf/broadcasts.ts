@@ -2,10 +2,10 @@ import type { Bytes } from "../base/units.js";
 import { BroadcastQueue } from "../swim/broadcast-queue.js";
 import { copiedTo } from "../swim/scaling.js";
 import { packetRoom, userPartBytes } from "../swim/sender.js";
-import type { SerfGround } from "./base-context.js";
+import type { SerfBaseContext } from "./base-context.js";
 import type { Membership } from "./membership.js";
 
-type BroadcastNeeds = SerfGround & { readonly membership: Membership };
+type BroadcastNeeds = SerfBaseContext & { readonly membership: Membership };
 
 /** What Serf gossips, the most important first. */
 const broadcastKinds = ["intent", "query", "event"] as const;
@@ -24,22 +24,22 @@ const queueNames = { intent: "Intent", query: "Query", event: "Event" } as const
 
 /** Serf's three queues of messages to gossip. */
 export class Broadcasts {
-  readonly #parts: BroadcastNeeds;
+  readonly #ctx: BroadcastNeeds;
   /**
    * Each holds at most twice what the check leaves in it: a flood between two checks is cut then.
    * Nothing in it is longer than a packet.
    */
   readonly #queues: Readonly<Record<BroadcastKind, BroadcastQueue>>;
 
-  constructor(parts: BroadcastNeeds) {
-    this.#parts = parts;
-    const { config } = parts;
+  constructor(ctx: BroadcastNeeds) {
+    this.#ctx = ctx;
+    const { config } = ctx;
     const { maxQueueDepth, timing } = config;
     const population = (): number =>
-      copiedTo({ known: parts.membership.size, here: parts.swim.members.here }, config);
+      copiedTo({ known: ctx.membership.size, here: ctx.swim.members.here }, config);
     const queue = (retransmitMult: number): BroadcastQueue => {
       const made = new BroadcastQueue({ retransmitMult, population, capacity: 2 * maxQueueDepth });
-      made.onAdd = () => parts.swim.noteBroadcast();
+      made.onAdd = () => ctx.swim.noteBroadcast();
       return made;
     };
     this.#queues = {
@@ -78,7 +78,7 @@ export class Broadcasts {
    * Serf also queues what no packet can hold, and keeps it until the queue overflows.
    */
   add(kind: BroadcastKind, message: Bytes, finished?: () => void): void {
-    const { config, counters, log } = this.#parts;
+    const { config, counters, log } = this.#ctx;
     if (message.length > packetRoom(config) - userPartBytes) {
       counters.unsendable += 1;
       log.warn({ kind, bytes: message.length }, "message too long for a packet not gossiped");
@@ -92,7 +92,7 @@ export class Broadcasts {
   take(overhead: number, budget: number): Bytes[] {
     const taken: Bytes[] = [];
     if (!this.waiting) return taken;
-    const { meter } = this.#parts;
+    const { meter } = this.#ctx;
     let left = budget;
     for (const kind of broadcastKinds) {
       for (const message of this.#queues[kind].take(overhead, left)) {
@@ -106,7 +106,7 @@ export class Broadcasts {
 
   /** Warns of long queues and cuts those that are too long. */
   checkDepth(): void {
-    const { config, log, meter } = this.#parts;
+    const { config, log, meter } = this.#ctx;
     const { queueDepthWarning, maxQueueDepth } = config;
     for (const kind of broadcastKinds) {
       const queue = this.#queues[kind];

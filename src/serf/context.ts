@@ -1,6 +1,6 @@
 import type { Delegate, Host } from "../swim/host.js";
 import { Swim } from "../swim/swim.js";
-import { createSerfGround, type SerfGround, type SerfHost } from "./base-context.js";
+import { createSerfBaseContext, type SerfBaseContext, type SerfHost } from "./base-context.js";
 import { Broadcasts } from "./broadcasts.js";
 import type { SerfConfig } from "./config.js";
 import { successor } from "./lamport.js";
@@ -12,49 +12,62 @@ import { QueryInbox } from "./query-inbox.js";
 import { UserEvents } from "./user-events.js";
 
 /**
- * The parts of one Serf machine that others call. Each is given this object, and its own type says which of them
- * it may use. It takes them when it handles an input: while it is made, the parts after it are not there.
+ * The state and components that the protocol code of one Serf node shares.
+ *
+ * Every component receives this same object, typed as the subset that it may use. A constructor
+ * must not read other components from it, because they may not have been created yet.
  */
-export interface SerfParts extends SerfGround {
+export interface SerfContext extends SerfBaseContext {
+  /** Coalesces membership changes into member events. */
   readonly memberEvents: MemberEvents;
+  /** The member table with Serf's statuses, derived from SWIM's states and from intents. */
   readonly membership: Membership;
+  /** The broadcast queues for intents, user events and queries. */
   readonly broadcasts: Broadcasts;
+  /** Sends, deduplicates and delivers user events. */
   readonly userEvents: UserEvents;
+  /** The queries that this node has started, and their responses. */
   readonly queries: Queries;
+  /** The queries that this node has received. */
   readonly inbox: QueryInbox;
 }
 
-export function assemble(
+/**
+ * Creates the context of one node and restores its Lamport clocks from the snapshot.
+ *
+ * `createDelegate` is passed in because swim-delegate.ts depends on this file.
+ */
+export function createSerfContext(
   config: SerfConfig,
   host: SerfHost,
-  delegateOf: (parts: SerfParts) => Delegate,
-): SerfParts {
+  createDelegate: (ctx: SerfContext) => Delegate,
+): SerfContext {
   // No copy by spread: V8 would give each member's object a shape of its own, which slows the simulator by a fifth.
-  const parts = createSerfGround(config, host) as {
-    -readonly [Part in keyof SerfParts]: SerfParts[Part];
+  const ctx = createSerfBaseContext(config, host) as {
+    -readonly [Key in keyof SerfContext]: SerfContext[Key];
   };
-  const { clocks } = parts;
+  const { clocks } = ctx;
   const { delegateVersion, snapshot, stores } = config;
-  parts.memberEvents = new MemberEvents(parts);
-  parts.membership = new Membership(parts);
-  parts.broadcasts = new Broadcasts(parts);
-  parts.userEvents = new UserEvents(parts);
-  parts.queries = new Queries(parts);
-  parts.inbox = new QueryInbox(parts);
+  ctx.memberEvents = new MemberEvents(ctx);
+  ctx.membership = new Membership(ctx);
+  ctx.broadcasts = new Broadcasts(ctx);
+  ctx.userEvents = new UserEvents(ctx);
+  ctx.queries = new Queries(ctx);
+  ctx.inbox = new QueryInbox(ctx);
   const swimConfig = { versions: versionsOf(delegateVersion), store: stores?.swim, ...config };
-  parts.swim = new Swim(swimConfig, swimHostOf(parts, host), delegateOf(parts));
+  ctx.swim = new Swim(swimConfig, swimHostOf(ctx, host), createDelegate(ctx));
   if (snapshot !== undefined) {
     clocks.member.witness(snapshot.clock);
     clocks.event.witness(snapshot.eventClock);
     clocks.query.witness(snapshot.queryClock);
-    parts.userEvents.recent.ignoreBefore(successor(snapshot.eventClock));
-    parts.inbox.recent.ignoreBefore(successor(snapshot.queryClock));
+    ctx.userEvents.recent.ignoreBefore(successor(snapshot.eventClock));
+    ctx.inbox.recent.ignoreBefore(successor(snapshot.queryClock));
   }
   if (stores !== undefined) clocks.member.witness(stores.time);
-  return parts;
+  return ctx;
 }
 
-function swimHostOf({ meter, own, random, timers }: SerfGround, host: SerfHost): Host {
+function swimHostOf({ meter, own, random, timers }: SerfBaseContext, host: SerfHost): Host {
   return {
     timers,
     sendTimers: host.sendTimers?.(timers) ?? timers,

@@ -34,27 +34,27 @@ export function refuseInternal({ name, payload }: Pick<QueryMessage, "name" | "p
 
 /** Answers Serf's own queries. */
 export class InternalQueries {
-  readonly #parts: ReplyParts;
+  readonly #ctx: ReplyParts;
   #looks = 0;
 
-  constructor(parts: ReplyParts) {
-    this.#parts = parts;
+  constructor(ctx: ReplyParts) {
+    this.#ctx = ctx;
   }
 
   /** Of a ping, the ack is all that is asked for. */
   answer(now: Instant, query: QueryMessage): void {
-    const parts = this.#parts;
-    const { config, log } = parts;
+    const ctx = this.#ctx;
+    const { config, log } = ctx;
     const respond = (answer: Bytes | undefined): void => {
-      const reason = answer && sendResponse(parts, query, answer);
+      const reason = answer && sendResponse(ctx, query, answer);
       if (reason) log.error({ query: query.name, reason }, "failed to answer internal query");
     };
     const fits = (answer: Bytes): boolean =>
-      encodeReply(parts, query, answer).length <= config.queryResponseSizeLimit;
+      encodeReply(ctx, query, answer).length <= config.queryResponseSizeLimit;
     const name = query.name.slice(internalPrefix.length);
     const change = keyChanges.find((one) => name === `${one}-key`);
-    if (change !== undefined) respond(changeKeys(parts, change, query.payload));
-    else if (name === "list-keys") respond(listKeys(parts, fits));
+    if (change !== undefined) respond(changeKeys(ctx, change, query.payload));
+    else if (name === "list-keys") respond(listKeys(ctx, fits));
     else if (name === "conflict") this.look(now, query, (at) => respond(this.#placeOf(query, at)));
     else if (name !== "ping") log.debug({ query: query.name }, "internal query left to others");
   }
@@ -66,7 +66,7 @@ export class InternalQueries {
    * Then `answer` is called with where it is; with undefined if what we hold stands.
    */
   look(now: Instant, query: QueryMessage, answer: (claimedAt: Address | undefined) => void): void {
-    const { config, membership, swim } = this.#parts;
+    const { config, membership, swim } = this.#ctx;
     const name = decodeText(query.payload ?? noBytes);
     const claimedAt = { ip: query.ip, port: query.port };
     const held = membership.get(name);
@@ -89,7 +89,7 @@ export class InternalQueries {
 
   /** Where we believe the member to be whose name two claim; those two do not answer. */
   #placeOf(query: QueryMessage, claimedAt: Address | undefined): Bytes | undefined {
-    const { config, log, membership } = this.#parts;
+    const { config, log, membership } = this.#ctx;
     const name = decodeText(query.payload ?? noBytes);
     if (name === config.name) return undefined;
     log.debug({}, `Got conflict resolution query for '${name}'`);

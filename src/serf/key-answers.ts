@@ -6,7 +6,7 @@ import { DecodeError, tryDecode } from "../wire/errors.js";
 import { noBytes } from "../wire/plain-bytes.js";
 import { decodeSerfMessage, encodeSerfMessage } from "../wire/serf-codec.js";
 import type { KeyResponse } from "../wire/serf-messages.js";
-import type { SerfGround } from "./base-context.js";
+import type { SerfBaseContext } from "./base-context.js";
 
 /** What changes a keyring. */
 export const keyChanges = ["install", "use", "remove"] as const;
@@ -35,11 +35,11 @@ const failures: Readonly<Record<KeyChange, string>> = {
  * Serf keeps a key that it could not save, and has lost it after the next start.
  */
 export function changeKeys(
-  parts: SerfGround,
+  ctx: SerfBaseContext,
   change: KeyChange,
   request: Bytes | undefined,
 ): Bytes {
-  const { config, log } = parts;
+  const { config, log } = ctx;
   const { keyring } = config;
   const asked = tryDecode(decodeSerfMessage, request ?? noBytes);
   if (asked instanceof DecodeError || asked.kind !== "key-request") {
@@ -51,7 +51,7 @@ export function changeKeys(
   const before = keyring.keys();
   try {
     keyring[change](asked.key ?? noBytes);
-    parts.saveKeyring(keyring.keys());
+    ctx.saveKeyring(keyring.keys());
   } catch (thrown) {
     const { message } = asFault(thrown);
     keyring.restore(before);
@@ -64,8 +64,11 @@ export function changeKeys(
  * All our keys; as many as `fits` takes if they are too many for one response, undefined if that
  * takes none.
  */
-export function listKeys(parts: SerfGround, fits: (answer: Bytes) => boolean): Bytes | undefined {
-  const { config, log } = parts;
+export function listKeys(
+  ctx: SerfBaseContext,
+  fits: (answer: Bytes) => boolean,
+): Bytes | undefined {
+  const { config, log } = ctx;
   const { keyring } = config;
   if (keyring === undefined) return refuseRequest(log, "Keyring is empty (encryption not enabled)");
   log.info({}, "Received list-keys query");

@@ -5,7 +5,7 @@ import { DecodeError, tryDecode } from "../wire/errors.js";
 import { noBytes } from "../wire/plain-bytes.js";
 import { decodeSerfMessage, encodeSerfMessage } from "../wire/serf-codec.js";
 import type { KeyResponse } from "../wire/serf-messages.js";
-import type { SerfParts } from "./context.js";
+import type { SerfContext } from "./context.js";
 import { plainQuestion } from "./queries.js";
 
 type KeyAnswer = Pick<KeyResponse, "keys" | "message" | "result">;
@@ -25,13 +25,13 @@ const maxKeys = 1_024;
 
 /** Asks the group to change or list its keys, one operation after the other as Serf does. */
 export class Keys {
-  readonly #parts: SerfParts;
+  readonly #ctx: SerfContext;
   /** At most {@link maxWaiting}. */
   readonly #waiting: KeyJob[] = [];
   #busy = false;
 
-  constructor(parts: SerfParts) {
-    this.#parts = parts;
+  constructor(ctx: SerfContext) {
+    this.#ctx = ctx;
   }
 
   /** Throws {@link OperatorError} if too many wait already. */
@@ -48,7 +48,7 @@ export class Keys {
     const job = this.#waiting.shift();
     if (job === undefined) return;
     this.#busy = true;
-    askGroup(this.#parts, now, job, (then, report) => {
+    askGroup(this.#ctx, now, job, (then, report) => {
       this.#busy = false;
       job.done(report);
       this.#next(then);
@@ -57,7 +57,7 @@ export class Keys {
 }
 
 function askGroup(
-  { log, queries, swim }: SerfParts,
+  { log, queries, swim }: SerfContext,
   now: Instant,
   { key = noBytes, operation }: KeyJob,
   done: (now: Instant, report: KeyReport) => void,

@@ -4,7 +4,7 @@ import type { Member, MemberEventKind, VersionRange } from "../base/member.js";
 import { Overlay } from "../base/overlay.js";
 import type { Timers } from "../base/timers.js";
 import type { Instant, Millis } from "../base/units.js";
-import type { SerfGround } from "./base-context.js";
+import type { SerfBaseContext } from "./base-context.js";
 import type { LastTold, Presence } from "./events.js";
 import { sameTags } from "./tags.js";
 
@@ -70,20 +70,18 @@ const order = Object.keys(kinds) as readonly MemberEventKind[];
 export class MemberEvents {
   /** When we first heard of another member. */
   metOthersAt: Instant | undefined;
-  readonly #parts: SerfGround;
+  readonly #ctx: SerfBaseContext;
   readonly #window: CoalesceWindow;
   /** What was told of each member; one that was told to be forgotten is not in it. */
   readonly #told: Overlay<LastTold>;
   /** At most one for each member; emptied with every window. */
   readonly #seen = new Map<string, Collected>();
 
-  constructor(parts: SerfGround) {
-    this.#parts = parts;
-    const { coalescePeriod: coalesce, quiescentPeriod: quiescent, stores } = parts.config;
+  constructor(ctx: SerfBaseContext) {
+    this.#ctx = ctx;
+    const { coalescePeriod: coalesce, quiescentPeriod: quiescent, stores } = ctx.config;
     this.#told = stores?.told ?? new Overlay();
-    this.#window = new CoalesceWindow(parts.timers, { coalesce, quiescent }, () =>
-      this.#tellUsers(),
-    );
+    this.#window = new CoalesceWindow(ctx.timers, { coalesce, quiescent }, () => this.#tellUsers());
   }
 
   /** Names of which something was told or is to be told; for tests and limits. */
@@ -101,7 +99,7 @@ export class MemberEvents {
   }
 
   #tell(now: Instant, step: MemberChange): void {
-    const { config, coordinates, counters, log, noteChange, recorder } = this.#parts;
+    const { config, coordinates, counters, log, noteChange, recorder } = this.#ctx;
     const { kind, member } = step;
     counters[kinds[kind].counter] += 1;
     log.info({}, logLine(step));
@@ -140,8 +138,8 @@ export class MemberEvents {
       const ofKind = changes.filter((change) => change.kind === kind);
       if (ofKind.length === 0) continue;
       const members = ofKind.map(({ member }) => member).sort(byName);
-      if (kind !== "member-update") this.#parts.emit({ kind, members });
-      else this.#parts.emit({ kind, members, before: formerOf(ofKind) });
+      if (kind !== "member-update") this.#ctx.emit({ kind, members });
+      else this.#ctx.emit({ kind, members, before: formerOf(ofKind) });
     }
   }
 }

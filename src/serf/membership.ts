@@ -4,12 +4,12 @@ import type { Instant } from "../base/units.js";
 import type { SwimMember } from "../swim/member.js";
 import type { PreparedEntries } from "../swim/member-store.js";
 import type { JoinIntent, LamportTime, LeaveIntent } from "../wire/serf-messages.js";
-import type { SerfGround } from "./base-context.js";
+import type { SerfBaseContext } from "./base-context.js";
 import { IntentBuffer } from "./intents.js";
 import type { MemberEvents } from "./member-events.js";
 import { type LeaveRumour, type MembershipRecord, memberOf } from "./membership-record.js";
 
-type MembershipNeeds = SerfGround & { readonly memberEvents: MemberEvents };
+type MembershipNeeds = SerfBaseContext & { readonly memberEvents: MemberEvents };
 
 /**
  * What to do with a leave intent: `spread` it further, `ignore` it, or `refute` it, for it is about
@@ -32,16 +32,16 @@ export class Membership {
   readonly left: ReadonlyMap<string, MembershipRecord>;
   /** Members that are said to leave, by themselves or by others, and are still here for SWIM. */
   readonly leaving: ReadonlyMap<string, MembershipRecord>;
-  readonly #parts: MembershipNeeds;
+  readonly #ctx: MembershipNeeds;
   readonly #capacity: number;
   /** At most {@link #capacity}. Only {@link #own} ones are written to. */
   readonly #records: Overlay<MembershipRecord>;
   /** Those of {@link #records} that are not alive, by status, in the order in which they got it. */
   readonly #byStatus: Partial<Record<MemberStatus, Map<string, MembershipRecord>>>;
 
-  constructor(parts: MembershipNeeds, capacity = defaultCapacity) {
-    const { recentIntentTimeout, stores } = parts.config;
-    this.#parts = parts;
+  constructor(ctx: MembershipNeeds, capacity = defaultCapacity) {
+    const { recentIntentTimeout, stores } = ctx.config;
+    this.#ctx = ctx;
     this.#capacity = capacity;
     this.#records = stores?.membership ?? new Overlay();
     this.ltimes = stores?.ltimes;
@@ -79,7 +79,7 @@ export class Membership {
   /** True if a member other than us is here and not about to leave. */
   hasOthersAlive(): boolean {
     for (const { member } of this.#records.values()) {
-      if (member.name !== this.#parts.config.name && member.status === "alive") return true;
+      if (member.name !== this.#ctx.config.name && member.status === "alive") return true;
     }
     return false;
   }
@@ -94,14 +94,14 @@ export class Membership {
     const known = this.#own(peer.name);
     const record = known === undefined ? this.#admit(now, peer) : this.#readmit(now, known, peer);
     if (record === undefined) return;
-    this.#parts.memberEvents.handle(now, { kind: "member-join", member: record.member });
+    this.#ctx.memberEvents.handle(now, { kind: "member-join", member: record.member });
   }
 
   /** SWIM has found `peer` dead, or was told that it left: the intents we heard decide which it is. */
   handleLeave(now: Instant, peer: SwimMember): void {
     const record = this.#own(peer.name);
     if (record === undefined) return;
-    const { log, memberEvents } = this.#parts;
+    const { log, memberEvents } = this.#ctx;
     const { status } = record.member;
     if (status !== "alive" && status !== "leaving") {
       log.warn({ member: peer.name, status }, "a member that is gone went once more");
@@ -126,18 +126,18 @@ export class Membership {
     const before = record.member;
     const member = memberOf(peer, before.status);
     record.member = member;
-    this.#parts.memberEvents.handle(now, { kind: "member-update", member, before });
+    this.#ctx.memberEvents.handle(now, { kind: "member-update", member, before });
   }
 
   /** A member leaves, or is declared to; `staying` is true while we have no intention to leave. */
   handleLeaveIntent(now: Instant, intent: LeaveIntent, staying: boolean): LeaveVerdict {
-    this.#parts.clocks.member.witness(intent.ltime);
+    this.#ctx.clocks.member.witness(intent.ltime);
     const known = this.#records.get(intent.node);
     if (known === undefined) {
       return this.intents.add(now, intent.node, intent) ? "spread" : "ignore";
     }
     // Others tell us of a time at which we joined or left, not which it was: at that time as well.
-    const isOurs = intent.node === this.#parts.config.name && staying;
+    const isOurs = intent.node === this.#ctx.config.name && staying;
     if (isOurs && intent.ltime === known.statusLtime && intent.ltime > 0) return "refute";
     if (intent.ltime <= known.statusLtime) return "ignore";
     if (isOurs) return "refute";
@@ -145,7 +145,7 @@ export class Membership {
     record.statusLtime = intent.ltime;
     if (record.member.status === "alive") {
       this.#setStatus(record, "leaving");
-      this.#parts.noteChange();
+      this.#ctx.noteChange();
     }
     if (record.member.status === "failed") this.#leave(now, record, true);
     if (intent.prune) this.#prune(now, record);
@@ -163,7 +163,7 @@ export class Membership {
 
   /** A member joins, or denies to leave; true if others should hear of it. */
   handleJoinIntent(now: Instant, intent: JoinIntent): boolean {
-    this.#parts.clocks.member.witness(intent.ltime);
+    this.#ctx.clocks.member.witness(intent.ltime);
     const known = this.#records.get(intent.node);
     if (known === undefined) return this.intents.add(now, intent.node, intent);
     if (intent.ltime <= known.statusLtime) return false;
@@ -171,14 +171,14 @@ export class Membership {
     record.statusLtime = intent.ltime;
     if (record.member.status === "leaving") {
       this.#setStatus(record, "alive");
-      this.#parts.noteChange();
+      this.#ctx.noteChange();
     }
     return true;
   }
 
   /** Forgets those that have been gone for too long, and intents whose members never came. */
   reap(now: Instant): void {
-    const { reconnectTimeout, tombstoneTimeout } = this.#parts.config;
+    const { reconnectTimeout, tombstoneTimeout } = this.#ctx.config;
     for (const record of this.failed.values()) {
       if (now - (record.goneAt ?? now) > reconnectTimeout) this.#forget(now, record);
     }
@@ -190,8 +190,8 @@ export class Membership {
 
   #admit(now: Instant, peer: SwimMember): MembershipRecord | undefined {
     if (this.#records.size >= this.#capacity && !this.#makeRoom(now)) {
-      this.#parts.counters.membersRefused += 1;
-      this.#parts.log.debug({ member: peer.name }, "no room for another member");
+      this.#ctx.counters.membersRefused += 1;
+      this.#ctx.log.debug({ member: peer.name }, "no room for another member");
       return undefined;
     }
     const intent = this.intents.take(now, peer.name);
@@ -210,8 +210,8 @@ export class Membership {
 
   #readmit(now: Instant, record: MembershipRecord, peer: SwimMember): MembershipRecord {
     const { status } = record.member;
-    if (status === "failed" && now - (record.goneAt ?? now) < this.#parts.config.flapTimeout) {
-      this.#parts.counters.flaps += 1;
+    if (status === "failed" && now - (record.goneAt ?? now) < this.#ctx.config.flapTimeout) {
+      this.#ctx.counters.flaps += 1;
     }
     record.goneAt = undefined;
     record.rumour = undefined;
@@ -231,7 +231,7 @@ export class Membership {
   /** `forced`: it had failed, and turns out to have left, or an operator says so. */
   #leave(now: Instant, record: MembershipRecord, forced = false): void {
     this.#setStatus(record, "left");
-    this.#parts.memberEvents.handle(now, { kind: "member-leave", member: record.member, forced });
+    this.#ctx.memberEvents.handle(now, { kind: "member-leave", member: record.member, forced });
   }
 
   /**
@@ -240,14 +240,14 @@ export class Membership {
    * out to be alive; here a member that has denied its leave by then stays.
    */
   #prune(now: Instant, record: MembershipRecord): void {
-    if (record.member.name === this.#parts.config.name || record.pruning) return;
+    if (record.member.name === this.#ctx.config.name || record.pruning) return;
     if (record.member.status !== "leaving") {
       this.#forget(now, record, true);
       return;
     }
-    const { broadcastTimeout, leavePropagateDelay } = this.#parts.config;
+    const { broadcastTimeout, leavePropagateDelay } = this.#ctx.config;
     record.pruning = true;
-    this.#parts.timers.at(now + broadcastTimeout + leavePropagateDelay, (then) => {
+    this.#ctx.timers.at(now + broadcastTimeout + leavePropagateDelay, (then) => {
       record.pruning = false;
       if (this.#records.get(record.member.name) !== record) return;
       const { status } = record.member;
@@ -259,7 +259,7 @@ export class Membership {
     const { name, status } = member;
     this.#records.delete(name);
     this.#byStatus[status]?.delete(name);
-    this.#parts.memberEvents.handle(now, { kind: "member-reap", member, forced });
+    this.#ctx.memberEvents.handle(now, { kind: "member-reap", member, forced });
   }
 
   #setStatus(record: MembershipRecord, status: MemberStatus): void {

@@ -3,27 +3,27 @@ import { isGone } from "../swim/member.js";
 import { encodeSerfMessage } from "../wire/serf-codec.js";
 import type { LamportTime, SentSerfPushPull, SerfPushPull } from "../wire/serf-messages.js";
 import { handleLeaveIntent, handleOwnStatus } from "./announcements.js";
-import type { SerfParts } from "./context.js";
+import type { SerfContext } from "./context.js";
 import { successor } from "./lamport.js";
 
 /*
  * Serf's part of a push/pull: clocks, statuses and recent user events.
  */
 
-export function encodeState(parts: SerfParts): Bytes {
-  const { clocks, membership, userEvents } = parts;
+export function encodeState(ctx: SerfContext): Bytes {
+  const { clocks, membership, userEvents } = ctx;
   return encodeSerfMessage({
     kind: "push-pull",
     ltime: clocks.member.time,
     eventLtime: clocks.event.time,
     queryLtime: clocks.query.time,
-    statusLtimes: statusLtimes(parts),
+    statusLtimes: statusLtimes(ctx),
     leftMembers: [...membership.left.keys()],
     events: userEvents.slots(),
   });
 }
 
-function statusLtimes({ membership }: SerfParts): SentSerfPushPull["statusLtimes"] {
+function statusLtimes({ membership }: SerfContext): SentSerfPushPull["statusLtimes"] {
   const { ltimes } = membership;
   if (ltimes !== undefined) return { length: membership.size, pieces: ltimes.encoded() };
   const times = new Map<string, LamportTime>();
@@ -36,17 +36,17 @@ function statusLtimes({ membership }: SerfParts): SentSerfPushPull["statusLtimes
  * before now are not delivered.
  */
 export function mergeState(
-  parts: SerfParts,
+  ctx: SerfContext,
   now: Instant,
   remote: SerfPushPull,
   ignoreOld: boolean,
 ): void {
-  const { clocks, userEvents } = parts;
+  const { clocks, userEvents } = ctx;
   // Nothing has been said at the remote times yet, only before.
   if (remote.ltime > 0) clocks.member.witness(remote.ltime - 1);
   if (remote.eventLtime > 0) clocks.event.witness(remote.eventLtime - 1);
   if (remote.queryLtime > 0) clocks.query.witness(remote.queryLtime - 1);
-  applyIntents(parts, now, remote);
+  applyIntents(ctx, now, remote);
   if (ignoreOld) userEvents.recent.ignoreBefore(remote.eventLtime);
   for (const slot of remote.events) {
     if (slot === undefined) continue;
@@ -69,10 +69,10 @@ export function mergeState(
  * side has missed it. Serf treats them as leaving from then on, and they do not contradict, since they
  * are not told. If SWIM suspects them it will find out ({@link Membership.noteLeave}).
  */
-function applyIntents(parts: SerfParts, now: Instant, remote: SerfPushPull): void {
-  const { config, membership, swim } = parts;
+function applyIntents(ctx: SerfContext, now: Instant, remote: SerfPushPull): void {
+  const { config, membership, swim } = ctx;
   const self = config.name;
-  const left = new Set(remote.leftMembers.filter((node) => !cameBack(parts, node)));
+  const left = new Set(remote.leftMembers.filter((node) => !cameBack(ctx, node)));
   for (const node of left) {
     const known = membership.statusLtime(node);
     const unsaid = membership.ltimes === undefined ? 0 : (known ?? 0);
@@ -80,24 +80,24 @@ function applyIntents(parts: SerfParts, now: Instant, remote: SerfPushPull): voi
     const peer = node === self ? undefined : swim.members.get(node);
     if (peer?.state === "suspect" && membership.get(node)?.status === "alive") {
       membership.noteLeave(node, { ltime, incarnation: peer.incarnation });
-    } else handleLeaveIntent(parts, now, { kind: "leave", ltime, node, prune: false });
+    } else handleLeaveIntent(ctx, now, { kind: "leave", ltime, node, prune: false });
   }
   for (const [node, ltime] of remote.statusLtimes) {
     if (left.has(node)) continue;
-    if (node === self) handleOwnStatus(parts, now, ltime);
-    else meetAgain(parts, now, node);
+    if (node === self) handleOwnStatus(ctx, now, ltime);
+    else meetAgain(ctx, now, node);
     membership.handleJoinIntent(now, { kind: "join", ltime, node });
   }
 }
 
 /** A member that was pruned and turns out to be here, to SWIM and to others, is unknown no longer. */
-function meetAgain({ membership, swim }: SerfParts, now: Instant, node: string): void {
+function meetAgain({ membership, swim }: SerfContext, now: Instant, node: string): void {
   if (membership.get(node) !== undefined) return;
   const peer = swim.members.get(node);
   if (peer !== undefined && !isGone(peer)) membership.handleJoin(now, peer);
 }
 
-function cameBack({ config, membership, swim }: SerfParts, node: string): boolean {
+function cameBack({ config, membership, swim }: SerfContext, node: string): boolean {
   if (node === config.name || membership.get(node)?.status !== "alive") return false;
   return swim.members.get(node)?.state === "alive";
 }

@@ -5,7 +5,7 @@ import { type Bytes, type Instant, type Millis, minutes, seconds } from "../base
 import { DecodeError, tryDecode } from "../wire/errors.js";
 import { decodeSerfMessage } from "../wire/serf-codec.js";
 import { encodeText } from "../wire/text.js";
-import type { SerfParts } from "./context.js";
+import type { SerfContext } from "./context.js";
 import { plainQuestion, type RunningQuery } from "./queries.js";
 import type { KnownRival } from "./rivals.js";
 
@@ -54,11 +54,11 @@ interface Contest {
  * ends itself.
  */
 export class NameContest {
-  readonly #parts: SerfParts;
+  readonly #ctx: SerfContext;
   #contest: Contest | undefined;
 
-  constructor(parts: SerfParts) {
-    this.#parts = parts;
+  constructor(ctx: SerfContext) {
+    this.#ctx = ctx;
   }
 
   /** True while members vote; a rival that is met meanwhile waits. */
@@ -68,7 +68,7 @@ export class NameContest {
 
   /** `won` is called if the rival falls silent, now or later: then the name may have to be taken back. */
   open(now: Instant, rival: KnownRival, won: (now: Instant) => void): void {
-    const { config, counters, log, swim } = this.#parts;
+    const { config, counters, log, swim } = this.#ctx;
     const { address } = rival.latest;
     counters.conflicts += 1;
     rival.quietUntil = now + quietTime;
@@ -88,12 +88,12 @@ export class NameContest {
 
   #vote(now: Instant, contest: Contest): void {
     this.#contest = contest;
-    pollMembers(this.#parts, now, (then, opinions) => this.#handleVotes(then, contest, opinions));
+    pollMembers(this.#ctx, now, (then, opinions) => this.#handleVotes(then, contest, opinions));
   }
 
   #handleVotes(now: Instant, contest: Contest, opinions: readonly Opinion[]): void {
     const { claimants, rival } = contest;
-    const { log, staying, swim } = this.#parts;
+    const { log, staying, swim } = this.#ctx;
     const votes = countVotes(opinions, claimants);
     let verdict = judgeVotes(votes, rival.younger);
     if (verdict === "tie" && contest.isSecondVote) verdict = winsTie(claimants) ? "stay" : "stop";
@@ -119,7 +119,7 @@ export class NameContest {
   }
 
   #lose({ claimants }: Contest, count: string): void {
-    const { config, log, own, staying } = this.#parts;
+    const { config, log, own, staying } = this.#ctx;
     this.#contest = undefined;
     if (!staying()) return;
     log.warn({}, `minority in name conflict resolution, quitting ${count}`);
@@ -131,7 +131,7 @@ export class NameContest {
 
   /** Goes on with `run` if the rival still answers after `wait`. */
   #later(now: Instant, wait: Millis, contest: Contest, run: (now: Instant) => void): void {
-    const { swim, timers } = this.#parts;
+    const { swim, timers } = this.#ctx;
     timers.at(now + wait, (then) => {
       swim.asking.ask(then, swim.local.name, contest.claimants.theirs, (end, answered) => {
         if (answered) run(end);
@@ -146,7 +146,7 @@ export class NameContest {
   /** Some may have believed the one that lost: they are told when it is gone. */
   #watch(now: Instant, contest: Contest, left: number): void {
     if (left === 0) return;
-    const { staying, swim, timers } = this.#parts;
+    const { staying, swim, timers } = this.#ctx;
     timers.at(now + watchInterval, (then) => {
       if (!staying() || this.#contest !== undefined) return;
       swim.asking.ask(then, swim.local.name, contest.claimants.theirs, (end, answered) => {
@@ -164,12 +164,12 @@ export class NameContest {
  * many have come, ended it.
  */
 export function pollMembers(
-  parts: SerfParts,
+  ctx: SerfContext,
   now: Instant,
   done: (now: Instant, opinions: readonly Opinion[]) => void,
   each: (now: Instant, opinion: Opinion, running: RunningQuery, count: number) => void = () => {},
 ): void {
-  const { config, log, queries } = parts;
+  const { config, log, queries } = ctx;
   /** One for each member that may answer; {@link Queries} sees to that. */
   const opinions: Opinion[] = [];
   const question = plainQuestion("_serf_conflict", encodeText(config.name));

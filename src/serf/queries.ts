@@ -9,11 +9,11 @@ import {
   type QueryMessage,
   type QueryResponse,
 } from "../wire/serf-messages.js";
-import type { SerfGround } from "./base-context.js";
+import type { SerfBaseContext } from "./base-context.js";
 import type { Broadcasts } from "./broadcasts.js";
 import type { QueryInbox } from "./query-inbox.js";
 
-type QueryNeeds = SerfGround & { readonly broadcasts: Broadcasts; readonly inbox: QueryInbox };
+type QueryNeeds = SerfBaseContext & { readonly broadcasts: Broadcasts; readonly inbox: QueryInbox };
 
 /** A question to the group. */
 export interface QueryQuestion {
@@ -92,15 +92,15 @@ interface Collector extends RunningQuery {
 
 /** Queries of ours: each is gossiped, and its answers are collected until its deadline. */
 export class Queries {
-  readonly #parts: QueryNeeds;
+  readonly #ctx: QueryNeeds;
   /**
    * By id, at most {@link maxRunning}. Serf goes by the Lamport time alone; here two queries of one
    * time, as a clock at its end gives them, do not replace each other.
    */
   readonly #running = new Map<number, Collector>();
 
-  constructor(parts: QueryNeeds) {
-    this.#parts = parts;
+  constructor(ctx: QueryNeeds) {
+    this.#ctx = ctx;
   }
 
   /** How many collect answers now. */
@@ -114,7 +114,7 @@ export class Queries {
    * that has no queries.
    */
   start(now: Instant, question: QueryQuestion, listener: QueryListener): RunningQuery {
-    const { broadcasts, config, inbox, swim, timers } = this.#parts;
+    const { broadcasts, config, inbox, swim, timers } = this.#ctx;
     if (config.delegateVersion < firstProtocolWithQueries) {
       throw new OperatorError("Feature not supported");
     }
@@ -153,7 +153,7 @@ export class Queries {
 
   /** Takes in an ack or a response; what belongs to no running query of ours is dropped. */
   handleReply(now: Instant, reply: QueryResponse): void {
-    const { counters, log } = this.#parts;
+    const { counters, log } = this.#ctx;
     const { from, id, ltime } = reply;
     const collector = this.#running.get(id);
     if (collector === undefined || collector.ltime !== ltime) {
@@ -179,7 +179,7 @@ export class Queries {
   }
 
   #messageOf(question: QueryQuestion): QueryMessage {
-    const { clocks, config, swim } = this.#parts;
+    const { clocks, config, swim } = this.#ctx;
     const { ip, port } = swim.local.address;
     const { gossipInterval } = config.timing;
     const { timeout = 0 } = question;
@@ -200,7 +200,7 @@ export class Queries {
   }
 
   #freshId(): number {
-    let id = intBelow(this.#parts.random, idBound);
+    let id = intBelow(this.#ctx.random, idBound);
     while (this.#running.has(id)) id = (id + 1) % idBound;
     return id;
   }

@@ -3,7 +3,7 @@ import type { Bytes, Instant } from "../base/units.js";
 import { DecodeError, tryDecode } from "../wire/errors.js";
 import { decodeFilter } from "../wire/serf-codec.js";
 import { flagAck, flagNoBroadcast, type QueryMessage } from "../wire/serf-messages.js";
-import type { SerfGround } from "./base-context.js";
+import type { SerfBaseContext } from "./base-context.js";
 import { InternalQueries, isInternal } from "./internal-queries.js";
 import { expressionCost, PatternCache } from "./pattern.js";
 import { type QueryOrigin, type ReplyParts, sendAck, sendResponse } from "./query-replies.js";
@@ -27,7 +27,7 @@ interface OpenQuery {
 
 /** Queries of others: each is acked, delivered and passed on once. */
 export class QueryInbox {
-  readonly #parts: ReplyParts;
+  readonly #ctx: ReplyParts;
   readonly recent: RecentTimes<undefined>;
   readonly #internal: InternalQueries;
   readonly #patterns = new PatternCache();
@@ -35,10 +35,10 @@ export class QueryInbox {
   readonly #open = new Map<number, OpenQuery>();
   #lastId = 0;
 
-  constructor(parts: ReplyParts) {
-    this.#parts = parts;
-    this.#internal = new InternalQueries(parts);
-    this.recent = new RecentTimes(parts.clocks.query, parts.config.queryBuffer, maxRemembered);
+  constructor(ctx: ReplyParts) {
+    this.#ctx = ctx;
+    this.#internal = new InternalQueries(ctx);
+    this.recent = new RecentTimes(ctx.clocks.query, ctx.config.queryBuffer, maxRemembered);
   }
 
   /** Queries that may still be answered, or could until a while ago. */
@@ -48,16 +48,16 @@ export class QueryInbox {
 
   /** Takes in a query; true if it is new and others should hear of it, also if we are not meant. */
   handle(now: Instant, message: QueryMessage): boolean {
-    const { clocks, counters, meter } = this.#parts;
+    const { clocks, counters, meter } = this.#ctx;
     clocks.query.witness(message.ltime);
     const novelty = this.recent.add(message.ltime, String(message.id), 1, undefined);
     if (novelty !== "new") {
-      noteDropped(this.#parts, "query", message, novelty);
+      noteDropped(this.#ctx, "query", message, novelty);
       return false;
     }
     counters.queries += 1;
     meter.count(`serf.queries.${message.name}`);
-    if (matchesFilters(this.#parts, this.#patterns, message.filters)) this.#accept(now, message);
+    if (matchesFilters(this.#ctx, this.#patterns, message.filters)) this.#accept(now, message);
     return (message.flags & flagNoBroadcast) === 0;
   }
 
@@ -67,14 +67,14 @@ export class QueryInbox {
     if (query === undefined) throw new OperatorError("No pending queries matching ID");
     const lateness = now > query.deadline ? "response is past the deadline" : undefined;
     const obstacle = query.answered ? "response already sent" : lateness;
-    const failure = sendResponse(this.#parts, query.origin, payload, obstacle);
+    const failure = sendResponse(this.#ctx, query.origin, payload, obstacle);
     if (failure !== undefined) throw new OperatorError(failure);
     query.answered = true;
   }
 
   #accept(now: Instant, message: QueryMessage): void {
-    this.#parts.recorder?.witness("query-clock", message.ltime);
-    if ((message.flags & flagAck) !== 0) sendAck(this.#parts, message);
+    this.#ctx.recorder?.witness("query-clock", message.ltime);
+    if ((message.flags & flagAck) !== 0) sendAck(this.#ctx, message);
     if (isInternal(message.name)) this.#internal.answer(now, message);
     else this.#deliver(now, message);
   }
@@ -86,7 +86,7 @@ export class QueryInbox {
       if (query.deadline < now || this.#open.size >= maxOpen) this.#open.delete(id);
     }
     this.#open.set(this.#lastId, { origin: originOf(message), deadline, answered: false });
-    this.#parts.emit({
+    this.#ctx.emit({
       kind: "query",
       id: this.#lastId,
       ltime: message.ltime,
@@ -103,7 +103,7 @@ export class QueryInbox {
  * is invalid or too large, matches no member.
  */
 export function matchesFilters(
-  { config, log, own }: SerfGround,
+  { config, log, own }: SerfBaseContext,
   patterns: PatternCache,
   filters: readonly Bytes[] = [],
 ): boolean {

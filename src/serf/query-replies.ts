@@ -5,14 +5,14 @@ import type { Bytes } from "../base/units.js";
 import { isIp } from "../wire/plain-bytes.js";
 import { encodeSerfMessage } from "../wire/serf-codec.js";
 import { flagAck, type QueryMessage, type RelayMessage } from "../wire/serf-messages.js";
-import type { SerfGround } from "./base-context.js";
+import type { SerfBaseContext } from "./base-context.js";
 import type { Membership } from "./membership.js";
 
 /*
  * Takes acks and responses to the member that asked, also through others if it wishes that.
  */
 
-export type ReplyParts = SerfGround & { readonly membership: Membership };
+export type ReplyParts = SerfBaseContext & { readonly membership: Membership };
 
 /** What it takes to answer a query. */
 export type QueryOrigin = Pick<
@@ -24,43 +24,43 @@ export type QueryOrigin = Pick<
 const relayProtocol = 5;
 
 /** A response, unless `flags` make it an ack. */
-export function encodeReply(parts: SerfGround, query: QueryOrigin, payload?: Bytes, flags = 0) {
+export function encodeReply(ctx: SerfBaseContext, query: QueryOrigin, payload?: Bytes, flags = 0) {
   const { id, ltime } = query;
-  const from = parts.config.name;
+  const from = ctx.config.name;
   return encodeSerfMessage({ kind: "query-response", ltime, id, from, flags, payload });
 }
 
 /** Sends a response, unless it is too long or there is another `obstacle`: then it says why not. */
 export function sendResponse(
-  parts: ReplyParts,
+  ctx: ReplyParts,
   query: QueryOrigin,
   payload: Bytes,
   obstacle?: string,
 ): string | undefined {
-  const limit = parts.config.queryResponseSizeLimit;
-  const response = encodeReply(parts, query, payload);
+  const limit = ctx.config.queryResponseSizeLimit;
+  const response = encodeReply(ctx, query, payload);
   const reason = response.length > limit ? `response exceeds limit of ${limit} bytes` : obstacle;
   // Serf words the failure of every response so, whatever the query.
   if (reason !== undefined) return `failed to respond to key query: ${reason}`;
-  sendReply(parts, query, response);
-  parts.counters.responsesSent += 1;
+  sendReply(ctx, query, response);
+  ctx.counters.responsesSent += 1;
   return undefined;
 }
 
-export function sendAck(parts: ReplyParts, query: QueryOrigin): void {
-  sendReply(parts, query, encodeReply(parts, query, undefined, flagAck));
-  parts.counters.acksSent += 1;
+export function sendAck(ctx: ReplyParts, query: QueryOrigin): void {
+  sendReply(ctx, query, encodeReply(ctx, query, undefined, flagAck));
+  ctx.counters.acksSent += 1;
 }
 
 /** Passes on what a member asked us to. */
-export function forwardReply(parts: SerfGround, relay: RelayMessage): void {
-  sendIfReachable(parts, { ip: relay.destIp, port: relay.destPort }, relay.message);
+export function forwardReply(ctx: SerfBaseContext, relay: RelayMessage): void {
+  sendIfReachable(ctx, { ip: relay.destIp, port: relay.destPort }, relay.message);
 }
 
-function sendReply(parts: ReplyParts, query: QueryOrigin, message: Bytes): void {
-  const { config, log, membership } = parts;
+function sendReply(ctx: ReplyParts, query: QueryOrigin, message: Bytes): void {
+  const { config, log, membership } = ctx;
   const { ip, port, relayFactor, sourceNode } = query;
-  if (!sendIfReachable(parts, { ip, port }, message)) return;
+  if (!sendIfReachable(ctx, { ip, port }, message)) return;
   if (relayFactor === 0 || membership.size < relayFactor + 1) return;
   const destination = { destIp: ip, destPort: port, destZone: "", destNode: sourceNode };
   const relay = encodeSerfMessage({ kind: "relay", ...destination, message });
@@ -69,8 +69,7 @@ function sendReply(parts: ReplyParts, query: QueryOrigin, message: Bytes): void 
     log.warn({}, `relayed response exceeds limit of ${limit} bytes`);
     return;
   }
-  for (const helper of pickHelpers(parts, relayFactor))
-    sendIfReachable(parts, helper.address, relay);
+  for (const helper of pickHelpers(ctx, relayFactor)) sendIfReachable(ctx, helper.address, relay);
 }
 
 function pickHelpers({ config, membership, random }: ReplyParts, count: number): Member[] {
@@ -90,7 +89,7 @@ function pickHelpers({ config, membership, random }: ReplyParts, count: number):
 }
 
 /** False if there is no such address. */
-function sendIfReachable({ log, swim }: SerfGround, to: Address, message: Bytes): boolean {
+function sendIfReachable({ log, swim }: SerfBaseContext, to: Address, message: Bytes): boolean {
   const valid = isIp(to.ip) && to.port > 0;
   if (valid) swim.sendUser(to, message);
   else log.debug({ ip: to.ip.length, port: to.port }, "reply without a usable address dropped");

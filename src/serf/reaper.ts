@@ -5,20 +5,20 @@ import { repeat } from "../base/timers.js";
 import type { Instant } from "../base/units.js";
 import { encodeSerfMessage } from "../wire/serf-codec.js";
 import type { LeaveIntent } from "../wire/serf-messages.js";
-import type { SerfParts } from "./context.js";
+import type { SerfContext } from "./context.js";
 
 /** Forgets members that have been gone for too long, and tries to find the others again. */
-export function startReaper(parts: SerfParts, now: Instant): void {
-  const { config, membership, timers } = parts;
+export function startReaper(ctx: SerfContext, now: Instant): void {
+  const { config, membership, timers } = ctx;
   let leaving: ReadonlySet<string> = new Set();
   repeat(timers, now, config.reapInterval, (then) => membership.reap(then));
   repeat(timers, now, config.broadcastTimeout, () => {
     for (const [name, { member }] of membership.leaving) {
-      if (name !== config.name && leaving.has(name)) remind(parts, member);
+      if (name !== config.name && leaving.has(name)) remind(ctx, member);
     }
     leaving = new Set(membership.leaving.keys());
   });
-  repeat(timers, now, config.reconnectInterval, (then) => reconnect(parts, then));
+  repeat(timers, now, config.reconnectInterval, (then) => reconnect(ctx, then));
 }
 
 /**
@@ -29,7 +29,7 @@ export function startReaper(parts: SerfParts, now: Instant): void {
  * without its knowledge: they heard of the leave of its life before, or an operator said it at the
  * Lamport time of its own join.
  */
-function remind({ clocks, log, swim }: SerfParts, { address, name }: Member): void {
+function remind({ clocks, log, swim }: SerfContext, { address, name }: Member): void {
   log.debug({ member: name }, "telling a member that we treat it as leaving");
   const { time: ltime } = clocks.member;
   const intent: LeaveIntent = { kind: "leave", ltime, node: name, prune: false };
@@ -37,8 +37,8 @@ function remind({ clocks, log, swim }: SerfParts, { address, name }: Member): vo
 }
 
 /** So often that all members together try each failed one about once an interval. */
-function reconnect(parts: SerfParts, now: Instant): void {
-  const { log, membership, random } = parts;
+function reconnect(ctx: SerfContext, now: Instant): void {
+  const { log, membership, random } = ctx;
   const failed = Array.from(membership.failed.values(), ({ member }) => member);
   if (failed.length === 0) return;
   if (random.next() > failed.length / Math.max(1, membership.here)) {
@@ -47,5 +47,5 @@ function reconnect(parts: SerfParts, now: Instant): void {
   }
   const { address, name } = failed[intBelow(random, failed.length)] as Member;
   log.info({}, `attempting reconnect to ${name} ${formatAddress(address)}`);
-  parts.swim.join(now, [address], () => {});
+  ctx.swim.join(now, [address], () => {});
 }

@@ -1,5 +1,5 @@
 import type { LamportTime, QueryMessage, UserEventMessage } from "../wire/serf-messages.js";
-import type { SerfGround } from "./base-context.js";
+import type { SerfBaseContext } from "./base-context.js";
 import type { LamportClock } from "./lamport.js";
 
 /** Everything of one Lamport time, by what tells one thing from the other. */
@@ -106,7 +106,7 @@ export class RecentTimes<T> {
 
 /** Counts and logs why a user event or a query is not taken in. */
 export function noteDropped(
-  { clocks, counters, log }: SerfGround,
+  { clocks, counters, log }: SerfBaseContext,
   kind: "event" | "query",
   { ltime, name }: UserEventMessage | QueryMessage,
   novelty: Exclude<Novelty, "new">,

@@ -3,7 +3,7 @@ import { type Instant, type Millis, seconds } from "../base/units.js";
 import type { Rival } from "../swim/host.js";
 import type { FormerPlace } from "../swim/local-member.js";
 import { isGone } from "../swim/member.js";
-import type { SerfParts } from "./context.js";
+import type { SerfContext } from "./context.js";
 import { NameContest, type Opinion, pollMembers } from "./name-contest.js";
 import { isWorthAsking, type KnownRival, Rivals } from "./rivals.js";
 
@@ -59,7 +59,7 @@ interface Holdout {
  * have left it, and shortly after that we are here.
  */
 export class Reclaim {
-  readonly #parts: SerfParts;
+  readonly #ctx: SerfContext;
   readonly #rivals = new Rivals();
   readonly #nameContest: NameContest;
   #attempt: Attempt | undefined;
@@ -70,21 +70,21 @@ export class Reclaim {
   /** The incarnation in which members were last told that we left. */
   #released: number | undefined;
 
-  constructor(parts: SerfParts) {
-    this.#parts = parts;
-    this.#nameContest = new NameContest(parts);
+  constructor(ctx: SerfContext) {
+    this.#ctx = ctx;
+    this.#nameContest = new NameContest(ctx);
   }
 
   /** We are held or claimed to be elsewhere. */
   handleRival(now: Instant, rival: Rival): void {
-    const { staying, swim, timers } = this.#parts;
+    const { staying, swim, timers } = this.#ctx;
     if (!staying()) return;
     // A member that treats us as left believes us anywhere: we only tell all soon, unless we said that we left.
     if (rival.state === "left") {
       if (now >= swim.self.hiddenUntil) this.#announceSoon(now);
       return;
     }
-    const { metOthersAt } = this.#parts.memberEvents;
+    const { metOthersAt } = this.#ctx.memberEvents;
     const known = this.#rivals.note(now, rival, this.#released, metOthersAt);
     if (this.#attempt !== undefined || this.#nameContest.isOpen) return;
     if (!isWorthAsking(now, known, swim.local.incarnation)) return;
@@ -96,7 +96,7 @@ export class Reclaim {
 
   /** Once a round: one push/pull may say it as often as it names members, and each costs a packet to all. */
   #announceSoon(now: Instant): void {
-    const { rounds, swim, timers } = this.#parts;
+    const { rounds, swim, timers } = this.#ctx;
     if (now < this.#announcedAt) return;
     const soon = Math.max(now, this.#announcedAt + rounds(1));
     this.#announcedAt = soon;
@@ -105,7 +105,7 @@ export class Reclaim {
 
   /** Members that run gossipd begin to ask when they hear of us first: the sooner all do, the better. */
   #ask(now: Instant, attempt: Attempt): void {
-    const { log, rounds, swim, timers } = this.#parts;
+    const { log, rounds, swim, timers } = this.#ctx;
     const { address, source } = attempt.rival.latest;
     log.info({}, `We are held at ${formatAddress(address)}, which is asked for us`);
     if (source !== "gossip") {
@@ -129,7 +129,7 @@ export class Reclaim {
   }
 
   #takeBack(now: Instant, attempt: Attempt): void {
-    const { log, staying, swim } = this.#parts;
+    const { log, staying, swim } = this.#ctx;
     if (!staying()) return;
     const { rival } = attempt;
     rival.silentAt = now;
@@ -142,7 +142,7 @@ export class Reclaim {
   }
 
   #pollLater(now: Instant, attempt: Attempt): void {
-    const { log, rounds, staying, timers } = this.#parts;
+    const { log, rounds, staying, timers } = this.#ctx;
     const wait = pollRounds[attempt.polls];
     if (wait === undefined) {
       log.warn({}, "some members still hold us at another address or do not answer");
@@ -157,10 +157,10 @@ export class Reclaim {
   }
 
   #poll(now: Instant, attempt: Attempt): void {
-    const { rounds, swim, timers } = this.#parts;
+    const { rounds, swim, timers } = this.#ctx;
     let found = false;
     pollMembers(
-      this.#parts,
+      this.#ctx,
       now,
       (then, opinions) => this.#handleOpinions(then, attempt, opinions),
       (then, opinion, running, count) => {
@@ -175,7 +175,7 @@ export class Reclaim {
   }
 
   #handleOpinions(now: Instant, attempt: Attempt, opinions: readonly Opinion[]): void {
-    const { log, swim } = this.#parts;
+    const { log, swim } = this.#ctx;
     const holdouts = opinions.flatMap(({ address, from }) =>
       address === undefined || sameAddress(address, swim.local.address) ? [] : [{ from, address }],
     );
@@ -199,7 +199,7 @@ export class Reclaim {
 
   /** What they hold may be another address than the one that we heard of, or one that woke up. */
   #askForHoldouts(now: Instant, attempt: Attempt, holdouts: readonly Holdout[]): void {
-    const { swim } = this.#parts;
+    const { swim } = this.#ctx;
     const places = new Map(holdouts.map(({ address }) => [formatAddress(address), address]));
     const asked = [...places.values()].slice(0, maxAddressesAsked);
     if (attempt.polls > 1) {
@@ -222,7 +222,7 @@ export class Reclaim {
   }
 
   #rivalAt(now: Instant, address: Address, { rival }: Attempt): KnownRival {
-    const { metOthersAt } = this.#parts.memberEvents;
+    const { metOthersAt } = this.#ctx.memberEvents;
     return (
       this.#rivals.at(address) ??
       this.#rivals.note(now, { ...rival.latest, address }, rival.latest.incarnation, metOthersAt)
@@ -239,7 +239,7 @@ export class Reclaim {
    * know how quiet its group is: until then it gossips to our old address.
    */
   #release(now: Instant, attempt: Attempt, holdouts: readonly Holdout[]): void {
-    const { log, rounds, staying, swim, timers } = this.#parts;
+    const { log, rounds, staying, swim, timers } = this.#ctx;
     const { local, self } = swim;
     const { held } = this.#rivals;
     if (!staying()) {

@@ -2,7 +2,7 @@ import type { Address } from "../base/address.js";
 import { formatAddress, sameAddress } from "../base/address.js";
 import { intBelow, shuffle } from "../base/random.js";
 import type { Instant } from "../base/units.js";
-import type { SerfParts } from "./context.js";
+import type { SerfContext } from "./context.js";
 
 type KnownNode = { readonly name: string; readonly address: Address };
 
@@ -14,8 +14,8 @@ type KnownNode = { readonly name: string; readonly address: Address };
  * interval; and those that never came are tried for as long as failed members are, as rarely, for
  * they may be the other half of a group that was cut while we were down.
  */
-export function startRejoin(parts: SerfParts, startedAt: Instant): void {
-  const { config, log, membership, own, random, staying, swim, timers } = parts;
+export function startRejoin(ctx: SerfContext, startedAt: Instant): void {
+  const { config, log, membership, own, random, staying, swim, timers } = ctx;
   const known = Array.from(config.snapshot?.alive ?? [], ([name, address]) => ({ name, address }));
   // Under another name we may have been here as well: reaching ourselves is no success.
   const targets = known.filter(

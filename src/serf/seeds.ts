@@ -5,7 +5,7 @@ import type { Log } from "../base/log.js";
 import { shuffle } from "../base/random.js";
 import { type Instant, type Millis, seconds } from "../base/units.js";
 import { joinGroups } from "./announcements.js";
-import type { SerfParts } from "./context.js";
+import type { SerfContext } from "./context.js";
 
 /** Where members are found: a DNS name, the local network, or anything else that knows addresses. */
 export interface SeedSource {
@@ -80,7 +80,7 @@ const costPerSecond = 25;
  */
 export class Seeds {
   readonly #plan: SeedPlan;
-  readonly #parts: SerfParts;
+  readonly #ctx: SerfContext;
   /** Sources that are asked, and addresses that are called. */
   readonly #underWay = new Set<string>();
   /** Why sources and addresses were not reached, the last reason of each; until that is told, or one is reached. */
@@ -103,9 +103,9 @@ export class Seeds {
   #calls = 0;
   #cost = 0;
 
-  constructor(plan: SeedPlan, parts: SerfParts) {
+  constructor(plan: SeedPlan, ctx: SerfContext) {
     this.#plan = plan;
-    this.#parts = parts;
+    this.#ctx = ctx;
     this.#reached = plan.awaited.length === 0 ? undefined : new Set();
   }
 
@@ -123,7 +123,7 @@ export class Seeds {
   /** The members have changed: one that has gone may be a seed, and back soon. */
   noteChange(now: Instant): void {
     this.#places = undefined;
-    const { failed, left } = this.#parts.membership;
+    const { failed, left } = this.#ctx.membership;
     const gone = failed.size + left.size;
     if (gone > this.#gone) {
       this.#missingSince = now;
@@ -133,13 +133,13 @@ export class Seeds {
   }
 
   #look(now: Instant): void {
-    if (!this.#parts.staying()) return;
+    if (!this.#ctx.staying()) return;
     const { awaited, others } = this.#plan;
     this.#nextAt = Number.POSITIVE_INFINITY;
     this.#calls = 0;
     this.#cost = 0;
     const order = [...awaited, ...others];
-    shuffle(this.#parts.random, order);
+    shuffle(this.#ctx.random, order);
     const ask: SeedStep<SeedSource> = (then, source, next) => this.#ask(then, source, next);
     this.#inTurn(now, order, ask, (then) => this.#conclude(then));
   }
@@ -161,14 +161,14 @@ export class Seeds {
       this.#failures.delete(text);
       const reached = this.#plan.awaited.includes(source) ? this.#reached : undefined;
       const targets = [...found];
-      shuffle(this.#parts.random, targets);
+      shuffle(this.#ctx.random, targets);
       const call: SeedStep<Address> = (at, target, next) => this.#call(at, target, reached, next);
       this.#inTurn(then, targets, call, done);
     });
   }
 
   #call(now: Instant, target: Address, reached: Set<string> | undefined, done: Done): void {
-    const { own, staying } = this.#parts;
+    const { own, staying } = this.#ctx;
     const { log, onContact, replay } = this.#plan;
     const key = formatAddress(target);
     const noteContact = (): void => {
@@ -181,7 +181,7 @@ export class Seeds {
       this.#calls += 1;
       this.#cost += 1;
       this.#underWay.add(key);
-      joinGroups(this.#parts, now, [target], replay, ({ failures: [failure] }) => {
+      joinGroups(this.#ctx, now, [target], replay, ({ failures: [failure] }) => {
         this.#underWay.delete(key);
         if (failure !== undefined) {
           this.#noteFailure(key, `Failed to join ${key}: ${failure.reason}`);
@@ -201,7 +201,7 @@ export class Seeds {
   /** All sources and targets were tried, though some may be silent still. */
   #conclude(now: Instant): void {
     const { log, onGiveUp } = this.#plan;
-    if (!this.#parts.staying()) return;
+    if (!this.#ctx.staying()) return;
     if (this.#reached !== undefined && this.#reached.size > 0) {
       log.info({}, `Join completed. Synced with ${this.#reached.size} initial agents`);
       this.#reached = undefined;
@@ -209,14 +209,14 @@ export class Seeds {
     }
     if (now >= this.#lastChance) {
       if (this.#underWay.size > 0) {
-        this.#parts.timers.at(now + headStart, (then) => this.#conclude(then));
+        this.#ctx.timers.at(now + headStart, (then) => this.#conclude(then));
         return;
       }
       log.error({}, "maximum retry join attempts made, exiting");
       onGiveUp();
       return;
     }
-    this.#chance = this.#parts.random.next();
+    this.#chance = this.#ctx.random.next();
     this.#lastAt = now;
     this.#schedule(now);
     if (this.#reached !== undefined) this.#tell(now);
@@ -246,7 +246,7 @@ export class Seeds {
 
   /** Called again before the next look, this may only bring it forward. */
   #schedule(now: Instant): void {
-    const { membership, timers } = this.#parts;
+    const { membership, timers } = this.#ctx;
     const pause = pauseOf({
       missingFor: now - this.#missingSince,
       interval: this.#plan.interval,
@@ -265,7 +265,7 @@ export class Seeds {
 
   #isHere(place: string): boolean {
     if (this.#places === undefined) {
-      const members = Array.from(this.#parts.membership.records(), ({ member }) => member);
+      const members = Array.from(this.#ctx.membership.records(), ({ member }) => member);
       const here = members.filter(({ status }) => status === "alive" || status === "leaving");
       this.#places = new Set(here.map(({ address }) => formatAddress(address)));
     }
@@ -285,7 +285,7 @@ export class Seeds {
       step(now, item, next);
       if (isPast) continue;
       isWaiting = true;
-      this.#parts.timers.at(now + headStart, next);
+      this.#ctx.timers.at(now + headStart, next);
       return;
     }
     end(now);

@@ -14,7 +14,7 @@ import type { RemoteState } from "../wire/swim-messages.js";
 import { announceLeave, joinGroups, leaveGroup } from "./announcements.js";
 import type { OwnState, SerfHost, SerfState } from "./base-context.js";
 import type { SerfConfig } from "./config.js";
-import { assemble, type SerfParts } from "./context.js";
+import { createSerfContext, type SerfContext } from "./context.js";
 import type { Coordinate, CoordinateCounters } from "./coordinate.js";
 import type { SerfCounters } from "./counters.js";
 import type { SerfOutput } from "./events.js";
@@ -49,9 +49,9 @@ export interface Health {
 export class Serf {
   readonly counters: SerfCounters;
 
-  readonly #parts: SerfParts;
+  readonly #ctx: SerfContext;
   readonly #keys: Keys;
-  /** Of {@link #parts}, for what is called with each packet: a simulation has thousands of members. */
+  /** Of {@link #ctx}, for what is called with each packet: a simulation has thousands of members. */
   readonly #timers: TimerQueue;
   readonly #swim: Swim;
   readonly #own: OwnState;
@@ -60,22 +60,22 @@ export class Serf {
   constructor(config: SerfConfig, host: SerfHost) {
     checkUserEventLimit(config.userEventSizeLimit);
     encodeOwnTags(config.tags, config.delegateVersion);
-    const parts = assemble(config, host, (all) => new SwimDelegate(all));
-    this.counters = parts.counters;
-    this.#parts = parts;
-    this.#keys = new Keys(parts);
-    this.#timers = parts.timers;
-    this.#swim = parts.swim;
-    this.#own = parts.own;
+    const ctx = createSerfContext(config, host, (all) => new SwimDelegate(all));
+    this.counters = ctx.counters;
+    this.#ctx = ctx;
+    this.#keys = new Keys(ctx);
+    this.#timers = ctx.timers;
+    this.#swim = ctx.swim;
+    this.#own = ctx.own;
   }
 
   /** Begins to be a member; alone at first. */
   start(now: Instant): void {
     const { broadcasts, config, meter, recorder, swim, timers } = this.#at(now);
     swim.start(now);
-    startReaper(this.#parts, now);
+    startReaper(this.#ctx, now);
     recorder?.start(timers, now);
-    startRejoin(this.#parts, now);
+    startRejoin(this.#ctx, now);
     repeat(timers, now, config.queueCheckInterval, () => {
       broadcasts.checkDepth();
       meter.sample("memberlist.queue.broadcasts", swim.queuedClaims);
@@ -134,7 +134,7 @@ export class Serf {
     replay: boolean,
     done: (result: JoinResult) => void,
   ): void {
-    joinGroups(this.#parts, now, targets, replay, done);
+    joinGroups(this.#ctx, now, targets, replay, done);
   }
 
   /** Joins seeds, and keeps us together with them; to be called once. */
@@ -214,24 +214,24 @@ export class Serf {
 
   /** Ourselves, from the start on. */
   get local(): Member {
-    const member = this.#parts.membership.get(this.#parts.config.name);
+    const member = this.#ctx.membership.get(this.#ctx.config.name);
     assert(member !== undefined, "a member knows itself once it was started");
     return member;
   }
 
   /** A member that is remembered; undefined if there is none of that name. */
   member(name: string): Member | undefined {
-    return this.#parts.membership.get(name);
+    return this.#ctx.membership.get(name);
   }
 
   /** How many members are remembered. */
   get memberCount(): number {
-    return this.#parts.membership.size;
+    return this.#ctx.membership.size;
   }
 
   /** All members that are remembered, sorted by name. */
   members(): Member[] {
-    const members = Array.from(this.#parts.membership.records(), ({ member }) => member);
+    const members = Array.from(this.#ctx.membership.records(), ({ member }) => member);
     return members.sort(byName);
   }
 
@@ -252,17 +252,17 @@ export class Serf {
 
   /** The coordinate that `node` last had; undefined if it was never heard. */
   coordinate(node: string): Coordinate | undefined {
-    return this.#parts.coordinates.known(node);
+    return this.#ctx.coordinates.known(node);
   }
 
   /** The estimated round-trip time between two members; undefined unless both are known. */
   rtt(one: string, other: string): Millis | undefined {
-    return this.#parts.coordinates.rtt(one, other);
+    return this.#ctx.coordinates.rtt(one, other);
   }
 
   /** What became of the coordinates that others sent. */
   get coordinateCounters(): CoordinateCounters {
-    return this.#parts.coordinates.counters;
+    return this.#ctx.coordinates.counters;
   }
 
   /** What SWIM counted. */
@@ -286,16 +286,16 @@ export class Serf {
   }
 
   holdings(): Holdings {
-    return holdingsOf(this.#parts);
+    return holdingsOf(this.#ctx);
   }
 
   stats(): SerfStats {
-    return statsOf(this.#parts);
+    return statsOf(this.#ctx);
   }
 
   /** Begins to handle an input. */
-  #at(now: Instant): SerfParts {
+  #at(now: Instant): SerfContext {
     this.#own.now = now;
-    return this.#parts;
+    return this.#ctx;
   }
 }

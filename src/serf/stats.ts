@@ -1,10 +1,10 @@
-import type { SerfParts } from "./context.js";
+import type { SerfContext } from "./context.js";
 
 /** Numbers about a member, for `info`. */
 export type SerfStats = Readonly<ReturnType<typeof statsOf>>;
 
-export function statsOf(parts: SerfParts) {
-  const { broadcasts, clocks, config, coordinates, membership, swim } = parts;
+export function statsOf(ctx: SerfContext) {
+  const { broadcasts, clocks, config, coordinates, membership, swim } = ctx;
   return {
     members: membership.size,
     failed: membership.failed.size,
@@ -24,8 +24,8 @@ export function statsOf(parts: SerfParts) {
 /** What a member holds at a moment, piece by piece; each has a bound where it is declared. */
 export type Holdings = Readonly<ReturnType<typeof holdingsOf>>;
 
-export function holdingsOf(parts: SerfParts) {
-  const { coordinates, inbox, memberEvents, membership, queries, swim, timers, userEvents } = parts;
+export function holdingsOf(ctx: SerfContext) {
+  const { coordinates, inbox, memberEvents, membership, queries, swim, timers, userEvents } = ctx;
   const { inquiries, openStreams, pendingAcks, questions } = swim.holdings();
   // Named one by one: the simulator looks after every step, and copying them with `...` takes longer.
   return {

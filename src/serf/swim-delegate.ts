@@ -10,7 +10,7 @@ import { decodeAckPayload, decodeSerfMessage, encodeAckPayload } from "../wire/s
 import type { SerfMessage } from "../wire/serf-messages.js";
 import { handleLeaveIntent } from "./announcements.js";
 import type { BroadcastKind, Broadcasts } from "./broadcasts.js";
-import type { SerfParts } from "./context.js";
+import type { SerfContext } from "./context.js";
 import type { Membership } from "./membership.js";
 import { encodeState, mergeState } from "./merge.js";
 import { forwardReply } from "./query-replies.js";
@@ -21,28 +21,28 @@ import { encodeOwnTags } from "./tags.js";
 export class SwimDelegate implements Delegate {
   readonly membership: Membership;
   readonly broadcasts: Broadcasts;
-  readonly #parts: SerfParts;
+  readonly #ctx: SerfContext;
   readonly #reclaim: Reclaim;
 
-  constructor(parts: SerfParts) {
-    this.membership = parts.membership;
-    this.broadcasts = parts.broadcasts;
-    this.#parts = parts;
-    this.#reclaim = new Reclaim(parts);
+  constructor(ctx: SerfContext) {
+    this.membership = ctx.membership;
+    this.broadcasts = ctx.broadcasts;
+    this.#ctx = ctx;
+    this.#reclaim = new Reclaim(ctx);
   }
 
   meta(): Bytes {
-    const { config, own } = this.#parts;
+    const { config, own } = this.#ctx;
     return encodeOwnTags(own.tags, config.delegateVersion);
   }
 
   ackPayload(): Bytes | undefined {
-    const { config, coordinates } = this.#parts;
+    const { config, coordinates } = this.#ctx;
     return config.coordinates ? encodeAckPayload(coordinates.coordinate) : undefined;
   }
 
   handleRoundTrip(member: SwimMember, rtt: Millis, payload: Bytes | undefined): void {
-    const { config, coordinates, membership, meter } = this.#parts;
+    const { config, coordinates, membership, meter } = this.#ctx;
     if (!config.coordinates || payload === undefined) return;
     if (membership.get(member.name) === undefined) return;
     const coordinate = this.#decode(payload, decodeAckPayload);
@@ -55,7 +55,7 @@ export class SwimDelegate implements Delegate {
   }
 
   handleUserMessage(now: Instant, payload: Bytes): void {
-    const { broadcasts, counters, log, meter } = this.#parts;
+    const { broadcasts, counters, log, meter } = this.#ctx;
     counters.messagesReceived += 1;
     meter.sample("serf.msgs.received", payload.length);
     if (payload.length > maxSerfMessageBytes) {
@@ -71,11 +71,11 @@ export class SwimDelegate implements Delegate {
   }
 
   localState(): Bytes {
-    return encodeState(this.#parts);
+    return encodeState(this.#ctx);
   }
 
   mergeRemoteState(now: Instant, state: Bytes, join: boolean, ours: boolean): void {
-    const { log, membership, own } = this.#parts;
+    const { log, membership, own } = this.#ctx;
     // Lamport times that we hold already are left out.
     const remote = this.#decode(state, (bytes) =>
       decodeSerfMessage(bytes, membership.ltimes?.known()),
@@ -85,12 +85,12 @@ export class SwimDelegate implements Delegate {
       log.error({ kind: remote.kind }, "remote state is another message");
       return;
     }
-    mergeState(this.#parts, now, remote, join && ours && own.joinsIgnoringOld > 0);
+    mergeState(this.#ctx, now, remote, join && ours && own.joinsIgnoringOld > 0);
   }
 
   /** Two addresses claim the name of another member; a conflict about our own is for {@link NameContest}. */
   handleConflict({ address, name }: SwimMember, claimed: Address): void {
-    const { counters, log } = this.#parts;
+    const { counters, log } = this.#ctx;
     const [held, other] = [address, claimed].map(formatAddress);
     counters.conflicts += 1;
     log.warn({}, `Name conflict for '${name}' both ${held} and ${other} are claiming`);
@@ -102,10 +102,10 @@ export class SwimDelegate implements Delegate {
 
   /** The queue in which the message is passed on; undefined if it is not. */
   #dispatch(now: Instant, message: SerfMessage): BroadcastKind | undefined {
-    const { inbox, log, membership, queries, userEvents } = this.#parts;
+    const { inbox, log, membership, queries, userEvents } = this.#ctx;
     switch (message.kind) {
       case "leave":
-        return handleLeaveIntent(this.#parts, now, message) ? "intent" : undefined;
+        return handleLeaveIntent(this.#ctx, now, message) ? "intent" : undefined;
       case "join":
         return membership.handleJoinIntent(now, message) ? "intent" : undefined;
       case "user-event":
@@ -113,7 +113,7 @@ export class SwimDelegate implements Delegate {
       case "query":
         return inbox.handle(now, message) ? "query" : undefined;
       case "relay":
-        forwardReply(this.#parts, message);
+        forwardReply(this.#ctx, message);
         return undefined;
       case "query-response":
         queries.handleReply(now, message);
@@ -131,7 +131,7 @@ export class SwimDelegate implements Delegate {
   #decode<Value>(bytes: Bytes, decode: (bytes: Bytes) => Value): Value | undefined {
     const decoded = tryDecode(decode, bytes);
     if (!(decoded instanceof DecodeError)) return decoded;
-    const { counters, log } = this.#parts;
+    const { counters, log } = this.#ctx;
     counters.undecodable += 1;
     const level = decoded.reason === "type" ? "warn" : "debug";
     log[level]({ type: bytes[0], reason: decoded.message }, "undecodable message dropped");

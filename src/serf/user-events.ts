@@ -5,13 +5,13 @@ import { noBytes } from "../wire/plain-bytes.js";
 import { encodeSerfMessage } from "../wire/serf-codec.js";
 import type { EventSlot, UserEventMessage } from "../wire/serf-messages.js";
 import { decodeText, encodeText } from "../wire/text.js";
-import type { SerfGround } from "./base-context.js";
+import type { SerfBaseContext } from "./base-context.js";
 import type { Broadcasts } from "./broadcasts.js";
 import type { UserEvent } from "./events.js";
 import { type CoalescePeriods, CoalesceWindow } from "./member-events.js";
 import { noteDropped, RecentTimes } from "./recent-times.js";
 
-type UserEventNeeds = SerfGround & { readonly broadcasts: Broadcasts };
+type UserEventNeeds = SerfBaseContext & { readonly broadcasts: Broadcasts };
 
 /** No user event may be longer than this, whatever is configured (Serf's UserEventSizeLimit). */
 const maxUserEventBytes = 9_216;
@@ -37,13 +37,13 @@ const maxPending = 4_096;
 
 /** User events: each is delivered once and passed on once. */
 export class UserEvents {
-  readonly #parts: UserEventNeeds;
+  readonly #ctx: UserEventNeeds;
   readonly recent: RecentTimes<EventSlot["events"][number]>;
   readonly coalescer: UserCoalescer;
 
-  constructor(parts: UserEventNeeds) {
-    this.#parts = parts;
-    const { clocks, config, emit, timers } = parts;
+  constructor(ctx: UserEventNeeds) {
+    this.#ctx = ctx;
+    const { clocks, config, emit, timers } = ctx;
     const { userCoalescePeriod: coalesce, userQuiescentPeriod: quiescent } = config;
     this.coalescer = new UserCoalescer(timers, { coalesce, quiescent }, emit);
     this.recent = new RecentTimes(clocks.event, memory * config.eventBuffer, capacityBytes);
@@ -51,7 +51,7 @@ export class UserEvents {
 
   /** Says something to all members, us included. Throws {@link OperatorError} if it is too long. */
   originate(now: Instant, name: string, payload: Bytes, coalesce: boolean): void {
-    const { clocks, config } = this.#parts;
+    const { clocks, config } = this.#ctx;
     const limit = config.userEventSizeLimit;
     const tooLong = `user event exceeds configured limit of ${limit} bytes`;
     if (encodeText(name).length + payload.length > limit) {
@@ -62,12 +62,12 @@ export class UserEvents {
     const encoded = encodeSerfMessage(message);
     if (encoded.length > limit) throw new OperatorError(`encoded ${tooLong} after encoding`);
     this.handle(now, message);
-    this.#parts.broadcasts.add("event", encoded);
+    this.#ctx.broadcasts.add("event", encoded);
   }
 
   /** Takes in an event; true if it is new, and others should hear of it. */
   handle(now: Instant, message: UserEventMessage): boolean {
-    const { clocks, counters, meter, recorder } = this.#parts;
+    const { clocks, counters, meter, recorder } = this.#ctx;
     const { ltime, name, coalesce } = message;
     clocks.event.witness(ltime);
     const payload = message.payload === undefined ? undefined : Uint8Array.from(message.payload);
@@ -76,7 +76,7 @@ export class UserEvents {
     const identity = `${name.length}:${name}${decodeText(payload ?? noBytes)}`;
     const novelty = this.recent.add(ltime, identity, weight, { name, payload });
     if (novelty !== "new") {
-      noteDropped(this.#parts, "event", message, novelty);
+      noteDropped(this.#ctx, "event", message, novelty);
       return false;
     }
     counters.userEvents += 1;
@@ -90,7 +90,7 @@ export class UserEvents {
   /** What is remembered, as a push/pull shows it: one slot for each Lamport time of the buffer. */
   slots(): (EventSlot | undefined)[] {
     return this.recent
-      .latest(this.#parts.config.eventBuffer)
+      .latest(this.#ctx.config.eventBuffer)
       .map((slot) => slot && { ltime: slot.ltime, events: [...slot.entries.values()] });
   }
 }

@@ -1,6 +1,6 @@
 import type { Instant } from "../base/units.js";
 import type { Dead, Suspect } from "../wire/swim-messages.js";
-import type { Parts } from "./context.js";
+import type { SwimContext } from "./context.js";
 import { silentProbeIntervals } from "./isolation.js";
 import {
   type ClaimContext,
@@ -47,47 +47,47 @@ export function stateAfter(claim: Dead): "dead" | "left" {
 }
 
 /** Our own claim that `node` is suspect. */
-export function suspectClaim({ local }: Parts, node: string, incarnation: number): Suspect {
+export function suspectClaim({ local }: SwimContext, node: string, incarnation: number): Suspect {
   return { kind: "suspect", node, incarnation, from: local.name };
 }
 
 /** Our own claim that a member is dead; about ourselves, that we leave. */
-export function deadClaim({ local }: Parts, { incarnation, name }: SwimMember): Dead {
+export function deadClaim({ local }: SwimContext, { incarnation, name }: SwimMember): Dead {
   return { kind: "dead", node: name, incarnation, from: local.name };
 }
 
 export function handleSuspect(
-  parts: Parts,
+  ctx: SwimContext,
   now: Instant,
   claim: Suspect,
   source: SuspicionSource = "claim",
 ): void {
-  const known = parts.members.get(claim.node);
+  const known = ctx.members.get(claim.node);
   if (known === undefined) return;
-  const verdict = judgeSuspect(claim, claimContext(parts, known));
-  if (verdict === "accept") beginSuspicion(parts, now, parts.members.own(known), claim, source);
-  else if (verdict === "confirm") confirm(parts, now, known, claim);
-  else if (verdict === "refute") refute(parts, claim, source === "exchange");
+  const verdict = judgeSuspect(claim, claimContext(ctx, known));
+  if (verdict === "accept") beginSuspicion(ctx, now, ctx.members.own(known), claim, source);
+  else if (verdict === "confirm") confirm(ctx, now, known, claim);
+  else if (verdict === "refute") refute(ctx, claim, source === "exchange");
 }
 
 /** `finished` as in {@link Sender.spread}, if the claim is believed. */
 export function handleDead(
-  parts: Parts,
+  ctx: SwimContext,
   now: Instant,
   claim: Dead,
   why: Gone["why"] = "told",
   finished?: () => void,
 ): void {
-  const { counters, delegate, host, isolation, members, neighbours, sender } = parts;
+  const { counters, delegate, host, isolation, members, neighbours, sender } = ctx;
   const { from, incarnation, node } = claim;
   const held = members.get(node);
   if (held === undefined) return;
-  const verdict = judgeDead(claim, claimContext(parts, held));
-  if (verdict === "refute") refute(parts, claim, false);
+  const verdict = judgeDead(claim, claimContext(ctx, held));
+  if (verdict === "refute") refute(ctx, claim, false);
   if (verdict !== "accept") return;
   const known = members.own(held);
   counters.deadClaims += 1;
-  const isPrivate = why === "timeout" && isSilent(parts, now);
+  const isPrivate = why === "timeout" && isSilent(ctx, now);
   if (isPrivate) isolation.noteVerdict(now, known);
   else sender.spread(claim, claim.node, finished);
   const confirmations = known.suspicion?.agreeing ?? 0;
@@ -103,7 +103,7 @@ export function handleDead(
 }
 
 /** A member is heard: those that we suspect only because we heard none are suspected no longer. */
-export function handleSound({ host, isolation, members }: Parts, now: Instant): void {
+export function handleSound({ host, isolation, members }: SwimContext, now: Instant): void {
   for (const name of isolation.end(now)) {
     const held = members.get(name);
     if (held?.suspicion?.unheard !== true) continue;
@@ -119,31 +119,31 @@ export function handleSound({ host, isolation, members }: Parts, now: Instant): 
 
 /** Ends a suspicion: its time is over, or there is better evidence than silence (see {@link Refusals}). */
 export function declareDead(
-  parts: Parts,
+  ctx: SwimContext,
   now: Instant,
   known: KnownMember,
   why: "timeout" | "refused",
 ): void {
   const confirmations = known.suspicion?.confirmations;
   const reason = why === "timeout" ? "suspect timeout reached" : "connection refused";
-  parts.host.log.info(
+  ctx.host.log.info(
     { member: known.name, confirmations },
     `Marking ${known.name} as failed, ${reason} (${confirmations} peer confirmations)`,
   );
-  handleDead(parts, now, deadClaim(parts, known), why);
+  handleDead(ctx, now, deadClaim(ctx, known), why);
 }
 
 /** Returns true if the isolation check is on and we have received nothing for suspiciously long. */
-function isSilent({ config, isolation }: Parts, now: Instant): boolean {
+function isSilent({ config, isolation }: SwimContext, now: Instant): boolean {
   const since = now - silentProbeIntervals * config.timing.probeInterval;
   return config.isolation === true && isolation.silentSince(since);
 }
 
-function claimContext({ local, self }: Parts, known: KnownMember): ClaimContext {
+function claimContext({ local, self }: SwimContext, known: KnownMember): ClaimContext {
   return { known, local: known.name === local.name, leaving: self.leaving };
 }
 
-function refute({ host, self }: Parts, claim: Suspect | Dead, exchanged: boolean): void {
+function refute({ host, self }: SwimContext, claim: Suspect | Dead, exchanged: boolean): void {
   const { from, incarnation, kind, node } = claim;
   host.log.warn({ from, incarnation }, `Refuting a ${kind} message (from: ${from})`);
   const accusation = { node, by: from, of: kind, incarnation };
@@ -152,13 +152,13 @@ function refute({ host, self }: Parts, claim: Suspect | Dead, exchanged: boolean
 }
 
 function beginSuspicion(
-  parts: Parts,
+  ctx: SwimContext,
   now: Instant,
   known: MemberRecord,
   claim: Suspect,
   source: SuspicionSource,
 ): void {
-  const { counters, host, isolation, members, sender } = parts;
+  const { counters, host, isolation, members, sender } = ctx;
   const unheard = source === "isolation";
   const exchanged = source === "exchange";
   const { from, incarnation } = claim;
@@ -170,16 +170,16 @@ function beginSuspicion(
   host.log.debug({ member: known.name, incarnation, from }, "member is suspected");
   const observed = { node: known.name, by: from, incarnation, unheard };
   host.observe?.({ kind: "suspected", ...observed, ...(exchanged && { exchanged }) });
-  const suspicion = new Suspicion(now, from, suspicionBounds(parts), unheard);
+  const suspicion = new Suspicion(now, from, suspicionBounds(ctx), unheard);
   known.suspicion = suspicion;
-  host.timers.at(suspicion.deadline, (then) => expire(parts, then, known, suspicion));
+  host.timers.at(suspicion.deadline, (then) => expire(ctx, then, known, suspicion));
   if (!unheard) host.noteSuspicion?.();
 }
 
-function confirm(parts: Parts, now: Instant, known: KnownMember, claim: Suspect): void {
+function confirm(ctx: SwimContext, now: Instant, known: KnownMember, claim: Suspect): void {
   const { suspicion } = known;
   if (suspicion === undefined) return;
-  const { host, sender } = parts;
+  const { host, sender } = ctx;
   const before = suspicion.agreeing;
   const isNews = suspicion.confirm(claim.from);
   const { agreeing: confirmations } = suspicion;
@@ -190,8 +190,8 @@ function confirm(parts: Parts, now: Instant, known: KnownMember, claim: Suspect)
   sender.spread(claim, claim.node);
   host.log.debug({ member: known.name, from: claim.from }, "suspicion is confirmed");
   // One timer more with every confirmation; the one that comes first ends the suspicion.
-  if (suspicion.deadline <= now) expire(parts, now, known, suspicion);
-  else host.timers.at(suspicion.deadline, (then) => expire(parts, then, known, suspicion));
+  if (suspicion.deadline <= now) expire(ctx, now, known, suspicion);
+  else host.timers.at(suspicion.deadline, (then) => expire(ctx, then, known, suspicion));
 }
 
 /**
@@ -201,7 +201,7 @@ function confirm(parts: Parts, now: Instant, known: KnownMember, claim: Suspect)
  * Members that are gone neither confirm nor need to hear of it. memberlist counts them until it has
  * forgotten them, after the grace time; we remember them for longer.
  */
-function suspicionBounds({ config, lifeguard, members }: Parts): SuspicionBounds {
+function suspicionBounds({ config, lifeguard, members }: SwimContext): SuspicionBounds {
   const { probeInterval, suspicionMaxTimeoutMult, suspicionMult } = config.timing;
   const min = minSuspicion(suspicionMult, members.here, probeInterval);
   if (!lifeguard.suspicion) return { min, max: min, expected: 0 };
@@ -210,21 +210,21 @@ function suspicionBounds({ config, lifeguard, members }: Parts): SuspicionBounds
   return { min, max: min * suspicionMaxTimeoutMult, expected };
 }
 
-function expire(parts: Parts, now: Instant, known: KnownMember, suspicion: Suspicion): void {
+function expire(ctx: SwimContext, now: Instant, known: KnownMember, suspicion: Suspicion): void {
   if (known.suspicion !== suspicion) return;
-  const { config, counters, host } = parts;
+  const { config, counters, host } = ctx;
   const { probeInterval } = config.timing;
   if (now < suspicion.deadline) {
     // The suspicion was postponed after this timer was set.
-    host.timers.at(suspicion.deadline, (then) => expire(parts, then, known, suspicion));
+    host.timers.at(suspicion.deadline, (then) => expire(ctx, then, known, suspicion));
     return;
   }
   // The suspect may have refuted without our receiving it.
-  if (isSilent(parts, now) && now < suspicion.latest) {
+  if (isSilent(ctx, now) && now < suspicion.latest) {
     const next = Math.min(suspicion.latest, now + probeInterval);
-    host.timers.at(next, (then) => expire(parts, then, known, suspicion));
+    host.timers.at(next, (then) => expire(ctx, then, known, suspicion));
     return;
   }
   if (suspicion.degraded) counters.suspicionsDegraded += 1;
-  declareDead(parts, now, known, "timeout");
+  declareDead(ctx, now, known, "timeout");
 }

@@ -2,7 +2,7 @@ import { formatAddress, sameAddress, sameBytes } from "../base/address.js";
 import type { Bytes, Instant } from "../base/units.js";
 import { isIp, noBytes } from "../wire/plain-bytes.js";
 import type { Alive } from "../wire/swim-messages.js";
-import type { Parts } from "./context.js";
+import type { SwimContext } from "./context.js";
 import type { Host } from "./host.js";
 import {
   type ClaimContext,
@@ -38,16 +38,16 @@ interface AliveContext extends ClaimContext {
  */
 const maxDescription = 1_280;
 
-export function handleAlive(parts: Parts, now: Instant, received: Alive): void {
-  const { config, members } = parts;
+export function handleAlive(ctx: SwimContext, now: Instant, received: Alive): void {
+  const { config, members } = ctx;
   const held = members.get(received.node);
   // The claim that we believed last is no news of a member that is here, whatever its incarnation is by now.
   if (held?.believed === received && !isGone(held)) return;
   const claim = received.port === 0 ? { ...received, port: config.bindPort } : received;
-  if (!isSound(claim)) refuseClaim(parts, claim, "alive claim is unsound");
+  if (!isSound(claim)) refuseClaim(ctx, claim, "alive claim is unsound");
   else if (config.validateNames === true && nodeNameFault(claim.node) !== undefined) {
-    refuseClaim(parts, claim, "member name is not valid");
-  } else weigh(parts, now, claim);
+    refuseClaim(ctx, claim, "member name is not valid");
+  } else weigh(ctx, now, claim);
 }
 
 /**
@@ -90,30 +90,30 @@ function judgeAliveAboutUs(claim: Alive, known: SwimMember): AliveVerdict {
   return same ? "ignore" : "refute";
 }
 
-function weigh(parts: Parts, now: Instant, claim: Alive): void {
-  const { config, host, inquiries, members, self } = parts;
+function weigh(ctx: SwimContext, now: Instant, claim: Alive): void {
+  const { config, host, inquiries, members, self } = ctx;
   self.heedForm(claim, "gossip");
   const known = members.get(claim.node);
   const lapsed =
     known !== undefined &&
     isGone(known) &&
     now - known.changedAt > config.timing.gossipToTheDeadTime;
-  const local = claim.node === parts.local.name;
+  const local = claim.node === ctx.local.name;
   switch (judgeAlive(claim, { known, local, leaving: self.leaving, lapsed })) {
     case "ignore":
       return;
     case "introduce":
-      if (members.full) refuseClaim(parts, claim, "member table is full");
-      else addNewcomer(parts, now, claim);
+      if (members.full) refuseClaim(ctx, claim, "member table is full");
+      else addNewcomer(ctx, now, claim);
       return;
     case "accept":
-      if (known !== undefined) believe(parts, now, known, claim);
+      if (known !== undefined) believe(ctx, now, known, claim);
       return;
     case "inquire":
       if (known === undefined || config.inquires === false) return;
       inquiries.inquire(now, known, claim, {
-        handleMove: (then, held, newest) => believe(parts, then, held, newest),
-        reconsider: (then, newest) => weigh(parts, then, newest),
+        handleMove: (then, held, newest) => believe(ctx, then, held, newest),
+        reconsider: (then, newest) => weigh(ctx, then, newest),
       });
       return;
     case "rival":
@@ -129,23 +129,29 @@ function weigh(parts: Parts, now: Instant, claim: Alive): void {
   }
 }
 
-function refuseClaim(parts: Parts, claim: Alive, why: string): void {
-  parts.counters.claimsRefused += 1;
-  parts.host.log.debug({ member: claim.node }, why);
+function refuseClaim(ctx: SwimContext, claim: Alive, why: string): void {
+  ctx.counters.claimsRefused += 1;
+  ctx.host.log.debug({ member: claim.node }, why);
 }
 
-function addNewcomer(parts: Parts, now: Instant, claim: Alive): void {
-  const { local, members, surge } = parts;
+function addNewcomer(ctx: SwimContext, now: Instant, claim: Alive): void {
+  const { local, members, surge } = ctx;
   const { ip, meta = noBytes, node: name, port } = claim;
   surge?.noteArrival(now);
-  const versions = keepVersions(parts, claim.versions, local.versions);
+  const versions = keepVersions(ctx, claim.versions, local.versions);
   const record = newRecord(now, { name, address: { ip, port }, meta, versions });
   members.add(record);
-  believe(parts, now, record, claim, true);
+  believe(ctx, now, record, claim, true);
 }
 
-function believe(parts: Parts, now: Instant, held: KnownMember, claim: Alive, isNew = false): void {
-  const { counters, delegate, host, members, neighbours, sender } = parts;
+function believe(
+  ctx: SwimContext,
+  now: Instant,
+  held: KnownMember,
+  claim: Alive,
+  isNew = false,
+): void {
+  const { counters, delegate, host, members, neighbours, sender } = ctx;
   const known = members.own(held);
   const { incarnation, meta = noBytes } = claim;
   counters.aliveClaims += 1;
@@ -164,7 +170,7 @@ function believe(parts: Parts, now: Instant, held: KnownMember, claim: Alive, is
     known.address = { ip: claim.ip, port: claim.port };
   }
   if (updated) known.meta = meta;
-  members.setVersions(known, keepVersions(parts, claim.versions, known.versions));
+  members.setVersions(known, keepVersions(ctx, claim.versions, known.versions));
   known.incarnation = incarnation;
   known.suspicion = undefined;
   known.believed = claim;
@@ -202,7 +208,7 @@ function observe(host: Host, now: Instant, known: SwimMember, claim: Alive, isNe
 }
 
 /** Nearly all members have the same six bytes as we have: these are kept once. */
-function keepVersions({ local }: Parts, versions: Bytes, known: Bytes): Bytes {
+function keepVersions({ local }: SwimContext, versions: Bytes, known: Bytes): Bytes {
   if (sameBytes(versions, known)) return known;
   return sameBytes(versions, local.versions) ? local.versions : versions;
 }

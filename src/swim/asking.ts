@@ -1,14 +1,14 @@
 import { type Address, sameAddress } from "../base/address.js";
 import type { Instant } from "../base/units.js";
 import type { Ping } from "../wire/swim-messages.js";
-import { type Ground, pickOthers } from "./base-context.js";
+import { pickOthers, type SwimBaseContext } from "./base-context.js";
 import type { Sender } from "./sender.js";
 import type { Streams } from "./streams.js";
 
 /** Called once: with true at the first answer, with false after a gossip interval without one. */
 type Answered = (now: Instant, answered: boolean) => void;
 
-type AskingNeeds = Ground & { readonly sender: Sender; readonly streams: Streams };
+type AskingNeeds = SwimBaseContext & { readonly sender: Sender; readonly streams: Streams };
 
 /**
  * Finds out which member is at an address, by pings that carry a name: a member with another one stays silent,
@@ -18,15 +18,15 @@ type AskingNeeds = Ground & { readonly sender: Sender; readonly streams: Streams
  * with a probe: it may be only our own way to that address that is broken.
  */
 export class Asking {
-  readonly #parts: AskingNeeds;
+  readonly #ctx: AskingNeeds;
   /**
    * What ends the questions that are open, by the number of their pings: two of an inquiry, a few of our
    * own.
    */
   readonly #open = new Map<number, Answered>();
 
-  constructor(parts: AskingNeeds) {
-    this.#parts = parts;
+  constructor(ctx: AskingNeeds) {
+    this.#ctx = ctx;
   }
 
   /** Questions that are open. */
@@ -36,7 +36,7 @@ export class Asking {
 
   /** Learns whether a member answers by `name` at `address`; our own answer does not count. */
   ask(now: Instant, name: string, address: Address, done: Answered): void {
-    const { acks, config, host, sender, streams } = this.#parts;
+    const { acks, config, host, sender, streams } = this.#ctx;
     const { gossipInterval: time, indirectChecks } = config.timing;
     const end: Answered = (then, answered) => {
       if (!this.#open.delete(seq)) return;
@@ -54,7 +54,7 @@ export class Asking {
     host.timers.at(now + time / 2, () => {
       if (!this.#open.has(seq)) return;
       sender.sendAlone(address, ping);
-      for (const helper of pickOthers(this.#parts, indirectChecks, name)) {
+      for (const helper of pickOthers(this.#ctx, indirectChecks, name)) {
         sender.sendAlone(helper.address, sender.indirectPing(seq, name, address, false));
       }
     });
@@ -66,7 +66,7 @@ export class Asking {
    * as when we were told to advertise another one: no other member answers there.
    */
   handlePing(now: Instant, { seq, sourceIp, sourceNode, sourcePort }: Ping): void {
-    const { address, name } = this.#parts.local;
+    const { address, name } = this.#ctx.local;
     if (sourceNode !== name || !sameAddress(address, { ip: sourceIp, port: sourcePort })) return;
     this.#open.get(seq)?.(now, false);
   }

@@ -1,15 +1,22 @@
 import { type Address, formatAddress } from "../base/address.js";
+import type { Meter } from "../base/meter.js";
 import { DecodeError } from "../wire/errors.js";
 import { maxPushPullMembers } from "../wire/limits.js";
 import { noBytes } from "../wire/plain-bytes.js";
 import { PendingAcks } from "./acks.js";
 import { BroadcastQueue } from "./broadcast-queue.js";
-import { type SwimConfig, wholeLifeguard, wholeThoroughness } from "./config.js";
+import {
+  type LifeguardParts,
+  type SwimConfig,
+  type Thoroughness,
+  wholeLifeguard,
+  wholeThoroughness,
+} from "./config.js";
 import { SwimCounters } from "./counters.js";
 import type { Delegate, Host } from "./host.js";
 import { Isolation } from "./isolation.js";
 import { Awareness } from "./local-health.js";
-import { newRecord } from "./member.js";
+import { type MemberRecord, newRecord } from "./member.js";
 import { Members } from "./members.js";
 import { Neighbours } from "./neighbours.js";
 import { copiedTo } from "./scaling.js";
@@ -17,10 +24,45 @@ import { copiedTo } from "./scaling.js";
 /** Claims that wait to be gossiped: one for each member, and a refutation; push/pull carries the rest. */
 const maxBroadcasts = 65_536;
 
-/** What every part of one SWIM machine stands on: its settings, its host and its tables. */
-export type Ground = Readonly<ReturnType<typeof createGround>>;
+/**
+ * The configuration, host and tables of one SWIM node.
+ *
+ * `SwimContext` in context.ts adds the shared components. Those components depend on this
+ * interface instead, because context.ts imports them.
+ */
+export interface SwimBaseContext {
+  readonly config: SwimConfig;
+  /** The Lifeguard mechanisms that are enabled, with the default applied. */
+  readonly lifeguard: LifeguardParts;
+  /** The gossip extensions that are enabled, with the default applied. */
+  readonly thoroughness: Thoroughness;
+  /** Timers, randomness, log and output queue, provided by the agent or the simulator. */
+  readonly host: Host;
+  /** The sink for memberlist's telemetry. */
+  readonly meter: Meter;
+  /** Callbacks into Serf. */
+  readonly delegate: Delegate;
+  /** This node's own entry in `members`. */
+  readonly local: MemberRecord;
+  /** The member table, which also determines the probe order. */
+  readonly members: Members;
+  readonly neighbours: Neighbours;
+  /** Membership updates that wait to be gossiped or piggybacked, keyed by member name. */
+  readonly queue: BroadcastQueue;
+  /** Handlers for outstanding pings, keyed by sequence number. */
+  readonly acks: PendingAcks;
+  /** Tracks whether this node has stopped receiving from all of its peers. */
+  readonly isolation: Isolation;
+  /** Lifeguard's local health multiplier. */
+  readonly awareness: Awareness;
+  readonly counters: SwimCounters;
+}
 
-export function createGround(config: SwimConfig, host: Host, delegate: Delegate) {
+export function createSwimBaseContext(
+  config: SwimConfig,
+  host: Host,
+  delegate: Delegate,
+): SwimBaseContext {
   const { advertise: address, name, versions } = config;
   const { lifeguard = wholeLifeguard, thoroughness = wholeThoroughness } = config;
   const { awarenessMaxMultiplier, retransmitMult } = config.timing;
@@ -38,11 +80,9 @@ export function createGround(config: SwimConfig, host: Host, delegate: Delegate)
     host,
     meter: host.meter,
     delegate,
-    /** Ourselves; in the table from the start on. */
     local,
     members,
     neighbours: new Neighbours(members, local),
-    /** Claims to gossip, by the name of the member. */
     queue: new BroadcastQueue({ retransmitMult, population, capacity: maxBroadcasts }),
     acks: new PendingAcks(),
     isolation: new Isolation(),
@@ -54,7 +94,7 @@ export function createGround(config: SwimConfig, host: Host, delegate: Delegate)
 }
 
 /** Up to `count` members by chance that are alive, and neither we nor the one called `except`. */
-export function pickOthers({ local, members }: Ground, count: number, except?: string) {
+export function pickOthers({ local, members }: SwimBaseContext, count: number, except?: string) {
   return members.pick(
     count,
     (one) => one.state === "alive" && one !== local && one.name !== except,
@@ -62,7 +102,11 @@ export function pickOthers({ local, members }: Ground, count: number, except?: s
 }
 
 /** Counts and logs what `peer` sent that is no message; throws on what is not a peer's fault. */
-export function noteFault({ counters, host }: Ground, peer: Address, thrown: unknown): DecodeError {
+export function noteFault(
+  { counters, host }: SwimBaseContext,
+  peer: Address,
+  thrown: unknown,
+): DecodeError {
   if (!(thrown instanceof DecodeError)) throw thrown;
   counters.faults[thrown.reason] += 1;
   const fields = { from: formatAddress(peer), reason: thrown.reason, fault: thrown.message };

@@ -1,23 +1,49 @@
 import type { Instant } from "../base/units.js";
 import { Asking } from "./asking.js";
-import type { Ground } from "./base-context.js";
+import { createSwimBaseContext, type SwimBaseContext } from "./base-context.js";
+import type { SwimConfig } from "./config.js";
+import type { Delegate, Host } from "./host.js";
 import { Inquiries } from "./inquiries.js";
 import { LocalMember } from "./local-member.js";
 import { Sender } from "./sender.js";
 import { Streams } from "./streams.js";
 import { Surge } from "./surge.js";
 
-/** The ground, and the parts on it that the rules of the protocol share. */
-export type Parts = Readonly<ReturnType<typeof createParts>>;
+/** The state and components that the protocol code of one SWIM node shares. */
+export interface SwimContext extends SwimBaseContext {
+  /** Sends UDP packets and piggybacks queued broadcasts on them. */
+  readonly sender: Sender;
+  /** The open TCP connections. */
+  readonly streams: Streams;
+  /** Checks whether a node responds to a given name at a given address. */
+  readonly asking: Asking;
+  /** Announces this node and refutes suspicions about it. */
+  readonly self: LocalMember;
+  /** Verifies a member's new address before it is accepted. */
+  readonly inquiries: Inquiries;
+  /** Runs extra push/pulls after a join storm. Undefined if that extension is disabled. */
+  readonly surge: Surge | undefined;
+}
 
-/** `exchange` begins a push/pull with any one member. */
-export function createParts(ground: Ground, exchange: (now: Instant) => void) {
-  const wired = Object.assign(ground, { sender: new Sender(ground), streams: new Streams(ground) });
-  const asking = new Asking(wired);
-  return Object.assign(wired, {
+/**
+ * Creates the context of one node.
+ *
+ * `pushPullWithRandomPeer` is passed in because push-pull.ts depends on this file.
+ */
+export function createSwimContext(
+  config: SwimConfig,
+  host: Host,
+  delegate: Delegate,
+  pushPullWithRandomPeer: (now: Instant) => void,
+): SwimContext {
+  // The base object is extended in place, so all components of a node share one context object.
+  const base = createSwimBaseContext(config, host, delegate);
+  const ctx = Object.assign(base, { sender: new Sender(base), streams: new Streams(base) });
+  const asking = new Asking(ctx);
+  return Object.assign(ctx, {
     asking,
-    self: new LocalMember(wired),
-    inquiries: new Inquiries(ground, asking),
-    surge: ground.thoroughness.surge ? new Surge(ground, exchange) : undefined,
+    self: new LocalMember(ctx),
+    inquiries: new Inquiries(ctx, asking),
+    surge: ctx.thoroughness.surge ? new Surge(ctx, pushPullWithRandomPeer) : undefined,
   });
 }

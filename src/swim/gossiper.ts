@@ -1,5 +1,5 @@
 import type { Instant, Millis } from "../base/units.js";
-import type { Parts } from "./context.js";
+import type { SwimContext } from "./context.js";
 import type { KnownMember, SwimMember } from "./member.js";
 import { packetRoom } from "./sender.js";
 
@@ -29,7 +29,7 @@ const turnsInRound = 3;
  * together do not act together. While nothing is new they are left out: a group at rest costs nothing.
  */
 export class Gossiper {
-  readonly #parts: Parts;
+  readonly #ctx: SwimContext;
   /** The next turn, or while we sleep the first that was left out; undefined before the start. */
   #due: Instant | undefined;
   #asleep = true;
@@ -41,15 +41,15 @@ export class Gossiper {
   /** The last turn, or the start. It lies in the past, so a timer for it is due at once. */
   #latest: Instant = 0;
 
-  constructor(parts: Parts) {
-    this.#parts = parts;
-    const { gossipInterval, gossipNodes } = parts.config.timing;
+  constructor(ctx: SwimContext) {
+    this.#ctx = ctx;
+    const { gossipInterval, gossipNodes } = ctx.config.timing;
     this.#allowance = new Allowance(gossipNodes, gossipInterval, savedTurns * gossipNodes);
-    parts.queue.onAdd = () => this.wake();
+    ctx.queue.onAdd = () => this.wake();
   }
 
   start(now: Instant): void {
-    const { config, host } = this.#parts;
+    const { config, host } = this.#ctx;
     this.#latest = now;
     this.#due = now + host.random.next() * config.timing.gossipInterval;
     if (this.#isNeeded()) this.wake();
@@ -57,7 +57,7 @@ export class Gossiper {
 
   /** Something new is to be gossiped. */
   wake(): void {
-    const { config, host, thoroughness } = this.#parts;
+    const { config, host, thoroughness } = this.#ctx;
     const due = this.#due;
     if (due === undefined) return;
     if (thoroughness.promptness && !this.#hurrying) {
@@ -78,30 +78,30 @@ export class Gossiper {
   #hurry(now: Instant): void {
     this.#hurrying = false;
     if (!this.#isNeeded()) return;
-    const targets = this.#targets(now, 0, this.#parts.config.timing.gossipNodes);
+    const targets = this.#targets(now, 0, this.#ctx.config.timing.gossipNodes);
     if (targets.length === 0 || !this.#allowance.take(now, targets.length)) return;
     this.#turn = 1;
-    for (const target of targets) if (!this.#parts.sender.gossip(target)) return;
+    for (const target of targets) if (!this.#ctx.sender.gossip(target)) return;
   }
 
   /** Turns that are missed because the driver came late are left out. */
   #take(due: Instant, now: Instant): void {
-    const { gossipInterval } = this.#parts.config.timing;
+    const { gossipInterval } = this.#ctx.config.timing;
     const next = due + gossipInterval * (Math.floor((now - due) / gossipInterval) + 1);
     this.#due = next;
     this.#gossip(now);
-    if (this.#isNeeded()) this.#parts.host.sendTimers.at(next, (then) => this.#take(next, then));
+    if (this.#isNeeded()) this.#ctx.host.sendTimers.at(next, (then) => this.#take(next, then));
     else this.#asleep = true;
   }
 
   #isNeeded(): boolean {
-    const { delegate, queue } = this.#parts;
+    const { delegate, queue } = this.#ctx;
     return queue.length > 0 || delegate.broadcasts.waiting;
   }
 
   #gossip(now: Instant): void {
     this.#latest = now;
-    const { config, delegate, sender } = this.#parts;
+    const { config, delegate, sender } = this.#ctx;
     if (!this.#isNeeded()) return;
     const { gossipNodes } = config.timing;
     const waiting = Math.ceil(delegate.broadcasts.waitingBytes / packetRoom(config));
@@ -113,7 +113,7 @@ export class Gossiper {
   }
 
   #targets(now: Instant, turn: number, count: number): readonly KnownMember[] {
-    const { config, local, members, neighbours, thoroughness } = this.#parts;
+    const { config, local, members, neighbours, thoroughness } = this.#ctx;
     const theirs = thoroughness.neighbours && turn < turnsInRound - 1;
     const near = theirs ? neighbours.at(turn).slice(0, count) : [];
     const others = members.pick(count - near.length, (member) => {

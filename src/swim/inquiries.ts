@@ -3,7 +3,7 @@ import { setNewest } from "../base/collections.js";
 import { type Instant, minutes } from "../base/units.js";
 import type { Alive } from "../wire/swim-messages.js";
 import { type Asking, askAtEach } from "./asking.js";
-import type { Ground } from "./base-context.js";
+import type { SwimBaseContext } from "./base-context.js";
 import type { KnownMember, SwimMember } from "./member.js";
 
 /** Members that are asked for at one time; claims about more are dropped, and come again. */
@@ -46,7 +46,7 @@ interface InquiryResult {
  *   address cannot be the member, and a restarted stock agent begins again at 1.
  */
 export class Inquiries {
-  readonly #parts: Ground;
+  readonly #ctx: SwimBaseContext;
   readonly #asking: Asking;
   readonly #conflicts = new Conflicts();
   /** By name, the claim with the highest incarnation so far; at most {@link maxInquiries}. */
@@ -54,8 +54,8 @@ export class Inquiries {
   /** By name, oldest first; at most {@link maxFindings}. */
   readonly #findings = new Map<string, InquiryResult>();
 
-  constructor(parts: Ground, asking: Asking) {
-    this.#parts = parts;
+  constructor(ctx: SwimBaseContext, asking: Asking) {
+    this.#ctx = ctx;
     this.#asking = asking;
   }
 
@@ -66,7 +66,7 @@ export class Inquiries {
 
   /** Looks into a claim that puts `known`, which is not us and has not left, at another address. */
   inquire(now: Instant, known: KnownMember, claim: Alive, listener: InquiryListener): void {
-    const { counters, host, members } = this.#parts;
+    const { counters, host, members } = this.#ctx;
     const finding = this.#findingAbout(now, known);
     if (finding?.answered === true) return;
     if (finding !== undefined && claim.incarnation > known.incarnation) {
@@ -88,7 +88,7 @@ export class Inquiries {
   }
 
   #begin(now: Instant, known: KnownMember, first: Alive, listener: InquiryListener): void {
-    const { host, members } = this.#parts;
+    const { host, members } = this.#ctx;
     const { address: heldAt, name } = known;
     const claimedAt = { ip: first.ip, port: first.port };
     this.#open.set(name, first);
@@ -115,7 +115,7 @@ export class Inquiries {
   }
 
   #reportConflict(now: Instant, known: KnownMember, claim: Alive): void {
-    const { counters, delegate, host } = this.#parts;
+    const { counters, delegate, host } = this.#ctx;
     counters.conflicts += 1;
     if (!this.#conflicts.isNews(now, known, claim)) return;
     const mine = formatAddress(known.address);
@@ -129,7 +129,7 @@ export class Inquiries {
   }
 
   #remember(now: Instant, { name }: KnownMember, address: Address, answered: boolean): void {
-    const { gossipInterval, probeInterval } = this.#parts.config.timing;
+    const { gossipInterval, probeInterval } = this.#ctx.config.timing;
     // Each claim could be forged to make us ask, so we ask only once in a while.
     const until = now + (answered ? probeInterval : silentRounds * gossipInterval);
     setNewest(this.#findings, name, { address, answered, until }, maxFindings);

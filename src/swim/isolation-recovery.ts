@@ -1,6 +1,6 @@
 import type { Instant } from "../base/units.js";
 import { deadClaim } from "./accusations.js";
-import type { Parts } from "./context.js";
+import type { SwimContext } from "./context.js";
 import { type PrivateVerdict, silentProbeIntervals } from "./isolation.js";
 import { exchangeWithAnyMember } from "./push-pull.js";
 
@@ -17,17 +17,17 @@ const maxPingsPerRound = 64;
  * Recovery runs in rounds, one probe interval apart, because links often come back one at a time.
  */
 export class IsolationRecovery {
-  readonly #parts: Parts;
+  readonly #ctx: SwimContext;
   /** Identifies the latest recovery, so that the timers of an earlier one do nothing. */
   #generation = 0;
 
-  constructor(parts: Parts) {
-    this.#parts = parts;
+  constructor(ctx: SwimContext) {
+    this.#ctx = ctx;
   }
 
   /** Must be called for every contact, before the contact is recorded. */
   handleContact(now: Instant): void {
-    const { config, host, isolation, members } = this.#parts;
+    const { config, host, isolation, members } = this.#ctx;
     const silence = silentProbeIntervals * config.timing.probeInterval;
     if (config.isolation !== true || !isolation.silentSince(now - silence)) return;
     // The first contact of a new member ends no isolation.
@@ -42,7 +42,7 @@ export class IsolationRecovery {
   }
 
   #runRound(now: Instant, generation: number, round: number): void {
-    const { config, host, isolation, self } = this.#parts;
+    const { config, host, isolation, self } = this.#ctx;
     const { probeInterval, probeTimeout } = config.timing;
     if (generation !== this.#generation || self.leaving) return;
     // We are isolated again. The verdicts stay private until the next recovery.
@@ -56,7 +56,7 @@ export class IsolationRecovery {
     for (const verdict of pending.slice(0, maxPingsPerRound)) this.#challenge(now, verdict);
     if (round < maxAttempts) {
       // By then the members that answered are alive again, so there is a peer to pick.
-      host.sendTimers.at(now + probeTimeout, (then) => exchangeWithAnyMember(this.#parts, then));
+      host.sendTimers.at(now + probeTimeout, (then) => exchangeWithAnyMember(this.#ctx, then));
     }
     host.sendTimers.at(now + probeInterval, (then) => this.#runRound(then, generation, round + 1));
   }
@@ -66,7 +66,7 @@ export class IsolationRecovery {
    * may have taken over the address, and that one would accept the verdict and gossip it.
    */
   #challenge(now: Instant, verdict: PrivateVerdict): void {
-    const { acks, config, host, isolation, sender } = this.#parts;
+    const { acks, config, host, isolation, sender } = this.#ctx;
     const { member } = verdict;
     verdict.attempts += 1;
     const seq = acks.expect({
@@ -74,7 +74,7 @@ export class IsolationRecovery {
         acks.forget(seq);
         if (member.state !== "dead" || !isolation.isPrivate(member)) return;
         // The member may not gossip to us, so the ack to this ping has to piggyback its refutation.
-        sender.tell([member], deadClaim(this.#parts, member), sender.ping(seq, member.name));
+        sender.tell([member], deadClaim(this.#ctx, member), sender.ping(seq, member.name));
       },
     });
     sender.sendAlone(member.address, sender.ping(seq, member.name));
@@ -82,7 +82,7 @@ export class IsolationRecovery {
   }
 
   #verdicts(): PrivateVerdict[] {
-    const { isolation, members } = this.#parts;
+    const { isolation, members } = this.#ctx;
     return isolation.privateVerdicts((name) => members.get(name));
   }
 }

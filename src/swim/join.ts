@@ -1,6 +1,6 @@
 import type { Address } from "../base/address.js";
 import type { Instant } from "../base/units.js";
-import type { Parts } from "./context.js";
+import type { SwimContext } from "./context.js";
 import { exchange } from "./push-pull.js";
 
 /** How a join ended; it succeeded if any member was contacted. */
@@ -16,7 +16,7 @@ interface JoinFailure {
 
 /** Exchanges all with each of `targets`, one after the other as Serf does, also after a success. */
 export function joinAll(
-  parts: Parts,
+  ctx: SwimContext,
   now: Instant,
   targets: readonly Address[],
   done: (result: JoinResult) => void,
@@ -28,7 +28,7 @@ export function joinAll(
       done({ contacted: targets.length - failures.length, failures });
       return;
     }
-    exchange(parts, then, address, true, (later, reason) => {
+    exchange(ctx, then, address, true, (later, reason) => {
       if (reason !== undefined) failures.push({ address, reason });
       next(later, index + 1);
     });

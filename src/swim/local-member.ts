@@ -4,12 +4,12 @@ import type { Bytes, Instant } from "../base/units.js";
 import { maxMetaBytes } from "../wire/limits.js";
 import { noBytes } from "../wire/plain-bytes.js";
 import type { Alive, PushedMember } from "../wire/swim-messages.js";
-import type { Ground } from "./base-context.js";
+import type { SwimBaseContext } from "./base-context.js";
 import type { ClaimSource } from "./host.js";
 import type { KnownMember, SwimMember } from "./member.js";
 import type { Sender } from "./sender.js";
 
-type LocalMemberNeeds = Ground & { readonly sender: Sender };
+type LocalMemberNeeds = SwimBaseContext & { readonly sender: Sender };
 
 /** A place where a member still holds us. */
 export type FormerPlace = Pick<SwimMember, "address" | "meta" | "versions">;
@@ -31,10 +31,10 @@ export class LocalMember {
   /** Until then no push/pull tells of us: none begins by itself, and our answers leave us out. */
   hiddenUntil: Instant = Number.NEGATIVE_INFINITY;
 
-  readonly #parts: LocalMemberNeeds;
+  readonly #ctx: LocalMemberNeeds;
 
-  constructor(parts: LocalMemberNeeds) {
-    this.#parts = parts;
+  constructor(ctx: LocalMemberNeeds) {
+    this.#ctx = ctx;
   }
 
   /**
@@ -42,7 +42,7 @@ export class LocalMember {
    * from the beginning: then we are known to all.
    */
   introduce(now: Instant, meta: Bytes): void {
-    const { delegate, local, members } = this.#parts;
+    const { delegate, local, members } = this.#ctx;
     if (members.get(local.name) === local) return;
     members.add(local);
     members.setState(local, "alive", now);
@@ -55,7 +55,7 @@ export class LocalMember {
    * this one: Serf's agents treat the other form as another member.
    */
   heedForm({ incarnation, ip, node, port }: Omit<Alive, "kind">, source: ClaimSource): void {
-    const { local } = this.#parts;
+    const { local } = this.#ctx;
     if (node !== local.name || sameBytes(local.address.ip, ip)) return;
     const isNews = source === "join" || incarnation >= local.incarnation;
     if (isNews && sameAddress(local.address, { ip, port })) local.address = { ip, port };
@@ -63,7 +63,7 @@ export class LocalMember {
 
   /** Others reach us at `address` from now on; the place where they still hold us is a rival to our name. */
   move(now: Instant, address: Address): void {
-    const { delegate, host, local, neighbours } = this.#parts;
+    const { delegate, host, local, neighbours } = this.#ctx;
     if (this.leaving || sameAddress(local.address, address)) return;
     const before = this.#claim();
     local.address = address;
@@ -77,7 +77,7 @@ export class LocalMember {
 
   /** Tells the layer above that a member holds our name elsewhere. */
   meetRival(now: Instant, held: PushedMember, source: ClaimSource): void {
-    const { delegate } = this.#parts;
+    const { delegate } = this.#ctx;
     const { incarnation, ip, meta = noBytes, port, state, versions } = held;
     const address = { ip, port };
     this.#contested = true;
@@ -86,7 +86,7 @@ export class LocalMember {
 
   /** Tells the group our data under a new incarnation; `finished` as in {@link Sender.spread}. */
   update(now: Instant, meta: Bytes, finished: () => void): void {
-    const { delegate, local } = this.#parts;
+    const { delegate, local } = this.#ctx;
     const changed = !sameBytes(local.meta, meta);
     this.#spreadAnew(meta, finished);
     if (changed) delegate.membership.handleUpdate(now, local);
@@ -99,7 +99,7 @@ export class LocalMember {
    * waits there.
    */
   refute(accused: number): void {
-    const { awareness, counters, local, sender } = this.#parts;
+    const { awareness, counters, local, sender } = this.#ctx;
     counters.refutations += 1;
     awareness.apply(1);
     local.incarnation = refutingIncarnation(local.incarnation, accused + (this.#contested ? 1 : 0));
@@ -108,7 +108,7 @@ export class LocalMember {
 
   /** Claims our name anew, at least two above what others hold: one stays free for {@link release}. */
   reassert(held: number): void {
-    const { local, sender } = this.#parts;
+    const { local, sender } = this.#ctx;
     if (this.leaving) return;
     local.incarnation = refutingIncarnation(local.incarnation, held + 1);
     sender.spread(this.#claim(), local.name);
@@ -116,14 +116,14 @@ export class LocalMember {
 
   /** Sends our claim straight to all members, or to {@link maxTold} of them. */
   announce(): void {
-    const { local, members, sender } = this.#parts;
+    const { local, members, sender } = this.#ctx;
     if (this.leaving) return;
     const told = members.pick(maxTold, (one) => one !== local && one.state !== "left");
     sender.tell(told, this.#claim());
   }
 
   announceTo(names: Iterable<string>): void {
-    this.#parts.sender.tell(this.othersNamed(names), this.#claim());
+    this.#ctx.sender.tell(this.othersNamed(names), this.#claim());
   }
 
   /**
@@ -132,7 +132,7 @@ export class LocalMember {
    * back before. The incarnation is one below ours: a member that knows where we are is above that.
    */
   release(name: string, place: FormerPlace): void {
-    const { local, sender } = this.#parts;
+    const { local, sender } = this.#ctx;
     const incarnation = local.incarnation - 1;
     const { address, meta, versions } = place;
     const { ip, port } = address;
@@ -143,7 +143,7 @@ export class LocalMember {
 
   /** Members other than us, at most {@link maxTold}; none once we leave. */
   *othersNamed(names: Iterable<string>): Iterable<KnownMember> {
-    const { local, members } = this.#parts;
+    const { local, members } = this.#ctx;
     if (this.leaving) return;
     let told = 0;
     for (const name of names) {
@@ -158,13 +158,13 @@ export class LocalMember {
 
   /** What we say of ourselves now. */
   #claim(): Alive {
-    const { address, incarnation, meta, name, versions } = this.#parts.local;
+    const { address, incarnation, meta, name, versions } = this.#ctx.local;
     const { ip, port } = address;
     return { kind: "alive", node: name, incarnation, ip, port, meta, versions };
   }
 
   #spreadAnew(meta: Bytes, finished?: () => void): void {
-    const { local, sender } = this.#parts;
+    const { local, sender } = this.#ctx;
     assert(meta.length <= maxMetaBytes, "the layer above keeps the meta within its limit");
     local.incarnation = refutingIncarnation(local.incarnation, 0);
     local.meta = meta;

@@ -3,7 +3,7 @@ import { type Bytes, type Instant, type Millis, seconds } from "../base/units.js
 import { isIp } from "../wire/plain-bytes.js";
 import type { IndirectPing, Ping } from "../wire/swim-messages.js";
 import { deadClaim } from "./accusations.js";
-import type { Parts } from "./context.js";
+import type { SwimContext } from "./context.js";
 import { Conflicts } from "./inquiries.js";
 import { isGone } from "./member.js";
 import { exchange } from "./push-pull.js";
@@ -17,19 +17,19 @@ const maxRelays = 1_024;
 
 /** Answers the pings of other members, pings on their behalf, and learns from their pings. */
 export class Pings {
-  readonly #parts: Parts;
+  readonly #ctx: SwimContext;
   readonly #strays = new Conflicts();
   #relays = 0;
   /** True while a stranger is waited for or asked; one at a time is enough, as it knows the others. */
   #isAsking = false;
 
-  constructor(parts: Parts) {
-    this.#parts = parts;
+  constructor(ctx: SwimContext) {
+    this.#ctx = ctx;
   }
 
   answerPacket(now: Instant, ping: Ping, from: Address): void {
     if (!this.#isMeant(now, ping, from)) return;
-    const { delegate, sender } = this.#parts;
+    const { delegate, sender } = this.#ctx;
     const caller = returnAddress(ping, from);
     sender.send(caller, { kind: "ack", seq: ping.seq, payload: delegate.ackPayload() });
     this.#compareViews(now, ping.sourceNode, caller);
@@ -42,7 +42,7 @@ export class Pings {
 
   /** Pings a member for another that got no answer from it (SWIM section 3.1). */
   relay(now: Instant, request: IndirectPing, from: Address): void {
-    const { acks, config, counters, host, sender } = this.#parts;
+    const { acks, config, counters, host, sender } = this.#ctx;
     if (this.#relays >= maxRelays || !isIp(request.targetIp)) {
       counters.relaysRefused += 1;
       return;
@@ -73,19 +73,19 @@ export class Pings {
   }
 
   #isMeant(now: Instant, ping: Ping, from: Address): boolean {
-    if (ping.node === "" || ping.node === this.#parts.local.name) {
-      this.#parts.asking.handlePing(now, ping);
+    if (ping.node === "" || ping.node === this.#ctx.local.name) {
+      this.#ctx.asking.handlePing(now, ping);
       this.#noteOrigin(now, ping.sourceNode, from);
       return true;
     }
     const text = `Got ping for unexpected node '${ping.node}' from=${formatAddress(from)}`;
-    this.#parts.host.log.warn({ node: ping.node }, text);
+    this.#ctx.host.log.warn({ node: ping.node }, text);
     return false;
   }
 
   /** A member that is missed where it says that it is may be somewhere else. */
   #noteOrigin(now: Instant, node: string, { ip }: Address): void {
-    const { host, members } = this.#parts;
+    const { host, members } = this.#ctx;
     const known = members.get(node);
     if (known === undefined || known.state === "alive" || known.state === "left") return;
     const place = { ip, port: known.address.port };
@@ -103,21 +103,21 @@ export class Pings {
    * - A member that we do not know takes us for the member that was here before our restart. We ask it for the others.
    */
   #compareViews(now: Instant, node: string, address: Address): void {
-    const { local, members, sender } = this.#parts;
+    const { local, members, sender } = this.#ctx;
     if (node === "" || node === local.name) return;
     const caller = members.get(node);
     if (caller === undefined) this.#meet(now, node, address);
-    else if (isGone(caller)) sender.sendAlone(address, deadClaim(this.#parts, caller));
+    else if (isGone(caller)) sender.sendAlone(address, deadClaim(this.#ctx, caller));
   }
 
   #meet(now: Instant, node: string, address: Address): void {
     if (this.#isAsking) return;
     this.#isAsking = true;
-    const { host, members } = this.#parts;
+    const { host, members } = this.#ctx;
     host.timers.at(now + patience, (then) => {
       if (members.get(node) !== undefined) this.#isAsking = false;
       else {
-        exchange(this.#parts, then, address, false, () => {
+        exchange(this.#ctx, then, address, false, () => {
           this.#isAsking = false;
         });
       }

@@ -2,7 +2,7 @@ import { type Address, formatAddress, sameAddress } from "../base/address.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
 import { handleSuspect, suspectClaim } from "./accusations.js";
 import { pickOthers } from "./base-context.js";
-import type { Parts } from "./context.js";
+import type { SwimContext } from "./context.js";
 import { type KnownMember, understands } from "./member.js";
 import type { TroubledProbe } from "./observation.js";
 import type { Refusals } from "./refusals.js";
@@ -54,14 +54,14 @@ class Probe {
 
 /** The failure detector: a ping, then help from others, then a verdict (SWIM section 3.1). */
 export class Prober {
-  readonly #parts: Parts;
+  readonly #ctx: SwimContext;
   readonly #refusals: Refusals;
   #current: Probe | undefined;
   /** True if a turn came while the last probe was still open; the next one then begins at its end. */
   #behind = false;
 
-  constructor(parts: Parts, refusals: Refusals) {
-    this.#parts = parts;
+  constructor(ctx: SwimContext, refusals: Refusals) {
+    this.#ctx = ctx;
     this.#refusals = refusals;
   }
 
@@ -70,7 +70,7 @@ export class Prober {
    * together. Turns that are missed because the driver came late are left out.
    */
   start(now: Instant): void {
-    const { config, host } = this.#parts;
+    const { config, host } = this.#ctx;
     const { probeInterval } = config.timing;
     let due = now + host.random.next() * probeInterval;
     const takeTurn = (then: Instant): void => {
@@ -97,7 +97,7 @@ export class Prober {
    * because the contact ends the silence.
    */
   handleContact(now: Instant): void {
-    const { config, host, isolation } = this.#parts;
+    const { config, host, isolation } = this.#ctx;
     const probe = this.#current;
     if (config.isolation !== true || probe === undefined) return;
     // A refusal shows that our packets reach the target's host.
@@ -117,7 +117,7 @@ export class Prober {
   }
 
   #begin(now: Instant): void {
-    const { acks, awareness, config, counters, host, lifeguard, local, members } = this.#parts;
+    const { acks, awareness, config, counters, host, lifeguard, local, members } = this.#ctx;
     const { gossipToTheDeadTime, probeInterval, probeTimeout } = config.timing;
     const target = members.nextToProbe(now, local, gossipToTheDeadTime);
     if (target === undefined) return;
@@ -145,7 +145,7 @@ export class Prober {
    */
   #awaitLonger(now: Instant, probe: Probe): void {
     if (this.#current !== probe) return;
-    const { config, host } = this.#parts;
+    const { config, host } = this.#ctx;
     noteDelay(probe, now, config.timing.probeTimeout / 2);
     if (config.refusals === true) this.#pingOverTcp(now, probe);
     // Not stretched with the interval: waiting does not help a packet that was lost (Lifeguard).
@@ -156,15 +156,15 @@ export class Prober {
 
   /** A suspect is told that it is one, so that it can refute at once (Lifeguard, Buddy System). */
   #ping({ seq, target }: Probe): void {
-    const { lifeguard, sender } = this.#parts;
+    const { lifeguard, sender } = this.#ctx;
     const { address, incarnation, name, state } = target;
     const ping = sender.ping(seq, name);
     if (state === "alive" || !lifeguard.buddy) sender.send(address, ping);
-    else sender.tell([target], ping, suspectClaim(this.#parts, name, incarnation));
+    else sender.tell([target], ping, suspectClaim(this.#ctx, name, incarnation));
   }
 
   #handleAck(now: Instant, probe: Probe, payload: Bytes | undefined, from: Address): void {
-    const { config, delegate, host } = this.#parts;
+    const { config, delegate, host } = this.#ctx;
     const rtt = now - probe.sentAt;
     if (probe.refusals > 0) this.#refusals.handleAnswer(now, probe.target);
     if (!probe.indirect && rtt <= config.timing.probeTimeout) {
@@ -179,7 +179,7 @@ export class Prober {
 
   #askOthers(now: Instant, probe: Probe): void {
     if (this.#current !== probe) return;
-    const { config, host } = this.#parts;
+    const { config, host } = this.#ctx;
     const { target } = probe;
     noteDelay(probe, now, config.timing.probeTimeout);
     probe.indirect = true;
@@ -189,10 +189,10 @@ export class Prober {
   }
 
   #sendIndirectPings(probe: Probe): void {
-    const { config, lifeguard, sender } = this.#parts;
+    const { config, lifeguard, sender } = this.#ctx;
     const { target } = probe;
     probe.expectedNacks = 0;
-    probe.helpers = pickOthers(this.#parts, config.timing.indirectChecks, target.name);
+    probe.helpers = pickOthers(this.#ctx, config.timing.indirectChecks, target.name);
     for (const helper of probe.helpers) {
       const nack = lifeguard.probe && understands(helper, 4);
       if (nack) probe.expectedNacks += 1;
@@ -204,7 +204,7 @@ export class Prober {
   /** Tells a member that is gone from a network that lets no UDP through. */
   #pingOverTcp(now: Instant, probe: Probe): void {
     if (this.#current !== probe || !understands(probe.target, 3)) return;
-    const { host, sender, streams } = this.#parts;
+    const { host, sender, streams } = this.#ctx;
     const { address, name } = probe.target;
     const ping = sender.ping(probe.seq, name);
     probe.dialFailed = false;
@@ -224,7 +224,7 @@ export class Prober {
 
   /** After the first one, waits until the ping has timed out, too; a process may have been replaced. */
   #handleRefusal(now: Instant, probe: Probe): void {
-    const { config, counters, host } = this.#parts;
+    const { config, counters, host } = this.#ctx;
     const { target } = probe;
     probe.refusals += 1;
     counters.refusalsSeen += 1;
@@ -251,7 +251,7 @@ export class Prober {
 
   #conclude(now: Instant, probe: Probe): void {
     if (this.#current !== probe) return;
-    const { config, counters, host, isolation } = this.#parts;
+    const { config, counters, host, isolation } = this.#ctx;
     const { target } = probe;
     const { name } = target;
     const { retryDeadline = probe.deadline } = probe;
@@ -275,7 +275,7 @@ export class Prober {
     const isCutOff = config.isolation === true && isolation.silentSince(probe.sentAt);
     const source = isCutOff ? "isolation" : "claim";
     this.#observe(now, probe, "lost");
-    handleSuspect(this.#parts, now, suspectClaim(this.#parts, name, probe.incarnation), source);
+    handleSuspect(this.#ctx, now, suspectClaim(this.#ctx, name, probe.incarnation), source);
     // Helpers that send no nack either: it may be our own network or machine that is at fault.
     const missingNacks = Math.max(0, probe.expectedNacks - probe.nacks);
     const blame = probe.expectedNacks > 0 ? missingNacks : 1;
@@ -285,7 +285,7 @@ export class Prober {
 
   /** Before anything follows from it: evidence comes first. At most once for each probe. */
   #observe(now: Instant, probe: Probe, outcome: TroubledProbe["outcome"]): void {
-    const { host, isolation } = this.#parts;
+    const { host, isolation } = this.#ctx;
     if (host.observe === undefined || probe.observed) return;
     probe.observed = true;
     host.observe({
@@ -303,7 +303,7 @@ export class Prober {
   }
 
   #end(now: Instant, probe: Probe, awarenessDelta: number): void {
-    const { acks, awareness, meter } = this.#parts;
+    const { acks, awareness, meter } = this.#ctx;
     meter.sample("memberlist.probeNode", now - probe.sentAt);
     acks.forget(probe.seq);
     awareness.apply(awarenessDelta);

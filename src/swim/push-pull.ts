@@ -4,7 +4,7 @@ import type { PushedMember, PushPullMessage, SentStreamMessage } from "../wire/s
 import { handleDead, handleSuspect, suspectClaim } from "./accusations.js";
 import { handleAlive, isSound } from "./alive-claims.js";
 import { noteFault, pickOthers } from "./base-context.js";
-import type { Parts } from "./context.js";
+import type { SwimContext } from "./context.js";
 import type { ClaimSource } from "./host.js";
 import { asPushed, isGone, type SwimMember } from "./member.js";
 import { pushPullInterval } from "./scaling.js";
@@ -32,8 +32,8 @@ const protocols = [
  * waits for another, scaled one before it; but the sooner a newcomer hears what others hold of it from
  * before, the sooner it can refute that.
  */
-export function startExchanges(parts: Parts, start: Instant): void {
-  const { config, host, members, self, thoroughness } = parts;
+export function startExchanges(ctx: SwimContext, start: Instant): void {
+  const { config, host, members, self, thoroughness } = ctx;
   const interval = (): Millis => pushPullInterval(config.timing.pushPullInterval, members.known);
   const waitForTurn = (now: Instant): void => host.sendTimers.at(now + interval(), takeTurn);
   const takeTurn = (now: Instant): void => {
@@ -42,7 +42,7 @@ export function startExchanges(parts: Parts, start: Instant): void {
       return;
     }
     waitForTurn(now);
-    exchangeWithAnyMember(parts, now);
+    exchangeWithAnyMember(ctx, now);
   };
   const first = thoroughness.earlyExchange ? takeTurn : waitForTurn;
   host.sendTimers.at(start + host.random.next() * interval(), first);
@@ -50,23 +50,23 @@ export function startExchanges(parts: Parts, start: Instant): void {
 
 /** Begins an exchange; `join` says that we want to become one group with the other side's. */
 export function exchange(
-  parts: Parts,
+  ctx: SwimContext,
   now: Instant,
   to: Address,
   join: boolean,
   done: ExchangeDone,
 ): void {
-  const { config, counters, host, meter, streams } = parts;
+  const { config, counters, host, meter, streams } = ctx;
   host.log.debug({ join }, `Initiating push/pull sync with: ${formatAddress(to)}`);
   counters.pushPulls += 1;
   const conclude = (then: Instant, outcome: StreamOutcome): string | undefined => {
     if (outcome.kind === "failure") return outcome.reason;
-    if (outcome.kind === "push-pull") return merge(parts, then, to, { ...outcome, join }, join);
+    if (outcome.kind === "push-pull") return merge(ctx, then, to, { ...outcome, join }, join);
     return `received a message of kind ${outcome.kind}, expected push-pull`;
   };
   const deadline = now + config.timing.streamTimeout;
   const isPeer = (member: SwimMember): boolean => sameAddress(member.address, to);
-  streams.dial(to, localState(parts, now, join, isPeer), deadline, (then, outcome) => {
+  streams.dial(to, localState(ctx, now, join, isPeer), deadline, (then, outcome) => {
     const failure = conclude(then, outcome);
     if (failure !== undefined) counters.pushPullsFailed += 1;
     if (!join) meter.sample("memberlist.pushPullNode", then - now);
@@ -75,12 +75,12 @@ export function exchange(
 }
 
 /** Begins an exchange with any member that is there. */
-export function exchangeWithAnyMember(parts: Parts, now: Instant): void {
-  const { host, self } = parts;
+export function exchangeWithAnyMember(ctx: SwimContext, now: Instant): void {
+  const { host, self } = ctx;
   if (now < self.hiddenUntil) return;
-  const [peer] = pickOthers(parts, 1);
+  const [peer] = pickOthers(ctx, 1);
   if (peer === undefined) return;
-  exchange(parts, now, peer.address, false, (_then, failure) => {
+  exchange(ctx, now, peer.address, false, (_then, failure) => {
     if (failure === undefined) return;
     host.log.warn({ member: peer.name }, `Push/Pull with ${peer.name} failed: ${failure}`);
   });
@@ -88,21 +88,21 @@ export function exchangeWithAnyMember(parts: Parts, now: Instant): void {
 
 /** Answers an exchange that `from` began. */
 export function answerExchange(
-  parts: Parts,
+  ctx: SwimContext,
   now: Instant,
   from: Address,
   request: PushPullMessage,
   reply: SendReply,
 ): void {
-  const { counters, host } = parts;
+  const { counters, host } = ctx;
   counters.pushPulls += 1;
   // A request does not name its sender, and comes from an ephemeral port. A sender that knows no other
   // member, as after a restart, ignores what we report about others.
   const isPeer = ({ address }: SwimMember): boolean =>
     request.members.length <= 1 || sameAddress(address, { ip: from.ip, port: address.port });
   // Before merging: the newcomer must not be told of itself as if we had known it.
-  reply(localState(parts, now, request.join, isPeer));
-  const failure = merge(parts, now, from, request, false);
+  reply(localState(ctx, now, request.join, isPeer));
+  const failure = merge(ctx, now, from, request, false);
   if (failure === undefined) return;
   counters.pushPullsFailed += 1;
   host.log.warn({ from: formatAddress(from) }, `Failed push/pull merge: ${failure}`);
@@ -110,20 +110,20 @@ export function answerExchange(
 
 /** Undefined if the members were merged, else why not. */
 function merge(
-  parts: Parts,
+  ctx: SwimContext,
   now: Instant,
   peer: Address,
   remote: PushPullMessage,
   ours: boolean,
 ): string | undefined {
-  const { counters, delegate, members, surge } = parts;
+  const { counters, delegate, members, surge } = ctx;
   const failure = speakAlike(members.commonVersions, remote.members)
     ? undefined
     : findIncompatible([...members.all()], remote.members.map(versioned));
   if (failure !== undefined) return failure;
   const source = ours ? "join" : "exchange";
   const believed = counters.aliveClaims;
-  for (const state of remote.members) mergeMember(parts, now, state, source);
+  for (const state of remote.members) mergeMember(ctx, now, state, source);
   const theirs = remote.members.reduce((count, state) => count + (isGone(state) ? 0 : 1), 0);
   const differed = counters.aliveClaims !== believed || theirs !== members.here;
   // A newcomer knows no members: that is no sign that gossip has missed any.
@@ -133,13 +133,18 @@ function merge(
     delegate.mergeRemoteState(now, remote.userState, remote.join, ours);
   } catch (thrown) {
     // The groups are one all the same, and Serf counts the exchange as a success.
-    noteFault(parts, peer, thrown);
+    noteFault(ctx, peer, thrown);
   }
   return undefined;
 }
 
-function mergeMember(parts: Parts, now: Instant, pushed: PushedMember, source: ClaimSource): void {
-  const { local, self } = parts;
+function mergeMember(
+  ctx: SwimContext,
+  now: Instant,
+  pushed: PushedMember,
+  source: ClaimSource,
+): void {
+  const { local, self } = ctx;
   const { incarnation, node, state } = pushed;
   self.heedForm(pushed, source);
   // Gossip does not say which address a suspicion or a departure is about; here we learn that it is not ours.
@@ -149,12 +154,12 @@ function mergeMember(parts: Parts, now: Instant, pushed: PushedMember, source: C
     if (state !== "left") return;
   }
   if (state === "alive") {
-    handleAlive(parts, now, { ...pushed, kind: "alive" });
+    handleAlive(ctx, now, { ...pushed, kind: "alive" });
   } else if (state === "left") {
-    handleDead(parts, now, { kind: "dead", node, incarnation, from: node });
+    handleDead(ctx, now, { kind: "dead", node, incarnation, from: node });
   } else {
     // Not dead at once: the member gets the time to refute that gossip would have given it.
-    handleSuspect(parts, now, suspectClaim(parts, node, incarnation), "exchange");
+    handleSuspect(ctx, now, suspectClaim(ctx, node, incarnation), "exchange");
   }
 }
 
@@ -166,12 +171,12 @@ function mergeMember(parts: Parts, now: Instant, pushed: PushedMember, source: C
  * peer's own entry is always included, so that the peer can refute it.
  */
 function localState(
-  parts: Parts,
+  ctx: SwimContext,
   now: Instant,
   join: boolean,
   isPeer: (member: SwimMember) => boolean,
 ): SentStreamMessage {
-  const { delegate, isolation, local, members, self } = parts;
+  const { delegate, isolation, local, members, self } = ctx;
   const isHidden = now < self.hiddenUntil;
   const pieces = isHidden || isolation.hasPrivateState ? undefined : members.states?.encoded();
   const userState = delegate.localState();

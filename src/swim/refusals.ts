@@ -3,7 +3,7 @@ import type { Instant, Millis } from "../base/units.js";
 import type { Suspect } from "../wire/swim-messages.js";
 import { deadClaim, declareDead, handleSuspect, suspectClaim } from "./accusations.js";
 import { pickOthers } from "./base-context.js";
-import type { Parts } from "./context.js";
+import type { SwimContext } from "./context.js";
 import type { MemberRecord } from "./member.js";
 import { isConclusive, type Suspicion } from "./suspicion.js";
 
@@ -57,7 +57,7 @@ type DialAnswer = "refusal" | "ack" | "none";
  * as behind a firewall that rejects TCP, has refusals that mean nothing: we remember that of it.
  */
 export class Refusals {
-  readonly #parts: Parts;
+  readonly #ctx: SwimContext;
   /** By name; at most {@link maxCases}. */
   readonly #cases = new Map<string, Case>();
   /** Suspicions of which we have decided once whether to look. */
@@ -70,21 +70,21 @@ export class Refusals {
   readonly #roundTime: Millis;
   #looks = 0;
 
-  constructor(parts: Parts) {
-    this.#parts = parts;
-    this.#hoped = Math.max(1, parts.config.timing.suspicionMult - 2);
+  constructor(ctx: SwimContext) {
+    this.#ctx = ctx;
+    this.#hoped = Math.max(1, ctx.config.timing.suspicionMult - 2);
     this.#handful = 2 * this.#hoped + 1;
-    this.#roundTime = parts.config.timing.probeTimeout / 2;
+    this.#roundTime = ctx.config.timing.probeTimeout / 2;
   }
 
   /** True if refusals of this member mean anything. */
   isMeaningful(member: MemberRecord): boolean {
-    return this.#parts.config.refusals === true && this.#deaf.get(member) !== member.address;
+    return this.#ctx.config.refusals === true && this.#deaf.get(member) !== member.address;
   }
 
   /** A probe of ours was refused twice, and its ping not answered in time. */
   accuse(now: Instant, suspect: MemberRecord, incarnation: number): void {
-    const { host, sender } = this.#parts;
+    const { host, sender } = this.#ctx;
     const { name } = suspect;
     const known = this.#caseOf(suspect);
     if (known?.accused === true) {
@@ -92,22 +92,22 @@ export class Refusals {
       return;
     }
     host.log.info({ member: name }, `Suspect ${name} has failed, connection refused`);
-    const claim = suspectClaim(this.#parts, name, incarnation);
-    handleSuspect(this.#parts, now, claim);
+    const claim = suspectClaim(this.#ctx, name, incarnation);
+    handleSuspect(this.#ctx, now, claim);
     const { suspicion } = suspect;
     if (suspicion === undefined) return;
     const opened = known ?? this.#open(suspect, suspicion);
     if (opened === undefined) return;
     opened.accused = true;
     // Told at once: gossip alone would take them a few hundred milliseconds.
-    sender.tell(pickOthers(this.#parts, this.#handful, name), claim);
+    sender.tell(pickOthers(this.#ctx, this.#handful, name), claim);
     this.#look(now, opened);
   }
 
   /** A suspicion that came from `from`, after it was believed or not. */
   handleSuspicion(now: Instant, claim: Suspect, from: Address): void {
-    if (this.#parts.config.refusals !== true) return;
-    const { host, local, members } = this.#parts;
+    if (this.#ctx.config.refusals !== true) return;
+    const { host, local, members } = this.#ctx;
     const suspect = members.get(claim.node);
     if (suspect?.suspicion === undefined || suspect === local) return;
     const { suspicion } = suspect;
@@ -190,7 +190,7 @@ export class Refusals {
    */
   #look(now: Instant, open: Case): void {
     if (!isOpen(open) || open.looking || this.#looks >= maxLooks) return;
-    const { acks, host, sender } = this.#parts;
+    const { acks, host, sender } = this.#ctx;
     const { suspect } = open;
     open.looking = true;
     this.#looks += 1;
@@ -202,7 +202,7 @@ export class Refusals {
     });
     const ping = (): void => {
       if (acked || !isOpen(open)) return;
-      const claim = suspectClaim(this.#parts, suspect.name, suspect.incarnation);
+      const claim = suspectClaim(this.#ctx, suspect.name, suspect.incarnation);
       sender.tell([suspect], sender.ping(seq, suspect.name), claim);
     };
     const end = (then: Instant, answer: DialAnswer): void => {
@@ -226,10 +226,10 @@ export class Refusals {
     { address, name }: MemberRecord,
     done: (now: Instant, answer: DialAnswer) => void,
   ): void {
-    const ping = this.#parts.sender.ping(0, name);
-    this.#parts.streams.dial(address, ping, now + this.#roundTime / 2, (then, outcome) => {
+    const ping = this.#ctx.sender.ping(0, name);
+    this.#ctx.streams.dial(address, ping, now + this.#roundTime / 2, (then, outcome) => {
       if (outcome.kind === "failure" && outcome.refused === true) {
-        this.#parts.counters.refusalsSeen += 1;
+        this.#ctx.counters.refusalsSeen += 1;
         done(then, "refusal");
       } else done(then, outcome.kind === "ack" ? "ack" : "none");
     });
@@ -254,8 +254,8 @@ export class Refusals {
       this.#confirm(now, open);
     } else {
       open.rounds += 1;
-      const { members } = this.#parts;
-      const accusers = open.suspicion.accusersBesides(this.#parts.local.name);
+      const { members } = this.#ctx;
+      const accusers = open.suspicion.accusersBesides(this.#ctx.local.name);
       const witnesses = { hoped: this.#hoped, available: members.here - 2 };
       if (isConclusive({ rounds: open.rounds, accusers }, witnesses)) {
         this.#convict(now, suspect);
@@ -268,20 +268,20 @@ export class Refusals {
   #again(now: Instant, open: Case): void {
     open.roundsInVain += 1;
     if (open.roundsInVain >= maxRounds) return;
-    this.#parts.host.timers.at(now + this.#roundTime / 2, (then) => this.#look(then, open));
+    this.#ctx.host.timers.at(now + this.#roundTime / 2, (then) => this.#look(then, open));
   }
 
   /** Accuses, and tells the other accusers at once: they may wait for it. */
   #confirm(now: Instant, { suspect, suspicion }: Case): void {
-    const { host, local, members, sender } = this.#parts;
+    const { host, local, members, sender } = this.#ctx;
     const { incarnation, name } = suspect;
     host.log.debug({ member: name }, "suspect refuses connections");
-    const claim = suspectClaim(this.#parts, name, incarnation);
-    handleSuspect(this.#parts, now, claim);
+    const claim = suspectClaim(this.#ctx, name, incarnation);
+    handleSuspect(this.#ctx, now, claim);
     const accusers = [...suspicion.accusers]
       .flatMap((accuser) => members.get(accuser) ?? [])
       .filter((member) => member !== local && member !== suspect);
-    sender.tell(new Set([...accusers, ...pickOthers(this.#parts, this.#hoped, name)]), claim);
+    sender.tell(new Set([...accusers, ...pickOthers(this.#ctx, this.#hoped, name)]), claim);
   }
 
   /**
@@ -290,10 +290,10 @@ export class Refusals {
    * such a group is told directly.
    */
   #convict(now: Instant, suspect: MemberRecord): void {
-    const parts = this.#parts;
-    parts.counters.suspicionsShortened += 1;
-    declareDead(parts, now, suspect, "refused");
-    parts.sender.tell(pickOthers(parts, maxAnnounced, suspect.name), deadClaim(parts, suspect));
+    const ctx = this.#ctx;
+    ctx.counters.suspicionsShortened += 1;
+    declareDead(ctx, now, suspect, "refused");
+    ctx.sender.tell(pickOthers(ctx, maxAnnounced, suspect.name), deadClaim(ctx, suspect));
   }
 }
 

@@ -4,7 +4,7 @@ import { compoundOverheadBytes, compoundPartBytes, packCompound } from "../wire/
 import { envelopeOverheadBytes, type PacketSealing, sealPacket } from "../wire/envelope.js";
 import { encodePacketMessage } from "../wire/packet.js";
 import type { Claim, IndirectPing, PacketMessage, Ping } from "../wire/swim-messages.js";
-import type { Ground } from "./base-context.js";
+import type { SwimBaseContext } from "./base-context.js";
 import type { SwimConfig } from "./config.js";
 import { add, type PacketKind, packetKindOf } from "./counters.js";
 import { type SwimMember, understands } from "./member.js";
@@ -27,13 +27,13 @@ export const userPartBytes = compoundPartBytes + 1;
  * understands it. For all other packets memberlist does not look up the receiver, and so adds none.
  */
 export class Sender {
-  readonly #parts: Ground;
+  readonly #ctx: SwimBaseContext;
   readonly #sealing: PacketSealing;
   readonly #sealingWithChecksum: PacketSealing;
 
-  constructor(parts: Ground) {
-    this.#parts = parts;
-    const { config, host } = parts;
+  constructor(ctx: SwimBaseContext) {
+    this.#ctx = ctx;
+    const { config, host } = ctx;
     const { compression, keyring, label } = config;
     const nonce = (): Bytes => host.nonce();
     this.#sealing = { compression, checksum: false, keyring, label, nonce };
@@ -42,7 +42,7 @@ export class Sender {
 
   /** A ping with our source fields, so that the answer finds us behind whatever address it came from. */
   ping(seq: number, node: string): Ping {
-    const { address, name } = this.#parts.local;
+    const { address, name } = this.#ctx.local;
     const { ip, port } = address;
     return { kind: "ping", seq, node, sourceIp: ip, sourcePort: port, sourceNode: name };
   }
@@ -56,7 +56,7 @@ export class Sender {
   /** Sends `message` and, in what room it leaves, whatever is to be gossiped. */
   send(to: Address, message: PacketMessage): void {
     const frame = encodePacketMessage(message);
-    const room = packetRoom(this.#parts.config) - frame.length;
+    const room = packetRoom(this.#ctx.config) - frame.length;
     // Only the name in a forged indirect ping makes a message that long; we do not amplify it.
     if (room < 0) return;
     const others = this.#takeBroadcasts(room);
@@ -79,7 +79,7 @@ export class Sender {
 
   /** Sends what is to be gossiped; false if there was nothing. */
   gossip(to: SwimMember): boolean {
-    const frames = this.#takeBroadcasts(packetRoom(this.#parts.config));
+    const frames = this.#takeBroadcasts(packetRoom(this.#ctx.config));
     if (frames.length === 0) return false;
     this.#seal(to.address, packCompound(frames), understands(to, checksumProtocol), "gossip");
     return true;
@@ -91,17 +91,17 @@ export class Sender {
    */
   spread(claim: Claim, name: string, finished?: () => void): void {
     const message = encodePacketMessage(claim);
-    if (message.length + compoundPartBytes > packetRoom(this.#parts.config)) {
+    if (message.length + compoundPartBytes > packetRoom(this.#ctx.config)) {
       // Only a claim with a forged accuser is that long. It would wait for ever.
       finished?.();
       return;
     }
-    this.#parts.queue.add(message, { name, finished });
+    this.#ctx.queue.add(message, { name, finished });
   }
 
   /** Claims come first; the layer above gets the room they leave. */
   #takeBroadcasts(room: number): readonly Bytes[] {
-    const { delegate, queue } = this.#parts;
+    const { delegate, queue } = this.#ctx;
     if (queue.length === 0 && !delegate.broadcasts.waiting) return none;
     const frames = queue.take(compoundPartBytes, room);
     let left = room;
@@ -114,7 +114,7 @@ export class Sender {
   }
 
   #seal(to: Address, frame: Bytes, checksum: boolean, kind: PacketKind): void {
-    const { counters, host, meter } = this.#parts;
+    const { counters, host, meter } = this.#ctx;
     const payload = sealPacket(frame, checksum ? this.#sealingWithChecksum : this.#sealing);
     counters.packetsSent += 1;
     counters.packetBytesSent += payload.length;

@@ -2,7 +2,7 @@ import { type Address, formatAddress } from "../base/address.js";
 import type { Bytes, Instant } from "../base/units.js";
 import { StreamReader, sealStream } from "../wire/stream.js";
 import type { ErrorMessage, SentStreamMessage, StreamMessage } from "../wire/swim-messages.js";
-import { type Ground, noteFault } from "./base-context.js";
+import { noteFault, type SwimBaseContext } from "./base-context.js";
 import { add } from "./counters.js";
 import type { StreamId } from "./host.js";
 
@@ -46,14 +46,14 @@ interface OpenStream {
 export class Streams {
   /** Inbound streams within the limits above, and ours: a probe's, a push/pull's and the joins'. */
   readonly #open = new Map<StreamId, OpenStream>();
-  readonly #parts: Ground;
+  readonly #ctx: SwimBaseContext;
   #lastStream: StreamId = 0;
   #inbound = 0;
   /** Inbound streams that have sent a part of their message; the one that was heard last stands last. */
   readonly #halfRead = new Set<OpenStream>();
 
-  constructor(parts: Ground) {
-    this.#parts = parts;
+  constructor(ctx: SwimBaseContext) {
+    this.#ctx = ctx;
   }
 
   /** Connections that are open or being made. */
@@ -69,8 +69,8 @@ export class Streams {
     done: (now: Instant, outcome: StreamOutcome) => void,
   ): Dialled {
     const open = this.#begin(to, deadline, done);
-    this.#parts.counters.streamsDialled += 1;
-    this.#parts.host.emit({ kind: "dial", stream: open.stream, to });
+    this.#ctx.counters.streamsDialled += 1;
+    this.#ctx.host.emit({ kind: "dial", stream: open.stream, to });
     this.#write(open, message);
     return open;
   }
@@ -83,7 +83,7 @@ export class Streams {
 
   /** Undefined if there are too many already. */
   accept(now: Instant, from: Address): StreamId | undefined {
-    const { config, counters, host } = this.#parts;
+    const { config, counters, host } = this.#ctx;
     if (this.#inbound >= maxInboundStreams) {
       counters.streamsRefused += 1;
       host.log.debug({ from: formatAddress(from) }, "too many streams are open");
@@ -99,7 +99,7 @@ export class Streams {
   receive(now: Instant, stream: StreamId, chunk: Bytes, serve: Serve): void {
     const open = this.#open.get(stream);
     if (open === undefined) return;
-    const { counters } = this.#parts;
+    const { counters } = this.#ctx;
     counters.streamBytesReceived += chunk.length;
     open.stood = true;
     open.receivedBytes += chunk.length;
@@ -107,7 +107,7 @@ export class Streams {
     try {
       message = open.reader.feed(chunk);
     } catch (thrown) {
-      const { answered, message: error } = noteFault(this.#parts, open.peer, thrown);
+      const { answered, message: error } = noteFault(this.#ctx, open.peer, thrown);
       if (open.done === undefined && answered) this.#write(open, { kind: "error", error });
       this.#fail(now, stream, error);
       return;
@@ -131,7 +131,7 @@ export class Streams {
   }
 
   #begin(peer: Address, deadline: Instant, done: OpenStream["done"]): OpenStream {
-    const { config, host, members } = this.#parts;
+    const { config, host, members } = this.#ctx;
     const { keyring, label } = config;
     const stream = ++this.#lastStream;
     const secrets = { keyring, label, dialled: done !== undefined };
@@ -152,7 +152,7 @@ export class Streams {
   }
 
   #finish(now: Instant, open: OpenStream, message: StreamMessage, serve: Serve): void {
-    const { counters, meter } = this.#parts;
+    const { counters, meter } = this.#ctx;
     add(counters.traffic.streamed.received[message.kind], open.receivedBytes);
     if (message.kind === "push-pull") meter.sample("memberlist.size.remote", open.receivedBytes);
     if (open.done !== undefined) {
@@ -164,7 +164,7 @@ export class Streams {
     try {
       serve(open.peer, message, (reply) => this.#write(open, reply));
     } catch (thrown) {
-      noteFault(this.#parts, open.peer, thrown);
+      noteFault(this.#ctx, open.peer, thrown);
     }
     this.#close(open);
   }
@@ -179,7 +179,7 @@ export class Streams {
     this.#halfRead.add(open);
     let heldBytes = 0;
     for (const { receivedBytes } of this.#halfRead) heldBytes += receivedBytes;
-    const { counters, host } = this.#parts;
+    const { counters, host } = this.#ctx;
     for (const silent of this.#halfRead) {
       if (this.#halfRead.size <= maxInboundReading && heldBytes <= maxInboundBytes) return;
       heldBytes -= silent.receivedBytes;
@@ -197,7 +197,7 @@ export class Streams {
   }
 
   #write(open: OpenStream, message: SentStreamMessage): void {
-    const { config, counters, host, meter } = this.#parts;
+    const { config, counters, host, meter } = this.#ctx;
     const { compression, keyring, label } = config;
     const dialled = open.done !== undefined;
     const nonce = (): Bytes => host.nonce();
@@ -211,6 +211,6 @@ export class Streams {
 
   #close(open: OpenStream): void {
     this.#forget(open);
-    this.#parts.host.emit({ kind: "close", stream: open.stream });
+    this.#ctx.host.emit({ kind: "close", stream: open.stream });
   }
 }

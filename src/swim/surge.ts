@@ -1,5 +1,5 @@
 import { type Instant, type Millis, seconds } from "../base/units.js";
-import type { Ground } from "./base-context.js";
+import type { SwimBaseContext } from "./base-context.js";
 
 /** So many members may come between two exchanges without being a surge. */
 const fewArrivals = 2;
@@ -21,7 +21,7 @@ const maxExchanges = 5;
  * few members come or none, there are no such exchanges.
  */
 export class Surge {
-  readonly #parts: Ground;
+  readonly #ctx: SwimBaseContext;
   readonly #exchange: (now: Instant) => void;
   /** Members that came since we and another one told each other all. */
   #arrived = 0;
@@ -30,14 +30,14 @@ export class Surge {
   #unsure = false;
 
   /** `exchange` tells any one member all, and hears all from it. */
-  constructor(parts: Ground, exchange: (now: Instant) => void) {
-    this.#parts = parts;
+  constructor(ctx: SwimBaseContext, exchange: (now: Instant) => void) {
+    this.#ctx = ctx;
     this.#exchange = exchange;
   }
 
   /** A member has come that was not known; the members that found one gone tell of its return. */
   noteArrival(now: Instant): void {
-    const few = Math.max(fewArrivals, smallShare * this.#parts.members.here);
+    const few = Math.max(fewArrivals, smallShare * this.#ctx.members.here);
     this.#arrived += 1;
     this.#unsure = true;
     if (this.#isSurging || this.#arrived <= few) return;
@@ -56,7 +56,7 @@ export class Surge {
 
   /** `exchanges`: how many this surge has had. */
   #lookLater(now: Instant, exchanges: number): void {
-    const { random, sendTimers } = this.#parts.host;
+    const { random, sendTimers } = this.#ctx.host;
     // Not all at once: a member that has had an exchange before its own is due may be sure by then.
     const wait = firstWait * 2 ** exchanges * (0.5 + random.next());
     sendTimers.at(now + wait, (then) => {

@@ -6,9 +6,9 @@ import type { PacketMessage, RemoteState, StreamMessage } from "../wire/swim-mes
 import { deadClaim, handleDead, handleSound, handleSuspect } from "./accusations.js";
 import { handleAlive } from "./alive-claims.js";
 import type { Asking } from "./asking.js";
-import { createGround, noteFault } from "./base-context.js";
+import { noteFault } from "./base-context.js";
 import type { SwimConfig } from "./config.js";
-import { createParts, type Parts } from "./context.js";
+import { createSwimContext, type SwimContext } from "./context.js";
 import { add, packetKindOf, type ReceivedPacketKind, type SwimCounters } from "./counters.js";
 import { Gossiper } from "./gossiper.js";
 import type { Delegate, Host, StreamId } from "./host.js";
@@ -46,7 +46,7 @@ export class Swim {
   readonly asking: Pick<Asking, "ask">;
   /** Hears what becomes of connections; their bytes go to {@link receiveStream}. */
   readonly streams: Pick<Streams, "accept" | "closed" | "stands">;
-  readonly #parts: Parts;
+  readonly #ctx: SwimContext;
   readonly #pings: Pings;
   readonly #gossiper: Gossiper;
   readonly #refusals: Refusals;
@@ -54,39 +54,40 @@ export class Swim {
   readonly #recovery: IsolationRecovery;
 
   constructor(config: SwimConfig, host: Host, delegate: Delegate) {
-    const ground = createGround(config, host, delegate);
-    const parts = createParts(ground, (now) => exchangeWithAnyMember(this.#parts, now));
-    this.counters = parts.counters;
-    this.local = parts.local;
-    this.members = parts.members;
-    this.self = parts.self;
-    this.asking = parts.asking;
-    this.streams = parts.streams;
-    this.#parts = parts;
-    this.#pings = new Pings(parts);
-    this.#gossiper = new Gossiper(parts);
-    this.#refusals = new Refusals(parts);
-    this.#prober = new Prober(parts, this.#refusals);
-    this.#recovery = new IsolationRecovery(parts);
+    const ctx = createSwimContext(config, host, delegate, (now) =>
+      exchangeWithAnyMember(this.#ctx, now),
+    );
+    this.counters = ctx.counters;
+    this.local = ctx.local;
+    this.members = ctx.members;
+    this.self = ctx.self;
+    this.asking = ctx.asking;
+    this.streams = ctx.streams;
+    this.#ctx = ctx;
+    this.#pings = new Pings(ctx);
+    this.#gossiper = new Gossiper(ctx);
+    this.#refusals = new Refusals(ctx);
+    this.#prober = new Prober(ctx, this.#refusals);
+    this.#recovery = new IsolationRecovery(ctx);
   }
 
   /** How badly we do ourselves: 0 is healthy. */
   get health(): number {
-    return this.#parts.awareness.score;
+    return this.#ctx.awareness.score;
   }
 
   /** Claims that wait to be gossiped. */
   get queuedClaims(): number {
-    return this.#parts.queue.length;
+    return this.#ctx.queue.length;
   }
 
   /** What is under way at this moment. */
   holdings() {
     return {
-      pendingAcks: this.#parts.acks.size,
-      openStreams: this.#parts.streams.size,
-      questions: this.#parts.asking.size,
-      inquiries: this.#parts.inquiries.size,
+      pendingAcks: this.#ctx.acks.size,
+      openStreams: this.#ctx.streams.size,
+      questions: this.#ctx.asking.size,
+      inquiries: this.#ctx.inquiries.size,
     };
   }
 
@@ -102,13 +103,13 @@ export class Swim {
    * ({@link Isolation}) say nothing of others.
    */
   suspects(name: string): boolean {
-    const suspicion = this.#parts.members.get(name)?.suspicion;
+    const suspicion = this.#ctx.members.get(name)?.suspicion;
     return suspicion !== undefined && !suspicion.unheard;
   }
 
   /** The members of which {@link suspects} is true, in no particular order; to be read before the next input. */
   *suspicions(): Iterable<OpenSuspicion> {
-    const { members } = this.#parts;
+    const { members } = this.#ctx;
     for (const { changedAt: since, name: node, suspicion } of members.all()) {
       if (suspicion === undefined || suspicion.unheard) continue;
       yield { node, accusers: [...suspicion.accusers], since };
@@ -120,16 +121,16 @@ export class Swim {
    * alone would have brought an answer from any that is there.
    */
   isIsolated(now: Instant): boolean {
-    const { config, isolation, members } = this.#parts;
+    const { config, isolation, members } = this.#ctx;
     return members.known > 1 && isolation.silentSince(now - 3 * config.timing.probeInterval);
   }
 
   start(now: Instant): void {
-    const parts = this.#parts;
-    this.self.introduce(now, parts.delegate.meta());
+    const ctx = this.#ctx;
+    this.self.introduce(now, ctx.delegate.meta());
     this.#prober.start(now);
     this.#gossiper.start(now);
-    startExchanges(parts, now);
+    startExchanges(ctx, now);
   }
 
   /** The layer above has something to gossip ({@link Delegate.broadcasts}). */
@@ -140,7 +141,7 @@ export class Swim {
   /** `datagram` is only read during the call. */
   receivePacket(now: Instant, from: Address, datagram: Bytes): void {
     if (datagram.length === 0) return;
-    const { config, counters, meter } = this.#parts;
+    const { config, counters, meter } = this.#ctx;
     counters.packetsReceived += 1;
     counters.packetBytesReceived += datagram.length;
     meter.count("memberlist.udp.received", datagram.length);
@@ -151,10 +152,10 @@ export class Swim {
       if (first !== undefined) kind = packetKindOf(first);
       this.#handleContact(now);
       this.#prober.noteSound(from);
-      for (const fault of packet.faults) noteFault(this.#parts, from, fault);
+      for (const fault of packet.faults) noteFault(this.#ctx, from, fault);
       for (const message of packet.messages) this.#handle(now, from, message);
     } catch (thrown) {
-      noteFault(this.#parts, from, thrown);
+      noteFault(this.#ctx, from, thrown);
     } finally {
       add(counters.traffic.received[kind], datagram.length);
     }
@@ -163,12 +164,12 @@ export class Swim {
   /** `chunk` is ours from now on. */
   receiveStream(now: Instant, stream: StreamId, chunk: Bytes): void {
     this.#handleContact(now);
-    this.#parts.streams.receive(now, stream, chunk, (...request) => this.#serve(now, ...request));
+    this.#ctx.streams.receive(now, stream, chunk, (...request) => this.#serve(now, ...request));
   }
 
   /** Becomes one group with those that `targets` belong to. */
   join(now: Instant, targets: readonly Address[], done: (result: JoinResult) => void): void {
-    joinAll(this.#parts, now, targets, done);
+    joinAll(this.#ctx, now, targets, done);
   }
 
   /**
@@ -181,9 +182,9 @@ export class Swim {
       return;
     }
     this.self.leaving = true;
-    const claim = deadClaim(this.#parts, this.local);
+    const claim = deadClaim(this.#ctx, this.local);
     this.#untilSpread(now, timeout, done, (finished) =>
-      handleDead(this.#parts, now, claim, "told", finished),
+      handleDead(this.#ctx, now, claim, "told", finished),
     );
   }
 
@@ -193,25 +194,25 @@ export class Swim {
       done(false);
       return;
     }
-    const meta = this.#parts.delegate.meta();
+    const meta = this.#ctx.delegate.meta();
     this.#untilSpread(now, timeout, done, (finished) => this.self.update(now, meta, finished));
   }
 
   /** Exchanges all with the member at `address`, without becoming one group on purpose. */
   exchange(now: Instant, address: Address): void {
-    exchange(this.#parts, now, address, false, () => {});
+    exchange(this.#ctx, now, address, false, () => {});
   }
 
   /** Sends one datagram with one message of the layer above; it may get lost. */
   sendUser(to: Address, payload: Bytes): void {
-    this.#parts.sender.sendAlone(to, { kind: "user", payload });
+    this.#ctx.sender.sendAlone(to, { kind: "user", payload });
   }
 
   /** The recovery and the prober need the length of the silence, which `handleSound` resets. */
   #handleContact(now: Instant): void {
     this.#recovery.handleContact(now);
     this.#prober.handleContact(now);
-    handleSound(this.#parts, now);
+    handleSound(this.#ctx, now);
   }
 
   #untilSpread(
@@ -220,7 +221,7 @@ export class Swim {
     done: (inTime: boolean) => void,
     spread: (finished: () => void) => void,
   ): void {
-    const { config, host, local } = this.#parts;
+    const { config, host, local } = this.#ctx;
     const deadline = now + timeout;
     let open = true;
     const settle = (inTime: boolean): void => {
@@ -243,7 +244,7 @@ export class Swim {
   }
 
   #handle(now: Instant, from: Address, message: PacketMessage): void {
-    const parts = this.#parts;
+    const ctx = this.#ctx;
     try {
       switch (message.kind) {
         case "ping":
@@ -253,35 +254,35 @@ export class Swim {
           this.#pings.relay(now, message, from);
           return;
         case "ack":
-          parts.acks.handleAck(now, message.seq, message.payload, from);
+          ctx.acks.handleAck(now, message.seq, message.payload, from);
           return;
         case "nack":
-          parts.acks.handleNack(now, message.seq);
+          ctx.acks.handleNack(now, message.seq);
           return;
         case "alive":
-          handleAlive(parts, now, message);
+          handleAlive(ctx, now, message);
           return;
         case "suspect":
-          handleSuspect(parts, now, message);
+          handleSuspect(ctx, now, message);
           this.#refusals.handleSuspicion(now, message, from);
           return;
         case "dead":
-          handleDead(parts, now, message);
+          handleDead(ctx, now, message);
           return;
         case "user":
-          if (message.payload.length > 0) parts.delegate.handleUserMessage(now, message.payload);
+          if (message.payload.length > 0) ctx.delegate.handleUserMessage(now, message.payload);
       }
     } catch (thrown) {
       // One bad part does not spoil the others, even if it is the layer above that finds it bad.
-      noteFault(parts, from, thrown);
+      noteFault(ctx, from, thrown);
     }
   }
 
   #serve(now: Instant, from: Address, message: StreamMessage, reply: SendReply): void {
-    const { delegate, host } = this.#parts;
+    const { delegate, host } = this.#ctx;
     switch (message.kind) {
       case "push-pull":
-        answerExchange(this.#parts, now, from, message, reply);
+        answerExchange(this.#ctx, now, from, message, reply);
         return;
       case "ping":
         this.#pings.answerStream(now, message, from, reply);

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
 import type { Bytes } from "../../src/base/units.js";
-import type { SerfParts } from "../../src/serf/context.js";
+import type { SerfContext } from "../../src/serf/context.js";
 import { changeKeys, listKeys } from "../../src/serf/key-answers.js";
 import { Keyring } from "../../src/wire/keyring.js";
 import { decodeSerfMessage, encodeSerfMessage } from "../../src/wire/serf-codec.js";
@@ -20,7 +20,7 @@ const vectors = loadVectors<{ serf: { name: string; hex: string }[] }>("messages
 const vector = (name: string): string => vectors.find((one) => one.name === name)?.hex ?? "";
 
 interface Holder {
-  readonly parts: SerfParts;
+  readonly parts: SerfContext;
   readonly keyring: Keyring;
   readonly log: RecordedLog;
   /** What was saved, each time. */

@@ -1,7 +1,7 @@
 import { SeededRandom } from "../../src/base/random.js";
-import { createSerfGround } from "../../src/serf/base-context.js";
+import { createSerfBaseContext } from "../../src/serf/base-context.js";
 import { type SerfConfig, serfDefaults } from "../../src/serf/config.js";
-import type { SerfParts } from "../../src/serf/context.js";
+import type { SerfContext } from "../../src/serf/context.js";
 import { MemberEvents } from "../../src/serf/member-events.js";
 import { profiles } from "../../src/swim/config.js";
 import { noBytes } from "../../src/wire/plain-bytes.js";
@@ -10,16 +10,16 @@ import { RecordedLog } from "./recorded-log.js";
 
 /** Of each part as much as a test needs. */
 type Given = {
-  readonly [Part in keyof SerfParts]?: SerfParts[Part] extends (...given: never[]) => unknown
-    ? SerfParts[Part]
-    : Partial<SerfParts[Part]>;
+  readonly [Part in keyof SerfContext]?: SerfContext[Part] extends (...given: never[]) => unknown
+    ? SerfContext[Part]
+    : Partial<SerfContext[Part]>;
 };
 
 /**
  * What surrounds one part of a Serf machine called `self`, for a test of that part alone. Changes of members
  * are told at once; of other parts only those are there that a test gives.
  */
-export function serfParts(given: Given = {}): SerfParts {
+export function serfParts(given: Given = {}): SerfContext {
   const config: SerfConfig = {
     ...serfDefaults,
     name: "self",
@@ -39,10 +39,10 @@ export function serfParts(given: Given = {}): SerfParts {
     nonce: () => noBytes,
   };
   const parts = {
-    ...createSerfGround(config, host),
+    ...createSerfBaseContext(config, host),
     ...given,
     config,
-  } as unknown as { -readonly [Part in keyof SerfParts]: SerfParts[Part] };
+  } as unknown as { -readonly [Part in keyof SerfContext]: SerfContext[Part] };
   parts.memberEvents ??= new MemberEvents(parts);
   return parts;
 }

@@ -2,8 +2,7 @@ import { describe, expect, test } from "vitest";
 import { mapped } from "../../src/base/address.js";
 import { handleDead, handleSuspect } from "../../src/swim/accusations.js";
 import { handleAlive } from "../../src/swim/alive-claims.js";
-import { createGround } from "../../src/swim/base-context.js";
-import { createParts } from "../../src/swim/context.js";
+import { createSwimContext } from "../../src/swim/context.js";
 import { Members } from "../../src/swim/members.js";
 import { decodePacket } from "../../src/wire/packet.js";
 import type { Dead, PacketMessage, Suspect } from "../../src/wire/swim-messages.js";
@@ -196,32 +195,32 @@ describe("about us", () => {
 class Unprobed {
   readonly host = new TestHost();
   readonly delegate = new TestDelegate();
-  readonly parts = createParts(createGround(swimConfig(), this.host, this.delegate), () => {});
+  readonly ctx = createSwimContext(swimConfig(), this.host, this.delegate, () => {});
   now = 0;
 
   constructor(others: number) {
-    this.parts.self.introduce(0, text("meta"));
+    this.ctx.self.introduce(0, text("meta"));
     for (let number = 2; number < 2 + others; number += 1) {
-      handleAlive(this.parts, 0, aliveClaim(`m${number}`));
+      handleAlive(this.ctx, 0, aliveClaim(`m${number}`));
     }
     this.delegate.events.length = 0;
     this.takeQueued();
   }
 
   suspect(...accusers: string[]): void {
-    for (const accuser of accusers) handleSuspect(this.parts, this.now, suspect("m2", accuser));
+    for (const accuser of accusers) handleSuspect(this.ctx, this.now, suspect("m2", accuser));
   }
 
   stateAfter(time: number): string | undefined {
     this.now += time;
     this.host.timers.runDue(this.now);
-    return this.parts.members.get("m2")?.state;
+    return this.ctx.members.get("m2")?.state;
   }
 
   /** All that waits to be gossiped, which then waits no more. */
   takeQueued(): PacketMessage[] {
     const frames: Uint8Array[] = [];
-    while (this.parts.queue.length > 0) frames.push(...this.parts.queue.take(2, 1_400));
+    while (this.ctx.queue.length > 0) frames.push(...this.ctx.queue.take(2, 1_400));
     return frames.flatMap((frame) => decodePacket(frame).messages);
   }
 }
@@ -251,7 +250,7 @@ describe("a suspicion", () => {
     bench.suspect(...row.accusers);
     expect(bench.stateAfter(row.timeout - 1)).toBe("suspect");
     expect(bench.stateAfter(1)).toBe("dead");
-    expect(bench.parts.counters.suspicionsDegraded).toBe(row.degraded);
+    expect(bench.ctx.counters.suspicionsDegraded).toBe(row.degraded);
   });
 
   test.for([
@@ -262,7 +261,7 @@ describe("a suspicion", () => {
     const bench = new Unprobed(2 + other);
     for (let number = 4; number < 4 + other; number += 1) {
       const name = `m${number}`;
-      handleDead(bench.parts, 0, dead(name, how === "left" ? name : "m3"));
+      handleDead(bench.ctx, 0, dead(name, how === "left" ? name : "m3"));
     }
     bench.now = since;
     bench.suspect("m3");
@@ -291,8 +290,8 @@ describe("a suspicion", () => {
     const bench = new Unprobed(2);
     bench.suspect("m3");
     bench.stateAfter(900);
-    handleAlive(bench.parts, bench.now, aliveClaim("m2", { incarnation: 2 }));
-    handleSuspect(bench.parts, bench.now, suspect("m2", "m3", 2));
+    handleAlive(bench.ctx, bench.now, aliveClaim("m2", { incarnation: 2 }));
+    handleSuspect(bench.ctx, bench.now, suspect("m2", "m3", 2));
     expect(bench.stateAfter(3_999)).toBe("suspect");
     expect(bench.stateAfter(1)).toBe("dead");
   });
@@ -301,14 +300,14 @@ describe("a suspicion", () => {
 test("a full table takes no further names, and goes on with those it has", () => {
   const host = new TestHost();
   const members = new Members(host.random, 3);
-  const ground = { ...createGround(swimConfig(), host, new TestDelegate()), members };
-  const parts = createParts(ground, () => {});
-  parts.self.introduce(0, noBytes);
-  for (const name of ["m2", "m3", "m4", "m5"]) handleAlive(parts, 0, aliveClaim(name));
-  handleAlive(parts, 0, aliveClaim("m3", { incarnation: 2 }));
+  const ctx = createSwimContext(swimConfig(), host, new TestDelegate(), () => {});
+  Object.assign(ctx, { members });
+  ctx.self.introduce(0, noBytes);
+  for (const name of ["m2", "m3", "m4", "m5"]) handleAlive(ctx, 0, aliveClaim(name));
+  handleAlive(ctx, 0, aliveClaim("m3", { incarnation: 2 }));
   expect([...members.all()].map(({ name }) => name).sort()).toEqual(["m2", "m3", "me"]);
   expect(members.get("m3")?.incarnation).toBe(2);
-  expect(parts.counters.claimsRefused).toBe(2);
+  expect(ctx.counters.claimsRefused).toBe(2);
 });
 
 test("what is old, or about a member nobody knows, is nothing", () => {
