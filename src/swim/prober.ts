@@ -1,56 +1,12 @@
 import { type Address, formatAddress, sameAddress } from "../base/address.js";
-import type { Bytes, Instant, Millis } from "../base/units.js";
+import type { Bytes, Instant } from "../base/units.js";
 import { handleSuspect, suspectClaim } from "./accusations.js";
 import { pickOthers } from "./base-context.js";
 import type { SwimContext } from "./context.js";
-import { type KnownMember, understands } from "./member.js";
-import type { TroubledProbe } from "./observation.js";
+import { understands } from "./member.js";
+import { Probe } from "./probe.js";
+import { noteDelay, reportProbe } from "./probe-report.js";
 import type { Refusals } from "./refusals.js";
-import type { Dialled } from "./streams.js";
-
-/** Timers come this late only in an overloaded process. */
-const muchDelay: Millis = 20;
-
-class Probe {
-  readonly seq: number;
-  readonly target: KnownMember;
-  /** When we last knew better: a claim that comes meanwhile is not overridden by our verdict. */
-  readonly incarnation: number;
-  readonly sentAt: Instant;
-  readonly deadline: Instant;
-  /** True once the ack may come from a helper, or be that of a later ping. */
-  indirect = false;
-  /** The members that were asked to ping it for us. */
-  helpers: readonly KnownMember[] = [];
-  expectedNacks = 0;
-  nacks = 0;
-  /** True if the target answered over TCP. */
-  contacted = false;
-  /** The last connection to it. */
-  dialled: Dialled | undefined;
-  /** True if that is over and brought no answer. */
-  dialFailed = false;
-  /** Connections that its host refused; at most two. */
-  refusals = 0;
-  /** True once it is accused for these, before the probe is over. */
-  accused = false;
-  /** True once the host heard that it failed. */
-  observed = false;
-  /** True once a packet of the target came that does not answer this probe. */
-  heard = false;
-  /** The most that a timer of it came late. */
-  delay: Millis = 0;
-  /** When the retry ends, if the probe was retried (see {@link Prober.handleContact}). */
-  retryDeadline: Instant | undefined;
-
-  constructor(now: Instant, seq: number, target: KnownMember, interval: Millis) {
-    this.seq = seq;
-    this.target = target;
-    this.incarnation = target.incarnation;
-    this.sentAt = now;
-    this.deadline = now + interval;
-  }
-}
 
 /** The failure detector: a ping, then help from others, then a verdict (SWIM section 3.1). */
 export class Prober {
@@ -85,8 +41,8 @@ export class Prober {
   /** A packet came that could be read. */
   noteSound(from: Address): void {
     const probe = this.#current;
-    if (probe === undefined || probe.heard) return;
-    if (sameAddress(probe.target.address, from)) probe.heard = true;
+    if (probe === undefined || probe.diagnostics.heard) return;
+    if (sameAddress(probe.target.address, from)) probe.diagnostics.heard = true;
   }
 
   /**
@@ -101,7 +57,8 @@ export class Prober {
     const probe = this.#current;
     if (config.isolation !== true || probe === undefined) return;
     // A refusal shows that our packets reach the target's host.
-    if (!probe.indirect || probe.refusals > 0 || !isolation.silentSince(probe.sentAt)) return;
+    if (!probe.indirect || probe.refusalState.refusals > 0 || !isolation.silentSince(probe.sentAt))
+      return;
     const { probeTimeout } = config.timing;
     probe.retryDeadline = now + 2 * probeTimeout;
     // The packet at hand may be an ack or a nack, which makes the retry unnecessary.
@@ -166,13 +123,13 @@ export class Prober {
   #handleAck(now: Instant, probe: Probe, payload: Bytes | undefined, from: Address): void {
     const { config, delegate, host } = this.#ctx;
     const rtt = now - probe.sentAt;
-    if (probe.refusals > 0) this.#refusals.handleAnswer(now, probe.target);
+    if (probe.refusalState.refusals > 0) this.#refusals.handleAnswer(now, probe.target);
     if (!probe.indirect && rtt <= config.timing.probeTimeout) {
       host.observe?.({ kind: "acked", node: probe.target.name, rtt });
       delegate.handleRoundTrip(probe.target, rtt, payload);
     } else {
       const helped = probe.helpers.some(({ address }) => sameAddress(address, from));
-      this.#observe(now, probe, helped ? "helped" : "late");
+      reportProbe(this.#ctx, now, probe, helped ? "helped" : "late");
     }
     this.#end(now, probe, -1);
   }
@@ -207,14 +164,14 @@ export class Prober {
     const { host, sender, streams } = this.#ctx;
     const { address, name } = probe.target;
     const ping = sender.ping(probe.seq, name);
-    probe.dialFailed = false;
+    probe.diagnostics.dialFailed = false;
     const deadline = Math.max(now, probe.deadline, probe.retryDeadline ?? now);
     probe.dialled = streams.dial(address, ping, deadline, (then, outcome) => {
       if (outcome.kind !== "failure") {
         probe.contacted ||= outcome.kind === "ack" && outcome.seq === probe.seq;
         if (probe.contacted) this.#refusals.handleContact(probe.target);
       } else {
-        probe.dialFailed = true;
+        probe.diagnostics.dialFailed = true;
         const fields = { to: formatAddress(address), reason: outcome.reason };
         host.log.debug(fields, `Failed fallback TCP ping: ${name}`);
         if (outcome.refused === true) this.#handleRefusal(then, probe);
@@ -225,11 +182,11 @@ export class Prober {
   /** After the first one, waits until the ping has timed out, too; a process may have been replaced. */
   #handleRefusal(now: Instant, probe: Probe): void {
     const { config, counters, host } = this.#ctx;
-    const { target } = probe;
-    probe.refusals += 1;
+    const { refusalState, target } = probe;
+    refusalState.refusals += 1;
     counters.refusalsSeen += 1;
     if (this.#current !== probe || !this.#refusals.isMeaningful(target)) return;
-    if (probe.refusals === 1) {
+    if (refusalState.refusals === 1) {
       // Of a member behind a firewall that refuses connections, it may be only a ping that was lost.
       const { probeTimeout } = config.timing;
       this.#pingAgain(probe);
@@ -238,8 +195,8 @@ export class Prober {
       host.timers.at(again, (then) => this.#pingOverTcp(then, probe));
       return;
     }
-    probe.accused = true;
-    this.#observe(now, probe, "lost");
+    refusalState.accused = true;
+    reportProbe(this.#ctx, now, probe, "lost");
     this.#refusals.accuse(now, target, probe.incarnation);
   }
 
@@ -254,9 +211,10 @@ export class Prober {
     const { config, counters, host, isolation } = this.#ctx;
     const { target } = probe;
     const { name } = target;
+    const { accused } = probe.refusalState;
     const { retryDeadline = probe.deadline } = probe;
     // A nack shows that a relay received our request, so there is no need to wait for the retry.
-    if (now < retryDeadline && probe.nacks === 0 && !probe.contacted && !probe.accused) {
+    if (now < retryDeadline && probe.nacks === 0 && !probe.contacted && !accused) {
       host.sendTimers.at(retryDeadline, (then) => this.#conclude(then, probe));
       return;
     }
@@ -264,42 +222,23 @@ export class Prober {
     if (probe.contacted) {
       const text = `Was able to connect to ${name} but other probes failed, network may be misconfigured`;
       host.log.warn({ member: name }, text);
-      this.#observe(now, probe, "tcp");
+      reportProbe(this.#ctx, now, probe, "tcp");
       this.#end(now, probe, -1);
       return;
     }
     counters.probesFailed += 1;
-    if (!probe.accused) {
+    if (!accused) {
       host.log.info({ member: name }, `Suspect ${name} has failed, no acks received`);
     }
     const isCutOff = config.isolation === true && isolation.silentSince(probe.sentAt);
     const source = isCutOff ? "isolation" : "claim";
-    this.#observe(now, probe, "lost");
+    reportProbe(this.#ctx, now, probe, "lost");
     handleSuspect(this.#ctx, now, suspectClaim(this.#ctx, name, probe.incarnation), source);
     // Helpers that send no nack either: it may be our own network or machine that is at fault.
     const missingNacks = Math.max(0, probe.expectedNacks - probe.nacks);
     const blame = probe.expectedNacks > 0 ? missingNacks : 1;
     // Unless a refusal came back to us: then both work.
-    this.#end(now, probe, probe.accused ? 0 : blame);
-  }
-
-  /** Before anything follows from it: evidence comes first. At most once for each probe. */
-  #observe(now: Instant, probe: Probe, outcome: TroubledProbe["outcome"]): void {
-    const { host, isolation } = this.#ctx;
-    if (host.observe === undefined || probe.observed) return;
-    probe.observed = true;
-    host.observe({
-      kind: "probe",
-      node: probe.target.name,
-      outcome,
-      took: now - probe.sentAt,
-      helpers: probe.helpers.map(({ name }) => name),
-      nacks: probe.nacks,
-      tcp: foundOverTcp(probe, now >= probe.deadline),
-      unheard: isolation.silentSince(probe.sentAt),
-      ...(probe.heard && outcome !== "late" && { heard: true }),
-      ...(probe.delay >= muchDelay && { delay: Math.round(probe.delay) }),
-    });
+    this.#end(now, probe, accused ? 0 : blame);
   }
 
   #end(now: Instant, probe: Probe, awarenessDelta: number): void {
@@ -312,18 +251,4 @@ export class Prober {
     this.#behind = false;
     this.#begin(now);
   }
-}
-
-function noteDelay(probe: Probe, now: Instant, after: Millis): void {
-  probe.delay = Math.max(probe.delay, now - probe.sentAt - after);
-}
-
-/** `over`: the time for it is over, so that a connection that is still being made is none. */
-function foundOverTcp(probe: Probe, over: boolean): TroubledProbe["tcp"] {
-  const { contacted, dialFailed, dialled, refusals } = probe;
-  if (contacted) return "acked";
-  if (refusals > 0) return "refused";
-  if (dialled === undefined) return "untried";
-  if (dialled.stood) return dialled.ended ? "closed" : "silent";
-  return dialFailed || over ? "unreachable" : "untried";
 }
