@@ -1,6 +1,7 @@
 // Usage: node count-tests.js DIRECTORY
 // Prints the totals of the Vitest JSON reports in DIRECTORY. Exits with 1 if a test failed or was
-// skipped: CI installs everything that the tests need, so a skipped test is a gap in the run.
+// skipped, or if a report has no passing test. CI installs everything that the tests need, so a
+// skipped test is a gap in the run.
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 
@@ -15,4 +16,6 @@ const skipped = total("numPendingTests") + total("numTodoTests");
 if (reports.length > 0) {
   process.stdout.write(`${total("numPassedTests")} passed, ${failed} failed, ${skipped} skipped\n`);
 }
-process.exitCode = failed + skipped > 0 ? 1 : 0;
+const hasEmptyReport = reports.some((report) => report.numPassedTests === 0);
+if (hasEmptyReport) process.stderr.write("a stage passed no test\n");
+process.exitCode = failed + skipped > 0 || hasEmptyReport ? 1 : 0;
