@@ -1,12 +1,14 @@
 import type { Address } from "../base/address.js";
 import { encodeBase64 } from "../base/base64.js";
-import { stateTag } from "../base/member.js";
+import type { Log } from "../base/log.js";
+import { type Member, stateTag } from "../base/member.js";
 import { inheritedEnvironment } from "../handler/handler-input.js";
 import type { RpcApi } from "../rpc/api.js";
 import { Serf } from "../serf/serf.js";
 import type { JoinResult } from "../swim/join.js";
+import type { Environment } from "../system/process-group.js";
 import { schedule } from "../system/timers.js";
-import { newInsight } from "./answers/insight.js";
+import { type Insight, newInsight } from "./answers/insight.js";
 import { ownAnswers } from "./answers/own-answers.js";
 import { Arrival } from "./arrival.js";
 import { Balancing } from "./balancing.js";
@@ -21,11 +23,11 @@ import type { Logs } from "./log/logs.js";
 import { MemoryRelease, processMemory } from "./memory-release.js";
 import type { Metrics } from "./metrics/metrics.js";
 import { Names } from "./names.js";
-import { advertisedAddress } from "./net/addresses.js";
+import { advertisedAddress, type ListenAddresses } from "./net/addresses.js";
 import { Driver, now } from "./net/driver.js";
 import { nonce } from "./net/entropy.js";
 import { isPublic } from "./net/ip-ranges.js";
-import { joiner } from "./net/join-targets.js";
+import { type JoinOutcome, joiner } from "./net/join-targets.js";
 import { LocalNetwork } from "./net/local-network.js";
 import { OwnAddress } from "./net/own-address.js";
 import { openSockets, type Sockets } from "./net/sockets.js";
@@ -57,13 +59,70 @@ export interface Opened {
 }
 
 /** What the parts of an agent share: its host, its member, and all that the member needs in order to run. */
-export type AgentContext = Readonly<ReturnType<typeof contextOf>>;
+export interface AgentContext extends AgentHost, Opened, Insight {
+  /** The logger of the `agent` component. */
+  readonly log: Log;
+  /** The Serf state machine. Read it directly, but send it input only through `driver`. */
+  readonly serf: Serf;
+  /** Runs `serf` on the real sockets and clock. */
+  readonly driver: Driver;
+  /** Whether network coordinates are enabled. */
+  readonly coordinates: boolean;
+  /** The current settings. Unlike `plan.config.settings`, they reflect configuration reloads. */
+  readonly live: LiveSettings;
+  /** The RPC and HTTP listen addresses. The listeners fill them in when they start. */
+  readonly served: ListenAddresses;
+  /** The current bind and advertise addresses, which can change when the host's address does. */
+  readonly address: OwnAddress;
+  /** mDNS discovery. It is inactive unless `discover` is set. */
+  readonly network: LocalNetwork;
+
+  /** Tracks whether the initial join has completed. */
+  readonly arrival: Arrival;
+  /** Resolves the addresses and joins the cluster through them. */
+  readonly join: (addresses: readonly string[], replay: boolean) => Promise<JoinOutcome>;
+  /** Records that a seed has responded, which completes the initial join. */
+  readonly noteContact: () => void;
+  /** Returns the member list, or undefined until the initial join has completed. */
+  readonly members: () => readonly Member[] | undefined;
+  /** Updates the local member's tags and the tags file. */
+  readonly tags: TagKeeper;
+
+  /** Dispatches Serf events to the log, RPC streams and event handlers. */
+  readonly hub: EventHub;
+  /** Returns the environment that event handlers and the supervised application inherit. */
+  readonly environment: () => Environment;
+  /** The DNS server. It is inactive unless `dns_addr` is set. */
+  readonly names: Names;
+  /** The load balancer integration. It is inactive unless a load balancer is configured. */
+  readonly balancing: Balancing;
+  /** Runs garbage collection while the agent is idle. Undefined if the agent is embedded in another program. */
+  readonly memory: MemoryRelease | undefined;
+}
+
+/** The first stage of construction: the state machine exists, but is not attached to the sockets. */
+interface MemberStage
+  extends Insight,
+    Pick<AgentContext, "arrival" | "coordinates" | "log" | "memory" | "serf"> {
+  /** The gossip address at start-up, with the port that the system assigned. */
+  readonly bound: Address;
+  /** The default tags, which the configured tags override. */
+  readonly beneath: ReadonlyMap<string, string>;
+}
+
+/** The second stage of construction: the state machine is attached to the sockets and the event consumers. */
+interface ConnectedStage
+  extends Unconnected,
+    Pick<
+      AgentContext,
+      "balancing" | "driver" | "environment" | "hub" | "members" | "names" | "served" | "tags"
+    > {}
 
 /**
  * Makes the member and connects it; nothing runs yet. `noteChange` is called when what can be read of the members has
  * changed, or may be believed from now on. Throws OperatorError.
  */
-export function contextOf(host: AgentHost, opened: Opened, noteChange: () => void) {
+export function contextOf(host: AgentHost, opened: Opened, noteChange: () => void): AgentContext {
   const member = connect({ ...host, ...opened, ...makeMember(host, opened, noteChange) });
   const { arrival, bound, driver, log, logs, plan, serf } = member;
   const { settings } = plan.config;
@@ -99,7 +158,7 @@ function makeMember(
   host: AgentHost,
   { metrics, snapshot, sockets }: Opened,
   noteChange: () => void,
-) {
+): MemberStage {
   const { companion, files, logs, plan } = host;
   const { settings } = plan.config;
   const log = logs.of("agent");
@@ -135,14 +194,14 @@ function makeMember(
   return { ...insight, log, serf, arrival, bound, beneath, memory, coordinates };
 }
 
-type Unconnected = AgentHost & Opened & ReturnType<typeof makeMember>;
+type Unconnected = AgentHost & Opened & MemberStage;
 
 /** Puts the member on its sockets. Its events go to the agent's own answers first, and otherwise to the handlers. */
-function connect(member: Unconnected) {
+function connect(member: Unconnected): ConnectedStage {
   const { arrival, beneath, chronicle, files, log, logs, metrics, plan, serf } = member;
   const { handlers, settings } = plan.config;
   /** Where clients reach the agent; empty until it serves them. */
-  const served: { rpc: string; readonly http: string[] } = { rpc: "", http: [] };
+  const served: ListenAddresses = { rpc: "", http: [] };
   /** What scripts and the application inherit. */
   const environment = () => inheritedEnvironment(process.env, served.rpc);
   /** undefined while the agent may not know all of them. */

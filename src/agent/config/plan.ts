@@ -1,27 +1,56 @@
-import { formatIp, mapped } from "../../base/address.js";
+import { type Address, formatIp, mapped } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
 import type { Warn } from "../../base/trailing-data.js";
+import type { HttpAddress } from "../../http/server.js";
+import type { LbConfig } from "../../lb/config/config.js";
 import { type SerfConfig, serfDefaults } from "../../serf/config.js";
 import { profiles, type Timing } from "../../swim/config.js";
 import { nodeNameFault } from "../../swim/member.js";
 import { openFilesLimit } from "../../system/processes.js";
 import { keyringOfKey } from "../disk/keyring-file.js";
-import { metricServers } from "../metrics/metric-servers.js";
-import { parseHttpAddress, resolveAdvertise, resolveBind } from "../net/addresses.js";
-import { connectionLimits } from "../net/connection-limits.js";
+import { type MetricServers, metricServers } from "../metrics/metric-servers.js";
+import {
+  type AdvertiseChoice,
+  parseHttpAddress,
+  resolveAdvertise,
+  resolveBind,
+} from "../net/addresses.js";
+import { type ConnectionLimits, connectionLimits } from "../net/connection-limits.js";
 import { isUnspecified } from "../net/ip-ranges.js";
 import { ownSeeds } from "../net/join-targets.js";
 import { addressTowards } from "../net/route.js";
 import type { Config } from "./config.js";
-import { dnsPlanOf } from "./dns-plan.js";
+import { type DnsPlan, dnsPlanOf } from "./dns-plan.js";
 import { lbConfigOf } from "./lb-config.js";
 import type { Settings } from "./settings.js";
 
 /** What has to be known before anything is opened. */
-export type AgentPlan = Readonly<Awaited<ReturnType<typeof planAgent>>>;
+export interface AgentPlan {
+  readonly config: Config;
+  /** The address that the gossip sockets bind to. Port 0 lets the system choose. */
+  readonly bind: Address;
+  readonly advertise: AdvertiseChoice;
+  /** The interface whose address is bound, whatever that is; undefined: the operator gave one, or all. */
+  readonly boundTo: string | undefined;
+  /** True if the operator gave no address to advertise, neither by itself nor as the one that is bound. */
+  readonly choosesAddress: boolean;
+  /** The protocol timing of the configured profile. */
+  readonly timing: Timing;
+  readonly metricServers: MetricServers;
+  /** The HTTP listen addresses. Empty if HTTP is disabled. */
+  readonly http: readonly HttpAddress[];
+  /** Undefined if DNS is disabled. */
+  readonly dns: DnsPlan | undefined;
+  /** The connection limits, scaled down to fit the limit on open files. */
+  readonly connections: ConnectionLimits;
+  /** Undefined if no load balancer is configured. */
+  readonly lb: LbConfig | undefined;
+  /** For the operator, in order. */
+  readonly notices: readonly string[];
+}
 
 /** Looks addresses up and checks what Serf checks before it starts. Throws {@link OperatorError}. */
-export async function planAgent(config: Config, warn?: Warn) {
+export async function planAgent(config: Config, warn?: Warn): Promise<AgentPlan> {
   const { settings } = config;
   const { address: bind, chosenOf: boundTo, notice } = await resolveBind(settings);
   const advertise = await resolveAdvertise(settings.advertise);
@@ -46,9 +75,7 @@ export async function planAgent(config: Config, warn?: Warn) {
     bind,
     // In its long form, as every address that is chosen; see advertisedAddress.
     advertise: source === undefined ? advertise : { ...advertise, ip: mapped(source) },
-    /** The interface whose address is bound, whatever that is; undefined: the operator gave one, or all. */
     boundTo,
-    /** True if the operator gave no address to advertise, neither by itself nor as the one that is bound. */
     choosesAddress: isOpen || (advertise.ip === undefined && boundTo !== undefined),
     timing,
     metricServers: servers,
@@ -56,7 +83,6 @@ export async function planAgent(config: Config, warn?: Warn) {
     dns,
     connections: connectionLimits(descriptors, http.length),
     lb,
-    /** For the operator, in order. */
     notices: notices.filter((one) => one !== undefined),
   };
 }

@@ -12,6 +12,12 @@ import { lookupOne, socketLookup } from "../net/lookup.js";
 import { systemReason } from "../system-errors.js";
 import type { MetricSink } from "./metrics.js";
 
+/** The configured metric servers. A server is undefined if its address is unset or invalid. */
+export interface MetricServers {
+  readonly statsd: MetricServer | undefined;
+  readonly statsite: MetricServer | undefined;
+}
+
 /**
  * The servers that an operator named; to one that is refused nothing is sent. A name that is not known yet is no
  * error: it is looked up again later.
@@ -19,14 +25,14 @@ import type { MetricSink } from "./metrics.js";
 export function metricServers(
   settings: Pick<Settings, "statsdAddr" | "statsiteAddr">,
   refuse: Refuse = refuseAtOnce,
-) {
+): MetricServers {
   return {
     statsd: orRefuse(refuse, () => parseServer("statsd_addr", settings.statsdAddr)),
     statsite: orRefuse(refuse, () => parseServer("statsite_addr", settings.statsiteAddr)),
   };
 }
 
-export function openSinks({ statsd, statsite }: ReturnType<typeof metricServers>, log: Log) {
+export function openSinks({ statsd, statsite }: MetricServers, log: Log) {
   const sinks = [statsite && openStatsite(statsite, log), statsd && openStatsd(statsd, log)];
   return sinks.filter((sink) => sink !== undefined);
 }

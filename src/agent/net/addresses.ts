@@ -111,6 +111,12 @@ function resolveOne(option: string, text: string): Promise<AdvertiseChoice & { i
   });
 }
 
+/** The addresses at which clients can reach the agent. Each listener adds its own once it is bound. */
+export interface ListenAddresses {
+  rpc: string;
+  readonly http: string[];
+}
+
 /** Where a client on this host reaches what listens at `host`, which may be empty, and `port`. */
 export function localAddress(host: string, port: number): string {
   const ip = parseIp(host);
