@@ -1,27 +1,42 @@
 import { asFault } from "../base/errors.js";
 import { lateModule } from "../base/late-module.js";
+import type { Log } from "../base/log.js";
 import { balancerTag, isTakenOut, stateTag } from "../base/member.js";
 import type { Millis } from "../base/units.js";
 import type { Acknowledgement } from "../lb/acknowledgement.js";
 import type { RpcApi } from "../rpc/api.js";
 import { askMembers, queryWithin } from "../rpc/ask-members.js";
 import type { RpcClient } from "../rpc/client.js";
+import type { Serf } from "../serf/serf.js";
 import { schedule } from "../system/timers.js";
-import type { AgentContext } from "./context.js";
+import type { Balancing } from "./balancing.js";
+import type { LiveSettings } from "./config/live-settings.js";
 import { now } from "./net/driver.js";
+import type { Companion } from "./part.js";
+import type { TagKeeper } from "./tag-keeper.js";
+
+export interface DrainDeps {
+  readonly log: Log;
+  readonly serf: Pick<Serf, "local" | "members">;
+  readonly live: Pick<LiveSettings, "settings">;
+  readonly tags: Pick<TagKeeper, "cover">;
+  readonly balancing: Pick<Balancing, "servesItself">;
+  /** The supervised application, if there is one. */
+  readonly companion?: Companion | undefined;
+}
 
 /**
  * Has the load balancers of the cluster take the member out before it leaves: a tag says that it wants to go, and
  * a query asks each balancer whether it may. Both are Serf's own, so that scripts can take part on either side.
  */
 export class Drain {
-  readonly #context: AgentContext;
+  readonly #context: DrainDeps;
   readonly #api: RpcApi;
   /** Loaded before an upgrade replaces the program's files: after that, the old agent is told to leave. */
   readonly #acknowledgement = lateModule(() => import("../lb/acknowledgement.js"));
   #cancelWait: () => void = () => {};
 
-  constructor(context: AgentContext, api: RpcApi) {
+  constructor(context: DrainDeps, api: RpcApi) {
     this.#context = context;
     this.#api = api;
     // A drain that needs the module logs its failure.

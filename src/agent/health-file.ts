@@ -4,10 +4,8 @@ import { type Millis, seconds } from "../base/units.js";
 import { type HealthFacts, verdictOn } from "../observe/health.js";
 import { unlessRefused } from "../system/paths.js";
 import { schedule } from "../system/timers.js";
+import { healthFileVariable } from "./config/environment-layer.js";
 import type { AgentPart } from "./part.js";
-
-/** Names the file that health checks without flags may read in place of asking the agent; the image sets it. */
-export const healthFileVariable = "GOSSIPD_HEALTH_FILE";
 
 const renewal: Millis = seconds(2);
 

@@ -1,7 +1,6 @@
 import type { Log } from "../base/log.js";
 import type { Millis } from "../base/units.js";
 import type { ApplicationState } from "../observe/setup.js";
-import type { Settings } from "./config/settings.js";
 
 /**
  * A piece of an agent, which lives as long as that. The agent has a list of them: `begin`, `serve` and `changed`
@@ -50,6 +49,3 @@ export interface Companion {
   /** What tells agent and application to end, besides SIGTERM and SIGINT. */
   readonly stopSignal: NodeJS.Signals;
 }
-
-/** Throws OperatorError if the settings do not fit. */
-export type CompanionMaker = (settings: Settings) => Companion;

@@ -13,7 +13,8 @@ import { readAgentFiles } from "./disk/agent-files.js";
 import { Logs } from "./log/logs.js";
 import type { Syslog } from "./log/syslog.js";
 import { failureList } from "./net/join-targets.js";
-import type { Companion, CompanionMaker } from "./part.js";
+import type { Companion } from "./part.js";
+import type { CompanionMaker } from "./supervision.js";
 
 /** The signals that an agent understands, by what Go and so Serf's users call them. */
 const signalNames = { SIGINT: "interrupt", SIGTERM: "terminated", SIGHUP: "hangup" } as const;

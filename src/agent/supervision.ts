@@ -9,7 +9,10 @@ import { notBegun, Supervisor } from "../supervise/supervisor.js";
 import { schedule, within } from "../system/timers.js";
 import type { Settings } from "./config/settings.js";
 import { now } from "./net/driver.js";
-import type { Companion, CompanionMaker } from "./part.js";
+import type { Companion } from "./part.js";
+
+/** Throws OperatorError if the settings do not fit. */
+export type CompanionMaker = (settings: Settings) => Companion;
 
 /** Docker kills after 10 s. A drain takes 6 s at most by default, and the leave after all 2 s as a rule. */
 const timeToEnd: Millis = seconds(7);

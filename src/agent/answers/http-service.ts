@@ -2,15 +2,26 @@ import { introduce } from "../../base/errors.js";
 import { lateModule } from "../../base/late-module.js";
 import type { HttpHost } from "../../http/host.js";
 import type { HttpServer } from "../../http/server.js";
-import type { AgentContext } from "../context.js";
+import type { Balancing } from "../balancing.js";
+import type { LiveSettings } from "../config/live-settings.js";
+import type { AgentPlan } from "../config/plan.js";
+import type { Logs } from "../log/logs.js";
+import type { ListenAddresses } from "../net/addresses.js";
 import { now } from "../net/driver.js";
 import type { AgentPart } from "../part.js";
 import type { MetricSource } from "../prometheus/family.js";
 import type { Standing } from "./standing.js";
 
-interface ServiceContext extends AgentContext, Pick<MetricSource, "handlerStates" | "rpc"> {
+/** Extends `MetricSource` because the service passes its dependencies on to the Prometheus exporter. */
+interface ServiceContext extends Omit<MetricSource, "http" | "loop" | "now"> {
+  readonly logs: Pick<Logs, "of">;
+  readonly plan: Pick<AgentPlan, "connections" | "http">;
+  readonly live: Pick<LiveSettings, "settings">;
+  /** Receives each HTTP address once the server is listening on it. */
+  readonly served: Pick<ListenAddresses, "http">;
+  readonly balancing: Pick<Balancing, "order" | "status">;
   readonly api: HttpHost["api"];
-  readonly standing: Standing;
+  readonly standing: Pick<Standing, "infos" | "loop">;
   readonly isLeaving: () => boolean;
 }
 

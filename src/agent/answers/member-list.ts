@@ -1,15 +1,11 @@
-import { formatAddress, formatIp } from "../../base/address.js";
+import { formatIp } from "../../base/address.js";
 import { oncePer } from "../../base/collections.js";
 import { OperatorError, reasonOf } from "../../base/errors.js";
 import type { Member } from "../../base/member.js";
 import type { LbMember } from "../../lb/model.js";
-import { ViewDigest, type ViewEntry } from "../../observe/view/view-digest.js";
-import { answerView, shortAnswer, viewQuery } from "../../observe/view/view-exchange.js";
 import type { MemberFilter } from "../../rpc/api.js";
 import { compilePattern } from "../../serf/pattern.js";
 import type { Serf } from "../../serf/serf.js";
-import { encodeText } from "../../wire/text.js";
-import type { Insight } from "./insight.js";
 
 /**
  * Gives the members that pass a filter, or all, sorted by name.
@@ -28,27 +24,6 @@ export function memberList(serf: Pick<Serf, "member" | "memberCount" | "members"
     return members;
   };
   return (filter?: MemberFilter) => (filter ? sorted().filter(memberPredicate(filter)) : sorted());
-}
-
-/** What an answer to a query needs beside the agent's name and the payload: numbers, and the names of fields. */
-const answerOverheadBytes = 80;
-
-/** Has the agent tell others what members it sees, so that they find out whether all see the same. */
-export function answerViews(
-  insight: Insight,
-  serf: Pick<Serf, "local" | "members">,
-  responseSizeLimit: number,
-): void {
-  const entryOf = oncePer(({ name, address, status, tags }: Member): ViewEntry => {
-    return { name, address: formatAddress(address), status, tags };
-  });
-  const view = (): ViewDigest => new ViewDigest(serf.members().map(entryOf));
-  insight.topics.on("view", () => shortAnswer(view()));
-  insight.peers.set(viewQuery, (payload) => {
-    const room = responseSizeLimit - answerOverheadBytes - encodeText(serf.local.name).length;
-    const answer = answerView(new TextDecoder().decode(payload), view(), room);
-    return answer === undefined ? undefined : encodeText(answer);
-  });
 }
 
 /** The members as balancers and DNS take them. Those that did not change are the same objects. */

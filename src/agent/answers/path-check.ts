@@ -1,11 +1,11 @@
 import { type Address, formatAddress, formatIp, sameIp } from "../../base/address.js";
 import { reasonOf } from "../../base/errors.js";
 import { lateModule } from "../../base/late-module.js";
-import type { Fields } from "../../base/log.js";
+import type { Fields, Log } from "../../base/log.js";
 import type { Bytes } from "../../base/units.js";
-import type { Entry, WallTime } from "../../observe/chronicle.js";
+import type { Chronicle, Entry, WallTime } from "../../observe/chronicle.js";
+import type { Serf } from "../../serf/serf.js";
 import type { Keyring } from "../../wire/keyring.js";
-import type { AgentContext } from "../context.js";
 import { ownAddresses } from "../net/interfaces.js";
 import type { AgentPart } from "../part.js";
 import type { ProbedPath } from "./reach-probe.js";
@@ -19,9 +19,12 @@ const maxCounted = 64;
 /** The agent gives up after so many members: a look at one may show nothing, and the next one the fault. */
 const maxLooks = 8;
 
-type PathContext = Pick<AgentContext, "chronicle" | "files" | "log"> & {
-  readonly serf: Pick<AgentContext["serf"], "local" | "member">;
-};
+interface PathContext {
+  readonly log: Log;
+  readonly serf: Pick<Serf, "local" | "member">;
+  readonly chronicle: Pick<Chronicle, "follow" | "lastRoundTrip">;
+  readonly files: { readonly keyring: Keyring | undefined };
+}
 
 /** Probes of a member that TCP alone has answered, with no other answer since the first of them. */
 interface Trouble {

@@ -1,18 +1,33 @@
 import { arch, availableParallelism } from "node:os";
 import { asFault, OperatorError } from "../../base/errors.js";
 import type { KeyOperation } from "../../base/key-report.js";
+import type { Log } from "../../base/log.js";
 import { type RpcApi, refusedKeys, type Stats, type StreamRecord } from "../../rpc/api.js";
 import type { SerfEvent } from "../../serf/events.js";
-import type { AgentContext } from "../context.js";
+import type { Serf } from "../../serf/serf.js";
+import type { Balancing } from "../balancing.js";
 import { decodeKey } from "../disk/keyring-file.js";
-import { now } from "../net/driver.js";
-import { failureList } from "../net/join-targets.js";
+import type { EventHub } from "../handlers/event-hub.js";
+import type { Logs } from "../log/logs.js";
+import { type Driver, now } from "../net/driver.js";
+import { failureList, type JoinOutcome } from "../net/join-targets.js";
+import type { TagKeeper } from "../tag-keeper.js";
+import type { TopicAnswers } from "./insight.js";
 import { memberList } from "./member-list.js";
 
-type ApiContext = Pick<
-  AgentContext,
-  "coordinates" | "driver" | "hub" | "join" | "log" | "logs" | "serf" | "tags" | "topics"
-> & { readonly balancing: Pick<AgentContext["balancing"], "statusFile"> };
+interface ApiContext {
+  readonly log: Log;
+  readonly logs: Pick<Logs, "monitor" | "of">;
+  readonly serf: Serf;
+  readonly driver: Pick<Driver, "command" | "feed">;
+  /** Whether network coordinates are enabled. */
+  readonly coordinates: boolean;
+  readonly join: (addresses: readonly string[], replay: boolean) => Promise<JoinOutcome>;
+  readonly tags: Pick<TagKeeper, "change">;
+  readonly hub: Pick<EventHub, "handlers" | "subscribe">;
+  readonly topics: Pick<TopicAnswers, "answer">;
+  readonly balancing: Pick<Balancing, "statusFile">;
+}
 
 /** What RPC clients can ask of the agent. After `leave` it goes on answering until it is stopped. */
 export function agentApi(context: ApiContext, leave: () => Promise<unknown>): RpcApi {

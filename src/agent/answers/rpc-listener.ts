@@ -1,14 +1,20 @@
-import { parseIp } from "../../base/address.js";
 import { asFault, ignoreFault, OperatorError } from "../../base/errors.js";
+import type { Log } from "../../base/log.js";
 import type { RpcServer } from "../../rpc/server.js";
-import type { Settings } from "../config/settings.js";
-import type { AgentContext } from "../context.js";
-import { localAddress, splitRpcAddress } from "../net/addresses.js";
-import { isLoopback } from "../net/ip-ranges.js";
+import type { LiveSettings } from "../config/live-settings.js";
+import { isRpcOpen } from "../config/rpc-exposure.js";
+import { type ListenAddresses, localAddress, splitRpcAddress } from "../net/addresses.js";
 import type { AgentPart } from "../part.js";
 
+export interface RpcListenerDeps {
+  readonly log: Log;
+  readonly live: Pick<LiveSettings, "settings">;
+  /** Receives the RPC address once the server is listening. */
+  readonly served: Pick<ListenAddresses, "rpc">;
+}
+
 /** Makes the agent's RPC server listen at `rpc_addr`. */
-export function rpcListener({ live, log, served }: AgentContext, server: RpcServer): AgentPart {
+export function rpcListener({ live, log, served }: RpcListenerDeps, server: RpcServer): AgentPart {
   const serve = async (): Promise<void> => {
     const { rpcAddr: address } = live.settings;
     try {
@@ -30,13 +36,4 @@ export function rpcListener({ live, log, served }: AgentContext, server: RpcServ
 async function listenEverywhere(server: RpcServer, port: number): Promise<number> {
   const bound = await server.listen("::", port).catch(ignoreFault);
   return bound ?? (await server.listen("0.0.0.0", port));
-}
-
-/** Whether other machines command the agent without a token. */
-export function isRpcOpen({ rpcAddr, rpcAuth }: Pick<Settings, "rpcAddr" | "rpcAuth">): boolean {
-  if (rpcAddr === "" || rpcAuth !== "") return false;
-  const [, v6, host = v6] = /^(?:\[(.*)\]|([^:]*)):[^:]+$/.exec(rpcAddr) ?? [];
-  if (host === undefined) return false;
-  const ip = parseIp(host);
-  return ip === undefined ? host !== "localhost" : !isLoopback(ip);
 }

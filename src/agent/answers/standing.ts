@@ -1,24 +1,49 @@
 import { resolve } from "node:path";
 import { formatAddress } from "../../base/address.js";
-import { isoTime } from "../../observe/chronicle.js";
+import { type Chronicle, isoTime } from "../../observe/chronicle.js";
 import type { SelfInfo } from "../../observe/member-info.js";
 import { type Setup, setupVariables } from "../../observe/setup.js";
-import type { AgentContext } from "../context.js";
+import type { Serf } from "../../serf/serf.js";
+import type { Arrival } from "../arrival.js";
+import type { Balancing } from "../balancing.js";
+import type { LiveSettings } from "../config/live-settings.js";
+import type { AgentPlan } from "../config/plan.js";
+import { isRpcOpen } from "../config/rpc-exposure.js";
+import type { AgentFiles } from "../disk/agent-files.js";
+import type { EventHub } from "../handlers/event-hub.js";
 import { LoopWatch } from "../metrics/loop-watch.js";
+import type { Names } from "../names.js";
+import type { ListenAddresses } from "../net/addresses.js";
 import { now } from "../net/driver.js";
+import type { OwnAddress } from "../net/own-address.js";
 import type { AgentPart } from "../part.js";
 import { memberInfos } from "./member-infos.js";
 import { packageVersion } from "./package-version.js";
-import { isRpcOpen } from "./rpc-listener.js";
+
+export interface SelfStatusDeps {
+  readonly serf: Serf;
+  readonly chronicle: Pick<Chronicle, "lastRoundTrip" | "note" | "since">;
+  /** Whether network coordinates are enabled. */
+  readonly coordinates: boolean;
+  readonly plan: Pick<AgentPlan, "config">;
+  readonly live: Pick<LiveSettings, "settings">;
+  readonly files: Pick<AgentFiles, "keyring">;
+  readonly address: Pick<OwnAddress, "advertised" | "bound" | "successor">;
+  readonly served: Readonly<Pick<ListenAddresses, "rpc">>;
+  readonly arrival: Pick<Arrival, "isComplete" | "isSettled">;
+  readonly hub: Pick<EventHub, "scripts">;
+  readonly names: Pick<Names, "addresses">;
+  readonly balancing: Pick<Balancing, "names">;
+}
 
 /** How the agent's member and its process do, how they are set up, and what the agent knows of the others. */
 export class Standing implements AgentPart {
   readonly infos: ReturnType<typeof memberInfos>;
   readonly loop: LoopWatch;
-  readonly #context: AgentContext;
+  readonly #context: SelfStatusDeps;
   readonly #startedAt = Date.now();
 
-  constructor(context: AgentContext) {
+  constructor(context: SelfStatusDeps) {
     this.infos = memberInfos({ ...context, now, wallClock: Date.now });
     this.loop = new LoopWatch((stall) => {
       context.chronicle.note({ kind: "stalled", node: context.serf.local.name, ...stall });

@@ -6,8 +6,7 @@ import { encodeOwnTags } from "../../serf/tags.js";
 import { checkUserEventLimit } from "../../serf/user-events.js";
 import { parseChecks } from "../../supervise/checks.js";
 import { parseRestartPolicy, parseStopSignal } from "../../supervise/restart-policy.js";
-import { isRpcOpen } from "../answers/rpc-listener.js";
-import { readTagsFile, refuseTagsBesideFile } from "../disk/agent-files.js";
+import { readTagsFile } from "../disk/agent-files.js";
 import { loadKeyring } from "../disk/keyring-file.js";
 import { hasSnapshot, systemDisk } from "../disk/snapshot-disk.js";
 import { facilityCode, parseLevel } from "../log/log-levels.js";
@@ -27,7 +26,9 @@ import { orRefuse } from "./faults.js";
 import { lbConfigOf } from "./lb-config.js";
 import { describeSource, type Source, sourcesOf } from "./merge.js";
 import { checkNodeName, checkProtocol, timingOf } from "./plan.js";
+import { isRpcOpen } from "./rpc-exposure.js";
 import type { Settings } from "./settings.js";
+import { refuseTagsBesideFile } from "./tag-sources.js";
 
 /** One thing that an agent's start asks of its settings. */
 interface SettingCheck {

@@ -5,12 +5,14 @@ import { isTexts, parseJson, parseObject } from "../../base/json-object.js";
 import { unquoted } from "../../base/shell-words.js";
 import { suggest } from "../../base/suggest.js";
 import type { Environment } from "../../system/process-group.js";
-import { healthFileVariable } from "../health-file.js";
 import { orRefuse, type Refuse } from "./faults.js";
 import type { Layer } from "./merge.js";
 import { type Option, options, type Settings, takesCommands, type Values } from "./settings.js";
 
 const prefix = "GOSSIPD_";
+
+/** Names the file that health checks without flags may read in place of asking the agent; the image sets it. */
+export const healthFileVariable = "GOSSIPD_HEALTH_FILE";
 
 /** Every variable that the agent reads. */
 const knownVariables = options.map(({ variable }) => variable);

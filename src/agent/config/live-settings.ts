@@ -1,13 +1,12 @@
 import { asFault, attempt, OperatorError } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 import { sameTags } from "../../serf/tags.js";
-import { refuseTagsBesideFile } from "../disk/agent-files.js";
 import type { EventHub } from "../handlers/event-hub.js";
 import { moreVerbose, parseLevel } from "../log/log-levels.js";
 import type { Logs } from "../log/logs.js";
-import type { TagKeeper } from "../tag-keeper.js";
 import type { Config } from "./config.js";
 import { options, type Settings, writtenValue } from "./settings.js";
+import { refuseTagsBesideFile } from "./tag-sources.js";
 
 /** What a reload reaches. */
 export interface ReloadedParts {
@@ -15,7 +14,7 @@ export interface ReloadedParts {
   /** Of the component `agent`. */
   readonly log: Log;
   readonly logs: Pick<Logs, "setLevel">;
-  readonly tags: Pick<TagKeeper, "reconfigure">;
+  readonly tags: { reconfigure(configured: Settings["tags"]): Promise<void> };
 }
 
 /** The settings of a running agent, some of which a reload replaces. */

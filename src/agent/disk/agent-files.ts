@@ -5,6 +5,7 @@ import { type Warn, warnOfTrailingData } from "../../base/trailing-data.js";
 import { readTextIfThere } from "../../files/read-text.js";
 import type { Keyring } from "../../wire/keyring.js";
 import type { Settings } from "../config/settings.js";
+import { refuseTagsBesideFile } from "../config/tag-sources.js";
 import { askingSystem } from "../system-errors.js";
 import { loadKeyring } from "./keyring-file.js";
 import { replaceJsonValue } from "./replace-json.js";
@@ -22,13 +23,6 @@ export function readAgentFiles(settings: Settings, warn?: Warn): AgentFiles {
     tags: readTagsFile(settings.tagsFile, warn) ?? settings.tags,
     keyring: loadKeyring(settings, warn),
   };
-}
-
-/** With a tags file, tags come from nowhere else. Throws {@link OperatorError}. */
-export function refuseTagsBesideFile({ tags, tagsFile }: Settings): void {
-  if (tagsFile !== "" && tags.size > 0) {
-    throw new OperatorError("Tags config not allowed while using tag files");
-  }
 }
 
 /**

@@ -1,9 +1,10 @@
 import { PerformanceObserver } from "node:perf_hooks";
 import { seconds } from "../../base/units.js";
 import type { RpcCounters } from "../../rpc/host.js";
+import type { Serf } from "../../serf/serf.js";
 import { unlessRefused } from "../../system/paths.js";
-import type { AgentContext } from "../context.js";
 import type { AgentPart } from "../part.js";
+import type { Metrics } from "./metrics.js";
 
 /** How often counters and the runtime are looked at if a server gets the metrics at once, as in go-metrics. */
 const period = seconds(1);
@@ -14,7 +15,14 @@ const rarely = seconds(10);
 /** A look comes this long before a period ends, so that what it finds counts for that one. */
 const lead = 50;
 
-type Polled = Pick<AgentContext, "metrics" | "serf"> & { readonly rpc: RpcCounters };
+interface Polled {
+  readonly metrics: Metrics;
+  readonly serf: Pick<
+    Serf,
+    "coordinateCounters" | "counters" | "instances" | "stats" | "swimCounters"
+  >;
+  readonly rpc: RpcCounters;
+}
 
 /** Reads what no part tells the metrics by itself: counters that grew, and how the process does. */
 export class MetricPoll implements AgentPart {

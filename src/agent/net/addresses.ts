@@ -11,7 +11,6 @@ import { introduce, OperatorError, withPrefix } from "../../base/errors.js";
 import type { Bytes } from "../../base/units.js";
 import { portNumber } from "../../files/port-number.js";
 import type { HttpAddress } from "../../http/server.js";
-import type { Settings } from "../config/settings.js";
 import { addressToAdvertise, interfaceAddresses, usableAddress } from "./interfaces.js";
 import { isUnspecified } from "./ip-ranges.js";
 import { holdFor, lookupOne } from "./lookup.js";
@@ -51,7 +50,7 @@ export function splitRpcAddress(text: string): { host: string; port: number } {
  * Resolves `-bind` and `-iface`: where the agent listens and, if it chose the address of an interface, that
  * interface and a notice for the operator. Throws {@link OperatorError}.
  */
-export async function resolveBind(settings: Pick<Settings, "bind" | "interface">) {
+export async function resolveBind(settings: { readonly bind: string; readonly interface: string }) {
   const { ip, port = usualPort } = await resolveOne("bind", settings.bind);
   const name = settings.interface;
   if (name === "") return { address: { ip, port }, notice: undefined };

@@ -1,15 +1,24 @@
 import { hostname } from "node:os";
 import type { Address } from "../../base/address.js";
 import { reasonOf } from "../../base/errors.js";
-import type { LiveSettings } from "../config/live-settings.js";
 import type { Logs } from "../log/logs.js";
 import type { AgentPart } from "../part.js";
 import type { FindMembers } from "./join-targets.js";
 import type { Discovery } from "./mdns.js";
 
+/** The settings that configure mDNS discovery. */
+interface DiscoverySettings {
+  readonly discover: string;
+  readonly nodeName: string;
+  readonly interface: string;
+  readonly mdnsInterface: string;
+  readonly mdnsDisableIpv4: boolean;
+  readonly mdnsDisableIpv6: boolean;
+}
+
 export interface LocalNetworkParts {
   readonly logs: Pick<Logs, "of">;
-  readonly live: Pick<LiveSettings, "settings">;
+  readonly live: { readonly settings: DiscoverySettings };
   readonly serf: { readonly local: { readonly address: Address } };
 }
 

@@ -6,7 +6,6 @@ import { type Bytes, type Millis, seconds } from "../../base/units.js";
 import type { Chronicle } from "../../observe/chronicle.js";
 import type { Serf } from "../../serf/serf.js";
 import { schedule } from "../../system/timers.js";
-import type { AgentPlan } from "../config/plan.js";
 import { addressToAdvertise, usableAddress } from "./interfaces.js";
 import { type RouteFinder, sourceTowards, systemRoutes } from "./route.js";
 
@@ -19,9 +18,17 @@ const looksAlone = 10;
 /** How long the names of seeds may take. */
 const lookUpTime: Millis = seconds(1);
 
+/** Determines whether the agent follows a change of the host's address. */
+interface AddressPolicy {
+  /** The interface whose address the agent binds to, or undefined if the bind address is fixed. */
+  readonly boundTo: string | undefined;
+  /** True if the agent selected its advertise address, false if the operator configured it. */
+  readonly choosesAddress: boolean;
+}
+
 export interface OwnAddressParts {
   readonly log: Log;
-  readonly plan: Pick<AgentPlan, "boundTo" | "choosesAddress">;
+  readonly plan: AddressPolicy;
   /** Where the agent listens at first. */
   readonly bound: Address;
   readonly serf: Pick<Serf, "local" | "members">;

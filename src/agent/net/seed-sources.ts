@@ -1,14 +1,42 @@
 import type { Address } from "../../base/address.js";
 import { asFault, OperatorError } from "../../base/errors.js";
+import type { Log } from "../../base/log.js";
 import { OutputTail } from "../../base/output-tail.js";
 import { type Millis, seconds } from "../../base/units.js";
 import { inheritedEnvironment } from "../../handler/handler-input.js";
 import type { SeedSource } from "../../serf/seeds.js";
+import type { Serf } from "../../serf/serf.js";
 import { Child } from "../../system/child.js";
 import { inTime } from "../../system/timers.js";
-import type { AgentContext } from "../context.js";
 import { systemReason } from "../system-errors.js";
+import type { Driver } from "./driver.js";
 import { type FindMembers, resolveTarget, resolveTargets, seedCommand } from "./join-targets.js";
+import type { LocalNetwork } from "./local-network.js";
+import type { OwnAddress } from "./own-address.js";
+
+/** The settings that determine which seeds are contacted and how often. */
+interface SeedSettings {
+  readonly discover: string;
+  readonly startJoin: readonly string[];
+  readonly retryJoin: readonly string[];
+  readonly retryInterval: Millis;
+  readonly retryMaxAttempts: number;
+  readonly replayOnJoin: boolean;
+}
+
+export interface SeedDeps {
+  readonly log: Log;
+  readonly serf: Pick<Serf, "joinSeeds">;
+  readonly driver: Pick<Driver, "feed">;
+  readonly live: { readonly settings: SeedSettings };
+  /** The bound port is the default for seeds that are given without one. */
+  readonly address: Pick<OwnAddress, "bound">;
+  readonly network: Pick<LocalNetwork, "find">;
+  /** Called when a seed has responded. */
+  readonly noteContact: () => void;
+  /** Called when `retry_max_attempts` is exhausted. */
+  readonly exit: (outcome: "failed", reason: string) => void;
+}
 
 const commandTimeout: Millis = seconds(10);
 
@@ -20,7 +48,7 @@ const errorBytes = 1_024;
  * Has the member look for those that `retry_join`, `start_join` and `discover` lead to, and stay with them. It asks
  * all sources in the same way, first in quick succession and then ever more rarely ({@link SeedSource}).
  */
-export function seekSeeds(context: AgentContext): void {
+export function seekSeeds(context: SeedDeps): void {
   const { address, driver, exit, live, log, network, noteContact, serf } = context;
   const { discover, retryJoin, startJoin } = live.settings;
   const { port } = address.bound;

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { isRpcOpen } from "../../../src/agent/answers/rpc-listener.js";
+import { isRpcOpen } from "../../../src/agent/config/rpc-exposure.js";
 
 test.for([
   ["127.0.0.1:7373", false],

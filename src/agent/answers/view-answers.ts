@@ -1,0 +1,29 @@
+import { formatAddress } from "../../base/address.js";
+import { oncePer } from "../../base/collections.js";
+import type { Member } from "../../base/member.js";
+import { ViewDigest, type ViewEntry } from "../../observe/view/view-digest.js";
+import { answerView, shortAnswer, viewQuery } from "../../observe/view/view-exchange.js";
+import type { Serf } from "../../serf/serf.js";
+import { encodeText } from "../../wire/text.js";
+import type { Insight } from "./insight.js";
+
+/** What an answer to a query needs beside the agent's name and the payload: numbers, and the names of fields. */
+const answerOverheadBytes = 80;
+
+/** Has the agent tell others what members it sees, so that they find out whether all see the same. */
+export function answerViews(
+  insight: Insight,
+  serf: Pick<Serf, "local" | "members">,
+  responseSizeLimit: number,
+): void {
+  const entryOf = oncePer(({ name, address, status, tags }: Member): ViewEntry => {
+    return { name, address: formatAddress(address), status, tags };
+  });
+  const view = (): ViewDigest => new ViewDigest(serf.members().map(entryOf));
+  insight.topics.on("view", () => shortAnswer(view()));
+  insight.peers.set(viewQuery, (payload) => {
+    const room = responseSizeLimit - answerOverheadBytes - encodeText(serf.local.name).length;
+    const answer = answerView(new TextDecoder().decode(payload), view(), room);
+    return answer === undefined ? undefined : encodeText(answer);
+  });
+}

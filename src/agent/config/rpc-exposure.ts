@@ -1,0 +1,12 @@
+import { parseIp } from "../../base/address.js";
+import { isLoopback } from "../net/ip-ranges.js";
+import type { Settings } from "./settings.js";
+
+/** Whether other machines command the agent without a token. */
+export function isRpcOpen({ rpcAddr, rpcAuth }: Pick<Settings, "rpcAddr" | "rpcAuth">): boolean {
+  if (rpcAddr === "" || rpcAuth !== "") return false;
+  const [, v6, host = v6] = /^(?:\[(.*)\]|([^:]*)):[^:]+$/.exec(rpcAddr) ?? [];
+  if (host === undefined) return false;
+  const ip = parseIp(host);
+  return ip === undefined ? host !== "localhost" : !isLoopback(ip);
+}
