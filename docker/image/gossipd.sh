@@ -3,7 +3,7 @@
 # handlers and applications leave behind: Node.js reaps only what it has started itself.
 home=/usr/local/lib/gossipd
 
-# The agent writes here how it is (src/agent/health-file.ts). /dev/shm can be written in read-only containers, too.
+# The agent writes here how it is (src/agent/services/health-file.ts). /dev/shm can be written in read-only containers, too.
 address=${SERF_RPC_ADDR:-${GOSSIPD_RPC_ADDR:-}}
 health=/dev/shm/gossipd-health-${address##*/}
 

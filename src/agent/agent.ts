@@ -4,12 +4,11 @@ import type { Warn } from "../base/trailing-data.js";
 import { type Millis, seconds } from "../base/units.js";
 import type { RpcApi } from "../rpc/api.js";
 import { within } from "../system/timers.js";
-import { agentApi } from "./answers/rpc-api.js";
+import { agentApi } from "./api/rpc-api.js";
 import type { Config } from "./config/config.js";
 import { lbConfigOf } from "./config/lb-config.js";
 import { type AgentContext, type AgentHost, contextOf, type Opened } from "./context.js";
 import { recoverSnapshot } from "./disk/snapshot-recovery.js";
-import { Drain } from "./drain.js";
 import { openSinks } from "./metrics/metric-servers.js";
 import { Metrics } from "./metrics/metrics.js";
 import { now } from "./net/driver.js";
@@ -18,6 +17,7 @@ import { seekSeeds } from "./net/seed-sources.js";
 import { closeSockets, openSockets } from "./net/sockets.js";
 import type { AgentPart } from "./part.js";
 import { partsOf } from "./part-list.js";
+import { Drain } from "./services/drain.js";
 
 /** When the application has ended, the leave waits this long for a join: a seed may be silent for longer. */
 const joinGrace: Millis = seconds(1);

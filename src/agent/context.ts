@@ -8,21 +8,16 @@ import { Serf } from "../serf/serf.js";
 import type { JoinResult } from "../swim/join.js";
 import type { Environment } from "../system/process-group.js";
 import { schedule } from "../system/timers.js";
-import { type Insight, newInsight } from "./answers/insight.js";
-import { ownAnswers } from "./answers/own-answers.js";
-import { Arrival } from "./arrival.js";
-import { Balancing } from "./balancing.js";
 import { LiveSettings } from "./config/live-settings.js";
-import { type AgentPlan, serfConfig } from "./config/plan.js";
 import type { AgentFiles } from "./disk/agent-files.js";
 import { saveKeyring } from "./disk/keyring-file.js";
 import type { RecoveredSnapshot } from "./disk/snapshot-recovery.js";
 import { EventHub } from "./handlers/event-hub.js";
 import { HandlerJournal } from "./journal/handler-journal.js";
 import type { Logs } from "./log/logs.js";
-import { MemoryRelease, processMemory } from "./memory-release.js";
+import { Arrival } from "./member/arrival.js";
+import { TagKeeper, toldTags } from "./member/tag-keeper.js";
 import type { Metrics } from "./metrics/metrics.js";
-import { Names } from "./names.js";
 import { advertisedAddress, type ListenAddresses } from "./net/addresses.js";
 import { Driver, now } from "./net/driver.js";
 import { nonce } from "./net/entropy.js";
@@ -32,7 +27,12 @@ import { LocalNetwork } from "./net/local-network.js";
 import { OwnAddress } from "./net/own-address.js";
 import { openSockets, type Sockets } from "./net/sockets.js";
 import type { Companion } from "./part.js";
-import { TagKeeper, toldTags } from "./tag-keeper.js";
+import { type AgentPlan, serfConfig } from "./preflight/plan.js";
+import { type Insight, newInsight } from "./queries/insight.js";
+import { ownAnswers } from "./queries/own-answers.js";
+import { Balancing } from "./services/balancing.js";
+import { MemoryRelease, processMemory } from "./services/memory-release.js";
+import { Names } from "./services/names.js";
 
 /** What an agent gets of the program that starts it. */
 export interface AgentHost {

@@ -3,18 +3,18 @@ import { stateTag } from "../base/member.js";
 import { whyQuery } from "../observe/why/account.js";
 import type { RpcApi } from "../rpc/api.js";
 import { RpcServer } from "../rpc/server.js";
-import { answerDoctor } from "./answers/doctor-answers.js";
-import { httpService } from "./answers/http-service.js";
-import { pathCheck } from "./answers/path-check.js";
-import { rpcListener } from "./answers/rpc-listener.js";
-import { Standing } from "./answers/standing.js";
-import { answerViews } from "./answers/view-answers.js";
-import { answerWhy } from "./answers/why-answers.js";
+import { answerAboutHandlers } from "./api/handler-topics.js";
+import { httpService } from "./api/http-service.js";
+import { rpcListener } from "./api/rpc-listener.js";
 import type { AgentContext } from "./context.js";
-import { answerAboutHandlers } from "./handlers/handler-topics.js";
-import { healthFile } from "./health-file.js";
 import { MetricPoll } from "./metrics/metric-poll.js";
+import { pathCheck } from "./net/path-check.js";
 import type { AgentPart } from "./part.js";
+import { answerDoctor } from "./queries/doctor-answers.js";
+import { answerViews } from "./queries/view-answers.js";
+import { answerWhy } from "./queries/why-answers.js";
+import { healthFile } from "./services/health-file.js";
+import { Standing } from "./status/standing.js";
 
 /** The parts of an agent, in the order in which they begin. They stop in reverse. */
 export function partsOf(

@@ -6,7 +6,6 @@ import { type Millis, seconds } from "../base/units.js";
 import { Agent } from "./agent.js";
 import { type Config, type Given, loadConfig } from "./config/config.js";
 import { refuseAtOnce } from "./config/faults.js";
-import { planAgent } from "./config/plan.js";
 import type { Settings } from "./config/settings.js";
 import type { AgentContext } from "./context.js";
 import { readAgentFiles } from "./disk/agent-files.js";
@@ -14,7 +13,8 @@ import { Logs } from "./log/logs.js";
 import type { Syslog } from "./log/syslog.js";
 import { failureList } from "./net/join-targets.js";
 import type { Companion } from "./part.js";
-import type { CompanionMaker } from "./supervision.js";
+import { planAgent } from "./preflight/plan.js";
+import type { CompanionMaker } from "./services/supervision.js";
 
 /** The signals that an agent understands, by what Go and so Serf's users call them. */
 const signalNames = { SIGINT: "interrupt", SIGTERM: "terminated", SIGHUP: "hangup" } as const;

@@ -1,9 +1,9 @@
 import { Agent } from "../agent/agent.js";
 import { configOf } from "../agent/config/config.js";
-import { planAgent } from "../agent/config/plan.js";
 import { type Option, options, type Settings, type Values } from "../agent/config/settings.js";
 import { readAgentFiles } from "../agent/disk/agent-files.js";
 import { Logs } from "../agent/log/logs.js";
+import { planAgent } from "../agent/preflight/plan.js";
 import { OperatorError } from "../base/errors.js";
 import { isCount, isObject, isTexts } from "../base/json-object.js";
 import { suggest } from "../base/suggest.js";

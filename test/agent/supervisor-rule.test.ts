@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { stopTime } from "../../src/agent/supervision.js";
+import { stopTime } from "../../src/agent/services/supervision.js";
 
 test.for([
   { spent: 0, given: 0, time: 7_000 },

@@ -59,7 +59,7 @@ describe("modules that are evaluated at start-up", () => {
 
   test("agent does not load the HTTP server or Prometheus metrics", () => {
     const loaded = staticImportsOf(sourceOf("agent"));
-    expect(loaded).toContain("src/agent/answers/http-service.ts");
+    expect(loaded).toContain("src/agent/api/http-service.ts");
     const unwanted = /^(src\/(http|agent\/prometheus)\/|hono|@hono|prom-client|preact)/;
     expect(matching(loaded, unwanted)).toEqual([]);
   });

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { answerWhy } from "../../src/agent/answers/why-answers.js";
+import { answerWhy } from "../../src/agent/queries/why-answers.js";
 import type { MemberStatus } from "../../src/base/member.js";
 import { Chronicle } from "../../src/observe/chronicle.js";
 import type { Deed } from "../../src/observe/deed.js";

@@ -2,7 +2,7 @@ import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { createServer } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
-import { probeReach } from "../../src/agent/answers/reach-probe.js";
+import { probeReach } from "../../src/agent/net/reach-probe.js";
 import { formatAddress } from "../../src/base/address.js";
 import { examinePorts } from "../../src/doctor/ports.js";
 import { examineSeeds, type SeedDeps } from "../../src/doctor/seeds.js";

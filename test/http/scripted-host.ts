@@ -1,5 +1,5 @@
 import { onTestFinished } from "vitest";
-import { bareInfo } from "../../src/agent/answers/member-infos.js";
+import { bareInfo } from "../../src/agent/status/member-infos.js";
 import { OperatorError } from "../../src/base/errors.js";
 import type { Member } from "../../src/base/member.js";
 import type { HttpHost, HttpLimits } from "../../src/http/host.js";

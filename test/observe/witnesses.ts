@@ -1,4 +1,4 @@
-import { answerWhy } from "../../src/agent/answers/why-answers.js";
+import { answerWhy } from "../../src/agent/queries/why-answers.js";
 import { formatAddress } from "../../src/base/address.js";
 import type { Millis } from "../../src/base/units.js";
 import { Chronicle } from "../../src/observe/chronicle.js";

@@ -1,4 +1,4 @@
-import { lbMembers } from "../../src/agent/answers/member-list.js";
+import { lbMembers } from "../../src/agent/member/member-list.js";
 import { formatIp } from "../../src/base/address.js";
 import { OperatorError } from "../../src/base/errors.js";
 import { intBelow, SeededRandom } from "../../src/base/random.js";

@@ -1,7 +1,7 @@
 import { programOf } from "../../base/shell-words.js";
 import type { HandlerState } from "../../observe/handler-run.js";
 import { openFiles } from "../../system/processes.js";
-import { packageVersion } from "../answers/package-version.js";
+import { packageVersion } from "../status/package-version.js";
 import { type Families, type Family, fieldFamilies } from "./family.js";
 
 /**

@@ -1,6 +1,4 @@
-import { probeReach } from "../../agent/answers/reach-probe.js";
 import type { GivenFlag } from "../../agent/config/config.js";
-import { checkConfig } from "../../agent/config/config-check.js";
 import { lbConfigOf } from "../../agent/config/lb-config.js";
 import { options } from "../../agent/config/settings.js";
 import { loadKeyring } from "../../agent/disk/keyring-file.js";
@@ -8,6 +6,8 @@ import { handlerKey, parseHandler } from "../../agent/handlers/handler-spec.js";
 import { resolveBind, splitRpcAddress, usualPort } from "../../agent/net/addresses.js";
 import { resolveTargets, seedCommand } from "../../agent/net/join-targets.js";
 import { holdFor } from "../../agent/net/lookup.js";
+import { probeReach } from "../../agent/net/reach-probe.js";
+import { checkConfig } from "../../agent/preflight/config-check.js";
 import { formatIp } from "../../base/address.js";
 import { groupBy } from "../../base/collections.js";
 import { attempt, ignoreFault, OperatorError, unlessFault } from "../../base/errors.js";

@@ -1,5 +1,5 @@
 import { runAgent } from "../../agent/run-agent.js";
-import { supervision } from "../../agent/supervision.js";
+import { supervision } from "../../agent/services/supervision.js";
 import { UsageError } from "../argv.js";
 import type { Command } from "../command.js";
 import { warnAsPidOne } from "../pid-one.js";

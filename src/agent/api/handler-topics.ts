@@ -1,0 +1,140 @@
+import { OperatorError } from "../../base/errors.js";
+import { programOf } from "../../base/shell-words.js";
+import type { Millis } from "../../base/units.js";
+import { isoTime } from "../../observe/chronicle.js";
+import { maxNamed } from "../../observe/deed.js";
+import type { HandlerState, Rerun, RunResult } from "../../observe/handler-run.js";
+import type { Topics } from "../../observe/topics.js";
+import { inTime } from "../../system/timers.js";
+import type { EventHub } from "../handlers/event-hub.js";
+import type { ConfiguredScript } from "../handlers/handler-spec.js";
+import type { HandlerHost } from "../handlers/script-runner.js";
+import type { HandlerJournal } from "../journal/handler-journal.js";
+import { handlerRun, onceMore, type RunRecord } from "../journal/run-record.js";
+import { now } from "../net/driver.js";
+import type { TopicAnswers } from "../queries/insight.js";
+
+type Subject = { readonly hub: EventHub } & Pick<HandlerHost, "members">;
+type LogAsk = Partial<Topics["handlers-log"]["ask"]>;
+type RerunAsk = Partial<Topics["handlers-rerun"]["ask"]>;
+
+/** How long an answer may wait for the end of a run. */
+const longestWait: Millis = 60_000;
+
+/** Answers what clients ask about an agent's handlers. What comes back tells how they fare, in their order. */
+export function answerAboutHandlers(topics: TopicAnswers, of: Subject): () => HandlerState[] {
+  const { journal } = of.hub;
+  const states = (): HandlerState[] => of.hub.scripts().map((script) => handlerState(of, script));
+  topics.on("handlers", () => ({ handlers: states(), journal: journal.path }));
+  topics.on("handlers-log", (ask) => ({ runs: chosenRuns(journal, ask).map(handlerRun) }));
+  topics.on("handlers-rerun", (ask) => rerun(of, ask));
+  return states;
+}
+
+function handlerState({ hub, members }: Subject, configured: ConfiguredScript): HandlerState {
+  const { filters, hearsAll, kind, retries, script } = configured;
+  const { journal } = hub;
+  const { rest, waiting } = hub.conditionOf(configured);
+  const { counts, times } = journal.tallyOf(configured);
+  const runs = journal.runsOf(configured);
+  const running = runs.findLast(({ end }) => end === undefined);
+  const last = runs.findLast(({ end }) => end !== undefined);
+  const success = journal.lastSuccess(configured);
+  const isQuiet = waiting === 0 && running === undefined && rest === undefined;
+  return {
+    script: journal.nameOf(script),
+    filters,
+    kind,
+    retries,
+    running: running === undefined ? null : handlerRun(running),
+    waiting,
+    resting: rest
+      ? { attempt: rest.attempt, until: isoTime(Date.now() + rest.until - now()) }
+      : null,
+    counts: { ...counts },
+    times: structuredClone(times),
+    lastRun: last === undefined ? null : handlerRun(last),
+    lastSuccessAt: success === undefined ? null : isoTime(success),
+    seen: hearsAll ? journal.seen(script, isQuiet ? members() : undefined) : null,
+  };
+}
+
+function chosenRuns(journal: HandlerJournal, ask: LogAsk): readonly RunRecord[] {
+  const { id, limit = Number.POSITIVE_INFINITY, node, results, script } = ask;
+  const { within: age = Number.POSITIVE_INFINITY } = ask;
+  refuseUnless(id === undefined || typeof id === "number", "id is no number");
+  refuseUnless(typeof limit === "number" && limit >= 0, "limit is no number");
+  refuseUnless(typeof age === "number", "within is no number of milliseconds");
+  refuseUnless(node === undefined || typeof node === "string", "node is no name");
+  refuseUnless(script === undefined || typeof script === "string", "script is no text");
+  refuseUnless(results === undefined || Array.isArray(results), "results is no list");
+  const since = Date.now() - age;
+  const wanted = results === undefined ? undefined : new Set<RunResult>(results);
+  const chosen = runsCalled(journal, script).filter(
+    (run) =>
+      (id === undefined || run.id === id) &&
+      (node === undefined || run.names.includes(node)) &&
+      (wanted === undefined || wanted.has(run.end?.result ?? "running")) &&
+      run.startedAt >= since,
+  );
+  return chosen.slice(Math.max(0, chosen.length - limit));
+}
+
+async function rerun({ hub, members }: Subject, ask: RerunAsk): Promise<Rerun> {
+  const { wait = 0 } = ask;
+  refuseUnless(typeof wait === "number" && wait >= 0, "wait is no number of milliseconds");
+  const record = meantRun(hub, ask);
+  const handler = hub.scripts().find((one) => hub.journal.runsOf(one).includes(record));
+  refuseUnless(handler !== undefined, `'${record.script}' is no handler of this agent any more`);
+  const event = handler.kind === "state" ? undefined : onceMore(record, members() ?? []);
+  if (event !== undefined && "refusal" in event) {
+    throw new OperatorError(`run ${record.id} cannot be run again: ${event.refusal}`);
+  }
+  const run =
+    event === undefined
+      ? hub.stateHandlers.repeat(handler.script)
+      : hub.repeat(handler.script, { event, cause: "rerun", of: record.id });
+  // A run that could not be begun rejects at once; one that takes its time is not waited for.
+  const id = await inTime(Math.min(wait, longestWait), run);
+  const ended = id === undefined ? undefined : hub.journal.run(id);
+  const told = new Set(event && "members" in event ? event.members.map(({ name }) => name) : []);
+  return {
+    script: record.script,
+    event: record.event,
+    nodes: [...told].slice(0, maxNamed),
+    count: told.size,
+    leftOut: event ? record.names.filter((name) => !told.has(name)).slice(0, maxNamed) : [],
+    run: ended === undefined ? null : handlerRun(ended),
+  };
+}
+
+/** The run of that id; else the last one that failed; else the last one of the script that is named. */
+function meantRun(hub: EventHub, { id, script }: RerunAsk): RunRecord {
+  const { journal } = hub;
+  if (id !== undefined) {
+    refuseUnless(typeof id === "number", "id is no number");
+    const run = journal.run(id);
+    refuseUnless(run !== undefined, `there is no run ${id} on record`);
+    return run;
+  }
+  refuseUnless(script === undefined || typeof script === "string", "script is no text");
+  const ofConfigured = new Set(hub.scripts().flatMap((one) => journal.runsOf(one)));
+  const ended = runsCalled(journal, script).filter(({ end }) => end !== undefined);
+  const failed = ended.findLast((run) => run.end?.result !== "ok" && ofConfigured.has(run));
+  refuseUnless(failed !== undefined || script !== undefined, "no run on record has failed");
+  const run = failed ?? ended.at(-1);
+  refuseUnless(run !== undefined, `no run of '${script}' is on record`);
+  return run;
+}
+
+/** Runs of this command line, or else of this program, which is all that HTTP tells of one. Without either, all. */
+function runsCalled(journal: HandlerJournal, script: string | undefined): readonly RunRecord[] {
+  if (script === undefined) return journal.runs();
+  const name = journal.nameOf(script);
+  const same = journal.runs().filter((run) => run.script === name);
+  return same.length > 0 ? same : journal.runs().filter((run) => programOf(run.script) === script);
+}
+
+function refuseUnless(isRight: boolean, fault: string): asserts isRight {
+  if (!isRight) throw new OperatorError(fault);
+}

@@ -1,0 +1,159 @@
+import { arch, availableParallelism } from "node:os";
+import { asFault, OperatorError } from "../../base/errors.js";
+import type { KeyOperation } from "../../base/key-report.js";
+import type { Log } from "../../base/log.js";
+import { type RpcApi, refusedKeys, type Stats, type StreamRecord } from "../../rpc/api.js";
+import type { SerfEvent } from "../../serf/events.js";
+import type { Serf } from "../../serf/serf.js";
+import { decodeKey } from "../disk/keyring-file.js";
+import type { EventHub } from "../handlers/event-hub.js";
+import type { Logs } from "../log/logs.js";
+import { memberList } from "../member/member-list.js";
+import type { TagKeeper } from "../member/tag-keeper.js";
+import { type Driver, now } from "../net/driver.js";
+import { failureList, type JoinOutcome } from "../net/join-targets.js";
+import type { TopicAnswers } from "../queries/insight.js";
+import type { Balancing } from "../services/balancing.js";
+
+interface ApiContext {
+  readonly log: Log;
+  readonly logs: Pick<Logs, "monitor" | "of">;
+  readonly serf: Serf;
+  readonly driver: Pick<Driver, "command" | "feed">;
+  /** Whether network coordinates are enabled. */
+  readonly coordinates: boolean;
+  readonly join: (addresses: readonly string[], replay: boolean) => Promise<JoinOutcome>;
+  readonly tags: Pick<TagKeeper, "change">;
+  readonly hub: Pick<EventHub, "handlers" | "subscribe">;
+  readonly topics: Pick<TopicAnswers, "answer">;
+  readonly balancing: Pick<Balancing, "statusFile">;
+}
+
+/** What RPC clients can ask of the agent. After `leave` it goes on answering until it is stopped. */
+export function agentApi(context: ApiContext, leave: () => Promise<unknown>): RpcApi {
+  const { coordinates, driver, hub, join, log, logs, serf, tags, topics } = context;
+  return {
+    members: memberList(serf),
+    setTags: (set, remove) => tags.change(set, remove),
+    stats: () => statsOf(context),
+    subscribe: (filter, sink) => hub.subscribe(filter, (event) => sink(streamRecord(event))),
+    monitor: (level, sink) => logs.monitor(level, sink),
+    coordinate: (node) => (coordinates ? serf.coordinate(node) : undefined),
+    ask: (topic, body) => topics.answer(topic, body),
+    respond: (id, payload) => driver.feed((at) => serf.respond(at, id, payload)),
+
+    async join(existing, replay) {
+      const { contacted, failures } = await join(existing, replay);
+      if (contacted === 0 && failures.length > 0) throw new OperatorError(failureList(failures));
+      return contacted;
+    },
+
+    async leave() {
+      logs.of("agent.ipc").info({}, "Graceful leave triggered");
+      await leave();
+    },
+
+    forceLeave(node, prune) {
+      log.info({}, `Force leaving node: ${node}`);
+      return driver.command((at, done) => serf.forceLeave(at, node, prune, done));
+    },
+
+    userEvent(name, payload, coalesce) {
+      log.debug({ coalesce }, `Requesting user event send: ${name}`);
+      driver.feed((at) => serf.userEvent(at, name, payload, coalesce));
+    },
+
+    query(question, sink) {
+      const { name, payload } = question;
+      log.debug({}, `Requesting query send: ${name}`);
+      const asked = { ...question, payload: payload.length === 0 ? undefined : payload };
+      const running = driver.feed((at) =>
+        serf.query(at, asked, {
+          handleAck: (_, from) => sink({ kind: "ack", from }),
+          handleResponse: (_, from, answer) => sink({ kind: "response", from, payload: answer }),
+          handleDone: () => sink({ kind: "done" }),
+        }),
+      );
+      return () => driver.feed((at) => running.end(at));
+    },
+
+    async keys(operation, text) {
+      log.info({}, keyOperations[operation]);
+      try {
+        const key = operation === "list" ? undefined : decodeKey(text);
+        return await new Promise((resolve) => {
+          driver.feed((at) => serf.keys(at, operation, key, resolve));
+        });
+      } catch (thrown) {
+        return refusedKeys(asFault(thrown).message);
+      }
+    },
+  };
+}
+
+/** What Serf's log says of them. */
+const keyOperations: Readonly<Record<KeyOperation, string>> = {
+  install: "Initiating key installation",
+  use: "Initiating primary key change",
+  remove: "Initiating key removal",
+  list: "Initiating key listing",
+};
+
+/** In the words of Serf, which scripts read. */
+function statsOf({ balancing, coordinates, hub, serf }: ApiContext): Stats {
+  const stats = serf.stats();
+  const figures: [string, number | boolean][] = [
+    ["members", stats.members],
+    ["failed", stats.failed],
+    ["left", stats.left],
+    ["health_score", stats.healthScore],
+    ["member_time", stats.memberTime],
+    ["event_time", stats.eventTime],
+    ["query_time", stats.queryTime],
+    ["intent_queue", stats.intentQueue],
+    ["event_queue", stats.eventQueue],
+    ["query_queue", stats.queryQueue],
+    ["encrypted", stats.encrypted],
+  ];
+  if (coordinates) figures.push(["coordinate_resets", stats.coordinateResets]);
+  const sections = new Map<string, ReadonlyMap<string, string>>([
+    ["agent", new Map([["name", serf.local.name]])],
+    ["runtime", runtimeStats()],
+    ["serf", new Map(figures.map(([key, value]) => [key, String(value)]))],
+    ["tags", serf.local.tags],
+    ["event_handlers", hub.handlers()],
+  ]);
+  const path = balancing.statusFile;
+  if (path !== undefined) sections.set("load_balancer", new Map([["status_file", path]]));
+  return sections;
+}
+
+/** What Go calls the architectures that Node calls otherwise. */
+const goArchitectures: Readonly<Record<string, string>> = { x64: "amd64", ia32: "386" };
+
+function runtimeStats(): ReadonlyMap<string, string> {
+  const processors = String(availableParallelism());
+  return new Map([
+    ["os", process.platform === "win32" ? "windows" : process.platform],
+    ["arch", goArchitectures[arch()] ?? arch()],
+    ["version", process.version],
+    ["max_procs", processors],
+    // The nearest thing that Node has: what is under way or waited for.
+    ["goroutines", String(process.getActiveResourcesInfo().length)],
+    ["cpu_count", processors],
+  ]);
+}
+
+function streamRecord(event: SerfEvent): StreamRecord {
+  switch (event.kind) {
+    case "user":
+      return event;
+    case "query": {
+      const { id, ltime, name, payload, deadline } = event;
+      const expiresIn = Math.max(0, deadline - now());
+      return { kind: "query", id, ltime, name, payload, expiresIn };
+    }
+    default:
+      return { kind: "member", event: event.kind, members: event.members };
+  }
+}

@@ -1,0 +1,149 @@
+import { accessSync, constants } from "node:fs";
+import { dirname } from "node:path";
+import { asFault, OperatorError, withPrefix } from "../../base/errors.js";
+import type { Warn } from "../../base/trailing-data.js";
+import { encodeOwnTags } from "../../serf/tags.js";
+import { checkUserEventLimit } from "../../serf/user-events.js";
+import { parseChecks } from "../../supervise/checks.js";
+import { parseRestartPolicy, parseStopSignal } from "../../supervise/restart-policy.js";
+import { type Given, loadConfig } from "../config/config.js";
+import { dnsPlanOf } from "../config/dns-plan.js";
+import { orRefuse } from "../config/faults.js";
+import { lbConfigOf } from "../config/lb-config.js";
+import { describeSource, type Source, sourcesOf } from "../config/merge.js";
+import { isRpcOpen } from "../config/rpc-exposure.js";
+import type { Settings } from "../config/settings.js";
+import { refuseTagsBesideFile } from "../config/tag-sources.js";
+import { readTagsFile } from "../disk/agent-files.js";
+import { loadKeyring } from "../disk/keyring-file.js";
+import { hasSnapshot, systemDisk } from "../disk/snapshot-disk.js";
+import { facilityCode, parseLevel } from "../log/log-levels.js";
+import { metricServers } from "../metrics/metric-servers.js";
+import {
+  advertisedAddress,
+  parseHttpAddress,
+  resolveAdvertise,
+  resolveBind,
+  splitRpcAddress,
+} from "../net/addresses.js";
+import { parseTarget, seedCommand } from "../net/join-targets.js";
+import { askingSystem } from "../system-errors.js";
+import { checkNodeName, checkProtocol, timingOf } from "./plan.js";
+
+/** One thing that an agent's start asks of its settings. */
+interface SettingCheck {
+  /** The settings that are at fault if it fails. */
+  readonly fields: readonly (keyof Settings)[];
+  /** Throws {@link OperatorError}. */
+  readonly run: (settings: Settings, warn: Warn) => unknown;
+}
+
+function ofValue<Field extends keyof Settings>(
+  field: Field,
+  run: (value: Settings[Field]) => unknown,
+): SettingCheck {
+  return { fields: [field], run: (settings) => run(settings[field]) };
+}
+
+const checks: readonly SettingCheck[] = [
+  ofValue("logLevel", parseLevel),
+  { fields: ["bind", "interface"], run: resolveBind },
+  ofValue("advertise", resolveAdvertise),
+  { fields: ["bind", "interface", "advertise"], run: findAdvertised },
+  { fields: ["encryptKey", "keyringFile"], run: loadKeyring },
+  { fields: ["profile"], run: timingOf },
+  { fields: ["protocol"], run: checkProtocol },
+  { fields: ["nodeName", "validateNodeNames"], run: checkNodeName },
+  { fields: ["tags", "tagsFile"], run: refuseTagsBesideFile },
+  { fields: ["tagsFile"], run: ({ tagsFile }, warn) => readTagsFile(tagsFile, warn) },
+  { fields: ["tags", "tagsFile"], run: measureTags },
+  ofValue("rpcAddr", splitRpcAddress),
+  ofValue("httpAddr", (httpAddr) => httpAddr.map(parseHttpAddress)),
+  { fields: ["dnsAddr", "dnsDomain", "dnsServices", "dnsAllow"], run: dnsPlanOf },
+  ofValue("statsdAddr", (statsdAddr) => metricServers({ statsdAddr, statsiteAddr: "" })),
+  ofValue("statsiteAddr", (statsiteAddr) => metricServers({ statsdAddr: "", statsiteAddr })),
+  { fields: ["syslogFacility"], run: checkFacility },
+  { fields: ["checkTcp", "checkHttp", "checkExec"], run: parseChecks },
+  ofValue("restart", parseRestartPolicy),
+  ofValue("stopSignal", parseStopSignal),
+  ofValue("snapshotPath", checkSnapshotPath),
+  ofValue("userEventSizeLimit", checkUserEventLimit),
+];
+
+/**
+ * Checks all that a start would refuse, but what has to be opened or joined for that. Where a fault
+ * came from is in its line. Host names of `bind` and `advertise` are looked up, those to join are not:
+ * they may be absent until the agent needs them.
+ *
+ * The faults are a line each, without repeats. If there is none, the agent would start and do all that it is to do.
+ */
+export async function checkConfig(given: Given) {
+  const faults = new Map<string, string>();
+  const refuse = ({ message }: OperatorError, from: readonly Source[] = []): void => {
+    if (faults.has(message)) return;
+    const named = from.filter(({ kind }) => kind !== "default").map(describeSource);
+    faults.set(message, named.length === 0 ? message : `${message} (${named.join(", ")})`);
+  };
+  const trailingData = new Set<string>();
+  const warn: Warn = (warning) => trailingData.add(warning);
+  const config = loadConfig(given, refuse, warn);
+  for (const { fields, run } of checks) {
+    try {
+      await run(config.settings, warn);
+    } catch (error) {
+      const from = fields.flatMap((field) => sourcesOf(config.origins[field]));
+      refuse(asFault(error), from);
+    }
+  }
+  try {
+    await lbConfigOf(config, warn);
+  } catch (error) {
+    // Its lines say where they come from.
+    for (const line of asFault(error).message.split("\n")) refuse(new OperatorError(line));
+  }
+  for (const field of ["startJoin", "retryJoin"] as const) {
+    for (const [index, text] of config.settings[field].entries()) {
+      orRefuse(refuse, () => checkSeed(field, text), config.origins[field].slice(index, index + 1));
+    }
+  }
+  const { rpcAddr } = config.settings;
+  const open = `Warning: rpc_addr ${rpcAddr} lets other machines command the agent without a token; set rpc_auth`;
+  const warnings = [
+    ...trailingData,
+    ...config.warnings,
+    ...(isRpcOpen(config.settings) ? [open] : []),
+  ];
+  return {
+    config: { ...config, warnings },
+    faults: [...faults.values()],
+    hasTrailingData: trailingData.size > 0,
+  };
+}
+
+async function findAdvertised(settings: Settings): Promise<void> {
+  const { address } = await resolveBind(settings);
+  advertisedAddress(await resolveAdvertise(settings.advertise), address);
+}
+
+function measureTags({ protocol, tags, tagsFile }: Settings): void {
+  encodeOwnTags(readTagsFile(tagsFile) ?? tags, protocol);
+}
+
+function checkFacility({ enableSyslog, syslogFacility }: Settings): void {
+  if (enableSyslog) facilityCode(syslogFacility);
+}
+
+/** A snapshot need not be there, but its folder does, and the agent must be able to write both. */
+function checkSnapshotPath(path: string): void {
+  if (path === "") return;
+  askingSystem(`failed to open snapshot: open ${path}`, () => {
+    const isThere = hasSnapshot(systemDisk, path);
+    accessSync(dirname(path), constants.W_OK | constants.X_OK);
+    if (isThere) accessSync(path, constants.R_OK | constants.W_OK);
+  });
+}
+
+function checkSeed(field: "startJoin" | "retryJoin", text: string): void {
+  if (field === "retryJoin" && seedCommand(text)) return;
+  withPrefix(`Failed to resolve ${text}`, () => parseTarget(text, 0));
+}

@@ -1,0 +1,91 @@
+import { asFault, OperatorError, reasonOf } from "../../base/errors.js";
+import type { Log } from "../../base/log.js";
+import { stateTag } from "../../base/member.js";
+import type { Bytes } from "../../base/units.js";
+import type { QueryEvent } from "../../serf/events.js";
+import { encodeText } from "../../wire/text.js";
+import type { TagKeeper } from "../member/tag-keeper.js";
+import type { Balancing } from "../services/balancing.js";
+import type { PeerAnswer } from "./insight.js";
+
+const states = ["ready", "draining", "maint", "starting"];
+
+export interface OwnAnswersParts {
+  /** Of the component `agent`. */
+  readonly log: Log;
+  /** The member's name. */
+  readonly self: string;
+  readonly tags: Pick<TagKeeper, "change">;
+  /** Answers a query. Throws OperatorError if that is not possible (any more). */
+  readonly respond: (id: number, payload: Bytes) => void;
+  readonly peers: ReadonlyMap<string, PeerAnswer>;
+  readonly balancing: Pick<Balancing, "answer">;
+}
+
+/**
+ * Takes the queries that the agent answers itself, which members and balancers ask each other; true for such a one.
+ * Handlers and streams are not told of them, since a member can answer only once.
+ */
+export function ownAnswers(parts: OwnAnswersParts): (query: QueryEvent) => boolean {
+  const { balancing, log, peers, self, tags } = parts;
+  return (query) => {
+    const ofPeer = peers.get(query.name);
+    if (ofPeer !== undefined) {
+      void answerPeer(query, ofPeer);
+      return true;
+    }
+    if (!query.name.startsWith("lb-")) return false;
+    if (query.name === "lb-state") return takeState(query);
+    const answer = balancing.answer(query.name, query.payload);
+    if (answer === undefined) return false;
+    log.debug({ query: query.name, from: query.from }, "answered a query about load balancing");
+    respond(query, answer);
+    return true;
+  };
+
+  async function answerPeer(query: QueryEvent, answer: PeerAnswer): Promise<void> {
+    const fields = { query: query.name, from: query.from };
+    try {
+      const payload = await answer(query.payload, query.from);
+      if (payload === undefined) return;
+      log.debug(fields, "answered another agent");
+      respond(query, payload);
+    } catch (thrown) {
+      if (thrown instanceof OperatorError) respond(query, `error: ${thrown.message}\n`);
+      // Any member of the cluster may ask: no question may end the agent.
+      else log.error({ ...fields, reason: reasonOf(thrown) }, "query could not be answered");
+    }
+  }
+
+  /** By `NODE STATE` an operator tells a member to leave the balancers, or to come back. A name may have blanks. */
+  function takeState(query: QueryEvent): boolean {
+    const [, node, state] = /^(.*) (\S+)\n?$/s.exec(new TextDecoder().decode(query.payload)) ?? [];
+    if (node !== self || state === undefined) return false;
+    void setState(query, state);
+    return true;
+  }
+
+  async function setState(query: QueryEvent, state: string): Promise<void> {
+    try {
+      if (!states.includes(state)) {
+        const shown = JSON.stringify(state.slice(0, 100));
+        throw new OperatorError(`there is no state ${shown}, but ${states.join(", ")}`);
+      }
+      log.info({ state, from: query.from }, "state set by another member");
+      // A member without the tag is ready.
+      if (state === "ready") await tags.change(new Map(), [stateTag]);
+      else await tags.change(new Map([[stateTag, state]]), []);
+      respond(query, `${state}\n`);
+    } catch (thrown) {
+      respond(query, `error: ${asFault(thrown).message}\n`);
+    }
+  }
+
+  function respond({ id, name }: QueryEvent, answer: Bytes | string): void {
+    try {
+      parts.respond(id, typeof answer === "string" ? encodeText(answer) : answer);
+    } catch (thrown) {
+      log.debug({ query: name, reason: asFault(thrown).message }, "query was not answered");
+    }
+  }
+}

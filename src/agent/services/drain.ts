@@ -1,0 +1,110 @@
+import { asFault } from "../../base/errors.js";
+import { lateModule } from "../../base/late-module.js";
+import type { Log } from "../../base/log.js";
+import { balancerTag, isTakenOut, stateTag } from "../../base/member.js";
+import type { Millis } from "../../base/units.js";
+import type { Acknowledgement } from "../../lb/acknowledgement.js";
+import type { RpcApi } from "../../rpc/api.js";
+import { askMembers, queryWithin } from "../../rpc/ask-members.js";
+import type { RpcClient } from "../../rpc/client.js";
+import type { Serf } from "../../serf/serf.js";
+import { schedule } from "../../system/timers.js";
+import type { LiveSettings } from "../config/live-settings.js";
+import type { TagKeeper } from "../member/tag-keeper.js";
+import { now } from "../net/driver.js";
+import type { Companion } from "../part.js";
+import type { Balancing } from "./balancing.js";
+
+export interface DrainDeps {
+  readonly log: Log;
+  readonly serf: Pick<Serf, "local" | "members">;
+  readonly live: Pick<LiveSettings, "settings">;
+  readonly tags: Pick<TagKeeper, "cover">;
+  readonly balancing: Pick<Balancing, "servesItself">;
+  /** The supervised application, if there is one. */
+  readonly companion?: Companion | undefined;
+}
+
+/**
+ * Has the load balancers of the cluster take the member out before it leaves: a tag says that it wants to go, and
+ * a query asks each balancer whether it may. Both are Serf's own, so that scripts can take part on either side.
+ */
+export class Drain {
+  readonly #context: DrainDeps;
+  readonly #api: RpcApi;
+  /** Loaded before an upgrade replaces the program's files: after that, the old agent is told to leave. */
+  readonly #acknowledgement = lateModule(() => import("../../lb/acknowledgement.js"));
+  #cancelWait: () => void = () => {};
+
+  constructor(context: DrainDeps, api: RpcApi) {
+    this.#context = context;
+    this.#api = api;
+    // A drain that needs the module logs its failure.
+    this.#acknowledgement.catch(() => {});
+  }
+
+  /** Resolves when all balancers have taken the member out, or after `drain_timeout`. */
+  async begin(): Promise<void> {
+    const { companion, live, log } = this.#context;
+    const limit = live.settings.drainTimeout;
+    // A member with an application tells its state even if there is no balancer to ask.
+    if (companion !== undefined) this.#sayDraining();
+    const balancers = limit > 0 ? this.#balancers().map(({ name }) => name) : [];
+    if (balancers.length === 0) return;
+    log.info({ balancers }, "waiting until load balancers send no requests here");
+    const begun = now();
+    this.#sayDraining();
+    try {
+      const answers = await this.#askBalancers(limit);
+      const took = Math.round(now() - begun);
+      for (const { balancer, done, inUse, member, state } of answers) {
+        if (done)
+          log.info({ balancer, member, state, took }, "load balancer sends no requests here");
+        else
+          log.warn({ balancer, member, state, inUse, took }, "load balancer did not take us out");
+      }
+    } catch (thrown) {
+      // A leave that cannot ask is still a leave: query_size_limit may be too small.
+      log.warn({ reason: asFault(thrown).message }, "load balancers cannot be asked");
+    }
+  }
+
+  /** Ends the wait, which does not resolve then: nothing is left to be done after it. */
+  stop(): void {
+    this.#cancelWait();
+  }
+
+  #sayDraining(): void {
+    const { log, serf, tags } = this.#context;
+    if (isTakenOut(serf.local.tags)) return;
+    tags.cover(new Map([[stateTag, "draining"]])).catch((thrown: unknown) => {
+      log.warn({ reason: String(thrown) }, "tag state could not be set");
+    });
+  }
+
+  #balancers() {
+    const { balancing, serf } = this.#context;
+    return serf
+      .members()
+      .filter(({ status, tags }) => status === "alive" && (tags.get(balancerTag) ?? "") !== "")
+      .filter(({ name }) => name !== serf.local.name || balancing.servesItself);
+  }
+
+  async #askBalancers(limit: Millis): Promise<readonly Acknowledgement[]> {
+    const { untilAcknowledged } = await this.#acknowledgement;
+    const query: RpcClient["query"] = async (question, sink) => {
+      const running = queryWithin(this.#api, question, sink);
+      this.#cancelWait = running.stop;
+      return running;
+    };
+    return await untilAcknowledged(this.#context.serf.local.name, "out", limit, {
+      now,
+      pause: (delay) =>
+        new Promise((resolve) => {
+          this.#cancelWait = schedule(delay, resolve);
+        }),
+      balancers: () => this.#balancers(),
+      ask: (question, take) => askMembers({ query }, question, take),
+    });
+  }
+}

@@ -1,0 +1,90 @@
+import { deferred } from "../../base/deferred.js";
+import { type Millis, seconds } from "../../base/units.js";
+import { ProcessApplication } from "../../supervise/application.js";
+import { askAll } from "../../supervise/ask.js";
+import { parseChecks } from "../../supervise/checks.js";
+import { Guard } from "../../supervise/guard.js";
+import { parseRestartPolicy, parseStopSignal } from "../../supervise/restart-policy.js";
+import { notBegun, Supervisor } from "../../supervise/supervisor.js";
+import { schedule, within } from "../../system/timers.js";
+import type { Settings } from "../config/settings.js";
+import { now } from "../net/driver.js";
+import type { Companion } from "../part.js";
+
+/** Throws OperatorError if the settings do not fit. */
+export type CompanionMaker = (settings: Settings) => Companion;
+
+/** Docker kills after 10 s. A drain takes 6 s at most by default, and the leave after all 2 s as a rule. */
+const timeToEnd: Millis = seconds(7);
+
+/** However long the drain took. */
+const leastStopTime: Millis = seconds(1);
+
+/** Has an agent run `program` with `args` as long as it runs itself. */
+export function supervision(program: string, args: readonly string[]): CompanionMaker {
+  return (settings) => supervised(settings, program, args);
+}
+
+function supervised(settings: Settings, program: string, args: readonly string[]): Companion {
+  const checks = parseChecks(settings);
+  const restart = parseRestartPolicy(settings.restart);
+  const stopSignal = parseStopSignal(settings.stopSignal);
+  const { checkInterval: interval, checkRise: rise, checkFall: fall } = settings;
+  const rule = { restart, isChecked: checks.length > 0, interval, rise, fall };
+  let supervisor: Supervisor | undefined;
+  const over = deferred();
+  const kill = (): void => supervisor?.kill();
+  return {
+    stopSignal,
+    kill,
+    signal: (signal) => supervisor?.signal(signal),
+
+    get status() {
+      return supervisor?.status;
+    },
+
+    get state() {
+      return {
+        command: [program, ...args],
+        folder: process.cwd(),
+        restart: restart.kind,
+        checks: checks.map(({ kind, target }) => ({ kind, target })),
+        ...(supervisor?.condition ?? notBegun),
+      };
+    },
+
+    begin({ ended, environment, log, tell }) {
+      const guard = new Guard();
+      // Whatever ends the agent, a bug included.
+      process.once("exit", kill);
+      supervisor = new Supervisor(rule, {
+        log,
+        now,
+        after: schedule,
+        start: () => new ProcessApplication({ program, args, environment }, guard),
+        check: () => askAll(checks, settings.checkTimeout, environment),
+        ready: (isReady) => tell(isReady ? "ready" : "starting"),
+        over: () => {
+          process.off("exit", kill);
+          guard.end();
+          over.resolve();
+          ended();
+        },
+      });
+      supervisor.begin();
+    },
+
+    async end(spent) {
+      if (supervisor === undefined) return;
+      const rest = spent === undefined ? 0 : Math.max(0, settings.stopDelay - spent);
+      if (rest > 0) await within(rest, over.promise);
+      supervisor.stop(stopSignal, stopTime(settings, (spent ?? 0) + rest));
+      await over.promise;
+    },
+  };
+}
+
+/** How long the application gets to end by itself, `spent` after the agent was told to end. */
+export function stopTime({ stopTimeout }: Pick<Settings, "stopTimeout">, spent: Millis): Millis {
+  return stopTimeout > 0 ? stopTimeout : Math.max(leastStopTime, timeToEnd - spent);
+}

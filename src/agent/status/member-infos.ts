@@ -1,0 +1,105 @@
+import { formatAddress, formatIp } from "../../base/address.js";
+import { occurrences } from "../../base/collections.js";
+import { OperatorError } from "../../base/errors.js";
+import { isObject } from "../../base/json-object.js";
+import type { Member } from "../../base/member.js";
+import type { Instant, Millis } from "../../base/units.js";
+import type { Chronicle, WallTime } from "../../observe/chronicle.js";
+import { isoTime } from "../../observe/chronicle.js";
+import type { MemberCounts, MemberInfo } from "../../observe/member-info.js";
+import type { Topics } from "../../observe/topics.js";
+import type { Serf } from "../../serf/serf.js";
+import { memberPredicate } from "../member/member-list.js";
+
+interface MemberInfosParts {
+  readonly serf: Pick<Serf, "local" | "member" | "members" | "rtt" | "suspicions">;
+  readonly chronicle: Pick<Chronicle, "lastRoundTrip" | "since">;
+  readonly now: () => Instant;
+  readonly wallClock: () => WallTime;
+  /** False: the estimates of {@link Serf.rtt} mean nothing. */
+  readonly coordinates: boolean;
+}
+
+/** What the agent knows of the members, with what it measured and heard of them. */
+export function memberInfos({ chronicle, coordinates, now, serf, wallClock }: MemberInfosParts) {
+  return { matching, describe, counts };
+
+  /** Sorted by name. Throws {@link OperatorError} if `ask` is not what it has to be. */
+  function matching(ask: Partial<Topics["members"]["ask"]>): readonly MemberInfo[] {
+    const isWanted = memberPredicate({
+      name: patternOf("name", ask.name),
+      status: patternOf("status", ask.status),
+      tags: tagPatternsOf(ask.tags),
+    });
+    return describe(serf.members().filter(isWanted));
+  }
+
+  /** The members as they are now; one that the agent has forgotten since an event as that event has it. */
+  function describe(members: readonly Member[]): readonly MemberInfo[] {
+    const self = serf.local.name;
+    const suspicions = new Map(Array.from(serf.suspicions(), (one) => [one.node, one]));
+    const probes = chronicle.since(0).flatMap(({ deed }) => (deed.kind === "probe" ? deed : []));
+    const lost = occurrences(probes.flatMap((one) => (one.outcome === "lost" ? one.node : [])));
+    return members.map((given) => {
+      const { name } = given;
+      const member = serf.member(name);
+      if (member === undefined) return bareInfo(given);
+      const suspicion = suspicions.get(name);
+      const rtt = coordinates && name !== self ? serf.rtt(self, name) : undefined;
+      const last = chronicle.lastRoundTrip(name);
+      const since = suspicion && wallClock() - (now() - suspicion.since);
+      return {
+        ...bareInfo(member),
+        rttMillis: rounded(rtt),
+        lastRttMillis: rounded(last?.rtt),
+        lastAckedAt: last === undefined ? null : isoTime(last.at),
+        lostProbes: lost.get(name) ?? 0,
+        suspectedBy: suspicion?.accusers ?? [],
+        suspectedSince: since === undefined ? null : isoTime(since),
+      };
+    });
+  }
+
+  function counts(): MemberCounts {
+    const found = { alive: 0, leaving: 0, left: 0, failed: 0, suspected: 0 };
+    for (const { status } of serf.members()) if (status !== "none") found[status] += 1;
+    for (const _ of serf.suspicions()) found.suspected += 1;
+    return found;
+  }
+}
+
+/** What an event says of a member, and nothing else. */
+export function bareInfo(member: Member): MemberInfo {
+  const { address, delegate, name, protocol, status, tags } = member;
+  return {
+    name,
+    address: formatAddress(address),
+    ip: formatIp(address.ip),
+    port: address.port,
+    status,
+    tags: Object.fromEntries(tags),
+    protocol,
+    delegate,
+    rttMillis: null,
+    lastRttMillis: null,
+    lastAckedAt: null,
+    lostProbes: 0,
+    suspectedBy: [],
+    suspectedSince: null,
+  };
+}
+
+/** To a microsecond: what is below says nothing. */
+function rounded(rtt: Millis | undefined): Millis | null {
+  return rtt === undefined ? null : Math.round(rtt * 1_000) / 1_000;
+}
+
+function patternOf(what: string, asked: unknown = ""): string {
+  if (typeof asked !== "string") throw new OperatorError(`${what} is no expression`);
+  return asked;
+}
+
+function tagPatternsOf(asked: unknown = {}): ReadonlyMap<string, string> {
+  if (!isObject(asked)) throw new OperatorError("tags is no object of expressions");
+  return new Map(Object.entries(asked).map(([tag, text]) => [tag, patternOf(`tag ${tag}`, text)]));
+}

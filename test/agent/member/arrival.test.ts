@@ -1,0 +1,85 @@
+import { expect, test } from "vitest";
+import { Arrival } from "../../../src/agent/member/arrival.js";
+import type { Member } from "../../../src/base/member.js";
+import { member } from "../handler-events.js";
+
+const nobody = { nodeName: "me", startJoin: [], retryJoin: [], discover: "" };
+
+/** An agent that has begun, and the members that it sees. */
+function arrival(settings: Partial<typeof nobody> | object = {}, remembered: string[] = []) {
+  const seen: Member[] = [member("me")];
+  const world = { now: 0, suspect: 0 };
+  const instances = () => ({ alive: 1, suspect: world.suspect, dead: 0, left: 0 });
+  const serf = { local: member("me"), members: () => seen, instances };
+  const arrived = new Arrival(serf, { ...nobody, ...settings }, remembered, () => world.now);
+  return { arrived, seen, world };
+}
+
+test("nothing is known before we are a member ourselves", () => {
+  const { arrived } = arrival();
+  expect(arrived.isComplete).toBe(false);
+  arrived.begin();
+  expect(arrived.isComplete).toBe(true);
+});
+
+test.for<{ why: string; settings: object; remembered: string[] }>([
+  { why: "start_join", settings: { startJoin: ["x"] }, remembered: [] },
+  { why: "retry_join", settings: { retryJoin: ["x"] }, remembered: [] },
+  { why: "discover", settings: { discover: "x" }, remembered: [] },
+  { why: "a snapshot with others", settings: {}, remembered: ["me", "web1"] },
+])("with $why the list is not believed before a member answered or is there", (row) => {
+  const joining = arrival(row.settings, row.remembered);
+  joining.arrived.begin();
+  joining.seen.push(member("web1", { status: "failed" }));
+  expect(joining.arrived.isComplete).toBe(false);
+  expect(joining.arrived.noteContact()).toBe(true);
+  expect(joining.arrived.isComplete).toBe(true);
+  expect(joining.arrived.noteContact()).toBe(false);
+  const met = arrival(row.settings, row.remembered);
+  met.arrived.begin();
+  met.seen.push(member("web1"));
+  expect(met.arrived.isComplete).toBe(true);
+  // A member that was there once has told us of all others.
+  met.seen.pop();
+  expect(met.arrived.isComplete).toBe(true);
+});
+
+test("a snapshot of nobody but ourselves is nobody to wait for", () => {
+  const { arrived } = arrival({}, ["me"]);
+  arrived.begin();
+  expect(arrived.isComplete).toBe(true);
+});
+
+/** Two seconds after the start. */
+function calm(settings: object = {}) {
+  const { arrived, world } = arrival(settings);
+  arrived.begin();
+  world.now = 2_000;
+  return { arrived, world };
+}
+
+test("what was joined, suspects nobody and did not change for two seconds is settled", () => {
+  const { arrived, world } = calm();
+  expect(arrived.isSettled).toBe(true);
+  world.now = 1_999;
+  expect(arrived.isSettled).toBe(false);
+});
+
+test("a change begins two new seconds", () => {
+  const { arrived, world } = calm();
+  arrived.changed();
+  world.now += 1_999;
+  expect(arrived.isSettled).toBe(false);
+  world.now += 1;
+  expect(arrived.isSettled).toBe(true);
+});
+
+test("an agent that has not joined yet is not settled", () => {
+  expect(calm({ retryJoin: ["x"] }).arrived.isSettled).toBe(false);
+});
+
+test("an agent that suspects a member is not settled", () => {
+  const { arrived, world } = calm();
+  world.suspect = 1;
+  expect(arrived.isSettled).toBe(false);
+});

@@ -1,0 +1,56 @@
+import { expect, test } from "vitest";
+import type { PeerAnswer } from "../../../src/agent/queries/insight.js";
+import { ownAnswers } from "../../../src/agent/queries/own-answers.js";
+import { OperatorError } from "../../../src/base/errors.js";
+import { until } from "../../../src/kit/waiting.js";
+import type { QueryEvent } from "../../../src/serf/events.js";
+import { decodeText, encodeText } from "../../../src/wire/text.js";
+import { RecordedLog } from "../../support/recorded-log.js";
+
+const query: QueryEvent = {
+  kind: "query",
+  id: 7,
+  ltime: 1,
+  name: "gossipd-reach",
+  payload: encodeText("{}"),
+  deadline: 1_000,
+  from: "mallory",
+};
+
+function answering(answer: PeerAnswer): {
+  readonly take: (query: QueryEvent) => boolean;
+  readonly log: RecordedLog;
+  readonly responses: string[];
+} {
+  const log = new RecordedLog();
+  const peers = new Map([["gossipd-reach", answer]]);
+  const responses: string[] = [];
+  const take = ownAnswers({
+    log,
+    self: "a",
+    tags: { change: () => Promise.resolve() },
+    respond: (_id, payload) => void responses.push(decodeText(payload)),
+    peers,
+    balancing: { answer: () => undefined },
+  });
+  return { take, log, responses };
+}
+
+test("a question of another agent whose answer fails unforeseen is logged and does no harm", async () => {
+  const { log, take, responses } = answering(() => {
+    throw new RangeError("Port should be > 0");
+  });
+  expect(take(query)).toBe(true);
+  await until("it is logged", () => log.lines.length > 0);
+  expect(log.lines).toMatchObject([
+    { level: "error", fields: { from: "mallory", reason: "Port should be > 0" } },
+  ]);
+  expect(responses).toEqual([]);
+});
+
+test("what the one who asks can mend is answered", async () => {
+  const { take, responses } = answering(() => Promise.reject(new OperatorError("node is no name")));
+  take(query);
+  await until("it is answered", () => responses.length > 0);
+  expect(responses).toEqual(["error: node is no name\n"]);
+});

@@ -1,0 +1,110 @@
+import { spawnSync } from "node:child_process";
+import { randomInt } from "node:crypto";
+import { existsSync, readFileSync, renameSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { fileURLToPath } from "node:url";
+import { expect, onTestFinished, test, vi } from "vitest";
+import { healthFile } from "../../../src/agent/services/health-file.js";
+import type { HealthFacts } from "../../../src/observe/health.js";
+import { asOrdinaryUser } from "../ordinary-user.js";
+
+const launcher = fileURLToPath(new URL("../../../docker/image/gossipd.sh", import.meta.url));
+
+/** What the image's launcher ends with here, where the image's Node.js is not: it would ask the agent. */
+const asks = { status: 127, stdout: "" };
+
+/** An agent with such a file, and what the image's launcher says. */
+function agent(given: Partial<HealthFacts> = {}) {
+  let standing: HealthFacts = { name: "web", state: "", self: undefined, ...given };
+  const address = `127.0.0.1:${randomInt(2 ** 40)}`;
+  const path = `/dev/shm/gossipd-health-${address}`;
+  const env: NodeJS.ProcessEnv = { GOSSIPD_HEALTH_FILE: path };
+  const file = healthFile(env, { rpc: "127.0.0.1:7373" }, () => standing);
+  if (file === undefined) throw new Error("no file");
+  onTestFinished(() => file.stop());
+  file.serve();
+  const run = (...args: readonly string[]) => {
+    const { status, stdout } = spawnSync("sh", [launcher, ...args], {
+      env: { SERF_RPC_ADDR: address },
+      encoding: "utf8",
+    });
+    return { status, stdout };
+  };
+  const become = (state: string): void => {
+    standing = { ...standing, state };
+    file.changed();
+  };
+  return { become, env, file, path, run };
+}
+
+test.for([
+  [{}, "web is healthy: it answers"],
+  [{ state: "ready" }, "web is healthy: it answers, state ready"],
+  [{ name: " a\\tb $(id) * " }, " a\\tb $(id) *  is healthy: it answers"],
+  [{ name: "two\nlines" }, "two\\nlines is healthy: it answers"],
+] as const)("the shell says what the agent would: %j", ([standing, text]) => {
+  expect(agent(standing).run("health")).toEqual({ status: 0, stdout: `${text}\n` });
+});
+
+test("-ready has a line of its own, and other flags are for the agent", () => {
+  const { run } = agent({ state: "maint" });
+  expect(run("health").status).toBe(0);
+  const stdout = "web is not ready: its state is maint\n";
+  expect(run("health", "-ready")).toEqual({ status: 1, stdout });
+  expect(run("health", "-timeout", "1s")).toEqual(asks);
+});
+
+test("what changes is there at once after a rest", () => {
+  vi.useFakeTimers({ toFake: ["performance"] });
+  onTestFinished(() => void vi.useRealTimers());
+  const { become, run } = agent({ state: "starting" });
+  expect(run("health").status).toBe(1);
+  vi.advanceTimersByTime(100);
+  become("ready");
+  expect(run("health").status).toBe(0);
+});
+
+test.for<[string, (text: string) => string]>([
+  ["out of date", (text) => text.replace(/^\d+/, "1")],
+  ["of a process that is gone", (text) => text.replace(/ \d+ /, " 999999999 ")],
+  ["of another process of this number", (text) => text.replace(/\d+(?=\n)/, "7")],
+  ["half of it", (text) => text.slice(0, text.indexOf("\n"))],
+])("the agent is asked if the file is %s", ([, change]) => {
+  const { path, run } = agent();
+  writeFileSync(path, change(readFileSync(path, "utf8")));
+  expect(run("health")).toEqual(asks);
+});
+
+test("the agent is asked if the file is a link, which others may have made", () => {
+  const { path, run } = agent();
+  renameSync(path, `${path}.real`);
+  onTestFinished(() => rmSync(`${path}.real`));
+  symlinkSync(`${path}.real`, path);
+  expect(run("health")).toEqual(asks);
+});
+
+test("an agent ends also if the file has become another user's, and leaves nothing of its own", () => {
+  const { file, path } = agent();
+  const foreign = readFileSync(path);
+  asOrdinaryUser(() => {
+    file.serve();
+    file.stop();
+  });
+  if (process.geteuid?.() === 0) expect(readFileSync(path)).toEqual(foreign);
+  expect(existsSync(`${path}.${process.pid}`)).toBe(false);
+  rmSync(path, { force: true });
+});
+
+test("the file goes with the agent, and handlers do not hear of it", () => {
+  const { env, file, path, run } = agent();
+  expect(env).toEqual({});
+  file.stop();
+  expect(existsSync(path)).toBe(false);
+  expect(run("health")).toEqual(asks);
+});
+
+test("an agent that checks without flags would not find writes nothing", () => {
+  const path = `/dev/shm/gossipd-health-${randomInt(2 ** 40)}`;
+  const served = { rpc: "127.0.0.1:7374" };
+  healthFile({ GOSSIPD_HEALTH_FILE: path }, served, () => expect.fail("asked"))?.serve();
+  expect(existsSync(path)).toBe(false);
+});
