@@ -14,7 +14,7 @@ const longTests = [
   "test/agent/{agent-drain,agent-end,run-application,run-terminal,stuck-agent}.test.ts",
   "test/agent/handlers/handler-blocked.test.ts",
   "test/cli/simulate.test.ts",
-  "test/handlers/update-block.test.ts",
+  "test/bundled-handlers/update-block.test.ts",
   "test/lb/{config-store,history,hostile-render,policy-histories,policy-load}.test.ts",
   "test/serf/{name-contest,partition,reclaim,return-adversity,return-elsewhere}.test.ts",
   "test/sim/{balancer,history,isolation,mutants,reunion,scenario,swarm}.test.ts",

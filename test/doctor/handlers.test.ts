@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import { firstCommand, programOf } from "../../src/base/shell-words.js";
 import { examineHandler, examineRuns } from "../../src/doctor/handlers.js";
 import type { HandlerRun, HandlerState } from "../../src/observe/handler-run.js";
-import { handlersDir } from "../handlers/sandbox.js";
+import { handlersDir } from "../bundled-handlers/sandbox.js";
 import { Folder, told, words } from "./files.js";
 
 test.for([

@@ -11,7 +11,7 @@ import type { Desired, LbMember } from "../../src/lb/model.js";
 import { parseLines } from "../../src/lb/nginx/lines.js";
 import { Policy } from "../../src/lb/policy/policy.js";
 import { tempDir } from "../agent/temp-dir.js";
-import { hostileMembers, otherMembers } from "../handlers/hostile.js";
+import { hostileMembers, otherMembers } from "../bundled-handlers/hostile.js";
 import { RecordedLog } from "../support/recorded-log.js";
 import { anyCharacter } from "../support/seed.js";
 

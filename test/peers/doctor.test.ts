@@ -16,7 +16,7 @@ import { gossipdBin } from "../../src/kit/agent-program.js";
 import { freshNet } from "../../src/kit/loopback.js";
 import { Program } from "../../src/kit/program.js";
 import { until } from "../../src/kit/waiting.js";
-import { handlersDir } from "../handlers/sandbox.js";
+import { handlersDir } from "../bundled-handlers/sandbox.js";
 import { Agent, allShow } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
 import { defaultsSection, globalSection, Haproxy } from "../traffic/support/haproxy.js";

@@ -5,7 +5,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test 
 import { gossipdBin } from "../../src/kit/agent-program.js";
 import { freshNet } from "../../src/kit/loopback.js";
 import { patience, until } from "../../src/kit/waiting.js";
-import { handlersDir } from "../handlers/sandbox.js";
+import { handlersDir } from "../bundled-handlers/sandbox.js";
 import { Agent, type CliResult, runCli } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
 import { Haproxy, inService } from "../traffic/support/haproxy.js";

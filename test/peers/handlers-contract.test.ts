@@ -6,7 +6,7 @@ import { rpcPort } from "../../src/kit/agent-program.js";
 import { freshNet } from "../../src/kit/loopback.js";
 import { until } from "../../src/kit/waiting.js";
 import { RpcClient } from "../../src/rpc/client.js";
-import { handlersDir, Sandbox } from "../handlers/sandbox.js";
+import { handlersDir, Sandbox } from "../bundled-handlers/sandbox.js";
 import { Agent } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
 

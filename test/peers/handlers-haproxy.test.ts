@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { freshIp } from "../../src/kit/loopback.js";
 import { until } from "../../src/kit/waiting.js";
-import { botheredMembers, hostileMembers, otherMembers } from "../handlers/hostile.js";
+import { botheredMembers, hostileMembers, otherMembers } from "../bundled-handlers/hostile.js";
 import {
   handlersDir,
   type ListedMember,
@@ -12,7 +12,7 @@ import {
   Sandbox,
   type Shell,
   shells,
-} from "../handlers/sandbox.js";
+} from "../bundled-handlers/sandbox.js";
 import { findProgram, missingPrograms } from "../support/programs.js";
 import {
   done,

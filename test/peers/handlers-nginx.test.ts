@@ -3,8 +3,8 @@ import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { freshIp } from "../../src/kit/loopback.js";
 import { until } from "../../src/kit/waiting.js";
-import { botheredMembers, hostileMembers, otherMembers } from "../handlers/hostile.js";
-import { handlersDir, type ListedMember, type Ran, Sandbox } from "../handlers/sandbox.js";
+import { botheredMembers, hostileMembers, otherMembers } from "../bundled-handlers/hostile.js";
+import { handlersDir, type ListedMember, type Ran, Sandbox } from "../bundled-handlers/sandbox.js";
 import { findProgram, missingPrograms } from "../support/programs.js";
 import {
   done,

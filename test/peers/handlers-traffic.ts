@@ -4,7 +4,7 @@ import { expect, onTestFinished } from "vitest";
 import { freshIp } from "../../src/kit/loopback.js";
 import { Program } from "../../src/kit/program.js";
 import { patience, until } from "../../src/kit/waiting.js";
-import type { ListedMember, Ran, Sandbox } from "../handlers/sandbox.js";
+import type { ListedMember, Ran, Sandbox } from "../bundled-handlers/sandbox.js";
 
 /** A web server that says its name, as a member of the role web. */
 export async function webNode(name: string): Promise<ListedMember> {

@@ -7,7 +7,7 @@ import { gossipdBin, packageRoot } from "../../src/kit/agent-program.js";
 import { freshNet } from "../../src/kit/loopback.js";
 import { Program } from "../../src/kit/program.js";
 import { waitUntil } from "../../src/kit/waiting.js";
-import { hostileMembers } from "../handlers/hostile.js";
+import { hostileMembers } from "../bundled-handlers/hostile.js";
 import { missingPrograms } from "../support/programs.js";
 import { startLoad } from "./start-load.js";
 import { AgentProcess } from "./support/agent-process.js";
