@@ -12,7 +12,7 @@ const root = import.meta.dirname;
 const longTests = [
   "test/long/**/*.test.ts",
   "test/agent/{agent-drain,agent-end,run-application,run-terminal,stuck-agent}.test.ts",
-  "test/agent/handlers/handler-blocked.test.ts",
+  "test/agent/handler-blocked.test.ts",
   "test/cli/simulate.test.ts",
   "test/bundled-handlers/update-block.test.ts",
   "test/lb/{config-store,history,hostile-render,policy-histories,policy-load}.test.ts",

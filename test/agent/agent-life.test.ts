@@ -1,8 +1,6 @@
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { LiveSettings } from "../../src/agent/config/live-settings.js";
 import { SnapshotFile } from "../../src/agent/disk/snapshot-file.js";
-import { EventHub } from "../../src/agent/handlers/event-hub.js";
-import { HandlerJournal } from "../../src/agent/journal/handler-journal.js";
 import { MetricPoll } from "../../src/agent/metrics/metric-poll.js";
 import { Metrics } from "../../src/agent/metrics/metrics.js";
 import { Driver } from "../../src/agent/net/driver.js";
@@ -12,6 +10,8 @@ import { runAgent } from "../../src/agent/run-agent.js";
 import { Balancing } from "../../src/agent/services/balancing.js";
 import { Drain } from "../../src/agent/services/drain.js";
 import { Standing } from "../../src/agent/status/standing.js";
+import { EventHub } from "../../src/handlers/dispatch/event-hub.js";
+import { HandlerJournal } from "../../src/handlers/journal/handler-journal.js";
 import { HttpServer } from "../../src/http/server.js";
 import { freshNet } from "../../src/kit/loopback.js";
 import { until } from "../../src/kit/waiting.js";

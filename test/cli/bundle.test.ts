@@ -42,7 +42,7 @@ describe("modules that are evaluated at start-up", () => {
   test.for(clients)("%s does not load the agent, the protocol core or the logger", (name) => {
     // Clients share the text codec with the agent.
     const unwanted =
-      /^src\/(agent|swim|serf|sim|wire(?!\/(text|plain-bytes)\.))\/|^(uplot|pino|re2js|commander)/;
+      /^src\/(agent|handlers\/(dispatch|journal)|swim|serf|sim|wire(?!\/(text|plain-bytes)\.))\/|^(uplot|pino|re2js|commander)/;
     expect(matching(staticImportsOf(sourceOf(name)), unwanted)).toEqual([]);
   });
 

@@ -15,9 +15,9 @@ import { type BenchTask, givenTo, runBench } from "../../src/cli/handlers/bench.
 import { benchText, warningsOf } from "../../src/cli/handlers/bench-report.js";
 import { readMembers, sampleMembers } from "../../src/cli/handlers/members-file.js";
 import { runCommandLine } from "../../src/cli/main.js";
-import { handlerInput } from "../../src/handler/handler-input.js";
+import { handlerInput } from "../../src/handlers/script/handler-input.js";
 import { until } from "../../src/kit/waiting.js";
-import { isGone } from "../agent/handler-scripts.js";
+import { isGone } from "../handlers/handler-scripts.js";
 import { FakeTerminal } from "./fake-terminal.js";
 
 function folder(): string {

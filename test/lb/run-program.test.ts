@@ -3,8 +3,8 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import { until } from "../../src/kit/waiting.js";
 import { runProgram } from "../../src/lb/run-program.js";
-import { isGone } from "../agent/handler-scripts.js";
 import { tempDir } from "../agent/temp-dir.js";
+import { isGone } from "../handlers/handler-scripts.js";
 
 const patience = { timeout: 20_000 };
 const sh = (script: string, ...args: string[]): string[] => ["sh", "-c", script, "sh", ...args];

@@ -1,6 +1,6 @@
-import { parseStreamFilters, passes } from "../../src/agent/handlers/handler-spec.js";
 import { formatAddress } from "../../src/base/address.js";
 import type { Member } from "../../src/base/member.js";
+import { parseStreamFilters, passes } from "../../src/handlers/dispatch/handler-spec.js";
 import type { MemberEvent } from "../../src/serf/events.js";
 
 /** What a script that keeps a list of servers may listen to. */

@@ -1,10 +1,10 @@
 import { setImmediate } from "node:timers/promises";
-import { HandlerLane } from "../../src/agent/handlers/handler-lane.js";
-import { parseHandlerSpec } from "../../src/agent/handlers/handler-spec.js";
-import { RunSlots } from "../../src/agent/handlers/lane-context.js";
 import { intBelow, type Random } from "../../src/base/random.js";
 import { TimerQueue } from "../../src/base/timers.js";
 import type { Instant, Millis } from "../../src/base/units.js";
+import { HandlerLane } from "../../src/handlers/dispatch/handler-lane.js";
+import { parseHandlerSpec } from "../../src/handlers/dispatch/handler-spec.js";
+import { RunSlots } from "../../src/handlers/dispatch/lane-context.js";
 import type { SerfEvent } from "../../src/serf/events.js";
 import { ModelScript } from "./model-script.js";
 import { RecordedLog } from "./recorded-log.js";

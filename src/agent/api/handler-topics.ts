@@ -1,16 +1,16 @@
 import { OperatorError } from "../../base/errors.js";
 import { programOf } from "../../base/shell-words.js";
 import type { Millis } from "../../base/units.js";
+import type { EventHub } from "../../handlers/dispatch/event-hub.js";
+import type { ConfiguredScript } from "../../handlers/dispatch/handler-spec.js";
+import type { HandlerHost } from "../../handlers/dispatch/script-runner.js";
+import type { HandlerJournal } from "../../handlers/journal/handler-journal.js";
+import { handlerRun, onceMore, type RunRecord } from "../../handlers/journal/run-record.js";
 import { isoTime } from "../../observe/chronicle.js";
 import { maxNamed } from "../../observe/deed.js";
 import type { HandlerState, Rerun, RunResult } from "../../observe/handler-run.js";
 import type { Topics } from "../../observe/topics.js";
 import { inTime } from "../../system/timers.js";
-import type { EventHub } from "../handlers/event-hub.js";
-import type { ConfiguredScript } from "../handlers/handler-spec.js";
-import type { HandlerHost } from "../handlers/script-runner.js";
-import type { HandlerJournal } from "../journal/handler-journal.js";
-import { handlerRun, onceMore, type RunRecord } from "../journal/run-record.js";
 import { now } from "../net/driver.js";
 import type { TopicAnswers } from "../queries/insight.js";
 

@@ -8,7 +8,7 @@ import { firstOf } from "../../base/phrases.js";
 import { suggest } from "../../base/suggest.js";
 import { type Warn, warnOfTrailingData } from "../../base/trailing-data.js";
 import { readTextFile } from "../../files/read-text.js";
-import { askingSystem } from "../system-errors.js";
+import { askingSystem } from "../../system/system-errors.js";
 import { orRefuse, type Refuse } from "./faults.js";
 import type { Layer } from "./merge.js";
 import { type Option, options, type Settings, type Values } from "./settings.js";

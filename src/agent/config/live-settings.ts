@@ -1,7 +1,7 @@
 import { asFault, attempt, OperatorError } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
+import type { EventHub } from "../../handlers/dispatch/event-hub.js";
 import { sameTags } from "../../serf/tags.js";
-import type { EventHub } from "../handlers/event-hub.js";
 import { moreVerbose, parseLevel } from "../log/log-levels.js";
 import type { Logs } from "../log/logs.js";
 import type { Config } from "./config.js";

@@ -3,10 +3,10 @@ import { OperatorError, withPrefix } from "../../base/errors.js";
 import { parseFirstJson } from "../../base/json-value.js";
 import { type Warn, warnOfTrailingData } from "../../base/trailing-data.js";
 import { readTextIfThere } from "../../files/read-text.js";
+import { askingSystem } from "../../system/system-errors.js";
 import type { Keyring } from "../../wire/keyring.js";
 import type { Settings } from "../config/settings.js";
 import { refuseTagsBesideFile } from "../config/tag-sources.js";
-import { askingSystem } from "../system-errors.js";
 import { loadKeyring } from "./keyring-file.js";
 import { replaceJsonValue } from "./replace-json.js";
 

@@ -5,9 +5,9 @@ import { parseFirstJson } from "../../base/json-value.js";
 import { type Warn, warnOfTrailingData } from "../../base/trailing-data.js";
 import type { Bytes } from "../../base/units.js";
 import { readTextFile } from "../../files/read-text.js";
+import { askingSystem } from "../../system/system-errors.js";
 import { Keyring } from "../../wire/keyring.js";
 import type { Settings } from "../config/settings.js";
-import { askingSystem } from "../system-errors.js";
 import { replaceJsonValue } from "./replace-json.js";
 
 /**

@@ -11,9 +11,9 @@ import {
   type SnapshotTally,
 } from "../../serf/snapshot.js";
 import { unlessRefused } from "../../system/paths.js";
+import { DiskTrouble } from "../../system/system-errors.js";
 import type { Schedule } from "../../system/timers.js";
 import { encodeText } from "../../wire/text.js";
-import { DiskTrouble } from "../system-errors.js";
 import { type Handle, type SnapshotDisk, writeAll } from "./snapshot-disk.js";
 
 /** Lines wait so long at most, so that many are written at once. */

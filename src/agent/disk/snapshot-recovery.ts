@@ -13,11 +13,11 @@ import {
   type SnapshotState,
   SnapshotTally,
 } from "../../serf/snapshot.js";
+import { reasonOfRefusal } from "../../system/system-errors.js";
 import { schedule } from "../../system/timers.js";
 import { decodeText, encodeText } from "../../wire/text.js";
 import type { Settings } from "../config/settings.js";
 import { now } from "../net/driver.js";
-import { reasonOfRefusal } from "../system-errors.js";
 import { hasSnapshot, type SnapshotDisk, systemDisk, writeAll } from "./snapshot-disk.js";
 import { compactPath, SnapshotFile, type SnapshotSurroundings } from "./snapshot-file.js";
 

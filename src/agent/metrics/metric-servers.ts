@@ -5,11 +5,11 @@ import { OperatorError, withPrefix } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 import { RecordOutlet } from "../../base/record-outlet.js";
 import { type Millis, minutes, seconds } from "../../base/units.js";
+import { systemReason } from "../../system/system-errors.js";
 import { orRefuse, type Refuse, refuseAtOnce } from "../config/faults.js";
 import type { Settings } from "../config/settings.js";
 import { splitRpcAddress } from "../net/addresses.js";
 import { lookupOne, socketLookup } from "../net/lookup.js";
-import { systemReason } from "../system-errors.js";
 import type { MetricSink } from "./metrics.js";
 
 /** The configured metric servers. A server is undefined if its address is unset or invalid. */

@@ -11,7 +11,7 @@ import { type Millis, seconds } from "../../base/units.js";
 import { readHeader, readMessage } from "../../dns/read-message.js";
 import type { DnsRecord } from "../../dns/records.js";
 import { nothingAsked, question, writeMessage } from "../../dns/write-message.js";
-import { systemReason } from "../system-errors.js";
+import { systemReason } from "../../system/system-errors.js";
 import type { FindMembers } from "./join-targets.js";
 import { type Announcement, answersOf, peersIn, serviceName } from "./mdns-records.js";
 

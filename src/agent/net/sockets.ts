@@ -4,7 +4,7 @@ import type { Address } from "../../base/address.js";
 import type { Log } from "../../base/log.js";
 import { systemCode } from "../../base/system-texts.js";
 import type { Bytes } from "../../base/units.js";
-import { systemReason } from "../system-errors.js";
+import { systemReason } from "../../system/system-errors.js";
 import { IpTexts } from "./ip-text.js";
 import { type BoundTo, listenFailure, type TcpLimits, TcpStreams } from "./tcp.js";
 

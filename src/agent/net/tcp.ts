@@ -7,7 +7,7 @@ import { Places } from "../../base/places.js";
 import { systemCode } from "../../base/system-texts.js";
 import type { Bytes } from "../../base/units.js";
 import type { StreamId } from "../../swim/host.js";
-import { systemReason } from "../system-errors.js";
+import { systemReason } from "../../system/system-errors.js";
 import type { ConnectionLimits } from "./connection-limits.js";
 import { isUnspecified } from "./ip-ranges.js";
 import { IpTexts } from "./ip-text.js";

@@ -6,6 +6,7 @@ import { encodeOwnTags } from "../../serf/tags.js";
 import { checkUserEventLimit } from "../../serf/user-events.js";
 import { parseChecks } from "../../supervise/checks.js";
 import { parseRestartPolicy, parseStopSignal } from "../../supervise/restart-policy.js";
+import { askingSystem } from "../../system/system-errors.js";
 import { type Given, loadConfig } from "../config/config.js";
 import { dnsPlanOf } from "../config/dns-plan.js";
 import { orRefuse } from "../config/faults.js";
@@ -27,7 +28,6 @@ import {
   splitRpcAddress,
 } from "../net/addresses.js";
 import { parseTarget, seedCommand } from "../net/join-targets.js";
-import { askingSystem } from "../system-errors.js";
 import { checkNodeName, checkProtocol, timingOf } from "./plan.js";
 
 /** One thing that an agent's start asks of its settings. */

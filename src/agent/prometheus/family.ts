@@ -1,4 +1,5 @@
 import type { Instant } from "../../base/units.js";
+import type { QueueCounts } from "../../handlers/dispatch/handler-queue.js";
 import type { HttpServer } from "../../http/server.js";
 import type { LbStatus } from "../../lb/report/status.js";
 import type { Chronicle } from "../../observe/chronicle.js";
@@ -6,7 +7,6 @@ import type { HandlerState } from "../../observe/handler-run.js";
 import type { LoopDelays } from "../../observe/member-info.js";
 import type { RpcCounters } from "../../rpc/host.js";
 import type { Serf } from "../../serf/serf.js";
-import type { QueueCounts } from "../handlers/handler-queue.js";
 import type { DnsFigures } from "../net/dns-server.js";
 
 /**

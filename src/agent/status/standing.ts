@@ -1,5 +1,6 @@
 import { resolve } from "node:path";
 import { formatAddress } from "../../base/address.js";
+import type { EventHub } from "../../handlers/dispatch/event-hub.js";
 import { type Chronicle, isoTime } from "../../observe/chronicle.js";
 import type { SelfInfo } from "../../observe/member-info.js";
 import { type Setup, setupVariables } from "../../observe/setup.js";
@@ -7,7 +8,6 @@ import type { Serf } from "../../serf/serf.js";
 import type { LiveSettings } from "../config/live-settings.js";
 import { isRpcOpen } from "../config/rpc-exposure.js";
 import type { AgentFiles } from "../disk/agent-files.js";
-import type { EventHub } from "../handlers/event-hub.js";
 import type { Arrival } from "../member/arrival.js";
 import { LoopWatch } from "../metrics/loop-watch.js";
 import type { ListenAddresses } from "../net/addresses.js";

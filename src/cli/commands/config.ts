@@ -1,8 +1,8 @@
 import type { Config } from "../../agent/config/config.js";
 import { defaultSource, describeSource, type Source } from "../../agent/config/merge.js";
 import { type Option, options, writtenValue } from "../../agent/config/settings.js";
-import { configuredScripts } from "../../agent/handlers/handler-spec.js";
 import { checkConfig } from "../../agent/preflight/config-check.js";
+import { configuredScripts } from "../../handlers/dispatch/handler-spec.js";
 import { defaultPath } from "../../system/paths.js";
 import { UsageError, unknownSubcommand } from "../argv.js";
 import type { Command, OptionSpec, Terminal } from "../command.js";

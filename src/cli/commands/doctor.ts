@@ -2,7 +2,6 @@ import type { GivenFlag } from "../../agent/config/config.js";
 import { lbConfigOf } from "../../agent/config/lb-config.js";
 import { options } from "../../agent/config/settings.js";
 import { loadKeyring } from "../../agent/disk/keyring-file.js";
-import { handlerKey, parseHandler } from "../../agent/handlers/handler-spec.js";
 import { resolveBind, splitRpcAddress, usualPort } from "../../agent/net/addresses.js";
 import { resolveTargets, seedCommand } from "../../agent/net/join-targets.js";
 import { holdFor } from "../../agent/net/lookup.js";
@@ -18,6 +17,7 @@ import { type Diagnosis, defaultRpc, type PlannedAgent } from "../../doctor/exam
 import { examine } from "../../doctor/examine.js";
 import { causalOrder, type Finding } from "../../doctor/finding.js";
 import type { HandlerSetup } from "../../doctor/handlers.js";
+import { handlerKey, parseHandler } from "../../handlers/dispatch/handler-spec.js";
 import { type Arguments, type Command, flags, type OptionSpec, type Terminal } from "../command.js";
 import { escapeControls, formatOption, outputFormat, toJson } from "../output.js";
 import { agentOptions, givenToAgent } from "./agent.js";

@@ -1,7 +1,7 @@
 import { sortedByKey } from "../../base/compare-texts.js";
 import { formatDuration } from "../../base/duration.js";
 import type { Bytes, Millis } from "../../base/units.js";
-import { slowAfter } from "../../handler/handler-runner.js";
+import { slowAfter } from "../../handlers/script/handler-runner.js";
 import type { Environment } from "../../system/process-group.js";
 import { escapeControls } from "../output.js";
 import type { BenchReport, HostileChanges } from "./bench.js";

@@ -17,7 +17,7 @@ import {
   handlerEnvironment,
   handlerInput,
   inheritedEnvironment,
-} from "../../handler/handler-input.js";
+} from "../../handlers/script/handler-input.js";
 import { isExecutable, kindOfPath, placesOf } from "../../system/paths.js";
 import type { Environment } from "../../system/process-group.js";
 import { copyDirectory } from "./directory-copy.js";

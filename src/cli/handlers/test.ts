@@ -4,7 +4,7 @@ import { byName } from "../../base/compare-texts.js";
 import { OperatorError } from "../../base/errors.js";
 import { type Member, memberEvents } from "../../base/member.js";
 import { type Millis, seconds } from "../../base/units.js";
-import type { HandlerNews } from "../../handler/handler-input.js";
+import type { HandlerNews } from "../../handlers/script/handler-input.js";
 import { parseTagPairs, UsageError } from "../argv.js";
 import { type Arguments, type Command, flags, type Terminal } from "../command.js";
 import { formatOption, outputFormat, toJson } from "../output.js";

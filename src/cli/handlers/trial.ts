@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { systemCode } from "../../base/system-texts.js";
 import type { Bytes, Millis } from "../../base/units.js";
-import { type RunOptions, ScriptRun } from "../../handler/handler-runner.js";
+import { type RunOptions, ScriptRun } from "../../handlers/script/handler-runner.js";
 import { signalProcess } from "../../system/process-group.js";
 import { allProcesses } from "../../system/processes.js";
 

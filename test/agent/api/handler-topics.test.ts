@@ -2,14 +2,14 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { answerAboutHandlers } from "../../../src/agent/api/handler-topics.js";
-import { HandlerJournal } from "../../../src/agent/journal/handler-journal.js";
 import { TopicAnswers } from "../../../src/agent/queries/insight.js";
 import type { Member } from "../../../src/base/member.js";
+import { HandlerJournal } from "../../../src/handlers/journal/handler-journal.js";
 import { until } from "../../../src/kit/waiting.js";
 import type { HandlerState } from "../../../src/observe/handler-run.js";
 import type { TopicName, Topics } from "../../../src/observe/topics.js";
-import { keptLog, member, memberEvent, query, userEvent } from "../handler-events.js";
-import { hubWith } from "../handler-scripts.js";
+import { keptLog, member, memberEvent, query, userEvent } from "../../handlers/handler-events.js";
+import { hubWith } from "../../handlers/handler-scripts.js";
 import { tempDir } from "../temp-dir.js";
 
 /** A hub with real scripts, and what its clients can ask. */

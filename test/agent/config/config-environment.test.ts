@@ -4,7 +4,7 @@ import { type Config, loadConfig } from "../../../src/agent/config/config.js";
 import { environmentLayer } from "../../../src/agent/config/environment-layer.js";
 import { refuseAtOnce } from "../../../src/agent/config/faults.js";
 import { options, type Values } from "../../../src/agent/config/settings.js";
-import { secretVariables } from "../../../src/handler/handler-input.js";
+import { secretVariables } from "../../../src/handlers/script/handler-input.js";
 import { tempDir } from "../temp-dir.js";
 
 type Variables = Readonly<Record<string, string>>;

@@ -6,10 +6,10 @@ import { readConfigPaths } from "../../../src/agent/config/config-file.js";
 import { refuseAtOnce } from "../../../src/agent/config/faults.js";
 import { readTagsFile } from "../../../src/agent/disk/agent-files.js";
 import { loadKeyring } from "../../../src/agent/disk/keyring-file.js";
-import { readJournal } from "../../../src/agent/journal/journal-file.js";
 import { readMembers } from "../../../src/cli/handlers/members-file.js";
+import { readJournal } from "../../../src/handlers/journal/journal-file.js";
 import { readLbConfig } from "../../../src/lb/config/config-file.js";
-import { keptLog } from "../handler-events.js";
+import { keptLog } from "../../handlers/handler-events.js";
 import { tempDir } from "../temp-dir.js";
 import "../../support/seed.js";
 

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { Arrival } from "../../../src/agent/member/arrival.js";
 import type { Member } from "../../../src/base/member.js";
-import { member } from "../handler-events.js";
+import { member } from "../../handlers/handler-events.js";
 
 const nobody = { nodeName: "me", startJoin: [], retryJoin: [], discover: "" };
 

@@ -12,8 +12,8 @@ import type { LbConfig } from "../../../src/lb/config/config.js";
 import { decodeLbConfig } from "../../../src/lb/config/config-file.js";
 import type { Desired, ProxyObservation, ProxyPlan } from "../../../src/lb/model.js";
 import type * as lb from "../../../src/lb/proxy.js";
+import { keptLog, member } from "../../handlers/handler-events.js";
 import { VirtualHost } from "../../lb/support/virtual-host.js";
-import { keptLog, member } from "../handler-events.js";
 import { tempDir } from "../temp-dir.js";
 
 const encoder = new TextEncoder();

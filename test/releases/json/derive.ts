@@ -38,7 +38,7 @@ export function deriveJsonSurface(root: string): JsonSurface {
 
 function matches(output: JsonOutput, location: string, shape: readonly string[]): boolean {
   return (
-    location.startsWith(output.directory) &&
+    [output.directory, output.formerDirectory].some((path) => path && location.startsWith(path)) &&
     output.identifiedBy.every((path) => shape.some((line) => line.startsWith(`${path}: `)))
   );
 }

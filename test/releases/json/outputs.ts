@@ -10,6 +10,8 @@ export interface JsonOutput {
   readonly name: string;
   /** The directory in which the document is serialized. It separates a command from an HTTP route with the same JSON. */
   readonly directory: string;
+  /** The directory in which earlier releases serialize the document, if the code has moved since. */
+  readonly formerDirectory?: string;
   /** Paths that the document has and no other document in `directory` has. */
   readonly identifiedBy: readonly string[];
 }
@@ -20,6 +22,10 @@ function outputsIn(directory: string, table: Readonly<Record<string, string>>): 
     directory,
     identifiedBy: paths.split(" "),
   }));
+}
+
+function movedFrom(formerDirectory: string, outputs: readonly JsonOutput[]): JsonOutput[] {
+  return outputs.map((output) => ({ ...output, formerDirectory }));
 }
 
 export const jsonOutputs: readonly JsonOutput[] = [
@@ -75,11 +81,17 @@ export const jsonOutputs: readonly JsonOutput[] = [
     "lb-status response for a virtual IP": ".holder .holds",
   }),
   ...outputsIn("src/lb/", { "status.json": ".keeper" }),
-  ...outputsIn("src/agent/", {
-    "journal header": ".gossipdHandlerJournal",
-    "journal members": ".script .present",
-    "journal run start": ".run .startedAt",
-    "journal run end": ".ended",
-  }),
-  ...outputsIn("src/handler/", { "state handler input": ".members" }),
+  ...movedFrom(
+    "src/agent/",
+    outputsIn("src/handlers/journal/", {
+      "journal header": ".gossipdHandlerJournal",
+      "journal members": ".script .present",
+      "journal run start": ".run .startedAt",
+      "journal run end": ".ended",
+    }),
+  ),
+  ...movedFrom(
+    "src/handler/",
+    outputsIn("src/handlers/script/", { "state handler input": ".members" }),
+  ),
 ];

@@ -1,8 +1,8 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { HandlerQueue, queueLimits } from "../../../src/agent/handlers/handler-queue.js";
-import { parseStreamFilters, passes } from "../../../src/agent/handlers/handler-spec.js";
 import type { Member, MemberEventKind } from "../../../src/base/member.js";
+import { HandlerQueue, queueLimits } from "../../../src/handlers/dispatch/handler-queue.js";
+import { parseStreamFilters, passes } from "../../../src/handlers/dispatch/handler-spec.js";
 import type { MemberEvent, SerfEvent } from "../../../src/serf/events.js";
 import { member, memberEvent, query, userEvent } from "../handler-events.js";
 

@@ -3,8 +3,6 @@ import type { Log } from "../../base/log.js";
 import type { Member } from "../../base/member.js";
 import { programOf } from "../../base/shell-words.js";
 import type { Instant, Millis } from "../../base/units.js";
-import type { HandlerNews } from "../../handler/handler-input.js";
-import type { ScriptResult } from "../../handler/handler-runner.js";
 import type { WallTime } from "../../observe/chronicle.js";
 import { type HandlerRan, maxNamed } from "../../observe/deed.js";
 import {
@@ -14,6 +12,8 @@ import {
   runTimeBounds,
   type SeenMembers,
 } from "../../observe/handler-run.js";
+import type { HandlerNews } from "../script/handler-input.js";
+import type { ScriptResult } from "../script/handler-runner.js";
 import { JournalFile, readJournal } from "./journal-file.js";
 import { begunLine, endedLine, type JournalLine, journalText } from "./journal-lines.js";
 import {

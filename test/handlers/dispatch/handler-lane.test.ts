@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
-import { arrangeLanes, HandlerLane } from "../../../src/agent/handlers/handler-lane.js";
-import { formatFilter, parseHandlerSpec } from "../../../src/agent/handlers/handler-spec.js";
-import { RunSlots } from "../../../src/agent/handlers/lane-context.js";
-import type { EndedRun } from "../../../src/agent/handlers/script-runner.js";
+import { arrangeLanes, HandlerLane } from "../../../src/handlers/dispatch/handler-lane.js";
+import { formatFilter, parseHandlerSpec } from "../../../src/handlers/dispatch/handler-spec.js";
+import { RunSlots } from "../../../src/handlers/dispatch/lane-context.js";
+import type { EndedRun } from "../../../src/handlers/dispatch/script-runner.js";
 import type { SerfEvent } from "../../../src/serf/events.js";
 import { keptLog, member, memberEvent, query, userEvent } from "../handler-events.js";
 

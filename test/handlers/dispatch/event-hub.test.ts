@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { parseHandlerSpec } from "../../../src/agent/handlers/handler-spec.js";
 import { OperatorError } from "../../../src/base/errors.js";
+import { parseHandlerSpec } from "../../../src/handlers/dispatch/handler-spec.js";
 import type { SerfEvent } from "../../../src/serf/events.js";
 import { member, memberEvent, query, userEvent } from "../handler-events.js";
 import { hubWith } from "../handler-scripts.js";

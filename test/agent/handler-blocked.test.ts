@@ -1,9 +1,9 @@
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
-import { until } from "../../../src/kit/waiting.js";
-import { RpcClient } from "../../../src/rpc/client.js";
-import { agentTest as test } from "../agent-process.js";
+import { until } from "../../src/kit/waiting.js";
+import { RpcClient } from "../../src/rpc/client.js";
+import { agentTest as test } from "./agent-process.js";
 
 test("5,000 events while a handler is blocked: the agent serves, and the handler ends up right", async ({
   directory,

@@ -1,10 +1,13 @@
 import { describe, expect, test } from "vitest";
-import { parseStateSpec, type StateHandlerSpec } from "../../../src/agent/handlers/handler-spec.js";
-import { type LaneContext, RunSlots } from "../../../src/agent/handlers/lane-context.js";
-import { StateHandlers } from "../../../src/agent/handlers/state-handlers.js";
 import type { Member } from "../../../src/base/member.js";
 import { TimerQueue } from "../../../src/base/timers.js";
 import type { Instant } from "../../../src/base/units.js";
+import {
+  parseStateSpec,
+  type StateHandlerSpec,
+} from "../../../src/handlers/dispatch/handler-spec.js";
+import { type LaneContext, RunSlots } from "../../../src/handlers/dispatch/lane-context.js";
+import { StateHandlers } from "../../../src/handlers/dispatch/state-handlers.js";
 import { until } from "../../../src/kit/waiting.js";
 import { keptLog, member } from "../handler-events.js";
 import { hubWith } from "../handler-scripts.js";

@@ -1,9 +1,9 @@
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
-import { gossipdBin } from "../../../src/kit/agent-program.js";
-import { until } from "../../../src/kit/waiting.js";
-import { agentTest as test } from "../agent-process.js";
+import { gossipdBin } from "../../src/kit/agent-program.js";
+import { until } from "../../src/kit/waiting.js";
+import { agentTest as test } from "./agent-process.js";
 
 test("a handler that names no agent asks the one that runs it", async ({ directory, start }) => {
   const answer = join(directory, "answer");

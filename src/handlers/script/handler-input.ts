@@ -1,10 +1,10 @@
-import { formatAddress, formatIp } from "../base/address.js";
-import { sortedByKey } from "../base/compare-texts.js";
-import type { Member } from "../base/member.js";
-import type { Bytes } from "../base/units.js";
-import type { QueryEvent, SerfEvent, UserEvent } from "../serf/events.js";
-import type { Environment } from "../system/process-group.js";
-import { encodeText } from "../wire/text.js";
+import { formatAddress, formatIp } from "../../base/address.js";
+import { sortedByKey } from "../../base/compare-texts.js";
+import type { Member } from "../../base/member.js";
+import type { Bytes } from "../../base/units.js";
+import type { QueryEvent, SerfEvent, UserEvent } from "../../serf/events.js";
+import type { Environment } from "../../system/process-group.js";
+import { encodeText } from "../../wire/text.js";
 
 /** The agent's own variables that no handler may inherit: those of its options that are secret. */
 export const secretVariables: ReadonlySet<string> = new Set([

@@ -1,6 +1,9 @@
-import { HandlerJournal, type JournalParts } from "../../../src/agent/journal/handler-journal.js";
-import { handlerRun } from "../../../src/agent/journal/run-record.js";
-import type { HandlerNews } from "../../../src/handler/handler-input.js";
+import {
+  HandlerJournal,
+  type JournalParts,
+} from "../../../src/handlers/journal/handler-journal.js";
+import { handlerRun } from "../../../src/handlers/journal/run-record.js";
+import type { HandlerNews } from "../../../src/handlers/script/handler-input.js";
 import { keptLog } from "../handler-events.js";
 
 /** A journal whose clock stands still unless it is moved. */

@@ -1,10 +1,10 @@
 import { constants } from "node:os";
-import { reasonOf } from "../base/errors.js";
-import { OutputTail } from "../base/output-tail.js";
-import { type Bytes, type Millis, seconds } from "../base/units.js";
-import { Child } from "../system/child.js";
-import type { Environment } from "../system/process-group.js";
-import { type Schedule, schedule } from "../system/timers.js";
+import { reasonOf } from "../../base/errors.js";
+import { OutputTail } from "../../base/output-tail.js";
+import { type Bytes, type Millis, seconds } from "../../base/units.js";
+import { Child } from "../../system/child.js";
+import type { Environment } from "../../system/process-group.js";
+import { type Schedule, schedule } from "../../system/timers.js";
 
 /** How much of a script's output is kept, counted from its end. */
 const outputBytes = 8 * 1024;

@@ -1,11 +1,11 @@
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
-import { freshIp } from "../../../src/kit/loopback.js";
-import { until } from "../../../src/kit/waiting.js";
-import type { Topics } from "../../../src/observe/topics.js";
-import { runCli } from "../../support/agents.js";
-import { agentTest, untilPrinted } from "../agent-process.js";
+import { freshIp } from "../../src/kit/loopback.js";
+import { until } from "../../src/kit/waiting.js";
+import type { Topics } from "../../src/observe/topics.js";
+import { runCli } from "../support/agents.js";
+import { agentTest, untilPrinted } from "./agent-process.js";
 
 const test = agentTest.concurrent;
 

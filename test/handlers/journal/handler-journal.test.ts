@@ -1,11 +1,11 @@
 import { appendFileSync, readFileSync, statSync, truncateSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { parseJournalLine } from "../../../src/agent/journal/journal-lines.js";
 import { OperatorError } from "../../../src/base/errors.js";
+import { parseJournalLine } from "../../../src/handlers/journal/journal-lines.js";
 import type { HandlerRan } from "../../../src/observe/deed.js";
+import { tempDir } from "../../agent/temp-dir.js";
 import { member, memberEvent, query, userEvent } from "../handler-events.js";
-import { tempDir } from "../temp-dir.js";
 import { journalWith } from "./journal-fixture.js";
 
 const joined = (...names: string[]) =>

@@ -14,10 +14,10 @@ import {
   writeFileSync,
 } from "node:fs";
 import { dirname, resolve } from "node:path";
-import { systemCode } from "../../base/system-texts.js";
-import { isOnlyInPlace, rewriteFile } from "../../files/in-place.js";
-import { withFile } from "../../files/read-text.js";
-import { unlessRefused } from "../../system/paths.js";
+import { systemCode } from "../base/system-texts.js";
+import { unlessRefused } from "../system/paths.js";
+import { isOnlyInPlace, rewriteFile } from "./in-place.js";
+import { withFile } from "./read-text.js";
 
 /** Whose a replaced file is: the owner's alone, or whose it was before if there was one. */
 export type Permissions = "owner" | "as before";

@@ -3,13 +3,13 @@ import type { Log } from "../../base/log.js";
 import type { Member } from "../../base/member.js";
 import type { Meter } from "../../base/meter.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
-import { type HandlerNews, handlerEnvironment, handlerInput } from "../../handler/handler-input.js";
-import { type ScriptResult, ScriptRun, slowAfter } from "../../handler/handler-runner.js";
 import type { SerfEvent } from "../../serf/events.js";
 import type { Environment } from "../../system/process-group.js";
 import { inTime, type Schedule } from "../../system/timers.js";
 import type { HandlerJournal } from "../journal/handler-journal.js";
 import type { RunOrigin } from "../journal/run-record.js";
+import { type HandlerNews, handlerEnvironment, handlerInput } from "../script/handler-input.js";
+import { type ScriptResult, ScriptRun, slowAfter } from "../script/handler-runner.js";
 
 /** What the handlers need of the agent. */
 export interface HandlerHost {

@@ -13,8 +13,8 @@ import type { Log } from "../../base/log.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import { asideName } from "../../files/aside.js";
 import { withoutMark } from "../../files/file-text.js";
-import { replaceFile } from "../disk/replace-file.js";
-import { askingSystem, DiskTrouble, reasonOfRefusal } from "../system-errors.js";
+import { replaceFile } from "../../files/replace-file.js";
+import { askingSystem, DiskTrouble, reasonOfRefusal } from "../../system/system-errors.js";
 import { isOfLaterRelease, type JournalLine, parseJournalLine } from "./journal-lines.js";
 
 /** What is appended before the file is written anew and shorter; at most twice what it then had, if that is more. */

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { withoutSecrets } from "../../../src/agent/journal/run-record.js";
+import { withoutSecrets } from "../../../src/handlers/journal/run-record.js";
 
 test.for([
   { text: "token is s3cret-token.", isCut: false, masked: "token is ***." },

@@ -1,11 +1,11 @@
 import { describe, expect, test } from "vitest";
+import { OperatorError } from "../../../src/base/errors.js";
 import {
   formatFilter,
   parseHandlerSpec,
   parseStreamFilters,
   passes,
-} from "../../../src/agent/handlers/handler-spec.js";
-import { OperatorError } from "../../../src/base/errors.js";
+} from "../../../src/handlers/dispatch/handler-spec.js";
 import type { SerfEvent } from "../../../src/serf/events.js";
 import { member, memberEvent, query, userEvent } from "../handler-events.js";
 
