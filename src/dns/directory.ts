@@ -4,7 +4,7 @@ import { balancerTag } from "../base/member.js";
 import type { Bytes } from "../base/units.js";
 import type { LbMember } from "../lb/model.js";
 import { type Selector, selects } from "../lb/selector.js";
-import { claimTag, isHolding, parseClaim } from "../lb/vip/claim.js";
+import { claimTag, isHolding, parseClaim } from "../lb/vip-claim.js";
 import {
   type DnsPlace,
   defaultWeight,

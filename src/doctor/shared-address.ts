@@ -5,7 +5,7 @@ import { ipOf, type LbConfig } from "../lb/config/config.js";
 import type { View } from "../lb/model.js";
 import type { LbStatus } from "../lb/report/status.js";
 import { runProgram } from "../lb/run-program.js";
-import { claimTag, parseClaim } from "../lb/vip/claim.js";
+import { claimTag, parseClaim } from "../lb/vip-claim.js";
 import { kindOfPath } from "../system/paths.js";
 import { Findings, type Found } from "./finding.js";
 import { isReadableFile } from "./paths.js";

@@ -6,7 +6,7 @@ import type { DrainAnswer, LbOrder } from "./host.js";
 import type { LoadBalancer } from "./load-balancer.js";
 import { type Admission, admissions } from "./model.js";
 import type { LbStatus, VirtualIpStatus } from "./report/status.js";
-import { isHolding } from "./vip/claim.js";
+import { isHolding } from "./vip-claim.js";
 
 /**
  * The queries that a member with balancers answers: in lines of JSON, so that a script of plain Serf can

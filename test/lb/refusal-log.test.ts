@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { RefusalLog } from "../../src/lb/report/balancer-report.js";
+import { RefusalLog } from "../../src/lb/machine/balancer-report.js";
 
 function refusal(node: string, reason = "the port is none") {
   return { pool: "web", node, reason };

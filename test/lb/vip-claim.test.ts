@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { formatClaim, parseClaim, termAfter } from "../../src/lb/vip/claim.js";
-import { hostIn, isInNetwork, parseNetwork } from "../../src/lb/vip/ipv4-network.js";
+import { hostIn, isInNetwork, parseNetwork } from "../../src/lb/ipv4-network.js";
+import { formatClaim, parseClaim, termAfter } from "../../src/lb/vip-claim.js";
 
 test("a claim is read as it was written", () => {
   const claim = { address: "192.0.2.10", stand: "yields", term: 7 } as const;

@@ -6,7 +6,7 @@ import type { LoadBalancer } from "../../lb/load-balancer.js";
 import { type LbMember, lbMember } from "../../lb/model.js";
 import { type SettleConfig, WarmUp } from "../../lb/policy/warm-up.js";
 import { answerQuestion, lbQuestions } from "../../lb/questions.js";
-import { claimTag } from "../../lb/vip/claim.js";
+import { claimTag } from "../../lb/vip-claim.js";
 import type { RpcEvent } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { inTime } from "../../system/timers.js";

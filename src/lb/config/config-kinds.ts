@@ -2,8 +2,8 @@ import { resolve } from "node:path";
 import { formatDuration, parseDuration } from "../../base/duration.js";
 import { attempt, unlessFault } from "../../base/errors.js";
 import { longestTimer, type Millis } from "../../base/units.js";
+import { parseNetwork } from "../ipv4-network.js";
 import { parseSelector } from "../selector.js";
-import { parseNetwork } from "../vip/ipv4-network.js";
 import { brief, list, refined, type ValueKind, wrong } from "./decode.js";
 
 /** What `false` turns off. */

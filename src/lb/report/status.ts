@@ -1,6 +1,6 @@
 import type { Admission, Cause, Hold, MemberRefusal, ServedServer } from "../model.js";
 import type { DampedMember } from "../policy/decision.js";
-import type { AddressState } from "../vip/claim.js";
+import type { AddressState } from "../vip-claim.js";
 
 /**
  * All that a load balancer's part knows of itself: for `lb status`, and as JSON in `status.json`.

@@ -10,7 +10,7 @@ import {
   isHolding,
   parseClaim,
   termAfter,
-} from "./claim.js";
+} from "../vip-claim.js";
 import { Electorate, isDoubted } from "./electorate.js";
 
 /** So many checks in a row have to fail: one may be lost with a packet. */

@@ -4,8 +4,8 @@ import { OperatorError } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 import { type Millis, seconds } from "../../base/units.js";
 import { ipOf, type VirtualIpConfig } from "../config/config.js";
+import { hostIn, type Ipv4Network, isInNetwork, parseNetwork } from "../ipv4-network.js";
 import { runProgram } from "../run-program.js";
-import { hostIn, type Ipv4Network, isInNetwork, parseNetwork } from "./ipv4-network.js";
 
 /** An address that can be put on this machine and taken off. */
 export type MovingAddress = Pick<InterfaceAddress, keyof InterfaceAddress>;

@@ -5,7 +5,7 @@ import type { LbHost } from "../host.js";
 import type { View } from "../model.js";
 import { askService } from "../probe.js";
 import type { VirtualIpStatus } from "../report/status.js";
-import { formatClaim, isHolding, type Stand } from "./claim.js";
+import { formatClaim, isHolding, type Stand } from "../vip-claim.js";
 import { Election, type ElectionConfig, type ElectionVerdict, otherClaimants } from "./election.js";
 import type { MovingAddress } from "./interface-address.js";
 

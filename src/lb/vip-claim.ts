@@ -1,4 +1,4 @@
-import { compareTexts } from "../../base/compare-texts.js";
+import { compareTexts } from "../base/compare-texts.js";
 
 /** The tag by which a balancer says how it stands to the address that moves. */
 export const claimTag = "vip";

@@ -1,4 +1,4 @@
-import { parseIp } from "../../base/address.js";
+import { parseIp } from "../base/address.js";
 
 /** A network of IPv4: its lowest address as a number. */
 export interface Ipv4Network {

@@ -1,14 +1,14 @@
 import { compareTexts } from "../../base/compare-texts.js";
 import { type Instant, type Millis, minutes } from "../../base/units.js";
 import { type Applied, maxNamed } from "../../observe/deed.js";
-import type { Round, RoundResult, SyncParts } from "../machine/round.js";
-import type { Sync } from "../machine/sync.js";
 import type { MemberRefusal, ProxyObservation } from "../model.js";
 import type { Decision } from "../policy/decision.js";
-import type { Audit } from "./audit.js";
-import { PoolTable } from "./pool-status.js";
-import type { BalancerCondition, BalancerStatus, LastRound, NextAction } from "./status.js";
-import { unservedIn, unservedText, waitingIn } from "./unserved.js";
+import type { Audit } from "../report/audit.js";
+import { PoolTable } from "../report/pool-status.js";
+import type { BalancerCondition, BalancerStatus, LastRound, NextAction } from "../report/status.js";
+import { unservedIn, unservedText, waitingIn } from "../report/unserved.js";
+import type { Round, RoundResult, SyncParts } from "./round.js";
+import type { Sync } from "./sync.js";
 
 /** Characters of a cause or a failure in the chronicle; the log and the status have all of it. */
 const maxWords = 250;
