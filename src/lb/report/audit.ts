@@ -1,16 +1,22 @@
 import { appendFile, rename, stat } from "node:fs/promises";
 import { reasonOf } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
-import type { Round } from "../machine/round.js";
+import type { Millis } from "../../base/units.js";
+import type { LastRound } from "./status.js";
 
 /** A bigger one becomes `audit.jsonl.1`, the one before that is gone: two such files at most. */
 const rotateBytes = 1_000_000;
 
 /** One apply, or one try. */
-export interface AuditEntry
-  extends Pick<Round, "cause" | "version" | "summary" | "way" | "wrote" | "durations"> {
+export interface AuditEntry extends Pick<LastRound, "cause" | "way"> {
   readonly time: string;
   readonly balancer: string;
+  readonly version: string;
+  readonly summary: readonly string[];
+  /** Whether the proxy's configuration file was written. */
+  readonly wrote: boolean;
+  /** The time spent on each kind of task. */
+  readonly durations: Readonly<Partial<Record<string, Millis>>>;
   readonly result: "confirmed" | "waiting" | "failed";
   readonly error: string | undefined;
   /** What became of the roll-back, if there was one. */
