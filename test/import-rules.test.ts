@@ -1,49 +1,139 @@
-import { readdirSync, readFileSync } from "node:fs";
-import { join } from "node:path";
-import { expect, test } from "vitest";
+// Checks two rules for the imports in `src`. Both rules include type-only and dynamic imports.
+//
+// 1. A project imports only from the projects that its tsconfig.json references. A project is a directory
+//    with a tsconfig.json, at any depth, and a file belongs to the nearest one above it.
+// 2. The entries of a directory do not import each other in a cycle. Each file directly in the directory is
+//    one node, and each subdirectory is one node that stands for everything below it. A subdirectory may
+//    therefore import a file next to it (`net/` imports `part.ts`) and be imported by another one
+//    (`agent.ts` imports `net/`), as long as no path leads back. This also rules out all cycles between files.
+import { existsSync, readdirSync, readFileSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { describe, expect, test } from "vitest";
 
-/** The source files by their paths in `src`, each with those that it imports, for types alone included. */
-const imports = new Map(
-  readdirSync("src", { recursive: true, encoding: "utf8" })
-    .filter((path) => /\.tsx?$/.test(path))
-    .map((path) => [path, importsOf(path)]),
-);
+/** An import of one source file by another. Both paths are relative to the repository root. */
+type Import = readonly [importer: string, imported: string];
 
-function importsOf(path: string): string[] {
-  const text = readFileSync(join("src", path), "utf8");
-  return Array.from(text.matchAll(/(?:\bfrom |\bimport\(\s*|^import )"(\.[^"]+)\.js"/gm), (found) =>
-    join(path, "..", found[1] as string),
-  );
+/** Maps each node to the nodes that it imports, with one import as an example of each edge. */
+type Graph = Map<string, Map<string, Import>>;
+
+const files = readdirSync("src", { recursive: true, encoding: "utf8" })
+  .map((path) => join("src", path))
+  .sort();
+const projects = files.filter((path) => path.endsWith("/tsconfig.json")).map(dirname);
+const sources = files.filter((path) => /\.tsx?$/.test(path));
+const imports = sources.flatMap(readImports);
+
+describe("project references", () => {
+  test("every source file belongs to a project", () => {
+    expect(sources.filter((file) => findProject(file) === undefined)).toEqual([]);
+  });
+
+  // The compiler does not enforce this, because it also accepts imports from transitive references.
+  test.for(projects)("%s imports only from the projects that it references", (project) => {
+    const allowed = new Set<string | undefined>([project, ...readReferences(project)]);
+    const violations = imports.filter(
+      ([importer, imported]) =>
+        findProject(importer) === project && !allowed.has(findProject(imported)),
+    );
+    expect(violations.map(formatImport)).toEqual([]);
+  });
+});
+
+describe("import cycles", () => {
+  test("src has no cycle between files or directories at any depth", () => {
+    expect(imports).not.toEqual([]);
+    expect(findCycles(imports)).toEqual([]);
+  });
+
+  test.for<{ title: string; edges: string[]; cycles: string[] }>([
+    {
+      title: "reports two files that import each other",
+      edges: ["a.ts b.ts", "b.ts a.ts"],
+      cycles: ["a.ts -> b.ts -> a.ts"],
+    },
+    {
+      title: "reports a cycle between nested directories whose files form no cycle",
+      edges: ["p/q/a/1.ts p/q/b/1.ts", "p/q/b/2.ts p/q/a/deep/2.ts"],
+      cycles: ["p/q/a/ -> p/q/b/ -> p/q/a/"],
+    },
+    {
+      title: "reports a cycle through two directories and a file next to them",
+      edges: ["a/1.ts b/1.ts", "b/2.ts main.ts", "main.ts a/2.ts"],
+      cycles: ["a/ -> b/ -> main.ts -> a/"],
+    },
+    {
+      title: "accepts a directory that imports one file next to it and is imported by another",
+      edges: ["main.ts a/1.ts", "a/1.ts types.ts", "main.ts types.ts"],
+      cycles: [],
+    },
+  ])("$title", ({ edges, cycles }) => {
+    const found = findCycles(edges.map((edge) => edge.split(" ") as [string, string]));
+    expect(found.map(({ cycle }) => cycle)).toEqual(cycles);
+  });
+});
+
+/** Returns the relative imports and re-exports of a source file. */
+function readImports(importer: string): Import[] {
+  const specifiers = /(?:\bfrom |\bimport\(\s*|^import )"(\.[^"]+)\.js"/gm;
+  return Array.from(readFileSync(importer, "utf8").matchAll(specifiers), ([, specifier = ""]) => {
+    const base = join(dirname(importer), specifier);
+    return [importer, existsSync(`${base}.tsx`) ? `${base}.tsx` : `${base}.ts`];
+  });
 }
 
-const folderOf = (path: string): string => path.split("/", 1)[0] as string;
-const folders = [...new Set([...imports.keys()].map(folderOf))];
-
-/** The compiler lets a folder import what only its neighbour may: references reach through each other. */
-test.for(folders)("src/%s imports no folder that its tsconfig.json does not name", (folder) => {
-  const { references = [] } = JSON.parse(readFileSync(`src/${folder}/tsconfig.json`, "utf8")) as {
+function readReferences(project: string): string[] {
+  const { references = [] } = JSON.parse(readFileSync(`${project}/tsconfig.json`, "utf8")) as {
     references?: { path: string }[];
   };
-  const allowed = new Set([folder, ...references.map(({ path }) => path.replace("../", ""))]);
-  const wrong = [...imports].flatMap(([path, others]) =>
-    folderOf(path) === folder && others.some((other) => !allowed.has(folderOf(other))) ? path : [],
-  );
-  expect(wrong).toEqual([]);
-});
+  return references.map(({ path }) => join(project, path));
+}
 
-/** Biome finds circles of what runs; this finds those of types, too. */
-test("no files import each other in a circle", () => {
-  const done = new Set<string>();
-  const circles: string[] = [];
-  const follow = (file: string, way: readonly string[]): void => {
-    const start = way.indexOf(file);
-    if (start >= 0) circles.push([...way.slice(start), file].join(" > "));
-    if (start >= 0 || done.has(file)) return;
-    for (const other of imports.get(`${file}.ts`) ?? imports.get(`${file}.tsx`) ?? []) {
-      follow(other, [...way, file]);
+/** Returns the innermost project that contains the file, or undefined if the file is in none. */
+function findProject(file: string): string | undefined {
+  return projects
+    .filter((project) => file.startsWith(`${project}/`))
+    .sort((a, b) => b.length - a.length)[0];
+}
+
+/** Returns at least one cycle for each group of mutually dependent nodes, with the imports that form it. */
+function findCycles(edges: readonly Import[]): { cycle: string; imports: string[] }[] {
+  const graph = buildGraph(edges);
+  const cycles: { cycle: string; imports: string[] }[] = [];
+  const finished = new Set<string>();
+  // A depth-first search. `steps[i]` is the import that leads from `path[i]` to the next node.
+  const visit = (node: string, path: readonly string[], steps: readonly Import[]): void => {
+    if (finished.has(node)) return;
+    const start = path.indexOf(node);
+    if (start >= 0) {
+      const cycle = [...path.slice(start), node].join(" -> ");
+      cycles.push({ cycle, imports: steps.slice(start).map(formatImport) });
+      return;
     }
-    done.add(file);
+    for (const [next, step] of graph.get(node) ?? [])
+      visit(next, [...path, node], [...steps, step]);
+    finished.add(node);
   };
-  for (const path of imports.keys()) follow(path.replace(/\.tsx?$/, ""), []);
-  expect(circles).toEqual([]);
-});
+  for (const node of graph.keys()) visit(node, [], []);
+  return cycles;
+}
+
+/**
+ * Turns each import into an edge between two entries of the deepest directory that contains both files.
+ * Edges only connect siblings, so one graph holds the separate graphs of all directories.
+ */
+function buildGraph(edges: readonly Import[]): Graph {
+  const graph: Graph = new Map();
+  for (const edge of edges) {
+    // The segments keep their trailing slash, which distinguishes directories in a failure report.
+    const [from, to] = edge.map((path) => path.split(/(?<=\/)/)) as [string[], string[]];
+    const depth = from.findIndex((segment, index) => segment !== to[index]) + 1;
+    const source = from.slice(0, depth).join("");
+    const target = to.slice(0, depth).join("");
+    graph.set(source, (graph.get(source) ?? new Map()).set(target, edge));
+  }
+  return graph;
+}
+
+function formatImport([importer, imported]: Import): string {
+  return `${importer} imports ${imported}`;
+}
