@@ -73,7 +73,7 @@ test("what it cannot read it says, keeps aside and starts all the same", async (
   writeFileSync(file, "alive: gone 127.0.0.1\nclock: 41\nclo");
   const agent = await start([`-snapshot=${file}`]);
   await untilPrinted(agent, "[WARN] serf: Unrecognized snapshot line: alive: gone 127.0.0.1");
-  expect(agent.output).toContain("last snapshot line was not written to its end");
+  await untilPrinted(agent, "last snapshot line was not written to its end");
   expect(readFileSync(`${file}.unreadable-1`, "utf8")).toContain("alive: gone");
   expect(readFileSync(file, "utf8")).toMatch(
     /^clock: 41\nevent-clock: 0\nquery-clock: 0\nalive: a /,
