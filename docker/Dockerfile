@@ -1,15 +1,17 @@
-# gossipd as an image, and as something to copy into others:
+# Builds the gossipd image:
 #
 #   docker build -t gossipd -f docker/Dockerfile .
 #
-#   FROM gossipd                                  # an image of its own, or
-#   COPY --from=gossipd /usr/local /usr/local     # one line in yours (Debian, Ubuntu: anything with glibc)
+# Use it as a base image, or copy gossipd into any glibc-based image (such as Debian or Ubuntu):
 #
-# Everything is in /usr/local/lib/gossipd, its own Node.js included, so that it neither needs nor disturbs
-# a Node.js that the application brings along. The licences of all that is inside are in its folder licences.
+#   FROM gossipd
+#   COPY --from=gossipd /usr/local /usr/local
 #
-# The same sources on the same base give the same files, byte by byte: packages are those of the lock file, and
-# all files have the time of SOURCE_DATE_EPOCH. Only the code that Node.js has compiled beforehand differs.
+# gossipd is installed in /usr/local/lib/gossipd with a private Node.js runtime, so it neither needs
+# nor conflicts with the application's Node.js. Licences are in /usr/local/lib/gossipd/licences.
+#
+# Given the same sources and base image, the build is reproducible except for the V8 code cache:
+# packages come from the lock file, and all file timestamps are set to SOURCE_DATE_EPOCH.
 
 FROM node:24-bookworm-slim AS build
 RUN apt-get update \
@@ -45,7 +47,7 @@ RUN npm pack --ignore-scripts --silent --pack-destination /tmp \
 COPY docker/image/gossipd.sh /out/bin/gossipd
 COPY docker/image/start.cjs /out/lib/gossipd/
 COPY docker/image/compile.sh ./
-# Compiled once here, not at each start.
+# Generate the V8 code cache at build time to speed up start-up.
 ARG SOURCE_DATE_EPOCH=0
 RUN cp -a /out/. /usr/local/ \
     && ./compile.sh \
@@ -57,14 +59,14 @@ LABEL org.opencontainers.image.title="gossipd" \
       org.opencontainers.image.description="Serf for Node.js: membership, failure detection and load balancers kept in step" \
       org.opencontainers.image.licenses="MIT"
 COPY --from=build /out /usr/local
-# By number, so that Kubernetes sees that it is not root. What is to outlast a container goes to
-# /var/lib/gossipd: `-snapshot`, `-keyring-file`, `-tags-file`.
+# The user is numeric so that Kubernetes can verify runAsNonRoot. Keep persistent state
+# (`-snapshot`, `-keyring-file`, `-tags-file`) in /var/lib/gossipd.
 RUN echo 'gossipd:x:7946:7946::/var/lib/gossipd:/usr/sbin/nologin' >> /etc/passwd \
     && echo 'gossipd:x:7946:' >> /etc/group \
     && install -d -o 7946 -g 7946 /var/lib/gossipd
 USER 7946:7946
 EXPOSE 7946/tcp 7946/udp
-# An image that copies gossipd needs this line, too.
+# COPY --from does not carry over the health check. Repeat this line in images that copy gossipd.
 HEALTHCHECK --interval=5s --timeout=5s --start-period=30s CMD ["gossipd", "health"]
 ENTRYPOINT ["gossipd"]
 CMD ["agent"]

@@ -1,20 +1,25 @@
 #!/bin/sh
-# Prints the members that are alive and have a role, one "NAME ADDRESS PORT" a line, sorted.
-# haproxy.sh and nginx.sh make their server lists of it; a script for another proxy can, too.
+# Prints the alive members that have a given role, sorted, as one "NAME ADDRESS PORT" line each.
+# haproxy.sh and nginx.sh build their server lists from this output, and so can a handler for
+# another proxy. Members whose `state` tag is set to anything but "ready" (starting, draining,
+# maint) are omitted.
 #
-#   GOSSIPD       gossipd: the command; it finds the agent by SERF_RPC_ADDR
-#   BACKEND_ROLE  web: members whose tag role is this
-#   BACKEND_PORT  80: for members without a tag port
+# Usage: backends.sh
 #
-# A member with a tag state other than ready is left out: draining, maint, starting. It says so itself.
+# Environment:
+#   GOSSIPD        Command that lists the members (default: gossipd; serf also works).
+#   SERF_RPC_ADDR  RPC address of the agent, read by that command.
+#   BACKEND_ROLE   Value of the `role` tag to select (default: web).
+#   BACKEND_PORT   Port for members without a `port` tag (default: 80).
 #
-# Names and tags are what any member of the cluster wants them to be. Each field must match a strict
-# pattern, or the member is left out and named on stderr: what is printed is safe in any
-# configuration file. JSON is read because in it no name can look like another line or column; both
-# gossipd and serf write one field per line, and the number of blanks before it tells where it belongs.
+# Exit status 3 means that no server is available, but not because all of them left gracefully. This
+# node may be partitioned, or the first member may still be starting. The caller should keep its
+# previous list and rely on the proxy's health checks.
 #
-# Exit status 3: nobody serves, but not because all have left. Then this node may be cut off, or the first
-# member starts still: a list from before, watched by the proxy's own checks, serves better than none.
+# Names and tags are untrusted input. A member whose name, address or port does not match a strict
+# pattern is skipped and reported on stderr, so the output is safe to put in a config file. The
+# script parses JSON because a crafted name cannot inject a line or column there. Both gossipd and
+# serf print one field per line, and the indentation gives the nesting level.
 set -eu
 export LC_ALL=C role="${BACKEND_ROLE:-web}" port="${BACKEND_PORT:-80}"
 

@@ -1,23 +1,31 @@
 #!/bin/sh
-# Keeps the servers of an HAProxy backend equal to the members that are alive:
+# Event handler that keeps the servers of an HAProxy backend in sync with the alive members.
 #
+# Usage:
 #   gossipd agent -event-handler '*=/etc/gossipd/haproxy.sh' ...
 #
-# Put the two marker lines into the backend; this owns only what is between them and writes it anew,
-# whatever befell a member. backends.sh and update-block.sh have to lie beside it and tell the rest: who
-# becomes a server, and how the file is replaced. May be run by hand, always as the same user.
+# Add the begin and end marker lines to the backend. On every membership event, the script
+# regenerates the lines between them and leaves the rest of the file unchanged. If all members have
+# left, the backend is empty and HAProxy responds with 503.
 #
-#   GOSSIPD, BACKEND_ROLE, BACKEND_PORT  see backends.sh
-#   HAPROXY_CFG             /etc/haproxy/haproxy.cfg
-#   HAPROXY_BEGIN, _END     # gossipd begin, # gossipd end
-#   HAPROXY_SERVER_OPTIONS  what is to follow each address, such as: check
-#   HAPROXY_CHECK           haproxy -c -f "$1": a shell command, as is the next
-#   HAPROXY_RELOAD          by the master socket if it is there, else by SIGUSR2 to the master
-#   HAPROXY_MASTER_SOCKET   /run/haproxy-master.sock, of haproxy -W -S; needs socat
-#   HAPROXY_PID_FILE        /run/haproxy.pid, of haproxy -W -p; only through the socket is it seen when
-#                           a reload fails although the check was passed (a port that is taken)
+# Install backends.sh (selects the servers) and update-block.sh (replaces the file) in the same
+# directory. You can also run the script manually, but always run it as the same user.
 #
-# When nobody is alive because all have left, the backend has no server and HAProxy answers 503.
+# Environment:
+#   GOSSIPD, BACKEND_ROLE, BACKEND_PORT  See backends.sh.
+#   HAPROXY_CFG             Config file (default: /etc/haproxy/haproxy.cfg).
+#   HAPROXY_BEGIN           Begin marker (default: "# gossipd begin").
+#   HAPROXY_END             End marker (default: "# gossipd end").
+#   HAPROXY_SERVER_OPTIONS  Options appended to each server line, such as "check".
+#   HAPROXY_CHECK           Shell command that validates the config (default: haproxy -c -f "$1").
+#   HAPROXY_RELOAD          Shell command that reloads HAProxy (default: use the master socket if
+#                           available, otherwise send SIGUSR2 to the master process).
+#   HAPROXY_MASTER_SOCKET   Master socket, as in haproxy -W -S (default: /run/haproxy-master.sock).
+#                           Requires socat.
+#   HAPROXY_PID_FILE        PID file, as in haproxy -W -p (default: /run/haproxy.pid).
+#
+# Prefer the master socket. With SIGUSR2, the script cannot detect a reload that fails after
+# validation, for example because a port is in use.
 set -eu
 self=$(readlink -f -- "$0") socket=${HAPROXY_MASTER_SOCKET:-/run/haproxy-master.sock}
 
@@ -25,7 +33,7 @@ master() {
   echo "$1" | socat -t 5 - "UNIX-CONNECT:$socket" 2>/dev/null
 }
 
-# How often the master has reloaded, and "0]" if it went well the last time.
+# Prints the master's reload count, followed by "0]" if the last reload succeeded.
 reloads() {
   master 'show proc' | awk '$2 == "master" { print $3, $5 }'
 }

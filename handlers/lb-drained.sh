@@ -1,22 +1,26 @@
 #!/bin/sh
-# Tells a node that wants to stop whether HAProxy still sends requests to it: the answer of a load
-# balancer to the query lb-drained, for HAProxy configurations that haproxy.sh keeps. For gossipd and
-# serf agents alike; the tag says that this agent may be asked:
+# Handler for the lb-drained query. Reports whether an HAProxy managed by haproxy.sh still sends
+# requests to a node. Works with gossipd and Serf agents. Requires socat.
 #
+# Usage (the `balancer` tag marks the agent as a target for the query):
 #   serf agent -tag balancer=haproxy -event-handler 'query:lb-drained=/etc/gossipd/lb-drained.sh' ...
 #
-# To stop, a server sets its tag state to draining (gossipd drain, or serf tags -set state=draining),
-# which makes haproxy.sh leave it out, and asks until the answer is "out"; the name is the payload:
+# Before a node stops, it sets its `state` tag to "draining" (gossipd drain, or serf tags -set
+# state=draining), and haproxy.sh removes it from the backend. The node then repeats the query, with
+# its name as the payload, until the state in the response is "out":
 #
 #   {"balancer":"haproxy","node":"web1","state":"out","inUse":0}
 #
-# state is serving, draining while requests are under way, out, or unknown if HAProxy cannot be asked.
-# A reload leaves a process behind that finishes what it began: until it ends, nobody it may serve is out.
-# Needs socat.
+# States:
+#   serving   The node receives new requests.
+#   draining  Requests are in flight, or an old worker that may be using the node is still running.
+#   out       The node can stop safely.
+#   unknown   HAProxy is unreachable.
 #
-#   HAPROXY_SOCKET         /run/haproxy-admin.sock, the stats socket
-#   HAPROXY_MASTER_SOCKET  /run/haproxy-master.sock, of haproxy -W -S
-#   BALANCER               haproxy: how the tag balancer calls it
+# Environment:
+#   HAPROXY_SOCKET         Stats socket (default: /run/haproxy-admin.sock).
+#   HAPROXY_MASTER_SOCKET  Master socket, as in haproxy -W -S (default: /run/haproxy-master.sock).
+#   BALANCER               Name of the balancer in the `balancer` tag (default: haproxy).
 set -eu
 export LC_ALL=C
 
@@ -26,7 +30,7 @@ ask() {
 
 IFS= read -r node || [ -n "${node:-}" ] || exit 0
 case $node in
-  # haproxy.sh lets no other names into the configuration.
+  # haproxy.sh never writes a server name with other characters.
   *[!A-Za-z0-9._-]*)
     echo "lb-drained.sh: not asked for a name that a server can have" >&2
     exit 1

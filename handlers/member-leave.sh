@@ -1,3 +1,4 @@
 #!/bin/sh
-# For those who register a script for each event; haproxy.sh alone for all events does the same.
+# Runs haproxy.sh, for setups that register one script per event type. Registering haproxy.sh for
+# all events has the same effect. See haproxy.sh for the environment variables.
 exec sh "$(dirname -- "$0")/haproxy.sh"

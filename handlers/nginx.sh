@@ -1,22 +1,28 @@
 #!/bin/sh
-# Keeps the servers of an nginx upstream equal to the members that are alive:
+# Event handler that keeps the servers of an nginx upstream in sync with the alive members.
 #
+# Usage:
 #   gossipd agent -event-handler '*=/etc/gossipd/nginx.sh' ...
 #
-# Put the two marker lines into the upstream; this owns only what is between them and writes it anew,
-# whatever befell a member. backends.sh and update-block.sh have to lie beside it and tell the rest: who
-# becomes a server, and how the file is replaced. May be run by hand, always as the same user.
+# Add the begin and end marker lines to the upstream. On every membership event, the script
+# regenerates the lines between them and leaves the rest of the file unchanged. nginx rejects a
+# config with an empty upstream, so if all members have left, the script writes a placeholder server
+# marked `down` and nginx responds with 502.
 #
-#   GOSSIPD, BACKEND_ROLE, BACKEND_PORT  see backends.sh
-#   NGINX_CFG             /etc/nginx/nginx.conf: the main file, since the check reads it as a whole
-#   NGINX_BEGIN, _END     # gossipd begin, # gossipd end
-#   NGINX_SERVER_OPTIONS  max_fails=1 fail_timeout=2s
-#   NGINX_CHECK           nginx -t -q -c "$1": a shell command, as is the next
-#   NGINX_RELOAD          SIGHUP to the master; that it took effect is seen only with pgrep
-#   NGINX_PID_FILE        /run/nginx.pid
+# Install backends.sh (selects the servers) and update-block.sh (replaces the file) in the same
+# directory. You can also run the script manually, but always run it as the same user.
 #
-# An upstream without a server would be an error in all of the file. When all members have left, it
-# has one that is down, and nginx answers 502.
+# Environment:
+#   GOSSIPD, BACKEND_ROLE, BACKEND_PORT  See backends.sh.
+#   NGINX_CFG             Config file (default: /etc/nginx/nginx.conf). Must be the main file,
+#                         because it is validated as a complete configuration.
+#   NGINX_BEGIN           Begin marker (default: "# gossipd begin").
+#   NGINX_END             End marker (default: "# gossipd end").
+#   NGINX_SERVER_OPTIONS  Parameters for each server (default: max_fails=1 fail_timeout=2s).
+#   NGINX_CHECK           Shell command that validates the config (default: nginx -t -q -c "$1").
+#   NGINX_RELOAD          Shell command that reloads nginx (default: send SIGHUP to the master
+#                         process and, if pgrep is installed, verify that the reload succeeded).
+#   NGINX_PID_FILE        PID file (default: /run/nginx.pid).
 set -eu
 self=$(readlink -f -- "$0")
 
@@ -38,7 +44,7 @@ case ${1:-} in
     command -v pgrep >/dev/null || exec kill -HUP "$pid"
     before=" $(pgrep -P "$pid" | tr '\n' ' ')"
     kill -HUP "$pid"
-    # It forks new workers when it has taken over the file, and none when it could not.
+    # nginx forks new workers only if it loaded the new configuration.
     for _ in 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20; do
       sleep 0.2
       for worker in $(pgrep -P "$pid"); do

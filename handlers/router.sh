@@ -1,17 +1,20 @@
 #!/bin/sh
-# One handler for everything: runs the script of a folder that is named after the event.
+# Event handler that dispatches each event to the script named after it.
 #
+# Usage:
 #   gossipd agent -event-handler /etc/gossipd/router.sh ...
 #
+# Scripts:
 #   member-join.sh, member-leave.sh, member-failed.sh, member-update.sh, member-reap.sh
-#   user-NAME.sh   for the user event NAME
-#   query-NAME.sh  for the query NAME; what it prints is the answer
-#   state.sh       for a handler of states: state=/etc/gossipd/router.sh
+#   user-NAME.sh   Handles the user event NAME.
+#   query-NAME.sh  Handles the query NAME. Its output is the response.
+#   state.sh       Runs if the router is registered as a state handler: state=/etc/gossipd/router.sh
 #
-# An event without a script is nobody's business: nothing runs, a query gets no answer. Anybody in the
-# cluster chooses names, so only letters, digits, ".", "_" and "-" are taken to the folder.
+# Events without an executable script are ignored, and such queries get no response. Event names are
+# untrusted, so they may contain only letters, digits, ".", "_" and "-".
 #
-#   ROUTER_DIR  the folder; the one of this script unless set
+# Environment:
+#   ROUTER_DIR  Directory that contains the scripts (default: the directory of this script).
 set -eu
 export LC_ALL=C
 

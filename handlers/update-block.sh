@@ -1,15 +1,22 @@
 #!/bin/sh
-# update-block.sh FILE BEGIN END PROXY: writes the lines between the lines BEGIN and END of a proxy's
-# configuration file anew and has the proxy take them over. What haproxy.sh and nginx.sh have in common.
+# Regenerates the lines between the markers BEGIN and END in a proxy's config file and reloads the
+# proxy. Used by haproxy.sh and nginx.sh.
 #
-#   PROXY lines        prints the new lines; status 3: leave those that are there
-#   PROXY check FILE   status 0: the proxy would accept this file
-#   PROXY reload       status 0: the proxy uses it; 2: there is no proxy that runs; else it refused
+# Usage: update-block.sh FILE BEGIN END PROXY
 #
-# The proxy never sees half a file, nor one that did not pass the check. Nothing is reloaded when
-# nothing changed. When a reload fails, the file from before is put back and loaded again. While it
-# works FILE.gossipd-old is that file; if it is killed then, the next run makes up for the reload.
-# FILE is replaced by a new one of the same owner and mode: in a container mount its folder.
+# PROXY is a shell script that implements three subcommands:
+#   PROXY lines       Print the new lines. Exit with 3 to keep the current ones.
+#   PROXY check FILE  Exit with 0 if FILE is a valid configuration.
+#   PROXY reload      Exit with 0 on success, 2 if the proxy is not running, or any other status if
+#                     the reload failed.
+#
+# The new file is validated and then renamed into place, so the proxy never sees a partial or
+# invalid config. The reload is skipped if nothing changed. If it fails, the previous file is
+# restored and reloaded. FILE.gossipd-old holds the previous file during an update; if the script is
+# killed, the next run finds it and completes the reload.
+#
+# FILE is replaced by a new file with the same owner and mode. In a container, mount its directory
+# rather than the file itself.
 set -eu
 export LC_ALL=C begin="$2" end="$3"
 proxy=$4
@@ -23,8 +30,9 @@ export cfg
 new=$cfg.gossipd-new old=$cfg.gossipd-old lock=$cfg.gossipd-lock
 [ -w "${cfg%/*}/" ] || die "cannot write to ${cfg%/*}"
 
-# One run at a time. The lock names its owner. When that is dead or had ten minutes (another process may
-# have its number now), the lock is taken away, by one only of those who wait.
+# Serialize runs with a symlink that points to the owner's PID. The lock is stale if the owner has
+# exited or it is over ten minutes old (the PID may have been reused). The mkdir ensures that only
+# one waiter removes a stale lock.
 tries=0
 until ln -s $$ "$lock" 2>/dev/null; do
   owner=$(readlink "$lock" || :)

@@ -1,4 +1,5 @@
-# A pool of web servers that grows and shrinks with its load: docker compose up -d --build
+# A pool of web servers that scales with load.
+# Usage: docker compose up -d --build
 
 services:
   balancer:
@@ -10,7 +11,7 @@ services:
     environment:
       GOSSIPD_NODE_NAME: balancer
       GOSSIPD_RETRY_JOIN: controller
-      # Collects garbage earlier, for less memory.
+      # Reduce memory use by collecting garbage more often.
       NODE_OPTIONS: --max-semi-space-size=1
       GOSSIPD_ENCRYPT_KEY: &key ${GOSSIPD_ENCRYPT_KEY:-}
     ports:
@@ -29,12 +30,12 @@ services:
       NODE_OPTIONS: --max-semi-space-size=1
     volumes:
       - ${AUTOSCALE_CONFIG:-./autoscale.json}:/etc/autoscale/autoscale.json:ro
-      # A program that may write here is root on the host: nothing else of this container is reached from outside
-      # but pages to read.
+      # Write access to the Docker socket is equivalent to root on the host, so this container
+      # publishes only read-only pages.
       - ${DOCKER_SOCKET:-/var/run/docker.sock}:/var/run/docker.sock
     ports:
       - 127.0.0.1:8000:8000
-    # The socket's owner, and nothing that root may do beyond that.
+    # Run as root, which owns the Docker socket, but drop all capabilities.
     user: "0"
     cap_drop: [ALL]
     security_opt: *privileges
@@ -46,7 +47,7 @@ services:
       context: .
       dockerfile: prometheus/Dockerfile
     environment:
-      # Collects garbage earlier, for less memory.
+      # Reduce memory use by collecting garbage more often.
       GOGC: "50"
     ports:
       - 127.0.0.1:9090:9090
@@ -54,7 +55,7 @@ services:
     security_opt: *privileges
     restart: unless-stopped
 
-  # Builds the image of the pool and ends at once: the containers are the controller's.
+  # Only builds the web image and exits. The controller starts the web containers.
   web-image:
     build:
       <<: *build

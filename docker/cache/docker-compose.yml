@@ -1,4 +1,5 @@
-# Four cache nodes behind HAProxy. Each has one mistake, as they are made: all answers are 503 at first.
+# A troubleshooting exercise: four cache nodes behind HAProxy. Each node has one common
+# misconfiguration, so all requests initially fail with 503.
 
 services:
   balancer:
@@ -16,7 +17,7 @@ services:
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]
 
-  # The program is in /opt/cache/bin.
+  # Deliberate error: the executable is in /opt/cache/bin, not /opt/cache/sbin.
   cache1:
     build: &node
       context: node
@@ -31,7 +32,7 @@ services:
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]
 
-  # Its configuration is /opt/cache/config/node2.yaml.
+  # Deliberate error: the config file is /opt/cache/config/node2.yaml.
   cache2:
     build: *node
     command: /opt/cache/bin/cache_server --config /opt/cache/config/cache_config.yaml --node-id node2 --data-dir /var/lib/cache/data
@@ -44,7 +45,7 @@ services:
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]
 
-  # Nobody has made its folders, neither this one nor the one that its configuration names.
+  # Deliberate error: neither the data directory nor the WAL directory in node3.yaml exists.
   cache3:
     build: *node
     command: /opt/cache/bin/cache_server --config /opt/cache/config/node3.yaml --node-id node3 --data-dir /var/lib/cache/node3/data
@@ -57,7 +58,7 @@ services:
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]
 
-  # Its configuration says 9084.
+  # Deliberate error: node4.yaml sets the port to 9084, not 8084.
   cache4:
     build: *node
     command: /opt/cache/bin/cache_server --config /opt/cache/config/node4.yaml --node-id node4 --data-dir /var/lib/cache/data

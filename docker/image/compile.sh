@@ -1,6 +1,6 @@
 #!/bin/sh
-# Does with the gossipd on the PATH what containers do most, and keeps the code that this compiles (start.cjs). Each
-# command adds to what the ones before have left.
+# Generates the V8 code cache that start.cjs loads, by running the most common commands with the
+# gossipd on the PATH. Each command adds to the cache written by the previous ones.
 set -eu
 export GOSSIPD_RPC_ADDR=127.79.46.1:17373
 keeping() { KEEP_GOSSIPD_CODE=yes gossipd "$@" > /dev/null; }

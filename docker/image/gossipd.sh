@@ -1,21 +1,23 @@
 #!/bin/sh
-# Starts gossipd on its own Node.js. As a container's main process it runs under tini, which reaps what
-# handlers and applications leave behind: Node.js reaps only what it has started itself.
+# Runs gossipd on its private Node.js. As PID 1, it runs under tini to reap the orphaned processes
+# of handlers and applications, because Node.js reaps only its own children.
 home=/usr/local/lib/gossipd
 
-# The agent writes here how it is (src/agent/services/health-file.ts). /dev/shm can be written in read-only containers, too.
+# The agent writes its health status to this file (see src/agent/services/health-file.ts). /dev/shm
+# is writable even in read-only containers.
 address=${SERF_RPC_ADDR:-${GOSSIPD_RPC_ADDR:-}}
 health=/dev/shm/gossipd-health-${address##*/}
 
-# Health checks come every few seconds: this answers without a Node.js, unless the file is missing, out of date,
-# another user's, or that of an agent that is gone. Then the agent is asked.
+# Fast path for `gossipd health`, which runs every few seconds: reports the status from the health
+# file without starting Node.js. Falls back to querying the agent if the file is missing, stale,
+# owned by another user, or was written by an agent that has exited.
 answer() {
   [ ! -L "$health" ] && [ -O /proc/self/fd/0 ] || return
   read -r until pid start stack && read -r alive && read -r ready || return
   read -r now _ < /proc/uptime && [ "${now%.*}" -lt "$until" ] || return
   read -r process < "/proc/$pid/stat" || return
   [ "$*" = health ] || alive=$ready
-  # shellcheck disable=SC2086 # its fields
+  # shellcheck disable=SC2086 # split the stat line into fields
   set -- $process
   [ "${22} ${28}" = "$start $stack" ] || return
   printf '%s\n' "${alive#* }"

@@ -1,7 +1,7 @@
-# An application whose pods are members of a gossipd cluster. See README.md.
+# Example deployment whose pods form a gossipd cluster. See README.md.
 
-# The seed: its name stands for the addresses of all members, those as well that are not ready yet. Or the
-# first ones would wait for each other.
+# Headless service for seed discovery. It must also resolve to pods that are not ready, or the first
+# pods would wait for each other forever.
 apiVersion: v1
 kind: Service
 metadata:
@@ -34,17 +34,19 @@ spec:
         app: web
         gossip: member
     spec:
-      # The drain (6s at most), the application's own end and the leave: what is left of this is never used.
+      # Covers the drain (at most 6s), the application's shutdown and the graceful leave. The pod
+      # exits as soon as these finish.
       terminationGracePeriodSeconds: 30
       securityContext:
         runAsNonRoot: true
-        # The number of your image's user: of a name Kubernetes cannot tell that it is not root.
+        # Set this to the UID of your image's user. Kubernetes cannot verify runAsNonRoot for a user
+        # name.
         runAsUser: 1000
         seccompProfile:
           type: RuntimeDefault
       containers:
         - name: web
-          # Yours, with the line COPY --from=gossipd /usr/local /usr/local
+          # Replace with your image, built with: COPY --from=gossipd /usr/local /usr/local
           image: example.org/web:1
           command: ["gossipd", "run", "--"]
           args: ["/app/server", "--port", "8080"]
@@ -57,7 +59,7 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.name
-            # Needed only where pods have several networks; it costs nothing.
+            # Required only for pods with multiple networks, and harmless otherwise.
             - name: GOSSIPD_ADVERTISE
               valueFrom:
                 fieldRef:
@@ -73,8 +75,9 @@ spec:
                 secretKeyRef:
                   name: gossip
                   key: encrypt-key
-          # The same answer for Kubernetes as for gossipd's load balancers. There is no livenessProbe: an agent
-          # that ends takes the container with it, and one that is alone is not made less so by a restart.
+          # Kubernetes uses the same readiness status as gossipd's load balancers. No livenessProbe
+          # is needed: the container exits with the agent, and a restart does not fix an isolated
+          # agent.
           readinessProbe:
             exec:
               command: ["gossipd", "health", "-ready"]
@@ -88,7 +91,7 @@ spec:
             capabilities:
               drop: ["ALL"]
 ---
-# For clients inside Kubernetes; a balancer that is a gossipd member needs it not.
+# For in-cluster clients. A load balancer that is a gossipd member does not need this service.
 apiVersion: v1
 kind: Service
 metadata:
@@ -109,7 +112,7 @@ spec:
     matchLabels:
       app: web
 ---
-# Members gossip among themselves, over TCP and UDP, and nobody else reaches that port.
+# Allow gossip traffic (TCP and UDP) only between members.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -127,6 +130,6 @@ spec:
       ports:
         - {port: 7946, protocol: TCP}
         - {port: 7946, protocol: UDP}
-    # A policy that names pods closes all that it does not name.
+    # A policy denies all ingress to the selected pods that it does not list, so allow HTTP too.
     - ports:
         - {port: http, protocol: TCP}

@@ -1,4 +1,5 @@
-# The same with s6 and scripts: docker compose -f docker-compose.s6.yml up -d --build --scale web=5
+# Variant of docker-compose.yml that uses s6 and shell event handlers.
+# Usage: docker compose -f docker-compose.s6.yml up -d --build --scale web=5
 
 services:
   ha:

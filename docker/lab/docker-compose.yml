@@ -1,4 +1,5 @@
-# HAProxy and any number of identical web servers: docker compose up -d --build --scale web=5
+# HAProxy in front of any number of identical web servers.
+# Usage: docker compose up -d --build --scale web=5
 
 services:
   ha:
@@ -23,20 +24,21 @@ services:
     scale: 2
     environment: &member
       GOSSIPD_TAGS: role=web
-      # Names of services are addresses of all their containers: any of them will do.
+      # A service name resolves to all of its containers, and any of them can act as a seed.
       GOSSIPD_RETRY_JOIN: ha,web
       GOSSIPD_CHECK_HTTP: 3000/
       GOSSIPD_RESTART: on-failure
       GOSSIPD_ENCRYPT_KEY: ${GOSSIPD_ENCRYPT_KEY:-}
-      # The agent in each container answers for the members' names.
+      # Each agent serves DNS records for the cluster members.
       GOSSIPD_DNS_ADDR: 53
       COUNTER: http://counter.gossipd:3000/
-    # Docker asks here for what is no name of its own; for names of the Internet add another server.
+    # Docker forwards the names that it cannot resolve to the local agent. Add a second server to
+    # resolve Internet names.
     dns: [127.0.0.1]
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]
 
-  # Asked by the web servers, by name: no balancer stands before it.
+  # The web servers find this service through DNS, without a load balancer.
   counter:
     <<: *server
     environment:

@@ -1,4 +1,5 @@
-# promtool test rules alerts.test.yml: each alert fires for what it is meant for, and stays quiet otherwise.
+# Checks that each alert fires when it should, and not otherwise.
+# Usage: promtool test rules alerts.test.yml
 rule_files:
   - alerts.yml
 

@@ -1,5 +1,5 @@
-# Alert rules for gossipd. Those about the whole cluster come once, those about one agent once per agent.
-# severity: `page` wants an operator now, `ticket` can wait until morning.
+# Prometheus alerting rules for gossipd. Cluster alerts fire once per job, others once per agent.
+# Severity `page` needs immediate attention; `ticket` can wait for working hours.
 groups:
   - name: gossipd-cluster
     rules:

@@ -1,5 +1,5 @@
-# Scrapes agents that were started with -http-addr. One that Prometheus reaches from another host needs an
-# address of its own there, such as -http-addr=10.0.0.5:7380.
+# Scrapes agents started with -http-addr. If Prometheus runs on another host, the agent must listen
+# on an address that it can reach, such as -http-addr=10.0.0.5:7380.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s
@@ -8,11 +8,12 @@ rule_files:
   - alerts.yml
 
 scrape_configs:
-  # The alerts and the dashboard select this job.
+  # The alert rules and the dashboard select this job name.
   - job_name: gossipd
     static_configs:
       - targets:
           - 127.0.0.1:7380
-    # Instead of the list above: the file that targets.sh keeps in step with the cluster, see README.md.
+    # To discover targets from the cluster, use the file written by targets.sh instead (see
+    # README.md):
     # file_sd_configs:
     #   - files: [/etc/prometheus/gossipd/*.json]

@@ -1,8 +1,15 @@
 #!/bin/sh
-# Keeps a file of targets in step with the cluster, for file_sd_configs of Prometheus. Run by an agent:
+# State handler that writes the alive members to a target file for Prometheus's file_sd_configs.
+#
+# Usage:
 #   gossipd agent -event-handler='state=/etc/gossipd/targets.sh'
-# Each line on stdin is a member that is alive: name, address, role and tags, parted by tabs. Only the
-# address is used, which the agent has checked: what others write into names and tags goes nowhere.
+#
+# Environment:
+#   TARGETS    Output file (default: /etc/prometheus/gossipd/targets.json).
+#   HTTP_PORT  Port of the agents' -http-addr (default: 7380).
+#
+# stdin has one member per line: name, address, role and tags, separated by tabs. Names and tags are
+# untrusted, so only the address, which the agent has validated, is used.
 set -eu
 targets=${TARGETS:-/etc/prometheus/gossipd/targets.json}
 port=${HTTP_PORT:-7380}

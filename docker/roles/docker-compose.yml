@@ -1,8 +1,10 @@
-# Set these in .env before others can reach it:
+# An image upload service on PostgreSQL with automatic failover.
+#
+# Set these variables in .env before exposing the stack:
 #   GOSSIP_KEY (docker run --rm gossipd keygen), POSTGRES_PASSWORD, REPLICATION_PASSWORD, IMAGES_PASSWORD
 
 x-gossip: &gossip
-  # A key for trying it out: everybody knows it.
+  # This default key is public. Use it only for testing.
   GOSSIPD_ENCRYPT_KEY: ${GOSSIP_KEY:-Z29zc2lwZCBkZW1vIGtleSwgbm90IGEgc2VjcmV0ISE=}
   GOSSIPD_RETRY_JOIN: balancer,db1,db2
 
@@ -30,9 +32,9 @@ x-database: &database
 
 x-database-settings: &database-settings
   <<: *gossip
-  # Whether Patroni runs; what PostgreSQL is, the tag says.
+  # Checks only that Patroni is running. The `role` tag carries PostgreSQL's role.
   GOSSIPD_CHECK_HTTP: http://127.0.0.1:8008/liveness
-  # Patroni's own way to stop hands the work over.
+  # Keep the drain short, because Patroni performs its own handover when it stops.
   GOSSIPD_DRAIN_TIMEOUT: 500ms
   PATRONI_ETCD3_HOSTS: "'etcd1:2379','etcd2:2379','etcd3:2379'"
   PATRONI_SUPERUSER_USERNAME: postgres

@@ -1,8 +1,9 @@
-# Two HAProxy behind one address that gossipd moves, three nginx: no keepalived. See README.md.
+# Two HAProxy instances in front of three nginx servers. gossipd manages the virtual IP, without
+# keepalived. See README.md.
 
 x-gossip: &gossip
   GOSSIPD_RETRY_JOIN: balancer1,balancer2
-  # A key that everybody can read here: make your own by `gossipd keygen`, and put it into .env.
+  # This default key is public. Generate your own with `gossipd keygen` and set it in .env.
   GOSSIPD_ENCRYPT_KEY: ${GOSSIPD_ENCRYPT_KEY:-wy7HUXaDDExLuRIo0ZO8OxctAZ8Nr9YEKqhnt4Gr3A0=}
 
 x-balancer: &balancer
@@ -13,7 +14,8 @@ x-balancer: &balancer
       GOSSIPD_IMAGE: ${GOSSIPD_IMAGE:-gossipd}
   environment: *gossip
   cap_drop: [ALL]
-  # NET_ADMIN: addresses. NET_RAW: arping announces them. The rest lets HAProxy give up root.
+  # NET_ADMIN assigns the virtual IP and NET_RAW lets arping announce it. The others let HAProxy
+  # drop root privileges.
   cap_add: [NET_ADMIN, NET_RAW, SETUID, SETGID, KILL]
   networks: [front]
   restart: on-failure
@@ -55,5 +57,5 @@ networks:
     ipam:
       config:
         - subnet: 172.31.72.0/24
-          # What Docker gives out itself; the address that moves is below.
+          # Docker allocates addresses from this range, which excludes the virtual IP.
           ip_range: 172.31.72.128/25

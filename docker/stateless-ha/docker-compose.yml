@@ -1,8 +1,9 @@
-# Two HAProxy behind one address that keepalived moves, three nginx. See README.md.
+# Two HAProxy instances in front of three nginx servers. keepalived manages the virtual IP. See
+# README.md.
 
 x-gossip: &gossip
   GOSSIPD_RETRY_JOIN: balancer1,balancer2
-  # A key that everybody can read here: make your own by `gossipd keygen`, and put it into .env.
+  # This default key is public. Generate your own with `gossipd keygen` and set it in .env.
   GOSSIPD_ENCRYPT_KEY: ${GOSSIPD_ENCRYPT_KEY:-wy7HUXaDDExLuRIo0ZO8OxctAZ8Nr9YEKqhnt4Gr3A0=}
 
 x-balancer: &balancer
@@ -12,7 +13,8 @@ x-balancer: &balancer
     args:
       GOSSIPD_IMAGE: ${GOSSIPD_IMAGE:-gossipd}
   cap_drop: [ALL]
-  # NET_ADMIN: addresses. NET_RAW and NET_BROADCAST: VRRP. The rest lets HAProxy give up root.
+  # NET_ADMIN assigns the virtual IP; NET_RAW and NET_BROADCAST are for VRRP. The others let HAProxy
+  # drop root privileges.
   cap_add: [NET_ADMIN, NET_RAW, NET_BROADCAST, SETUID, SETGID, KILL]
   restart: on-failure
 
@@ -69,5 +71,6 @@ networks:
     ipam:
       config:
         - subnet: 172.31.71.0/24
-          # What Docker gives out itself; the balancers and the address that moves are below.
+          # Docker allocates addresses from this range, which excludes the balancers and the virtual
+          # IP.
           ip_range: 172.31.71.128/25

@@ -1,10 +1,11 @@
 #!/bin/sh
-# Keeps the list of the demo's built-in balancer equal to the members that are alive, as haproxy.sh
-# does for HAProxy; backends.sh, beside that one, says who they are.
+# Event handler that keeps the server list of the demo's built-in proxy in sync with the alive
+# members, as handlers/haproxy.sh does for HAProxy.
 #
-#   BACKENDS       backends.sh
-#   BALANCER_LIST  the file that the balancer reads
-#   BALANCER_PID   the balancer; SIGHUP has it read the file again
+# Environment:
+#   BACKENDS       Path of handlers/backends.sh, which lists the servers.
+#   BALANCER_LIST  Server list file that the proxy reads.
+#   BALANCER_PID   PID of the proxy, which rereads the file on SIGHUP.
 set -eu
 
 new=$BALANCER_LIST.new

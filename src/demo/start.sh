@@ -1,5 +1,6 @@
 #!/bin/sh
-# What `npm run demo` runs: says at once what comes and how long it takes, builds what the demo needs, and starts it.
+# Entry point of `npm run demo`. Prints an introduction before the slow steps, then builds and
+# starts the demo.
 set -eu
 cat <<'TEXT'
 Three web servers and a load balancer, an agent beside each, and clients that count what they lose.

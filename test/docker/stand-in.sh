@@ -1,7 +1,9 @@
 #!/bin/sh
-# stand-in.sh IMAGE: makes a local image under the tag of a public one, out of Debian's packages and npm's,
-# for machines that reach no image registry. So the Dockerfiles here are what users build, unchanged.
-# Needs root, docker and debootstrap; for node also npm.
+# Usage: stand-in.sh IMAGE
+#
+# Builds a local substitute for a public base image from Debian and npm packages, under the same
+# tag. This lets machines without access to an image registry test the Dockerfiles unmodified.
+# Requires root, docker and debootstrap, and npm for the node images.
 set -eu
 
 image=${1:?"usage: ${0##*/} debian:SUITE-slim|node:MAJOR-SUITE-slim"}
@@ -16,16 +18,16 @@ case $image in
       exit 1
     }
     root=$folder/root
-    # What the public image leaves out, too.
+    # Remove the files that the official slim image also omits.
     rm -rf "$root"/var/cache/apt/*.bin "$root"/var/cache/apt/archives/*.deb "$root"/var/lib/apt/lists/* \
       "$root"/usr/share/doc/* "$root"/usr/share/man/* "$root"/usr/share/locale/* "$root"/usr/share/info/* \
       "$root"/var/log/* "$root"/var/cache/debconf/*-old
     printf 'path-exclude /usr/share/%s/*\n' doc man locale info > "$root/etc/dpkg/dpkg.cfg.d/slim"
     echo 'path-include /usr/share/doc/*/copyright' >> "$root/etc/dpkg/dpkg.cfg.d/slim"
-    # Nor do apt's caches stay in images that are made of it.
+    # Keep apt's caches out of derived images.
     printf 'Dir::Cache::%s "";\n' pkgcache srcpkgcache > "$root/etc/apt/apt.conf.d/slim"
     echo 'DPkg::Post-Invoke { "rm -f /var/cache/apt/archives/*.deb"; };' >> "$root/etc/apt/apt.conf.d/slim"
-    # A package's script must not start services in a build.
+    # Prevent package scripts from starting services during a build.
     printf '#!/bin/sh\nexit 101\n' > "$root/usr/sbin/policy-rc.d"
     chmod +x "$root/usr/sbin/policy-rc.d"
     tar -C "$root" -c . | docker import --change 'CMD ["bash"]' - "$image" > /dev/null
@@ -39,7 +41,7 @@ case $image in
     tar -C "$folder" -xzf "$folder/node-linux-$arch"-*.tgz package
     : >> "$folder/package/LICENSE"
     tar -C "$folder/npm" -xzf "$folder"/npm-*.tgz
-    # Where a proxy stands before the registries, builds have to trust what this machine trusts.
+    # Builds must trust the host's CA certificates, in case the registries are behind a TLS proxy.
     cp "${NODE_EXTRA_CA_CERTS:-/etc/ssl/certs/ca-certificates.crt}" "$folder/trusted.crt" 2> /dev/null ||
       : > "$folder/trusted.crt"
     cat > "$folder/Dockerfile" << 'END'

@@ -1,5 +1,6 @@
-# Prints what bash would offer for a line, one per line: complete.bash SCRIPT LINE
-# The words are cut as readline cuts them: at blanks, and around each =.
+# Usage: complete.bash SCRIPT LINE
+# Prints bash's completions for LINE, one per line. Like readline, it splits words at spaces and
+# around each "=".
 source "$1"
 COMP_LINE=$2
 COMP_POINT=${#2}

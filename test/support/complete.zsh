@@ -1,6 +1,6 @@
-# Prints what zsh would offer for a line, one per line: complete.zsh SCRIPT LINE SETUP
-# SETUP is a file that can be written. The line is typed into a zsh in a pseudo terminal, whose
-# compadd tells what it is given.
+# Usage: complete.zsh SCRIPT LINE SETUP
+# Prints zsh's completions for LINE, one per line. SETUP is a writable scratch file. LINE is typed
+# into a zsh in a pseudo-terminal, where a wrapper around compadd prints the matches.
 zmodload zsh/zpty || exit 2
 cat >$3 <<'SETUP'
 PROMPT= RPROMPT=

@@ -1,5 +1,6 @@
-// npm run test:lb [-- --full] [vitest's arguments]: the load balancer's tests with real proxies. The quick
-// set is what CI runs; --full takes all rounds, sizes and kinds of clients.
+// Usage: npm run test:lb [-- --full] [VITEST_ARGUMENT...]
+// Runs the load balancer tests against real proxies. The default is the quick set that CI runs;
+// --full covers all iterations, sizes and client types.
 import { spawnSync } from "node:child_process";
 
 const given = process.argv.slice(2);

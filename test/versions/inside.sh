@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# inside.sh FOLDER PROGRAM [ARG...]: runs a program of the system in FOLDER, on this machine's own files. Called in a
-# mount namespace of its own; the process stays the one that was started, so that signals reach the program.
+# Usage: inside.sh ROOTFS PROGRAM [ARG...]
+# Runs PROGRAM in a chroot that shares the host's /proc, /dev, /tmp, /run and this checkout. Call it
+# in a private mount namespace. It uses exec throughout, so that signals reach the program.
 set -e
 folder=$1
 shift
@@ -8,5 +9,5 @@ for shared in /proc /dev /tmp /run "$(cd "$(dirname "$0")/../.." && pwd)"; do
   mkdir -p "$folder$shared"
   mount --rbind "$shared" "$folder$shared"
 done
-# shellcheck disable=SC2016 # for the inner shell
+# shellcheck disable=SC2016 # expanded by the inner shell
 exec chroot "$folder" /bin/sh -c 'cd "$0" 2>/dev/null; exec "$@"' "$PWD" "$@"

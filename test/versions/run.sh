@@ -1,6 +1,8 @@
 #!/usr/bin/env bash
-# npm run test:versions [-- vitest's arguments]: the core of the balancer's tests and a mixed cluster, with the
-# programs of Debian's later releases. Each release gets a folder of its own, kept for the next time; needs root.
+# Usage: npm run test:versions [-- VITEST_ARGUMENT...]
+# Runs the core load balancer tests and a mixed-cluster test against the packages of newer Debian
+# releases. Each release is bootstrapped into a chroot that is cached in GOSSIPD_VERSIONS_DIR.
+# Requires root.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 root=${GOSSIPD_VERSIONS_DIR:-/var/cache/gossipd-versions}
@@ -9,7 +11,8 @@ programs=(/usr/sbin/haproxy /usr/sbin/nginx /usr/sbin/keepalived)
 traffic=(samples haproxy-start haproxy-runtime haproxy-rollback nginx dns vip)
 peers=(return-elsewhere)
 
-# Made under another name, so that one that was cut off is made again.
+# Bootstraps into a temporary directory, so that an interrupted run is not mistaken for a complete
+# one.
 make_release() {
   local release=$1 include
   [ -x "$root/$release/usr/bin/socat" ] && return
@@ -23,7 +26,8 @@ make_release() {
   mv "$root/$release.new" "$root/$release"
 }
 
-# A folder for the PATH whose programs run in the release's folder, but with this machine's files and processes.
+# Creates a PATH directory of wrappers that run the release's programs in its chroot, with access to
+# the host's files and processes.
 make_path() {
   local release=$1 program
   mkdir -p "$root/$release.path"
@@ -34,7 +38,8 @@ exec unshare -m "$PWD/test/versions/inside.sh" "$root/$release" "$program" "\$@"
 END
     chmod +x "$root/$release.path/${program##*/}"
   done
-  # It needs nothing of its release, and its handlers need this machine's programs.
+  # serf runs outside the chroot: it needs nothing from it, and its handlers need the host's
+  # programs.
   ln -sf "$root/$release/usr/bin/serf" "$root/$release.path/serf"
 }
 
@@ -45,7 +50,7 @@ for release in "${releases[@]}"; do
   make_path "$release"
 done
 
-# The mixed cluster waits for Serf nearly all the time, so it runs beside the proxies, on a loopback of its own.
+# The mixed-cluster test mostly waits for Serf, so run it in parallel, in its own network namespace.
 chroot "$root/$release" dpkg-query -W serf >"$root/serf.log"
 PATH="$root/$release.path:$PATH" unshare -n sh -c 'ip link set lo up && exec "$@"' - \
   npx vitest run --project peers "${peers[@]/%/.test.ts}" "${@/%.json/-serf.json}" >>"$root/serf.log" 2>&1 &

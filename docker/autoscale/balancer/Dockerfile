@@ -1,4 +1,4 @@
-# HAProxy with `gossipd run` as its main process, which also keeps its servers (agent.json).
+# HAProxy supervised by `gossipd run`, which also manages its backend servers (see agent.json).
 ARG GOSSIPD_IMAGE=gossipd
 FROM ${GOSSIPD_IMAGE} AS gossipd
 
@@ -7,11 +7,11 @@ RUN apt-get update && apt-get install -y --no-install-recommends haproxy socat &
 COPY --from=gossipd /usr/local /usr/local
 COPY balancer/haproxy.cfg /etc/haproxy/haproxy.cfg
 COPY balancer/agent.json /etc/gossipd/agent.json
-# All of it runs as this user, so that gossipd may write the file and ask the sockets.
+# gossipd runs as the haproxy user, so that it can write haproxy.cfg and use HAProxy's sockets.
 RUN mkdir -p /run/haproxy /var/lib/gossipd && chown -R haproxy: /etc/haproxy /run/haproxy /var/lib/gossipd
 USER haproxy
 ENV GOSSIPD_CONFIG=/etc/gossipd/agent.json
 EXPOSE 8088 8406
-# USR1 lets HAProxy finish what it has begun; TERM would cut it off.
+# SIGUSR1 stops HAProxy gracefully; SIGTERM would abort in-flight requests.
 CMD ["gossipd", "run", "-check-tcp", "8088", "-restart", "always", "-stop-signal", "USR1", "--", \
      "haproxy", "-W", "-S", "/run/haproxy/master.sock", "-f", "/etc/haproxy/haproxy.cfg"]

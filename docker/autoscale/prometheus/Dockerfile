@@ -1,4 +1,5 @@
-# Debian's Prometheus. The controller tells it whom to ask, as the controller is a member and knows the others.
+# Prometheus from Debian's package. It discovers its targets through the controller, which is a
+# cluster member.
 FROM debian:bookworm-slim
 RUN apt-get update && apt-get install -y --no-install-recommends prometheus && rm -rf /var/lib/apt/lists/*
 COPY prometheus/prometheus.yml /etc/prometheus/prometheus.yml

@@ -1,4 +1,4 @@
-# A web server with `gossipd run` as its main process. The controller starts and stops these.
+# A web server supervised by `gossipd run`. The controller starts and stops these containers.
 ARG GOSSIPD_IMAGE=gossipd
 FROM ${GOSSIPD_IMAGE} AS gossipd
 

@@ -2,14 +2,14 @@ import { createServer } from "node:http";
 import { hostname } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
 
-// A service of which one server is soon not enough: each request waits for something that takes 200 ms.
+// A demo service that is easy to saturate: each request simulates a 200 ms backend call.
 
 const host = hostname();
 const work = 200;
 
 const server = createServer({ keepAliveTimeout: 75_000 }, async (request, response) => {
   request.resume();
-  // A health check must not have to wait for the work.
+  // Health checks skip the delay.
   if (request.url !== "/healthz") await sleep(work);
   response.setHeader("content-type", "text/plain");
   response.setHeader("x-served-by", host);
@@ -18,5 +18,6 @@ const server = createServer({ keepAliveTimeout: 75_000 }, async (request, respon
 
 server.listen(8080);
 
-// Under `docker stop` nothing is sent here any more when this comes; what has begun is finished.
+// On `docker stop`, SIGTERM arrives after the server was drained. Finish in-flight requests and
+// exit.
 process.once("SIGTERM", () => server.close());

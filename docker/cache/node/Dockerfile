@@ -1,4 +1,4 @@
-# A cache node: a program, its configuration, and `gossipd run` before it as the main process.
+# A cache server and its config files, supervised by `gossipd run`.
 ARG GOSSIPD_IMAGE=gossipd
 FROM ${GOSSIPD_IMAGE} AS gossipd
 
@@ -8,9 +8,9 @@ RUN useradd --system --home-dir /nonexistent cache \
     && mkdir -p /opt/cache/bin /var/lib/cache/data /var/lib/cache/wal
 COPY cache_server.js /opt/cache/bin/cache_server
 COPY config /opt/cache/config
-# So that what is missing can be put there from inside.
+# Make the directories writable, so that the errors can be fixed from inside the container.
 RUN chmod 755 /opt/cache/bin/cache_server && chown -R cache: /opt/cache /var/lib/cache
 USER cache
-# Without a restart policy the container would end with its program, and nobody could look into it.
+# Keep the container running when the server exits, so that it can be inspected.
 ENV GOSSIPD_RESTART=always
 ENTRYPOINT ["gossipd", "run", "--"]

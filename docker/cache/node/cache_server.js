@@ -1,9 +1,9 @@
 #!/usr/bin/env node
-// cache_server --config FILE --node-id NAME --data-dir FOLDER
+// Usage: cache_server --config FILE --node-id NAME --data-dir DIRECTORY
 //
-// A cache that is asked over HTTP: PUT /KEY keeps the body, GET /KEY answers it, DELETE /KEY forgets it.
-// GET / says who answers, GET /health that it is well. Like most programs it ends when it lacks what it
-// is told to use, and says so on standard error.
+// A minimal HTTP key-value cache. PUT, GET and DELETE /KEY store, return and delete a value. GET /
+// identifies the node, and GET /health is the health check. The server prints an error to stderr
+// and exits if its config file or one of its directories is missing.
 import { appendFileSync, existsSync, readFileSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { join } from "node:path";
@@ -14,7 +14,7 @@ function fail(text) {
   process.exit(1);
 }
 
-/** Larger values are refused, and of more than that many the oldest are forgotten. */
+/** Larger values are rejected. Above `maxEntries`, the oldest entries are evicted. */
 const maxBytes = 1024 * 1024;
 let maxEntries = 10_000;
 
@@ -36,7 +36,7 @@ for (const folder of [dataFolder, walFolder]) {
 }
 maxEntries = Number(settings.get("max_entries") ?? maxEntries);
 
-// The values at the last orderly end, and what was changed since.
+// Restore the snapshot from the last clean shutdown, then replay the write-ahead log.
 const snapshot = join(dataFolder, "values.json");
 const wal = join(walFolder, "changes.jsonl");
 const values = new Map(existsSync(snapshot) ? JSON.parse(readFileSync(snapshot, "utf8")) : []);

@@ -1,4 +1,5 @@
-# A web server with `gossipd run` as its main process. Two lines make a member of an image: COPY and CMD.
+# A web server supervised by `gossipd run`. Only the COPY --from and CMD lines are specific to
+# gossipd.
 ARG GOSSIPD_IMAGE=gossipd
 FROM ${GOSSIPD_IMAGE} AS gossipd
 

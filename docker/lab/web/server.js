@@ -3,9 +3,9 @@ import { createServer, get } from "node:http";
 import { hostname } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
 
-// The application of the lab: it says who answered. `/?ms=2000` takes its time, to see what becomes of a
-// request that is under way; `/?count` asks another service, by its name. It knows nothing of gossip,
-// balancers and containers.
+// The lab's demo application, which responds with its host name and is unaware of gossipd.
+// `/?ms=2000` delays the response, to show what happens to in-flight requests. `/?count` also calls
+// the counter service by its DNS name.
 
 const host = hostname();
 let answered = 0;
@@ -23,8 +23,8 @@ const server = createServer(async (request, response) => {
   response.end(`${JSON.stringify(said)}\n`);
 });
 
-// A name stands for all who are ready: Node.js looks it up for each connection, and tries the next address
-// if one does not answer.
+// The host name resolves to all ready members. Node.js looks it up for each connection and tries
+// the next address if one is unreachable.
 function ask(url) {
   return new Promise((resolve) => {
     const asked = get(url, { agent: false, timeout: 2_000 }, async (response) => {
@@ -37,10 +37,11 @@ function ask(url) {
 }
 
 server.listen(3000, () => {
-  // s6 wants to be told when a service is ready: by a line to a file descriptor of its choice.
+  // s6 readiness notification: write a newline to the configured file descriptor.
   const { READY_FD } = process.env;
   if (READY_FD !== undefined) writeSync(Number(READY_FD), "\n");
 });
 
-// Under `docker stop` nothing is sent here any more when this comes; what has begun is finished.
+// On `docker stop`, SIGTERM arrives after the server was drained. Finish in-flight requests and
+// exit.
 process.once("SIGTERM", () => server.close());

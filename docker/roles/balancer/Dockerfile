@@ -1,4 +1,4 @@
-# HAProxy, kept in step by gossipd, which is its main process.
+# HAProxy supervised by `gossipd run`, which also manages its backend servers (see gossipd.json).
 ARG GOSSIPD_IMAGE=gossipd
 FROM ${GOSSIPD_IMAGE} AS gossipd
 
@@ -6,7 +6,7 @@ FROM debian:bookworm-slim
 RUN apt-get update && apt-get install -y --no-install-recommends haproxy socat && rm -rf /var/lib/apt/lists/*
 COPY --from=gossipd /usr/local /usr/local
 COPY haproxy.cfg gossipd.json /etc/balancer/
-# gossipd rewrites what stands between its markers.
+# gossipd needs write access to update the managed blocks in haproxy.cfg.
 RUN install -d -o haproxy -g haproxy /run/balancer /var/lib/gossipd \
     && chown -R haproxy:haproxy /etc/balancer
 USER haproxy

@@ -1,9 +1,9 @@
-# PostgreSQL, Patroni beside it, and gossipd as the main process of both.
+# PostgreSQL managed by Patroni, which is supervised by `gossipd run`.
 ARG GOSSIPD_IMAGE=gossipd
 FROM ${GOSSIPD_IMAGE} AS gossipd
 
 FROM debian:bookworm-slim
-# Patroni makes the cluster, so the package must not.
+# Patroni initializes the database cluster, so prevent the Debian package from creating one.
 RUN mkdir -p /etc/postgresql-common \
     && echo "create_main_cluster = false" > /etc/postgresql-common/createcluster.conf \
     && apt-get update \

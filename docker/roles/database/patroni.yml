@@ -1,35 +1,38 @@
-# What all database nodes share. Names, addresses and passwords come from the environment (PATRONI_*).
+# Settings shared by all database nodes. Names, addresses and passwords come from the PATRONI_*
+# environment variables.
 scope: images
 
-# A primary that dies is missed when its lease in etcd runs out (ttl); one that cannot renew it for so long
-# steps down. The rule ttl >= loop_wait + 2 * retry_timeout is broken on purpose: an old primary may run on for
-# two seconds beside the new one, but nothing that it is told is acknowledged, since its standby is gone.
-# Where disks or networks stand still for seconds now and then, and without synchronous_mode, keep to the rule.
-# With a retry_timeout of 1 nobody would ever get the lease.
+# A primary's failure is detected when its etcd lease expires (ttl), and a primary that cannot renew
+# the lease steps down. These values deliberately violate ttl >= loop_wait + 2 * retry_timeout: the
+# old primary may overlap with the new one for two seconds, but it cannot acknowledge commits
+# without its synchronous standby. Follow the rule if you disable synchronous_mode, or if your disks
+# or network can stall for seconds. With retry_timeout: 1, no node would ever acquire the lease.
 bootstrap:
   dcs:
     ttl: 3
     loop_wait: 1
     retry_timeout: 2
     maximum_lag_on_failover: 1048576
-    # Commits wait for the standby, and nobody else may be promoted. Without a standby the primary goes on
-    # alone, but only after etcd has noted that the standby is not to be promoted any more.
+    # Commits wait for the synchronous standby, and only that standby can be promoted. If it is
+    # lost, the primary continues alone once etcd has recorded that the standby is no longer
+    # eligible.
     synchronous_mode: true
-    # While etcd is away the primary stays what it is as long as all other nodes agree.
+    # During an etcd outage, the primary keeps its role as long as all other nodes confirm it.
     failsafe_mode: true
     postgresql:
-      # The old primary may hold commits that nobody acknowledged: it is rewound, not copied anew.
+      # The old primary may have unacknowledged commits. Rewind it instead of taking a new base
+      # backup.
       use_pg_rewind: true
       parameters:
         wal_level: replica
         wal_log_hints: "on"
         wal_keep_size: 128MB
         max_wal_size: 256MB
-        # A standby that vanished without a word is missed.
+        # Detect a standby that disappears without closing its connection.
         wal_sender_timeout: 5s
         max_connections: 100
         shared_buffers: 64MB
-        # What is acknowledged can be read from the standby at once.
+        # Acknowledged commits are immediately visible on the standby.
         synchronous_commit: remote_apply
   initdb:
     - encoding: UTF8
@@ -37,8 +40,8 @@ bootstrap:
     - data-checksums
   post_init: /etc/patroni/create-images.sh
 
-# Containers have no watchdog device. A primary that hangs is fenced by the standby, without which nothing is
-# acknowledged, and by HAProxy, which asks the primary of the newest timeline.
+# Containers have no watchdog device. A hung primary is fenced by synchronous replication, which
+# blocks its commits, and by HAProxy, which routes to the primary with the newest timeline.
 watchdog:
   mode: "off"
   safety_margin: 0
@@ -59,8 +62,8 @@ postgresql:
     - local all postgres peer
     - host replication replicator all scram-sha-256
     - host all all all scram-sha-256
-  # Not on_stop: a primary that stops for a switchover stays in the pool until its successor is in it. Nobody
-  # answers there, so HAProxy tries again, and who connects meanwhile waits instead of being refused.
+  # on_stop is omitted on purpose. During a switchover, the stopped primary stays in the pool until
+  # its successor is added, so HAProxy retries and new clients wait instead of being refused.
   callbacks:
     on_start: /etc/patroni/role.sh
     on_role_change: /etc/patroni/role.sh

@@ -1,6 +1,10 @@
 #!/bin/sh
-# role.sh ACTION ROLE CLUSTER: Patroni's callback. Tells all members of the gossip what this node is.
-# Patroni ends a call that still runs when it has something newer to tell, so waiting here is harmless.
+# Patroni callback that publishes this node's database role in the tags `role` and `role_epoch`.
+#
+# Usage: role.sh ACTION ROLE CLUSTER
+#
+# The retry loops need no timeout, because Patroni kills a running callback when it starts a new
+# one.
 set -eu
 
 ask() {
@@ -11,9 +15,10 @@ tell() {
   until gossipd tags "$@"; do sleep 0.2; done
 }
 
-# Patroni calls when it has told PostgreSQL to promote itself: wait until it takes writes.
+# Patroni runs the callback as soon as it has requested the promotion. Wait until PostgreSQL accepts
+# writes.
 promoted='DO $$ BEGIN WHILE pg_is_in_recovery() LOOP PERFORM pg_sleep(0.01); END LOOP; END $$'
-# Each promotion begins a new timeline: of two that claim to be the primary the higher number is right.
+# Each promotion starts a new timeline. If two nodes claim to be primary, the higher timeline wins.
 timeline="SELECT ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int"
 
 case $2 in

@@ -1,4 +1,4 @@
-# The consensus store that Patroni asks who may be the primary.
+# etcd, which Patroni uses for leader election.
 FROM debian:bookworm-slim
 RUN apt-get update && apt-get install -y --no-install-recommends etcd-server etcd-client && rm -rf /var/lib/apt/lists/*
 RUN install -d -o etcd -g etcd -m 700 /var/lib/etcd/data

@@ -1,4 +1,4 @@
-# A web app to upload images with. It knows nothing of gossip: gossipd is its container's main process.
+# An image upload application, supervised by `gossipd run`. The application is unaware of gossipd.
 ARG GOSSIPD_IMAGE=gossipd
 FROM ${GOSSIPD_IMAGE} AS gossipd
 

@@ -1,23 +1,23 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import pg from "pg";
 
-/** An upload that could not be stored within this time is refused, ms. */
+/** Maximum time to keep retrying a query. An upload that is not stored by then is rejected. */
 const patience = 15_000;
 
-/** One try; a primary that vanished says nothing, ms. */
+/** Timeout of a single attempt, needed because a primary that has disappeared never responds. */
 const oneTry = 2_000;
 
 /**
- * The images, behind two addresses: one for writes, one for reads.
+ * Stores images in PostgreSQL, with separate connection pools for writes and reads.
  *
- * While a primary is replaced its connections break, new ones are refused, and the next may still be a
- * replica. All of that passes, so writes are repeated: under the same id, and as a write each time, so that
- * the acknowledgement of a repetition, too, waits for the standby.
+ * During a failover, open connections break, new ones are refused, and the next primary may still
+ * be a replica. These errors are transient, so writes are retried with the same ID. A retry is
+ * always a real write, so that its acknowledgement also waits for the synchronous standby.
  */
 export class Images {
   #write;
   #read;
-  /** How often a try failed and was repeated. */
+  /** Number of failed attempts that were retried. */
   retries = 0;
 
   constructor({ writeUrl, readUrl }) {
@@ -25,7 +25,7 @@ export class Images {
     this.#read = connectTo(readUrl);
   }
 
-  /** Makes the table; waits until there is a primary. */
+  /** Creates the table, retrying while there is no primary. */
   async prepare() {
     await this.#insist(() =>
       this.#write.query(`CREATE TABLE IF NOT EXISTS images (
@@ -34,7 +34,7 @@ export class Images {
     );
   }
 
-  /** Resolves with the address of the database node that took it. */
+  /** Stores an image and returns the address of the database node that accepted it. */
   async store({ id, type, bytes }) {
     const { rows } = await this.#insist(() =>
       this.#write.query(
@@ -85,25 +85,25 @@ function connectTo(connectionString) {
     query_timeout: oneTry,
     keepAlive: true,
   });
-  // An idle connection that breaks is replaced when one is needed.
+  // Ignore errors on idle connections. The pool reconnects on demand.
   pool.on("error", () => {});
   return pool;
 }
 
-/** SQLSTATEs that say something about the server, not about what was asked. */
+/** SQLSTATE codes that describe a temporary server condition rather than an invalid query. */
 const passing = [
-  /^08/, // the connection broke
-  /^57P0/, // it shuts down, has crashed, or is starting
-  /^53/, // it has too many connections, or no memory
-  /^25006$/, // it is a replica
-  /^40/, // another transaction was in the way
-  /^(23505|42P07)$/, // two apps make the table at the same time
+  /^08/, // connection exception
+  /^57P0/, // server is shutting down, has crashed or is starting
+  /^53/, // insufficient resources (connections, memory)
+  /^25006$/, // read-only transaction: the server is a replica
+  /^40/, // serialization failure or deadlock
+  /^(23505|42P07)$/, // two instances created the table concurrently
 ];
 
-/** Whether the same may succeed later. */
+/** Returns true if a retry may succeed. */
 function passes(error) {
   const { code } = error;
-  // What the server says has five characters; all else is the network's, or a time that is over.
+  // Server errors have a five-character SQLSTATE. Anything else is a network error or a timeout.
   if (typeof code !== "string" || !/^[0-9A-Z]{5}$/.test(code)) return true;
   return passing.some((state) => state.test(code));
 }

@@ -1,4 +1,4 @@
-/** How files of each type begin, in hexadecimal digits. */
+/** Magic bytes of each supported format, in hexadecimal. */
 const beginnings = [
   ["image/png", /^89504e470d0a1a0a/],
   ["image/jpeg", /^ffd8ff/],
@@ -6,7 +6,10 @@ const beginnings = [
   ["image/webp", /^52494646.{8}57454250/],
 ];
 
-/** What an upload is by its first bytes, whatever its sender says; undefined: none that we take. */
+/**
+ * Detects the MIME type from the magic bytes, because the client's Content-Type is untrusted.
+ * Returns undefined for unsupported formats.
+ */
 export function imageType(bytes) {
   const beginning = bytes.toString("hex", 0, 12);
   return beginnings.find(([, pattern]) => pattern.test(beginning))?.[0];

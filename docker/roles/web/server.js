@@ -7,7 +7,7 @@ import { imageType } from "./image-type.js";
 
 const maxImageBytes = 2 * 1024 * 1024;
 
-/** Of all uploads that wait for a primary together; more are refused for the moment. */
+/** Maximum total size of the uploads waiting for the database. Further uploads get a 503. */
 const maxWaitingBytes = 64 * 1024 * 1024;
 
 const images = new Images({ writeUrl: process.env.WRITE_URL, readUrl: process.env.READ_URL });
@@ -35,7 +35,7 @@ async function answer(request, response) {
   if (id !== undefined) return await show(id, response);
   if (path === "/") return send(response, 200, "text/html; charset=utf-8", page);
   if (path === "/images") return json(response, 200, await images.newest(50));
-  // Whether the app works, not whether there is a primary: it waits for one.
+  // The health check ignores the database, because requests wait for a primary during a failover.
   if (path === "/health") return json(response, 200, { status: "ok" });
   if (path === "/status") {
     return json(response, 200, { stored, waitingBytes, retries: images.retries });
@@ -70,14 +70,14 @@ async function upload(request, response) {
 async function show(id, response) {
   const image = await images.find(id);
   if (image === undefined) return refuse(response, 404, "no such image");
-  // What a user has uploaded must not run here.
+  // Prevent uploaded content from running scripts in this origin.
   response.setHeader("content-security-policy", "default-src 'none'; sandbox");
   response.setHeader("cache-control", "public, max-age=31536000, immutable");
   send(response, 200, image.type, image.bytes);
 }
 
 function refuse(response, status, reason) {
-  // What was not read of the request cannot be followed by another.
+  // The connection cannot be reused if part of the request body is unread.
   if (!response.req.complete) response.setHeader("connection", "close");
   json(response, status, { error: reason });
 }

@@ -1,6 +1,10 @@
 #!/bin/sh
-# check-haproxy.sh SOCKET: whether HAProxy serves, for keepalived's vrrp_script. Asks its runtime socket:
-# a process that only exists proves nothing (kill -0 succeeds on a zombie). Needs socat.
+# HAProxy health check for keepalived's vrrp_script. Requires socat.
+#
+# Usage: check-haproxy.sh SOCKET
+#
+# Exits with 0 if HAProxy responds on its stats socket. Checking the PID is not enough, because
+# `kill -0` also succeeds for a zombie.
 set -u
 [ $# -eq 1 ] || {
   echo "usage: ${0##*/} SOCKET" >&2

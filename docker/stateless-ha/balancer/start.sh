@@ -1,14 +1,18 @@
 #!/bin/sh
-# Two programs share this container: HAProxy, which gossipd runs, and keepalived beside it. OWN and PEER
-# are the addresses of this balancer and of the other one, VIRTUAL is the one that moves between them.
+# Container entry point. Starts keepalived in the background and HAProxy under `gossipd run`.
+#
+# Environment (all required):
+#   OWN      IP address of this load balancer.
+#   PEER     IP address of the other load balancer.
+#   VIRTUAL  Virtual IP address, with prefix length.
 set -eu
 : "${OWN:?}" "${PEER:?}" "${VIRTUAL:?}"
 sed -e "s|@OWN@|$OWN|g" -e "s|@PEER@|$PEER|g" -e "s|@VIRTUAL@|$VIRTUAL|g" \
   /etc/gossipd/keepalived.conf >/run/keepalived.conf
 echo 0 >/run/gossipd/address
 
-# A keepalived that dies leaves its address behind; the next one takes it over. It would not start beside
-# the file of one that was killed, in a container that is started again.
+# Restart keepalived if it exits: a crash leaves the virtual IP assigned, and the new process takes
+# it over. Stale PID files, such as those in a restarted container, would prevent it from starting.
 (
   while :; do
     rm -f /run/keepalived.pid /run/vrrp.pid

@@ -9,6 +9,6 @@ COPY elected/lb.json /etc/gossipd/lb.json
 COPY --from=gossipd /usr/local /usr/local
 RUN mkdir -p /run/haproxy
 EXPOSE 8080 7946/tcp 7946/udp
-# USR1 lets HAProxy end what is under way.
+# SIGUSR1 lets HAProxy finish in-flight requests.
 ENTRYPOINT ["gossipd", "run", "-lb", "/etc/gossipd/lb.json", "-tag", "role=balancer", "-restart", "always", "-stop-signal", "USR1", "--"]
 CMD ["haproxy", "-W", "-db", "-S", "/run/haproxy/master.sock,mode,600", "-f", "/etc/haproxy/haproxy.cfg"]

@@ -7,6 +7,7 @@ COPY web/nginx.conf /etc/nginx/nginx.conf
 COPY --from=gossipd /usr/local /usr/local
 USER www-data
 EXPOSE 8080 7946/tcp 7946/udp
-# QUIT lets nginx end what is under way. Traffic comes when the page does, and ends before nginx does.
+# SIGQUIT lets nginx finish in-flight requests. The node receives traffic once the HTTP check
+# passes, and is drained before nginx stops.
 ENTRYPOINT ["gossipd", "run", "-tag", "role=web", "-tag", "port=8080", "-check-http", ":8080/", "-restart", "always", "-stop-signal", "QUIT", "--"]
 CMD ["nginx"]

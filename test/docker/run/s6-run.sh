@@ -1,3 +1,3 @@
 #!/bin/sh
-# What s6 runs and watches; PID 1 is s6.
+# s6 service script. s6 is PID 1 and supervises `gossipd run`.
 exec gossipd run -- /usr/local/lib/gossipd/node /srv/web.js

@@ -1,5 +1,5 @@
-// Calls every method of Serf's own client package on a cluster of two agents, and prints one line
-// of JSON for each call: what it was, what came back, and which error.
+// This program calls every method of Serf's Go client against a two-agent cluster. For each call,
+// it prints a line of JSON with a label, the result and the error.
 package main
 
 import (
@@ -15,10 +15,10 @@ import (
 	"github.com/hashicorp/serf/client"
 )
 
-// However an agent behaves, the run ends by then.
+// runTimeout limits the whole run, in case an agent hangs.
 const limit = 5 * time.Minute
 
-// How long to wait for something that is expected to happen.
+// waitTimeout limits each wait for an expected event.
 const patience = 60 * time.Second
 
 type outcome struct {
@@ -47,7 +47,7 @@ func must(call string, err error) {
 	}
 }
 
-// Asks again until the answer is as wanted: what travels by gossip takes its time.
+// eventually polls until done, an error or waitTimeout, because gossip propagates asynchronously.
 func eventually(call string, ask func() (interface{}, bool, error)) {
 	for end := time.Now().Add(patience); ; time.Sleep(50 * time.Millisecond) {
 		value, done, err := ask()
@@ -58,7 +58,7 @@ func eventually(call string, ask func() (interface{}, bool, error)) {
 	}
 }
 
-// The Go type of every field of a record, beside its value where that is the same on every run.
+// describeFields returns the Go type of each field, plus its value if that is deterministic.
 func shape(record map[string]interface{}) map[string]string {
 	fields := map[string]string{}
 	for name, value := range record {
@@ -237,7 +237,7 @@ func (s session) query(call string, param client.QueryParam) {
 		return
 	}
 	from, answers := []string{}, map[string]string{}
-	// The client fills the channels with what is empty now and then when the query is over.
+	// The client sometimes sends zero values on the channels when the query ends.
 	for response := range responses {
 		if response.From != "" {
 			answers[response.From] = string(response.Payload)
@@ -345,12 +345,13 @@ func (s session) state() {
 	report("GetCoordinate of nobody", unknown, err)
 }
 
-// contradicted is what the peer counts as once it could deny that it leaves.
+// departures tests Leave and ForceLeave. statusAfterForceLeave is the expected status of the live
+// peer once it has had the chance to refute the forced leave.
 func (s session) departures(contradicted string) {
 	report("ForceLeave of nobody", nil, s.main.ForceLeave("nobody"))
 	report("ForceLeavePrune of nobody", nil, s.main.ForceLeavePrune("nobody"))
 	report("ForceLeave of who is alive", nil, s.main.ForceLeave(s.peerName))
-	// A Serf agent sends no intent when nobody else counts as alive, and the peer never hears of it.
+	// Serf broadcasts no leave intent if no other member is alive, so the peer never receives it.
 	s.untilStatus("Members after ForceLeave", contradicted)
 	report("Leave of the peer", nil, s.peer.Leave())
 	s.untilStatus("Members after Leave", "left")

@@ -1,4 +1,4 @@
-# HAProxy and the agent under s6, with scripts that tell HAProxy of its servers.
+# HAProxy and the agent, supervised by s6. Shell event handlers update HAProxy's server list.
 ARG GOSSIPD_IMAGE=gossipd
 FROM ${GOSSIPD_IMAGE} AS gossipd
 
@@ -12,7 +12,7 @@ COPY s6/stop-in-order.sh /services/.s6-svscan/SIGTERM
 COPY s6/ha/services /services
 RUN mkdir -p /run/haproxy /nodes && chown -R haproxy: /etc/haproxy /run/haproxy /nodes /services
 USER haproxy
-# For the scripts, those here and those of gossipd's package that they use.
+# Settings for the scripts in /handlers and the bundled handlers that they call.
 ENV HANDLERS=/usr/local/lib/gossipd/node_modules/gossipd/handlers \
     BACKEND_ROLE=web BACKEND_PORT=3000 \
     HAPROXY_SOCKET=/run/haproxy/admin.sock HAPROXY_MASTER_SOCKET=/run/haproxy/master.sock

@@ -1,4 +1,4 @@
-# A web server and the agent under s6.
+# A web server and the agent, supervised by s6.
 ARG GOSSIPD_IMAGE=gossipd
 FROM ${GOSSIPD_IMAGE} AS gossipd
 

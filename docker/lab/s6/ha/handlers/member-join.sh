@@ -1,3 +1,3 @@
 #!/bin/sh
-# A member came, or has other tags.
+# Runs when a member joins or changes its tags.
 exec /handlers/update.sh

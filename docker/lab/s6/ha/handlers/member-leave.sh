@@ -1,3 +1,3 @@
 #!/bin/sh
-# A member left, or failed.
+# Runs when a member leaves, fails or is reaped.
 exec /handlers/update.sh

@@ -1,12 +1,13 @@
 #!/bin/sh
-# Makes the folder of nodes equal to the members that are alive and ready, makes HAProxy's servers out of the
-# folder and the template, and has HAProxy take them over.
+# Writes one file per alive and ready member to /nodes, renders HAProxy's server lines from those
+# files and server.template, and reloads HAProxy.
 #
-# What happened does not matter here, only who is there: an event that was lost, merged or told twice does
-# no harm. Scripts of gossipd's package do what is easy to get wrong: backends.sh refuses names and addresses
-# that would not be safe as the name of a file or in a configuration; update-block.sh, which calls this
-# script again, runs once at a time, checks the new file, replaces the old one as a whole, and puts it
-# back if HAProxy does not take it over.
+# The script reads the current member list and ignores the event, so lost, coalesced or duplicate
+# events are harmless. It relies on the bundled handlers in $HANDLERS:
+#
+# - backends.sh rejects names and addresses that are unsafe in a file name or config file.
+# - update-block.sh takes a lock, calls this script back for the new lines, validates the config,
+#   replaces it atomically, and rolls back if the reload fails.
 set -eu
 nodes=/nodes
 
@@ -16,7 +17,8 @@ case ${1:-} in
       '# gossipd begin web' '# gossipd end web' "$0"
     ;;
   lines)
-    # It ends with status 3, and so do we, if everybody is gone but nobody has left: all stays as it is.
+    # backends.sh exits with 3 if no server is available and not all of them left gracefully. `set
+    # -e` propagates that status, which keeps the current list.
     servers=$(sh "$HANDLERS/backends.sh")
     printf '%s\n' "$servers" | while read -r name address port; do
       [ -n "$name" ] || continue
