@@ -28,7 +28,7 @@ members=$("${GOSSIPD:-gossipd}" members -format=json) || {
   exit 1
 }
 printf '%s\n' "$members" | awk '
-  function text(line) {
+  function string_value(line) {
     sub(/^ *"[a-z]*": "/, "", line)
     sub(/",?$/, "", line)
     return line
@@ -46,17 +46,17 @@ printf '%s\n' "$members" | awk '
     print "backends.sh: left out, name, address or port is not valid: " substr(name, 1, 60) | "cat >&2"
   }
 
-  /^  "members": / { listed = 1 }
+  /^  "members": / { has_members = 1 }
   /^    \{/ { name = host = status = role = state = ""; port = ENVIRON["port"] }
-  /^      "name": "/ { name = text($0) }
-  /^      "addr": "/ { host = text($0); sub(/:[0-9]+$/, "", host) }
-  /^      "status": "/ { status = text($0) }
-  /^        "role": "/ { role = text($0) }
-  /^        "port": "/ { port = text($0) }
-  /^        "state": "/ { state = text($0) }
+  /^      "name": "/ { name = string_value($0) }
+  /^      "addr": "/ { host = string_value($0); sub(/:[0-9]+$/, "", host) }
+  /^      "status": "/ { status = string_value($0) }
+  /^        "role": "/ { role = string_value($0) }
+  /^        "port": "/ { port = string_value($0) }
+  /^        "state": "/ { state = string_value($0) }
   /^    }/ && role == ENVIRON["role"] {
     if (status == "left" || status == "leaving") left++
-    else if (status != "alive") lost++
+    else if (status != "alive") failed++
     else if (state == "starting") next
     else if (state != "" && state != "ready") left++
     else if (!is_name(name) || !is_host(host) || !is_port(port)) skip(name)
@@ -66,6 +66,6 @@ printf '%s\n' "$members" | awk '
     }
   }
   END {
-    if (!listed) exit 2
-    if (!alive && (lost || !left)) exit 3
+    if (!has_members) exit 2
+    if (!alive && (failed || !left)) exit 3
   }'

@@ -29,13 +29,13 @@
 set -eu
 self=$(readlink -f -- "$0") socket=${HAPROXY_MASTER_SOCKET:-/run/haproxy-master.sock}
 
-master() {
+master_command() {
   echo "$1" | socat -t 5 - "UNIX-CONNECT:$socket" 2>/dev/null
 }
 
 # Prints the master's reload count, followed by "0]" if the last reload succeeded.
-reloads() {
-  master 'show proc' | awk '$2 == "master" { print $3, $5 }'
+reload_status() {
+  master_command 'show proc' | awk '$2 == "master" { print $3, $5 }'
 }
 
 case ${1:-} in
@@ -55,12 +55,12 @@ case ${1:-} in
       pid=$(cat "${HAPROXY_PID_FILE:-/run/haproxy.pid}") && kill -0 "$pid" || exit 2
       exec kill -USR2 "$pid"
     fi
-    before=$(reloads)
+    before=$(reload_status)
     [ -n "$before" ] || exit 2
-    master reload >/dev/null || :
+    master_command reload >/dev/null || :
     for _ in 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20; do
       sleep 0.2
-      after=$(reloads)
+      after=$(reload_status)
       if [ -n "$after" ] && [ "${after% *}" != "${before% *}" ]; then exec test "${after#* }" = '0]'; fi
     done
     exit 1

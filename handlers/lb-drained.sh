@@ -24,7 +24,7 @@
 set -eu
 export LC_ALL=C
 
-ask() {
+haproxy_command() {
   echo "$2" | socat -t 5 - "UNIX-CONNECT:$1" 2>/dev/null || :
 }
 
@@ -38,22 +38,22 @@ case $node in
   *) export node ;;
 esac
 
-workers=$(ask "${HAPROXY_MASTER_SOCKET:-/run/haproxy-master.sock}" 'show proc')
+workers=$(haproxy_command "${HAPROXY_MASTER_SOCKET:-/run/haproxy-master.sock}" 'show proc')
 old=$(printf '%s\n' "$workers" | awk '
   /^#/ { old = /^# old workers/; next }
   old && NF { count++ }
   END { print count + 0 }')
-servers=$(ask "${HAPROXY_SOCKET:-/run/haproxy-admin.sock}" 'show stat -1 4 -1')
+servers=$(haproxy_command "${HAPROXY_SOCKET:-/run/haproxy-admin.sock}" 'show stat -1 4 -1')
 export old
 printf '%s\n' "$servers" | awk -F, -v balancer="${BALANCER:-haproxy}" '
-  /^# pxname,/ { asked = 1 }
+  /^# pxname,/ { reachable = 1 }
   $2 == ENVIRON["node"] {
     in_use += $5
     if ($18 !~ /^MAINT/ && $18 !~ /^DRAIN/) serving = 1
   }
   END {
     in_use += ENVIRON["old"]
-    state = !asked ? "unknown" : serving ? "serving" : in_use ? "draining" : "out"
+    state = !reachable ? "unknown" : serving ? "serving" : in_use ? "draining" : "out"
     printf "{\"balancer\":\"%s\",\"node\":\"%s\",\"state\":\"%s\",\"inUse\":%d}\n",
       balancer, ENVIRON["node"], state, in_use
   }'

@@ -55,10 +55,10 @@ esac
 cp -p "$cfg" "$new"
 printf '%s\n' "$lines" | awk '
   FILENAME != ENVIRON["cfg"] { if (NF) lines = lines $0 "\n"; next }
-  { bare = $0; gsub(/^[ \t]+|[ \t\r]+$/, "", bare) }
-  bare == ENVIRON["end"] { ends++; inside = 0 }
+  { trimmed = $0; gsub(/^[ \t]+|[ \t\r]+$/, "", trimmed) }
+  trimmed == ENVIRON["end"] { ends++; inside = 0 }
   !inside
-  bare == ENVIRON["begin"] { begins++; inside = 1; printf "%s", lines }
+  trimmed == ENVIRON["begin"] { begins++; inside = 1; printf "%s", lines }
   END { exit begins != 1 || ends != 1 || inside }' - "$cfg" >"$new" ||
   die "$cfg needs one line '$begin' and after it one line '$end'"
 

@@ -3,12 +3,12 @@
 # gossipd on the PATH. Each command adds to the cache written by the previous ones.
 set -eu
 export GOSSIPD_RPC_ADDR=127.79.46.1:17373
-keeping() { KEEP_GOSSIPD_CODE=yes gossipd "$@" > /dev/null; }
+run_and_cache() { KEEP_GOSSIPD_CODE=yes gossipd "$@" > /dev/null; }
 
 gossipd agent -node seed -bind 127.79.46.1:17946 > /dev/null &
 trap 'kill "$!"; wait' EXIT
 gossipd wait -members 1 -timeout 60s > /dev/null
-GOSSIPD_RPC_ADDR=127.79.46.2:17373 keeping run -node member -bind 127.79.46.2:17946 -retry-join 127.79.46.1:17946 \
+GOSSIPD_RPC_ADDR=127.79.46.2:17373 run_and_cache run -node member -bind 127.79.46.2:17946 -retry-join 127.79.46.1:17946 \
   -log-level err -- env -u KEEP_GOSSIPD_CODE gossipd wait -members 2 -timeout 60s
-keeping members
-keeping members -format json -tag role=web -status alive
+run_and_cache members
+run_and_cache members -format json -tag role=web -status alive

@@ -6,26 +6,26 @@ home=/usr/local/lib/gossipd
 # The agent writes its health status to this file (see src/agent/services/health-file.ts). /dev/shm
 # is writable even in read-only containers.
 address=${SERF_RPC_ADDR:-${GOSSIPD_RPC_ADDR:-}}
-health=/dev/shm/gossipd-health-${address##*/}
+health_file=/dev/shm/gossipd-health-${address##*/}
 
 # Fast path for `gossipd health`, which runs every few seconds: reports the status from the health
 # file without starting Node.js. Falls back to querying the agent if the file is missing, stale,
 # owned by another user, or was written by an agent that has exited.
-answer() {
-  [ ! -L "$health" ] && [ -O /proc/self/fd/0 ] || return
-  read -r until pid start stack && read -r alive && read -r ready || return
-  read -r now _ < /proc/uptime && [ "${now%.*}" -lt "$until" ] || return
-  read -r process < "/proc/$pid/stat" || return
+report_cached_health() {
+  [ ! -L "$health_file" ] && [ -O /proc/self/fd/0 ] || return
+  read -r expires pid start stack && read -r alive && read -r ready || return
+  read -r now _ < /proc/uptime && [ "${now%.*}" -lt "$expires" ] || return
+  read -r proc_stat < "/proc/$pid/stat" || return
   [ "$*" = health ] || alive=$ready
   # shellcheck disable=SC2086 # split the stat line into fields
-  set -- $process
+  set -- $proc_stat
   [ "${22} ${28}" = "$start $stack" ] || return
   printf '%s\n' "${alive#* }"
   exit "${alive%% *}"
 }
 case $* in
-  health | 'health -ready' | 'health --ready') [ -f "$health" ] && answer "$@" 2> /dev/null < "$health" ;;
-  agent* | run*) export GOSSIPD_HEALTH_FILE="$health" ;;
+  health | 'health -ready' | 'health --ready') [ -f "$health_file" ] && report_cached_health "$@" 2> /dev/null < "$health_file" ;;
+  agent* | run*) export GOSSIPD_HEALTH_FILE="$health_file" ;;
 esac
 
 # Optimizing on the main thread saves 3 MB after ten minutes, because each compiler thread keeps memory of its own.

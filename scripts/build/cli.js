@@ -68,7 +68,7 @@ export async function bundleCli(outdir) {
  * "shared" or "agent". With rollup's default chunks, the agent takes 9 % more CPU time to start.
  */
 function assignChunks(entry, getModuleInfo) {
-  const modulesOf = (includesCommand) => {
+  const collectModules = (includesCommand) => {
     // esbuild names the module of a command NAME-HASH.js.
     const commands = getModuleInfo(entry).dynamicallyImportedIds.filter((id) =>
       includesCommand(basename(id).replace(/-[^-]+\.js$/, "")),
@@ -79,12 +79,13 @@ function assignChunks(entry, getModuleInfo) {
     }
     return modules;
   };
-  const clientModules = modulesOf((name) => !agentCommands.includes(name));
+  const clientModules = collectModules((name) => !agentCommands.includes(name));
   const chunks = new Map();
-  for (const id of modulesOf((name) => name === "agent")) {
+  for (const id of collectModules((name) => name === "agent")) {
     chunks.set(id, clientModules.has(id) ? "shared" : "agent");
   }
-  for (const id of modulesOf((name) => frequentCommands.includes(name))) chunks.set(id, "main");
+  for (const id of collectModules((name) => frequentCommands.includes(name)))
+    chunks.set(id, "main");
   return chunks;
 }
 

@@ -7,17 +7,17 @@
 set -eu
 
 image=${1:?"usage: ${0##*/} debian:SUITE-slim|node:MAJOR-SUITE-slim"}
-folder=$(mktemp -d)
-trap 'rm -rf "$folder"' EXIT
+tmp_dir=$(mktemp -d)
+trap 'rm -rf "$tmp_dir"' EXIT
 
 case $image in
   debian:*-slim)
     suite=${image#debian:} suite=${suite%-slim}
-    debootstrap --variant=minbase "$suite" "$folder/root" http://deb.debian.org/debian > "$folder/log" 2>&1 || {
-      tail -n 20 "$folder/log" >&2
+    debootstrap --variant=minbase "$suite" "$tmp_dir/root" http://deb.debian.org/debian > "$tmp_dir/log" 2>&1 || {
+      tail -n 20 "$tmp_dir/log" >&2
       exit 1
     }
-    root=$folder/root
+    root=$tmp_dir/root
     # Remove the files that the official slim image also omits.
     rm -rf "$root"/var/cache/apt/*.bin "$root"/var/cache/apt/archives/*.deb "$root"/var/lib/apt/lists/* \
       "$root"/usr/share/doc/* "$root"/usr/share/man/* "$root"/usr/share/locale/* "$root"/usr/share/info/* \
@@ -36,15 +36,15 @@ case $image in
     version=${image#node:} major=${version%%-*} suite=${version#*-}
     arch=$(node -p 'process.arch')
     docker image inspect "debian:$suite" > /dev/null 2>&1 || "$0" "debian:$suite"
-    (cd "$folder" && npm pack --silent "node-linux-$arch@$major" npm@11 > /dev/null)
-    mkdir -p "$folder/npm"
-    tar -C "$folder" -xzf "$folder/node-linux-$arch"-*.tgz package
-    : >> "$folder/package/LICENSE"
-    tar -C "$folder/npm" -xzf "$folder"/npm-*.tgz
+    (cd "$tmp_dir" && npm pack --silent "node-linux-$arch@$major" npm@11 > /dev/null)
+    mkdir -p "$tmp_dir/npm"
+    tar -C "$tmp_dir" -xzf "$tmp_dir/node-linux-$arch"-*.tgz package
+    : >> "$tmp_dir/package/LICENSE"
+    tar -C "$tmp_dir/npm" -xzf "$tmp_dir"/npm-*.tgz
     # Builds must trust the host's CA certificates, in case the registries are behind a TLS proxy.
-    cp "${NODE_EXTRA_CA_CERTS:-/etc/ssl/certs/ca-certificates.crt}" "$folder/trusted.crt" 2> /dev/null ||
-      : > "$folder/trusted.crt"
-    cat > "$folder/Dockerfile" << 'END'
+    cp "${NODE_EXTRA_CA_CERTS:-/etc/ssl/certs/ca-certificates.crt}" "$tmp_dir/trusted.crt" 2> /dev/null ||
+      : > "$tmp_dir/trusted.crt"
+    cat > "$tmp_dir/Dockerfile" << 'END'
 ARG BASE
 FROM ${BASE}
 COPY package/bin/node /usr/local/bin/node
@@ -56,7 +56,7 @@ RUN ln -s ../lib/node_modules/npm/bin/npm-cli.js /usr/local/bin/npm \
 ENV NODE_EXTRA_CA_CERTS=/etc/ssl/certs/trusted.crt
 CMD ["node"]
 END
-    docker build --quiet --build-arg "BASE=debian:$suite" -t "$image" "$folder" > /dev/null
+    docker build --quiet --build-arg "BASE=debian:$suite" -t "$image" "$tmp_dir" > /dev/null
     ;;
   *)
     echo "${0##*/}: no stand-in for $image" >&2

@@ -5,8 +5,8 @@ source "$1"
 COMP_LINE=$2
 COMP_POINT=${#2}
 COMP_WORDS=()
-cut=${2//=/ = }
-for word in $cut; do COMP_WORDS+=("$word"); done
+spaced_line=${2//=/ = }
+for word in $spaced_line; do COMP_WORDS+=("$word"); done
 [[ $2 == *' ' ]] && COMP_WORDS+=('')
 COMP_CWORD=$((${#COMP_WORDS[@]} - 1))
 _gossipd

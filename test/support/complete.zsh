@@ -18,13 +18,13 @@ compadd() {
   (( $#hits )) && print -lr -- ${hits/#/'<hit>'}
   return 1
 }
-complete_it() {
+print_completions() {
   _main_complete
   print '<done>'
   exit
 }
-zle -C complete_it complete-word complete_it
-bindkey '^I' complete_it
+zle -C print_completions complete-word print_completions
+bindkey '^I' print_completions
 SETUP
 zpty inner zsh -f -i
 zpty -w inner "SCRIPT=${(q)1}; source ${(q)3}; print '<read''y>'"

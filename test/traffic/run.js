@@ -3,8 +3,14 @@
 // --full covers all iterations, sizes and client types.
 import { spawnSync } from "node:child_process";
 
-const given = process.argv.slice(2);
-const args = ["vitest", "run", "--project", "traffic", ...given.filter((one) => one !== "--full")];
-const env = { ...process.env, ...(given.includes("--full") ? { TEST_LB_FULL: "1" } : {}) };
+const cliArgs = process.argv.slice(2);
+const args = [
+  "vitest",
+  "run",
+  "--project",
+  "traffic",
+  ...cliArgs.filter((arg) => arg !== "--full"),
+];
+const env = { ...process.env, ...(cliArgs.includes("--full") ? { TEST_LB_FULL: "1" } : {}) };
 const { status } = spawnSync("npx", args, { stdio: "inherit", env });
 process.exit(status ?? 1);

@@ -3,11 +3,11 @@
 # Runs PROGRAM in a chroot that shares the host's /proc, /dev, /tmp, /run and this checkout. Call it
 # in a private mount namespace. It uses exec throughout, so that signals reach the program.
 set -e
-folder=$1
+rootfs=$1
 shift
 for shared in /proc /dev /tmp /run "$(cd "$(dirname "$0")/../.." && pwd)"; do
-  mkdir -p "$folder$shared"
-  mount --rbind "$shared" "$folder$shared"
+  mkdir -p "$rootfs$shared"
+  mount --rbind "$shared" "$rootfs$shared"
 done
 # shellcheck disable=SC2016 # expanded by the inner shell
-exec chroot "$folder" /bin/sh -c 'cd "$0" 2>/dev/null; exec "$@"' "$PWD" "$@"
+exec chroot "$rootfs" /bin/sh -c 'cd "$0" 2>/dev/null; exec "$@"' "$PWD" "$@"

@@ -13,7 +13,7 @@ peers=(return-elsewhere)
 
 # Bootstraps into a temporary directory, so that an interrupted run is not mistaken for a complete
 # one.
-make_release() {
+bootstrap_release() {
   local release=$1 include
   [ -x "$root/$release/usr/bin/socat" ] && return
   include=$(printf '%s,' haproxy nginx-light keepalived serf socat)
@@ -28,7 +28,7 @@ make_release() {
 
 # Creates a PATH directory of wrappers that run the release's programs in its chroot, with access to
 # the host's files and processes.
-make_path() {
+create_wrappers() {
   local release=$1 program
   mkdir -p "$root/$release.path"
   for program in "${programs[@]}"; do
@@ -43,11 +43,11 @@ END
   ln -sf "$root/$release/usr/bin/serf" "$root/$release.path/serf"
 }
 
-for release in "${releases[@]}"; do make_release "$release" & done
+for release in "${releases[@]}"; do bootstrap_release "$release" & done
 wait
 for release in "${releases[@]}"; do
-  make_release "$release"
-  make_path "$release"
+  bootstrap_release "$release"
+  create_wrappers "$release"
 done
 
 # The mixed-cluster test mostly waits for Serf, so run it in parallel, in its own network namespace.

@@ -9,8 +9,8 @@ import { createServer } from "node:http";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 
-function fail(text) {
-  process.stderr.write(`cache_server: ${text}\n`);
+function fail(message) {
+  process.stderr.write(`cache_server: ${message}\n`);
   process.exit(1);
 }
 
@@ -23,35 +23,35 @@ const { values: options } = parseArgs({
     ["config", "node-id", "data-dir"].map((name) => [name, { type: "string" }]),
   ),
 });
-const { config, "node-id": node, "data-dir": dataFolder } = options;
+const { config, "node-id": node, "data-dir": dataDir } = options;
 if (!existsSync(config)) fail(`cannot open ${config}`);
 const settings = new Map(
   [...readFileSync(config, "utf8").matchAll(/^ *(\w+): *"?([^"#\n]+?)"? *(?:#.*)?$/gm)].map(
     ([, key, value]) => [key, value],
   ),
 );
-const walFolder = settings.get("wal_directory");
-for (const folder of [dataFolder, walFolder]) {
-  if (!existsSync(folder)) fail(`cannot use ${folder}: no such directory`);
+const walDir = settings.get("wal_directory");
+for (const directory of [dataDir, walDir]) {
+  if (!existsSync(directory)) fail(`cannot use ${directory}: no such directory`);
 }
 maxEntries = Number(settings.get("max_entries") ?? maxEntries);
 
 // Restore the snapshot from the last clean shutdown, then replay the write-ahead log.
-const snapshot = join(dataFolder, "values.json");
-const wal = join(walFolder, "changes.jsonl");
+const snapshot = join(dataDir, "values.json");
+const wal = join(walDir, "changes.jsonl");
 const values = new Map(existsSync(snapshot) ? JSON.parse(readFileSync(snapshot, "utf8")) : []);
 for (const line of existsSync(wal) ? readFileSync(wal, "utf8").split("\n") : []) {
-  if (line.endsWith("]")) take(...JSON.parse(line));
+  if (line.endsWith("]")) applyChange(...JSON.parse(line));
 }
 
-function take(key, value) {
+function applyChange(key, value) {
   values.delete(key);
   if (value !== null) values.set(key, value);
   if (values.size > maxEntries) values.delete(values.keys().next().value);
 }
 
-function change(key, value) {
-  take(key, value);
+function commitChange(key, value) {
+  applyChange(key, value);
   appendFileSync(wal, `${JSON.stringify([key, value])}\n`);
 }
 
@@ -63,22 +63,22 @@ const server = createServer({ keepAliveTimeout: 75_000 }, (request, response) =>
     if (length <= maxBytes) chunks.push(chunk);
   });
   request.on("end", () => {
-    const [status, body] = answer(request, Buffer.concat(chunks).toString("base64"), length);
+    const [status, body] = handleRequest(request, Buffer.concat(chunks).toString("base64"), length);
     response.writeHead(status, { "x-served-by": node, "content-length": body.length });
     response.end(request.method === "HEAD" ? undefined : body);
   });
 });
 
-function answer({ method, url }, body, length) {
+function handleRequest({ method, url }, body, length) {
   if (url === "/health") return [200, "well\n"];
   if (url === "/") return [200, `${node}: ${values.size} values\n`];
   if (method === "PUT") {
     if (length > maxBytes) return [413, "larger than 1 MB\n"];
-    change(url, body);
+    commitChange(url, body);
     return [201, "kept\n"];
   }
   if (method === "DELETE") {
-    change(url, null);
+    commitChange(url, null);
     return [200, "forgotten\n"];
   }
   if (method !== "GET" && method !== "HEAD") return [405, "GET, PUT or DELETE\n"];

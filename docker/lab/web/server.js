@@ -18,21 +18,21 @@ const server = createServer(async (request, response) => {
   response.setHeader("content-type", "application/json");
   response.setHeader("x-served-by", host);
   const { COUNTER } = process.env;
-  const counter = COUNTER && searchParams.has("count") ? await ask(COUNTER) : undefined;
-  const said = { message: "Hello from a container", host, answered, counter };
-  response.end(`${JSON.stringify(said)}\n`);
+  const counter = COUNTER && searchParams.has("count") ? await fetchCounter(COUNTER) : undefined;
+  const body = { message: "Hello from a container", host, answered, counter };
+  response.end(`${JSON.stringify(body)}\n`);
 });
 
 // The host name resolves to all ready members. Node.js looks it up for each connection and tries
 // the next address if one is unreachable.
-function ask(url) {
+function fetchCounter(url) {
   return new Promise((resolve) => {
-    const asked = get(url, { agent: false, timeout: 2_000 }, async (response) => {
+    const request = get(url, { agent: false, timeout: 2_000 }, async (response) => {
       const [{ host, answered }] = (await response.toArray()).map((part) => JSON.parse(part));
       resolve({ host, answered });
     });
-    asked.once("timeout", () => asked.destroy());
-    asked.once("error", ({ message }) => resolve({ error: message }));
+    request.once("timeout", () => request.destroy());
+    request.once("error", ({ message }) => resolve({ error: message }));
   });
 }
 

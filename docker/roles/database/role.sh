@@ -7,30 +7,30 @@
 # one.
 set -eu
 
-ask() {
+run_sql() {
   psql -XAtq -d postgres "$@" 2> /dev/null
 }
 
-tell() {
+update_tags() {
   until gossipd tags "$@"; do sleep 0.2; done
 }
 
 # Patroni runs the callback as soon as it has requested the promotion. Wait until PostgreSQL accepts
 # writes.
-promoted='DO $$ BEGIN WHILE pg_is_in_recovery() LOOP PERFORM pg_sleep(0.01); END LOOP; END $$'
+wait_for_promotion='DO $$ BEGIN WHILE pg_is_in_recovery() LOOP PERFORM pg_sleep(0.01); END LOOP; END $$'
 # Each promotion starts a new timeline. If two nodes claim to be primary, the higher timeline wins.
-timeline="SELECT ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int"
+select_timeline="SELECT ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int"
 
 case $2 in
   master | primary)
-    until epoch=$(ask -c "$promoted" -c "$timeline"); do sleep 0.05; done
-    tell -set role=primary -set "role_epoch=$epoch"
+    until epoch=$(run_sql -c "$wait_for_promotion" -c "$select_timeline"); do sleep 0.05; done
+    update_tags -set role=primary -set "role_epoch=$epoch"
     ;;
   replica)
-    until ask -c "SELECT 1" > /dev/null; do sleep 0.1; done
-    tell -set role=replica -delete role_epoch
+    until run_sql -c "SELECT 1" > /dev/null; do sleep 0.1; done
+    update_tags -set role=replica -delete role_epoch
     ;;
   *)
-    tell -delete role -delete role_epoch
+    update_tags -delete role -delete role_epoch
     ;;
 esac

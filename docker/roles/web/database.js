@@ -2,10 +2,10 @@ import { setTimeout as sleep } from "node:timers/promises";
 import pg from "pg";
 
 /** Maximum time to keep retrying a query. An upload that is not stored by then is rejected. */
-const patience = 15_000;
+const retryTimeoutMillis = 15_000;
 
 /** Timeout of a single attempt, needed because a primary that has disappeared never responds. */
-const oneTry = 2_000;
+const attemptTimeoutMillis = 2_000;
 
 /**
  * Stores images in PostgreSQL, with separate connection pools for writes and reads.
@@ -21,13 +21,13 @@ export class Images {
   retries = 0;
 
   constructor({ writeUrl, readUrl }) {
-    this.#write = connectTo(writeUrl);
-    this.#read = connectTo(readUrl);
+    this.#write = createPool(writeUrl);
+    this.#read = createPool(readUrl);
   }
 
   /** Creates the table, retrying while there is no primary. */
   async prepare() {
-    await this.#insist(() =>
+    await this.#withRetry(() =>
       this.#write.query(`CREATE TABLE IF NOT EXISTS images (
         id uuid PRIMARY KEY, type text NOT NULL, bytes bytea NOT NULL,
         stored timestamptz NOT NULL DEFAULT now())`),
@@ -36,7 +36,7 @@ export class Images {
 
   /** Stores an image and returns the address of the database node that accepted it. */
   async store({ id, type, bytes }) {
-    const { rows } = await this.#insist(() =>
+    const { rows } = await this.#withRetry(() =>
       this.#write.query(
         `INSERT INTO images (id, type, bytes) VALUES ($1, $2, $3)
            ON CONFLICT (id) DO UPDATE SET id = excluded.id
@@ -49,13 +49,13 @@ export class Images {
 
   async find(id) {
     const sql = "SELECT type, bytes FROM images WHERE id = $1";
-    const { rows } = await this.#insist(() => this.#read.query(sql, [id]));
+    const { rows } = await this.#withRetry(() => this.#read.query(sql, [id]));
     return rows[0];
   }
 
   async newest(count) {
     const sql = "SELECT id, type, stored FROM images ORDER BY stored DESC LIMIT $1";
-    const { rows } = await this.#insist(() => this.#read.query(sql, [count]));
+    const { rows } = await this.#withRetry(() => this.#read.query(sql, [count]));
     return rows;
   }
 
@@ -63,26 +63,26 @@ export class Images {
     await Promise.all([this.#write.end(), this.#read.end()]);
   }
 
-  async #insist(ask) {
-    const end = performance.now() + patience;
-    for (let pause = 50; ; pause = Math.min(2 * pause, 200)) {
+  async #withRetry(operation) {
+    const deadline = performance.now() + retryTimeoutMillis;
+    for (let backoff = 50; ; backoff = Math.min(2 * backoff, 200)) {
       try {
-        return await ask();
+        return await operation();
       } catch (error) {
-        if (!passes(error) || performance.now() + pause > end) throw error;
+        if (!isTransient(error) || performance.now() + backoff > deadline) throw error;
         this.retries += 1;
       }
-      await sleep(pause);
+      await sleep(backoff);
     }
   }
 }
 
-function connectTo(connectionString) {
+function createPool(connectionString) {
   const pool = new pg.Pool({
     connectionString,
     max: 10,
-    connectionTimeoutMillis: oneTry,
-    query_timeout: oneTry,
+    connectionTimeoutMillis: attemptTimeoutMillis,
+    query_timeout: attemptTimeoutMillis,
     keepAlive: true,
   });
   // Ignore errors on idle connections. The pool reconnects on demand.
@@ -91,7 +91,7 @@ function connectTo(connectionString) {
 }
 
 /** SQLSTATE codes that describe a temporary server condition rather than an invalid query. */
-const passing = [
+const transientSqlStates = [
   /^08/, // connection exception
   /^57P0/, // server is shutting down, has crashed or is starting
   /^53/, // insufficient resources (connections, memory)
@@ -101,9 +101,9 @@ const passing = [
 ];
 
 /** Returns true if a retry may succeed. */
-function passes(error) {
+function isTransient(error) {
   const { code } = error;
   // Server errors have a five-character SQLSTATE. Anything else is a network error or a timeout.
   if (typeof code !== "string" || !/^[0-9A-Z]{5}$/.test(code)) return true;
-  return passing.some((state) => state.test(code));
+  return transientSqlStates.some((state) => state.test(code));
 }

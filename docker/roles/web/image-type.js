@@ -1,5 +1,5 @@
 /** Magic bytes of each supported format, in hexadecimal. */
-const beginnings = [
+const signatures = [
   ["image/png", /^89504e470d0a1a0a/],
   ["image/jpeg", /^ffd8ff/],
   ["image/gif", /^47494638(37|39)61/],
@@ -10,7 +10,7 @@ const beginnings = [
  * Detects the MIME type from the magic bytes, because the client's Content-Type is untrusted.
  * Returns undefined for unsupported formats.
  */
-export function imageType(bytes) {
-  const beginning = bytes.toString("hex", 0, 12);
-  return beginnings.find(([, pattern]) => pattern.test(beginning))?.[0];
+export function detectImageType(bytes) {
+  const header = bytes.toString("hex", 0, 12);
+  return signatures.find(([, pattern]) => pattern.test(header))?.[0];
 }

@@ -3,7 +3,7 @@ import { readFile } from "node:fs/promises";
 import { createServer } from "node:http";
 import { hostname } from "node:os";
 import { Images } from "./database.js";
-import { imageType } from "./image-type.js";
+import { detectImageType } from "./image-type.js";
 
 const maxImageBytes = 2 * 1024 * 1024;
 
@@ -18,71 +18,71 @@ let stored = 0;
 const server = createServer((request, response) => {
   response.setHeader("x-served-by", hostname());
   response.setHeader("x-content-type-options", "nosniff");
-  answer(request, response).catch((error) => {
-    say(`${request.method} ${request.url}: ${error.message}`);
-    if (!response.headersSent) refuse(response, 503, "the database does not answer");
+  handleRequest(request, response).catch((error) => {
+    log(`${request.method} ${request.url}: ${error.message}`);
+    if (!response.headersSent) sendError(response, 503, "the database does not answer");
     else response.destroy();
   });
 });
 
-async function answer(request, response) {
+async function handleRequest(request, response) {
   const [path] = request.url.split("?", 1);
   const id = /^\/images\/([0-9a-f-]{36})$/.exec(path)?.[1];
   if (request.method === "POST" && path === "/images") return await upload(request, response);
   if (request.method !== "GET" && request.method !== "HEAD") {
-    return refuse(response, 405, "only GET, and POST to /images");
+    return sendError(response, 405, "only GET, and POST to /images");
   }
-  if (id !== undefined) return await show(id, response);
+  if (id !== undefined) return await sendImage(id, response);
   if (path === "/") return send(response, 200, "text/html; charset=utf-8", page);
-  if (path === "/images") return json(response, 200, await images.newest(50));
+  if (path === "/images") return sendJson(response, 200, await images.newest(50));
   // The health check ignores the database, because requests wait for a primary during a failover.
-  if (path === "/health") return json(response, 200, { status: "ok" });
+  if (path === "/health") return sendJson(response, 200, { status: "ok" });
   if (path === "/status") {
-    return json(response, 200, { stored, waitingBytes, retries: images.retries });
+    return sendJson(response, 200, { stored, waitingBytes, retries: images.retries });
   }
-  refuse(response, 404, "no such page");
+  sendError(response, 404, "no such page");
 }
 
 async function upload(request, response) {
   const length = Number(request.headers["content-length"] ?? Number.NaN);
-  if (!Number.isSafeInteger(length)) return refuse(response, 411, "no content-length");
-  if (length > maxImageBytes) return refuse(response, 413, `more than ${maxImageBytes} bytes`);
+  if (!Number.isSafeInteger(length)) return sendError(response, 411, "no content-length");
+  if (length > maxImageBytes) return sendError(response, 413, `more than ${maxImageBytes} bytes`);
   if (waitingBytes + length > maxWaitingBytes) {
     response.setHeader("retry-after", "2");
-    return refuse(response, 503, "too many uploads wait for the database");
+    return sendError(response, 503, "too many uploads wait for the database");
   }
   waitingBytes += length;
   try {
     const bytes = Buffer.concat(await request.toArray());
-    const type = imageType(bytes);
-    if (type === undefined) return refuse(response, 415, "neither PNG, JPEG, GIF nor WebP");
+    const type = detectImageType(bytes);
+    if (type === undefined) return sendError(response, 415, "neither PNG, JPEG, GIF nor WebP");
     const id = randomUUID();
     const storedBy = await images.store({ id, type, bytes });
     stored += 1;
     const sha256 = createHash("sha256").update(bytes).digest("hex");
     response.setHeader("location", `/images/${id}`);
-    json(response, 201, { id, type, bytes: bytes.length, sha256, storedBy });
+    sendJson(response, 201, { id, type, bytes: bytes.length, sha256, storedBy });
   } finally {
     waitingBytes -= length;
   }
 }
 
-async function show(id, response) {
+async function sendImage(id, response) {
   const image = await images.find(id);
-  if (image === undefined) return refuse(response, 404, "no such image");
+  if (image === undefined) return sendError(response, 404, "no such image");
   // Prevent uploaded content from running scripts in this origin.
   response.setHeader("content-security-policy", "default-src 'none'; sandbox");
   response.setHeader("cache-control", "public, max-age=31536000, immutable");
   send(response, 200, image.type, image.bytes);
 }
 
-function refuse(response, status, reason) {
+function sendError(response, status, reason) {
   // The connection cannot be reused if part of the request body is unread.
   if (!response.req.complete) response.setHeader("connection", "close");
-  json(response, status, { error: reason });
+  sendJson(response, status, { error: reason });
 }
 
-function json(response, status, value) {
+function sendJson(response, status, value) {
   send(response, status, "application/json", `${JSON.stringify(value)}\n`);
 }
 
@@ -91,7 +91,7 @@ function send(response, status, type, body) {
   response.end(response.req.method === "HEAD" ? undefined : body);
 }
 
-function say(line) {
+function log(line) {
   process.stderr.write(`${line}\n`);
 }
 
@@ -108,7 +108,7 @@ for (;;) {
     await images.prepare();
     break;
   } catch (error) {
-    say(`no primary yet: ${error.message}`);
+    log(`no primary yet: ${error.message}`);
   }
 }
 server.listen(3000);

@@ -16,12 +16,12 @@ import (
 )
 
 // runTimeout limits the whole run, in case an agent hangs.
-const limit = 5 * time.Minute
+const runTimeout = 5 * time.Minute
 
 // waitTimeout limits each wait for an expected event.
-const patience = 60 * time.Second
+const waitTimeout = 60 * time.Second
 
-type outcome struct {
+type callResult struct {
 	Call  string      `json:"call"`
 	Value interface{} `json:"value"`
 	Error string      `json:"error"`
@@ -33,9 +33,9 @@ func report(call string, value interface{}, err error) {
 		text = err.Error()
 		value = nil
 	}
-	line, broken := json.Marshal(outcome{call, value, text})
-	if broken != nil {
-		panic(broken)
+	line, marshalErr := json.Marshal(callResult{call, value, text})
+	if marshalErr != nil {
+		panic(marshalErr)
 	}
 	fmt.Println(string(line))
 }
@@ -48,10 +48,10 @@ func must(call string, err error) {
 }
 
 // eventually polls until done, an error or waitTimeout, because gossip propagates asynchronously.
-func eventually(call string, ask func() (interface{}, bool, error)) {
-	for end := time.Now().Add(patience); ; time.Sleep(50 * time.Millisecond) {
-		value, done, err := ask()
-		if done || err != nil || time.Now().After(end) {
+func eventually(call string, poll func() (interface{}, bool, error)) {
+	for deadline := time.Now().Add(waitTimeout); ; time.Sleep(50 * time.Millisecond) {
+		value, done, err := poll()
+		if done || err != nil || time.Now().After(deadline) {
 			report(call, value, err)
 			return
 		}
@@ -59,15 +59,15 @@ func eventually(call string, ask func() (interface{}, bool, error)) {
 }
 
 // describeFields returns the Go type of each field, plus its value if that is deterministic.
-func shape(record map[string]interface{}) map[string]string {
+func describeFields(record map[string]interface{}) map[string]string {
 	fields := map[string]string{}
 	for name, value := range record {
 		fields[name] = fmt.Sprintf("%T", value)
-		switch known := value.(type) {
+		switch typed := value.(type) {
 		case string, bool:
-			fields[name] += fmt.Sprintf(" %v", known)
+			fields[name] += fmt.Sprintf(" %v", typed)
 		case []byte:
-			fields[name] += fmt.Sprintf(" %q", known)
+			fields[name] += fmt.Sprintf(" %q", typed)
 		}
 	}
 	return fields
@@ -80,9 +80,9 @@ func nextRecord(call string, records <-chan map[string]interface{}) map[string]i
 			report(call, "closed", nil)
 			return nil
 		}
-		report(call, shape(record), nil)
+		report(call, describeFields(record), nil)
 		return record
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		report(call, "nothing came", nil)
 		return nil
 	}
@@ -102,44 +102,44 @@ func (s session) statuses() (map[string]string, error) {
 	return found, err
 }
 
-func (s session) untilStatus(call string, wanted string) {
+func (s session) waitForStatus(call string, want string) {
 	eventually(call, func() (interface{}, bool, error) {
 		found, err := s.statuses()
-		return found, found[s.mainName] == "alive" && found[s.peerName] == wanted, err
+		return found, found[s.mainName] == "alive" && found[s.peerName] == want, err
 	})
 }
 
 func connections(addr, token string) {
 	_, err := client.ClientFromConfig(&client.Config{Addr: addr, AuthKey: "wrong"})
 	report("ClientFromConfig with a wrong token", nil, err)
-	bare, err := client.NewRPCClient(addr)
+	noAuth, err := client.NewRPCClient(addr)
 	must("NewRPCClient without a token", err)
-	_, err = bare.Members()
+	_, err = noAuth.Members()
 	report("Members without a token", nil, err)
-	_, err = bare.Stats()
+	_, err = noAuth.Stats()
 	report("Stats without a token", nil, err)
-	report("UserEvent without a token", nil, bare.UserEvent("deploy", nil, false))
-	report("IsClosed after refusals", bare.IsClosed(), nil)
-	report("Close without a token", nil, bare.Close())
-	_, err = bare.Members()
+	report("UserEvent without a token", nil, noAuth.UserEvent("deploy", nil, false))
+	report("IsClosed after refusals", noAuth.IsClosed(), nil)
+	report("Close without a token", nil, noAuth.Close())
+	_, err = noAuth.Members()
 	report("Members after Close", nil, err)
-	report("IsClosed after Close", bare.IsClosed(), nil)
-	config := &client.Config{Addr: addr, AuthKey: token, Timeout: patience}
-	patient, err := client.ClientFromConfig(config)
+	report("IsClosed after Close", noAuth.IsClosed(), nil)
+	config := &client.Config{Addr: addr, AuthKey: token, Timeout: waitTimeout}
+	withTimeout, err := client.ClientFromConfig(config)
 	must("ClientFromConfig with a timeout", err)
-	_, err = patient.MembersFiltered(nil, "(", "")
+	_, err = withTimeout.MembersFiltered(nil, "(", "")
 	report("MembersFiltered by what is no pattern", nil, err)
-	must("Close", patient.Close())
+	must("Close", withTimeout.Close())
 }
 
-func (s session) membership(peerGossip, nobody string) {
-	count, err := s.main.Join([]string{nobody}, false)
+func (s session) membership(peerGossip, unusedAddr string) {
+	count, err := s.main.Join([]string{unusedAddr}, false)
 	report("Join where nobody is", count, err)
 	count, err = s.main.Join([]string{peerGossip}, false)
 	report("Join", count, err)
-	count, err = s.main.Join([]string{nobody, peerGossip}, true)
+	count, err = s.main.Join([]string{unusedAddr, peerGossip}, true)
 	report("Join where one answers, with replay", count, err)
-	s.untilStatus("Members after Join", "alive")
+	s.waitForStatus("Members after Join", "alive")
 	report("UpdateTags", nil, s.peer.UpdateTags(map[string]string{"role": "web", "a": "1"}, nil))
 	report("UpdateTags with deletions", nil,
 		s.peer.UpdateTags(map[string]string{"b": "x=y"}, []string{"a", "absent"}))
@@ -236,11 +236,11 @@ func (s session) query(call string, param client.QueryParam) {
 		report(call, nil, err)
 		return
 	}
-	from, answers := []string{}, map[string]string{}
+	from, payloads := []string{}, map[string]string{}
 	// The client sometimes sends zero values on the channels when the query ends.
 	for response := range responses {
 		if response.From != "" {
-			answers[response.From] = string(response.Payload)
+			payloads[response.From] = string(response.Payload)
 		}
 	}
 	if param.RequestAck {
@@ -251,28 +251,28 @@ func (s session) query(call string, param client.QueryParam) {
 		}
 	}
 	sort.Strings(from)
-	report(call, map[string]interface{}{"acks": from, "responses": answers}, nil)
+	report(call, map[string]interface{}{"acks": from, "responses": payloads}, nil)
 }
 
 func (s session) queries() {
-	questions := make(chan map[string]interface{}, 16)
-	_, err := s.peer.Stream("query:load", questions)
+	incoming := make(chan map[string]interface{}, 16)
+	_, err := s.peer.Stream("query:load", incoming)
 	report("Stream of queries", nil, err)
-	answered := make(chan error, 16)
+	respondErrs := make(chan error, 16)
 	go func() {
-		for question := range questions {
-			id, _ := question["ID"].(int64)
-			answered <- s.peer.Respond(uint64(id), []byte("answer\n"))
-			answered <- s.peer.Respond(uint64(id), []byte("again"))
+		for query := range incoming {
+			id, _ := query["ID"].(int64)
+			respondErrs <- s.peer.Respond(uint64(id), []byte("answer\n"))
+			respondErrs <- s.peer.Respond(uint64(id), []byte("again"))
 		}
 	}()
 	peer := []string{s.peerName}
 	s.query("Query", client.QueryParam{Name: "load", Payload: []byte("now"), RequestAck: true})
 	for _, call := range []string{"Respond", "Respond a second time"} {
 		select {
-		case err := <-answered:
+		case err := <-respondErrs:
 			report(call, nil, err)
-		case <-time.After(patience):
+		case <-time.After(waitTimeout):
 			report(call, "no question came", nil)
 		}
 	}
@@ -289,7 +289,7 @@ func (s session) queries() {
 	report("Respond to what nobody asked", nil, s.peer.Respond(4711, []byte("x")))
 }
 
-func (s session) keys(first, second string) {
+func (s session) keys(oldKey, newKey string) {
 	list := func(call string) {
 		keys, nodes, messages, err := s.main.ListKeys()
 		report(call, map[string]interface{}{"keys": keys, "nodes": nodes, "messages": messages}, err)
@@ -297,23 +297,23 @@ func (s session) keys(first, second string) {
 			report("messages of "+call, messages, nil)
 		}
 	}
-	change := func(call string, ask func(string) (map[string]string, error), key string) {
-		messages, err := ask(key)
+	change := func(call string, operation func(string) (map[string]string, error), key string) {
+		messages, err := operation(key)
 		report(call, messages, err)
 		if err != nil {
 			report("messages of "+call, messages, nil)
 		}
 	}
 	list("ListKeys")
-	change("InstallKey", s.main.InstallKey, second)
-	change("InstallKey again", s.main.InstallKey, second)
+	change("InstallKey", s.main.InstallKey, newKey)
+	change("InstallKey again", s.main.InstallKey, newKey)
 	list("ListKeys after InstallKey")
-	change("UseKey", s.main.UseKey, second)
-	change("RemoveKey of the primary key", s.main.RemoveKey, second)
-	change("RemoveKey", s.main.RemoveKey, first)
+	change("UseKey", s.main.UseKey, newKey)
+	change("RemoveKey of the primary key", s.main.RemoveKey, newKey)
+	change("RemoveKey", s.main.RemoveKey, oldKey)
 	list("ListKeys after RemoveKey")
-	change("UseKey of a removed key", s.main.UseKey, first)
-	change("RemoveKey of a removed key", s.main.RemoveKey, first)
+	change("UseKey of a removed key", s.main.UseKey, oldKey)
+	change("RemoveKey of a removed key", s.main.RemoveKey, oldKey)
 	change("InstallKey of a key too short", s.main.InstallKey, "c2hvcnQ=")
 	change("InstallKey of what is no base64", s.main.InstallKey, "???")
 }
@@ -347,16 +347,16 @@ func (s session) state() {
 
 // departures tests Leave and ForceLeave. statusAfterForceLeave is the expected status of the live
 // peer once it has had the chance to refute the forced leave.
-func (s session) departures(contradicted string) {
+func (s session) departures(statusAfterForceLeave string) {
 	report("ForceLeave of nobody", nil, s.main.ForceLeave("nobody"))
 	report("ForceLeavePrune of nobody", nil, s.main.ForceLeavePrune("nobody"))
 	report("ForceLeave of who is alive", nil, s.main.ForceLeave(s.peerName))
 	// Serf broadcasts no leave intent if no other member is alive, so the peer never receives it.
-	s.untilStatus("Members after ForceLeave", contradicted)
+	s.waitForStatus("Members after ForceLeave", statusAfterForceLeave)
 	report("Leave of the peer", nil, s.peer.Leave())
-	s.untilStatus("Members after Leave", "left")
+	s.waitForStatus("Members after Leave", "left")
 	report("ForceLeavePrune of who left", nil, s.main.ForceLeavePrune(s.peerName))
-	s.untilStatus("Members after ForceLeavePrune", "")
+	s.waitForStatus("Members after ForceLeavePrune", "")
 	report("Leave", nil, s.main.Leave())
 	report("Close", nil, s.main.Close())
 	report("Close twice", nil, s.main.Close())
@@ -368,14 +368,14 @@ func main() {
 	mainRpc := flag.String("main", "", "RPC address of the agent that wants the token")
 	peerRpc := flag.String("peer", "", "RPC address of the agent that wants none")
 	peerGossip := flag.String("peer-gossip", "", "where the peer can be joined")
-	nobody := flag.String("nobody", "", "an address where nobody listens")
+	unusedAddr := flag.String("nobody", "", "an address where nobody listens")
 	token := flag.String("token", "", "what the first agent wants")
 	first := flag.String("first", "", "the key of the cluster")
 	second := flag.String("second", "", "the key to rotate to")
-	contradicted := flag.String("contradicted", "", "the status of who is forced to leave and is here")
+	statusAfterForceLeave := flag.String("contradicted", "", "the status of who is forced to leave and is here")
 	flag.Parse()
-	time.AfterFunc(limit, func() {
-		report("everything in time", nil, fmt.Errorf("not within %s", limit))
+	time.AfterFunc(runTimeout, func() {
+		report("everything in time", nil, fmt.Errorf("not within %s", runTimeout))
 		os.Exit(1)
 	})
 	connections(*mainRpc, *token)
@@ -384,11 +384,11 @@ func main() {
 	peer, err := client.NewRPCClient(*peerRpc)
 	must("NewRPCClient", err)
 	s := session{main, peer, "main", "peer"}
-	s.membership(*peerGossip, *nobody)
+	s.membership(*peerGossip, *unusedAddr)
 	s.events()
 	s.monitor()
 	s.queries()
 	s.keys(*first, *second)
 	s.state()
-	s.departures(*contradicted)
+	s.departures(*statusAfterForceLeave)
 }
