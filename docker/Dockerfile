@@ -56,7 +56,7 @@ RUN cp -a /out/. /usr/local/ \
 
 FROM debian:bookworm-slim
 LABEL org.opencontainers.image.title="gossipd" \
-      org.opencontainers.image.description="Serf for Node.js: membership, failure detection and load balancers kept in step" \
+      org.opencontainers.image.description="Serf for Node.js: membership, failure detection and load balancer reconciliation" \
       org.opencontainers.image.licenses="MIT"
 COPY --from=build /out /usr/local
 # The user is numeric so that Kubernetes can verify runAsNonRoot. Keep persistent state

@@ -32,7 +32,7 @@ IFS= read -r node || [ -n "${node:-}" ] || exit 0
 case $node in
   # haproxy.sh never writes a server name with other characters.
   *[!A-Za-z0-9._-]*)
-    echo "lb-drained.sh: not asked for a name that a server can have" >&2
+    echo "lb-drained.sh: the query payload is not a valid server name" >&2
     exit 1
     ;;
   *) export node ;;

@@ -25,7 +25,7 @@ case ${SERF_EVENT:-} in
     script=$SERF_EVENT
     ;;
   *)
-    echo "router.sh: not called for an event" >&2
+    echo "router.sh: SERF_EVENT is unset or unknown; run this script as an event handler" >&2
     exit 1
     ;;
 esac

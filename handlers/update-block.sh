@@ -42,7 +42,7 @@ until ln -s $$ "$lock" 2>/dev/null; do
     rmdir "$lock.stale"
   fi 2>/dev/null
   tries=$((tries + 1))
-  [ "$tries" -lt 300 ] || die "process '$owner' holds $lock (if not: remove it and $lock.stale)"
+  [ "$tries" -lt 300 ] || die "$lock is held by PID '$owner' (if stale, remove it and $lock.stale)"
   sleep 0.1
 done
 trap 'rm -f "$new" "$lock"' EXIT
@@ -50,7 +50,7 @@ trap 'exit 1' HUP INT TERM
 
 lines=$(sh "$proxy" lines) || case $? in
   3) exit 0 ;;
-  *) die "cannot tell the new lines, kept $cfg" ;;
+  *) die "failed to generate the server list; $cfg is unchanged" ;;
 esac
 cp -p "$cfg" "$new"
 printf '%s\n' "$lines" | awk '

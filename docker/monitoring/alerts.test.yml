@@ -6,7 +6,7 @@ rule_files:
 evaluation_interval: 30s
 
 tests:
-  - name: a cluster that is well raises nothing
+  - name: a healthy cluster fires no alerts
     interval: 30s
     input_series:
       - { series: 'up{job="gossipd", instance="a"}', values: "1x60" }
@@ -27,7 +27,7 @@ tests:
     promql_expr_test:
       - { expr: "count(ALERTS) or vector(0)", eval_time: 20m, exp_samples: [{ labels: "{}", value: 0 }] }
 
-  - name: a member that failed is told once, not by each agent, and only if it does not come back at once
+  - name: a failed member fires one alert per cluster, unless it recovers quickly
     interval: 30s
     input_series:
       - { series: 'gossipd_members{job="gossipd", instance="a", status="failed"}', values: "0x9 1 0x9 1x20" }
@@ -39,10 +39,10 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, job: gossipd }
             exp_annotations:
-              summary: 1 members of gossipd count as failed
-              description: "`gossipd members -status=failed` names them, `gossipd why NODE` says what was seen of each. One that never comes back: `gossipd force-leave NODE`."
+              summary: 1 member(s) of gossipd failed
+              description: "List them with `gossipd members -status=failed` and inspect one with `gossipd why NODE`. Remove a member that will not return with `gossipd force-leave NODE`."
 
-  - name: a split is told, and an agent that has not joined yet is none
+  - name: a partition fires an alert, and an agent that has not joined does not count as one
     interval: 30s
     input_series:
       - { series: 'gossipd_members{job="gossipd", instance="a", status="alive"}', values: "3x40" }
@@ -54,7 +54,7 @@ tests:
       - { expr: 'count(ALERTS{alertname="GossipdViewsDiffer", alertstate="firing"})', eval_time: 16m, exp_samples: [{ labels: "{}", value: 1 }] }
       - { expr: 'count(ALERTS{alertname="GossipdNotJoined", alertstate="firing"})', eval_time: 6m, exp_samples: [{ labels: "{}", value: 1 }] }
 
-  - name: an agent that is gone, alone, slow or at odds is told
+  - name: an agent that is down, isolated, slow or misconfigured fires an alert
     interval: 30s
     input_series:
       - { series: 'up{job="gossipd", instance="gone"}', values: "1x4 0x60" }
@@ -89,7 +89,7 @@ tests:
           - { labels: '{alertname="GossipdMembersFlap"}', value: 1 }
           - { labels: '{alertname="GossipdNameConflict"}', value: 1 }
 
-  - name: handlers that fail, hang or miss something are told
+  - name: handlers that fail, hang or lose events fire alerts
     interval: 30s
     input_series:
       - { series: 'gossipd_handler_failing{job="gossipd", instance="a", script="fails"}', values: "1x60" }
@@ -107,7 +107,7 @@ tests:
           - { labels: '{alertname="GossipdHandlerBehind", script="hangs"}', value: 1 }
           - { labels: '{alertname="GossipdEventsLost"}', value: 1 }
 
-  - name: a balancer that serves something else is told, unless it is meant to
+  - name: an out-of-sync balancer fires an alert, unless it is paused or warming up
     interval: 30s
     input_series:
       - { series: 'gossipd_balancer_in_step{job="gossipd", instance="a", balancer="stuck"}', values: "0x150" }

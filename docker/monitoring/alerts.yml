@@ -8,8 +8,8 @@ groups:
         for: 1m
         labels: { severity: page }
         annotations:
-          summary: "{{ $value }} members of {{ $labels.job }} count as failed"
-          description: "`gossipd members -status=failed` names them, `gossipd why NODE` says what was seen of each. One that never comes back: `gossipd force-leave NODE`."
+          summary: "{{ $value }} member(s) of {{ $labels.job }} failed"
+          description: "List them with `gossipd members -status=failed` and inspect one with `gossipd why NODE`. Remove a member that will not return with `gossipd force-leave NODE`."
 
       - alert: GossipdViewsDiffer
         expr: |
@@ -18,22 +18,22 @@ groups:
         for: 5m
         labels: { severity: page }
         annotations:
-          summary: "Agents of {{ $labels.job }} see up to {{ $value }} members more or less than others"
-          description: "The cluster is split, or some cannot hear each other. `gossipd members -agree` names those that differ."
+          summary: "Agents of {{ $labels.job }} disagree on the number of alive members by up to {{ $value }}"
+          description: "The cluster is partitioned, or some agents cannot reach each other. `gossipd members -agree` lists the agents that disagree."
 
       - alert: GossipdMembersFlap
         expr: max by (job) (increase(gossipd_member_changes_total{change="flap"}[30m])) > 3
         labels: { severity: ticket }
         annotations:
-          summary: "Members of {{ $labels.job }} come and go"
-          description: "Some failed and came back soon, several times in half an hour. `gossipd why NODE` tells a lost path from a process that stalls."
+          summary: "Members of {{ $labels.job }} are flapping"
+          description: "Members failed and quickly rejoined more than 3 times in 30 minutes. Use `gossipd why NODE` to distinguish a network problem from a stalled process."
 
       - alert: GossipdNameConflict
         expr: max by (job) (increase(gossipd_name_conflicts_total[10m])) > 0
         labels: { severity: ticket }
         annotations:
-          summary: "Two nodes of {{ $labels.job }} have one name"
-          description: "The log of the agents names it and both addresses: give one of them another -node."
+          summary: "Two nodes of {{ $labels.job }} have the same name"
+          description: "The agent logs show the name and both addresses. Give one of the nodes a different -node name."
 
   - name: gossipd-agent
     rules:
@@ -43,76 +43,76 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} cannot be scraped"
-          description: "The agent does not run, or its -http-addr cannot be reached from Prometheus."
+          description: "The agent is not running, or Prometheus cannot reach its -http-addr."
 
       - alert: GossipdIsolated
         expr: gossipd_isolated == 1
         for: 1m
         labels: { severity: page }
         annotations:
-          summary: "{{ $labels.instance }} hears no other member"
-          description: "There should be others: its network is gone, a firewall drops its UDP and TCP, or its key is another one. `gossipd doctor` looks for which."
+          summary: "{{ $labels.instance }} cannot reach any other member"
+          description: "Its network is down, a firewall blocks its UDP and TCP traffic, or its encryption key is wrong. Run `gossipd doctor` to find the cause."
 
       - alert: GossipdNotJoined
         expr: gossipd_joined == 0
         for: 5m
         labels: { severity: page }
         annotations:
-          summary: "{{ $labels.instance }} has not found the members that it is to join"
-          description: "Its handlers and balancers wait for that. `gossipd doctor` tries each address of retry_join and start_join."
+          summary: "{{ $labels.instance }} has not joined the cluster"
+          description: "Its handlers and balancers are waiting for the join. Run `gossipd doctor` to test each address in retry_join and start_join."
 
       - alert: GossipdUnhealthy
         expr: avg_over_time(gossipd_health_score[5m]) > 2
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }} is slow to hear of others (health score {{ $value | humanize }})"
-          description: "Its own probes go unanswered or it answers too late: its machine is busy or its network loses packets."
+          summary: "{{ $labels.instance }} has degraded local health (score {{ $value | humanize }})"
+          description: "Its probes are timing out or it responds too late. Check the host for CPU load and packet loss."
 
       - alert: GossipdWronglySuspected
         expr: increase(gossipd_refutations_total[15m]) > 3
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }} is taken for failed again and again, and is not"
-          description: "Others do not get its answers in time. `gossipd why` with its name says who accused it, and on what evidence."
+          summary: "{{ $labels.instance }} is repeatedly suspected although it is alive"
+          description: "Its acks do not reach other members in time. `gossipd why NODE` shows which members suspected it and why."
 
       - alert: GossipdUdpBlocked
         expr: sum by (job, instance) (increase(gossipd_probe_troubles_total{outcome="tcp"}[15m])) > 3
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }} reaches members over TCP and not over UDP"
-          description: "A firewall lets only TCP through. Failures are still found, but news spread slowly."
+          summary: "{{ $labels.instance }} reaches members over TCP but not UDP"
+          description: "A firewall is blocking UDP. Failure detection still works, but gossip propagates slowly."
 
       - alert: GossipdWrongKey
         expr: increase(gossipd_decode_failures_total{reason=~"encryption|label"}[5m]) > 0
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }} gets gossip that it cannot open"
-          description: "A peer sends with another key or without one, or for another cluster. `gossipd keys -list` says which members have which keys."
+          summary: "{{ $labels.instance }} receives gossip that it cannot decrypt"
+          description: "A peer uses a different key, no key, or another cluster's label. `gossipd keys -list` shows the keys in use."
 
       - alert: GossipdEventLoopSlow
         expr: gossipd_event_loop_delay_seconds{percentile="99"} > 0.2
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }} answers late: its timers are {{ $value | humanizeDuration }} behind"
-          description: "Its machine has too little processor time for it."
+          summary: "{{ $labels.instance }} has an event loop delay of {{ $value | humanizeDuration }} (p99)"
+          description: "The agent is not getting enough CPU time."
 
       - alert: GossipdStalled
         expr: sum by (job, instance) (increase(gossipd_stalls_total{how=~"paused|busy"}[15m])) > 0
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }} did not run for a while"
-          description: "Its process was stopped, its machine was, or it had no processor time: others may have taken it for failed."
+          summary: "{{ $labels.instance }} stalled"
+          description: "The process or its host was paused or starved of CPU. Other members may have marked it as failed."
 
       - alert: GossipdQueueFull
         expr: gossipd_queue_depth > 1000
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $value }} messages wait in queue {{ $labels.queue }} of {{ $labels.instance }}"
-          description: "More user events or queries are sent than gossip can spread."
+          summary: "{{ $value }} messages are waiting in queue {{ $labels.queue }} on {{ $labels.instance }}"
+          description: "User events or queries are being sent faster than gossip can deliver them."
 
   - name: gossipd-handlers
     rules:
@@ -121,30 +121,30 @@ groups:
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: "Handler {{ $labels.script }} of {{ $labels.instance }} failed"
-          description: "`gossipd handlers log` shows its output. After a repair `gossipd handlers rerun` runs it again for what it missed."
+          summary: "Handler {{ $labels.script }} on {{ $labels.instance }} is failing"
+          description: "Check its output with `gossipd handlers log`. After fixing it, replay the missed events with `gossipd handlers rerun`."
 
       - alert: GossipdHandlerGaveUp
         expr: increase(gossipd_handler_given_up_total[15m]) > 0
         labels: { severity: page }
         annotations:
-          summary: "Handler {{ $labels.script }} of {{ $labels.instance }} was given up on for an event"
-          description: "It failed as often as it may be tried. `gossipd handlers log`, then `gossipd handlers rerun`."
+          summary: "Handler {{ $labels.script }} on {{ $labels.instance }} exhausted its retries for an event"
+          description: "Check its output with `gossipd handlers log`, then replay the event with `gossipd handlers rerun`."
 
       - alert: GossipdHandlerBehind
         expr: gossipd_handler_waiting > 0 and gossipd_handler_running == 1
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $value }} members or messages wait for handler {{ $labels.script }} of {{ $labels.instance }}"
-          description: "It is slower than what happens, or it hangs: -handler-timeout ends one that does."
+          summary: "Handler {{ $labels.script }} on {{ $labels.instance }} has a backlog of {{ $value }} members or messages"
+          description: "The handler is too slow for the event rate, or is hung. Set -handler-timeout to terminate hung handlers."
 
       - alert: GossipdEventsLost
         expr: sum by (job, instance) (increase(gossipd_handler_events_lost_total[15m])) > 0
         labels: { severity: page }
         annotations:
-          summary: "Handlers of {{ $labels.instance }} were not told of some events"
-          description: "More waited for a slow handler than there is room for."
+          summary: "{{ $labels.instance }} dropped handler events"
+          description: "The queue of a slow handler overflowed."
 
   - name: gossipd-balancer
     rules:
@@ -153,57 +153,57 @@ groups:
         for: 2m
         labels: { severity: page }
         annotations:
-          summary: "Balancer {{ $labels.balancer }} of {{ $labels.instance }} does not serve what the members say"
-          description: "`gossipd lb status` says why, in the words of the proxy."
+          summary: "Balancer {{ $labels.balancer }} on {{ $labels.instance }} is out of sync with the cluster"
+          description: "`gossipd lb status` shows the reason, including any error from the proxy."
 
       - alert: GossipdBalancerRefused
         expr: increase(gossipd_balancer_refusals_total[10m]) > 0
         labels: { severity: page }
         annotations:
-          summary: "The proxy refuses the file of balancer {{ $labels.balancer }} of {{ $labels.instance }}"
-          description: "The last good file is served. `gossipd lb status` has the words of the proxy's checker."
+          summary: "The proxy rejected the config of balancer {{ $labels.balancer }} on {{ $labels.instance }}"
+          description: "The last valid config is still active. `gossipd lb status` shows the validation error."
 
       - alert: GossipdBalancerRolledBack
         expr: increase(gossipd_balancer_rollbacks_total[10m]) > 0
         labels: { severity: page }
         annotations:
-          summary: "A reload for balancer {{ $labels.balancer }} of {{ $labels.instance }} failed and was rolled back"
-          description: "The last good file is served. `gossipd lb status` says why."
+          summary: "A reload of balancer {{ $labels.balancer }} on {{ $labels.instance }} failed and was rolled back"
+          description: "The last valid config is still active. `gossipd lb status` shows the reason."
 
       - alert: GossipdPoolEmpty
         expr: sum by (job, instance, balancer, pool) (gossipd_balancer_servers_served{state="ready"}) == 0
         for: 30s
         labels: { severity: page }
         annotations:
-          summary: "Pool {{ $labels.pool }} of balancer {{ $labels.balancer }} of {{ $labels.instance }} has no server that gets requests"
-          description: "`gossipd lb status` shows each server and why it is out."
+          summary: "Pool {{ $labels.pool }} of balancer {{ $labels.balancer }} on {{ $labels.instance }} has no ready servers"
+          description: "`gossipd lb status` shows why each server is out of rotation."
 
       - alert: GossipdServersMissing
         expr: gossipd_balancer_servers_missing > 0
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $value }} servers of pool {{ $labels.pool }} of balancer {{ $labels.balancer }} get no requests although their members are well"
-          description: "The proxy's own check fails them, or it was not changed yet. `gossipd lb status` shows which."
+          summary: "{{ $value }} healthy member(s) of pool {{ $labels.pool }} of balancer {{ $labels.balancer }} are out of rotation"
+          description: "They fail the proxy's health check, or the proxy has not been updated yet. Run `gossipd lb status` for details."
 
       - alert: GossipdBalancerPaused
         expr: gossipd_balancer_condition{condition="paused"} == 1
         for: 1h
         labels: { severity: ticket }
         annotations:
-          summary: "Balancer {{ $labels.balancer }} of {{ $labels.instance }} is paused for an hour"
-          description: "`gossipd lb resume` ends that."
+          summary: "Balancer {{ $labels.balancer }} on {{ $labels.instance }} has been paused for over an hour"
+          description: "Resume it with `gossipd lb resume`."
 
       - alert: GossipdBalancerDrifts
         expr: increase(gossipd_balancer_drift_total[1h]) > 3
         labels: { severity: ticket }
         annotations:
-          summary: "Another program changes the proxy of balancer {{ $labels.balancer }} of {{ $labels.instance }}"
-          description: "It was put right several times in an hour. Another tool writes the same file or socket."
+          summary: "The proxy of balancer {{ $labels.balancer }} on {{ $labels.instance }} keeps drifting from the desired state"
+          description: "Drift was corrected more than 3 times in an hour. Another tool is writing to the same config file or socket."
 
       - alert: GossipdReloadsOften
         expr: increase(gossipd_balancer_reloads_total[10m]) > 20
         labels: { severity: ticket }
         annotations:
-          summary: "The proxy of balancer {{ $labels.balancer }} of {{ $labels.instance }} is reloaded all the time"
-          description: "Slots let servers come without a reload; members that come and go can be damped."
+          summary: "The proxy of balancer {{ $labels.balancer }} on {{ $labels.instance }} is reloading too often"
+          description: "Use server slots to add servers without a reload, and flap damping for unstable members."

@@ -3,14 +3,14 @@
 # starts the demo.
 set -eu
 cat <<'TEXT'
-Three web servers and a load balancer, an agent beside each, and clients that count what they lose.
-Soon you can stop and kill servers by keys, and see the balancer follow.
+This demo runs three web servers and a load balancer, each with an agent, and counts failed requests.
+Once it starts, use the keyboard to stop or kill servers and watch the load balancer react.
 TEXT
 if ! [ node_modules/.package-lock.json -nt package-lock.json ]; then
-  echo "First npm fetches the packages that build it: once, for a minute or so."
+  echo "Installing build dependencies (first run only, about a minute) ..."
 fi
 npm run --silent packages
-echo "Building takes about 10 seconds ..."
+echo "Building (about 10 seconds) ..."
 node_modules/.bin/tsc -b src/demo src/lib
 node scripts/build/main.js
 exec node dist/demo/main.js "$@"

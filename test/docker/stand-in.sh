@@ -63,4 +63,4 @@ END
     exit 2
     ;;
 esac
-echo "$image: made here, from packages"
+echo "$image: built locally from packages"

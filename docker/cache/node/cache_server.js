@@ -70,20 +70,21 @@ const server = createServer({ keepAliveTimeout: 75_000 }, (request, response) =>
 });
 
 function handleRequest({ method, url }, body, length) {
-  if (url === "/health") return [200, "well\n"];
+  if (url === "/health") return [200, "ok\n"];
   if (url === "/") return [200, `${node}: ${values.size} values\n`];
   if (method === "PUT") {
-    if (length > maxBytes) return [413, "larger than 1 MB\n"];
+    if (length > maxBytes) return [413, "value exceeds 1 MB\n"];
     commitChange(url, body);
-    return [201, "kept\n"];
+    return [201, "stored\n"];
   }
   if (method === "DELETE") {
     commitChange(url, null);
-    return [200, "forgotten\n"];
+    return [200, "deleted\n"];
   }
-  if (method !== "GET" && method !== "HEAD") return [405, "GET, PUT or DELETE\n"];
+  if (method !== "GET" && method !== "HEAD")
+    return [405, "method not allowed; use GET, PUT or DELETE\n"];
   const value = values.get(url);
-  return value === undefined ? [404, "not here\n"] : [200, Buffer.from(value, "base64")];
+  return value === undefined ? [404, "not found\n"] : [200, Buffer.from(value, "base64")];
 }
 
 server.on("error", (error) => fail(error.message));

@@ -20,7 +20,7 @@ const server = createServer((request, response) => {
   response.setHeader("x-content-type-options", "nosniff");
   handleRequest(request, response).catch((error) => {
     log(`${request.method} ${request.url}: ${error.message}`);
-    if (!response.headersSent) sendError(response, 503, "the database does not answer");
+    if (!response.headersSent) sendError(response, 503, "database unavailable");
     else response.destroy();
   });
 });
@@ -30,7 +30,7 @@ async function handleRequest(request, response) {
   const id = /^\/images\/([0-9a-f-]{36})$/.exec(path)?.[1];
   if (request.method === "POST" && path === "/images") return await upload(request, response);
   if (request.method !== "GET" && request.method !== "HEAD") {
-    return sendError(response, 405, "only GET, and POST to /images");
+    return sendError(response, 405, "method not allowed");
   }
   if (id !== undefined) return await sendImage(id, response);
   if (path === "/") return send(response, 200, "text/html; charset=utf-8", page);
@@ -40,22 +40,24 @@ async function handleRequest(request, response) {
   if (path === "/status") {
     return sendJson(response, 200, { stored, waitingBytes, retries: images.retries });
   }
-  sendError(response, 404, "no such page");
+  sendError(response, 404, "not found");
 }
 
 async function upload(request, response) {
   const length = Number(request.headers["content-length"] ?? Number.NaN);
-  if (!Number.isSafeInteger(length)) return sendError(response, 411, "no content-length");
-  if (length > maxImageBytes) return sendError(response, 413, `more than ${maxImageBytes} bytes`);
+  if (!Number.isSafeInteger(length)) return sendError(response, 411, "Content-Length is required");
+  if (length > maxImageBytes)
+    return sendError(response, 413, `image exceeds ${maxImageBytes} bytes`);
   if (waitingBytes + length > maxWaitingBytes) {
     response.setHeader("retry-after", "2");
-    return sendError(response, 503, "too many uploads wait for the database");
+    return sendError(response, 503, "too many pending uploads");
   }
   waitingBytes += length;
   try {
     const bytes = Buffer.concat(await request.toArray());
     const type = detectImageType(bytes);
-    if (type === undefined) return sendError(response, 415, "neither PNG, JPEG, GIF nor WebP");
+    if (type === undefined)
+      return sendError(response, 415, "expected a PNG, JPEG, GIF or WebP image");
     const id = randomUUID();
     const storedBy = await images.store({ id, type, bytes });
     stored += 1;
@@ -69,7 +71,7 @@ async function upload(request, response) {
 
 async function sendImage(id, response) {
   const image = await images.find(id);
-  if (image === undefined) return sendError(response, 404, "no such image");
+  if (image === undefined) return sendError(response, 404, "image not found");
   // Prevent uploaded content from running scripts in this origin.
   response.setHeader("content-security-policy", "default-src 'none'; sandbox");
   response.setHeader("cache-control", "public, max-age=31536000, immutable");
@@ -108,7 +110,7 @@ for (;;) {
     await images.prepare();
     break;
   } catch (error) {
-    log(`no primary yet: ${error.message}`);
+    log(`waiting for a primary: ${error.message}`);
   }
 }
 server.listen(3000);

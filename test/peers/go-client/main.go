@@ -365,14 +365,14 @@ func (s session) departures(statusAfterForceLeave string) {
 }
 
 func main() {
-	mainRpc := flag.String("main", "", "RPC address of the agent that wants the token")
-	peerRpc := flag.String("peer", "", "RPC address of the agent that wants none")
-	peerGossip := flag.String("peer-gossip", "", "where the peer can be joined")
-	unusedAddr := flag.String("nobody", "", "an address where nobody listens")
-	token := flag.String("token", "", "what the first agent wants")
-	first := flag.String("first", "", "the key of the cluster")
-	second := flag.String("second", "", "the key to rotate to")
-	statusAfterForceLeave := flag.String("contradicted", "", "the status of who is forced to leave and is here")
+	mainRpc := flag.String("main", "", "RPC address of the agent that requires a token")
+	peerRpc := flag.String("peer", "", "RPC address of the agent that requires no token")
+	peerGossip := flag.String("peer-gossip", "", "gossip address of the peer")
+	unusedAddr := flag.String("nobody", "", "address with no listener")
+	token := flag.String("token", "", "RPC auth token of the main agent")
+	first := flag.String("first", "", "current encryption key")
+	second := flag.String("second", "", "encryption key to rotate to")
+	statusAfterForceLeave := flag.String("contradicted", "", "expected status of a live peer after ForceLeave")
 	flag.Parse()
 	time.AfterFunc(runTimeout, func() {
 		report("everything in time", nil, fmt.Errorf("not within %s", runTimeout))
