@@ -1,8 +1,10 @@
+import type { RecordMap } from "./record-map.js";
+
 /**
  * A map that begins with the entries of another one, which it shares and never changes: it takes memory
  * only for what is different.
  */
-export class Overlay<Value> {
+export class Overlay<Value> implements RecordMap<Value> {
   readonly #base: ReadonlyMap<string, Value>;
   /** Added, or in place of what the base has. */
   readonly #own = new Map<string, Value>();

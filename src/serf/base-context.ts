@@ -12,6 +12,7 @@ import type { SerfEvent, SerfOutput } from "./events.js";
 import { LamportClock } from "./lamport.js";
 import type { SnapshotRecord } from "./snapshot.js";
 import { SnapshotRecorder } from "./snapshot-recorder.js";
+import { defaultStateCodec, type SerfStateCodec } from "./state-codec.js";
 
 /** All that a member needs of the outside. */
 export interface SerfHost extends Pick<Host, "nonce" | "observe" | "random"> {
@@ -78,6 +79,8 @@ export interface SerfBaseContext {
   readonly coordinates: CoordinateClient;
   /** Emits the records for the snapshot file. Undefined if no snapshot is configured. */
   readonly recorder: SnapshotRecorder | undefined;
+  /** Encodes and decodes Serf's part of a push/pull. */
+  readonly stateCodec: SerfStateCodec;
   /** The SWIM layer. It is created last, so component constructors must not use it. */
   readonly swim: Swim;
   /** Persists the keyring if the host supports that; see {@link SerfHost.saveKeyring}. */
@@ -117,6 +120,7 @@ export function createSerfBaseContext(
     counters: new SerfCounters(),
     coordinates: new CoordinateClient(name, random),
     recorder: snapshot && new SnapshotRecorder(snapshot, clocks.member, record),
+    stateCodec: config.stores?.codec ?? defaultStateCodec,
     saveKeyring: (keys: readonly Bytes[]): void => host.saveKeyring?.(keys),
     rounds: (count: number): Millis => count * config.timing.gossipInterval,
     staying: () => own.state === "alive" && !own.stopped,

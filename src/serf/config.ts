@@ -1,11 +1,12 @@
-import type { Overlay } from "../base/overlay.js";
+import type { RecordMap } from "../base/record-map.js";
 import { hours, minutes, seconds } from "../base/units.js";
 import type { SwimConfig } from "../swim/config.js";
-import type { MemberStore, PreparedEntries } from "../swim/member-store.js";
+import type { MemberStore } from "../swim/member-store.js";
 import type { LamportTime } from "../wire/serf-messages.js";
 import type { LastTold } from "./events.js";
 import type { MembershipRecord } from "./membership-record.js";
 import type { SnapshotState } from "./snapshot.js";
+import type { SerfStateCodec } from "./state-codec.js";
 
 /** What a member is and how it behaves; {@link serfDefaults} has what Serf's agent uses. */
 export interface SerfConfig
@@ -27,11 +28,10 @@ export interface SerfConfig
 /** Where a member keeps what it knows of the others, see {@link MemberStore}. */
 export interface SerfStores {
   readonly swim: MemberStore;
-  readonly membership: Overlay<MembershipRecord>;
-  /** What a push/pull says of {@link MembershipRecord.statusLtime}. */
-  readonly ltimes: PreparedEntries;
+  readonly membership: RecordMap<MembershipRecord>;
+  readonly codec: SerfStateCodec;
   /** What users were told of each member. */
-  readonly told: Overlay<LastTold>;
+  readonly told: RecordMap<LastTold>;
   /** What our clock shows at least. */
   readonly time: LamportTime;
 }

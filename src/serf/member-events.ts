@@ -1,7 +1,7 @@
 import { formatIp, sameAddress } from "../base/address.js";
 import { byName } from "../base/compare-texts.js";
 import type { Member, MemberEventKind, VersionRange } from "../base/member.js";
-import { Overlay } from "../base/overlay.js";
+import { OwnedRecordMap, type RecordMap } from "../base/record-map.js";
 import type { Timers } from "../base/timers.js";
 import type { Instant, Millis } from "../base/units.js";
 import type { SerfBaseContext } from "./base-context.js";
@@ -73,14 +73,14 @@ export class MemberEvents {
   readonly #ctx: SerfBaseContext;
   readonly #window: CoalesceWindow;
   /** What was told of each member; one that was told to be forgotten is not in it. */
-  readonly #told: Overlay<LastTold>;
+  readonly #told: RecordMap<LastTold>;
   /** At most one for each member; emptied with every window. */
   readonly #seen = new Map<string, Collected>();
 
   constructor(ctx: SerfBaseContext) {
     this.#ctx = ctx;
     const { coalescePeriod: coalesce, quiescentPeriod: quiescent, stores } = ctx.config;
-    this.#told = stores?.told ?? new Overlay();
+    this.#told = stores?.told ?? new OwnedRecordMap();
     this.#window = new CoalesceWindow(ctx.timers, { coalesce, quiescent }, () => this.#tellUsers());
   }
 

@@ -1,8 +1,7 @@
 import type { Member, MemberStatus } from "../base/member.js";
-import { Overlay } from "../base/overlay.js";
+import { OwnedRecordMap, type RecordMap } from "../base/record-map.js";
 import type { Instant } from "../base/units.js";
 import type { SwimMember } from "../swim/member.js";
-import type { PreparedEntries } from "../swim/member-store.js";
 import type { JoinIntent, LamportTime, LeaveIntent } from "../wire/serf-messages.js";
 import type { SerfBaseContext } from "./base-context.js";
 import { IntentBuffer } from "./intents.js";
@@ -25,8 +24,6 @@ const defaultCapacity = 131_072;
  * a member goes on purpose.
  */
 export class Membership {
-  /** What a push/pull says of Lamport times, at hand as bytes; undefined if it is made member by member. */
-  readonly ltimes: PreparedEntries | undefined;
   readonly intents: IntentBuffer;
   readonly failed: ReadonlyMap<string, MembershipRecord>;
   readonly left: ReadonlyMap<string, MembershipRecord>;
@@ -35,7 +32,7 @@ export class Membership {
   readonly #ctx: MembershipNeeds;
   readonly #capacity: number;
   /** At most {@link #capacity}. Only {@link #own} ones are written to. */
-  readonly #records: Overlay<MembershipRecord>;
+  readonly #records: RecordMap<MembershipRecord>;
   /** Those of {@link #records} that are not alive, by status, in the order in which they got it. */
   readonly #byStatus: Partial<Record<MemberStatus, Map<string, MembershipRecord>>>;
 
@@ -43,8 +40,7 @@ export class Membership {
     const { recentIntentTimeout, stores } = ctx.config;
     this.#ctx = ctx;
     this.#capacity = capacity;
-    this.#records = stores?.membership ?? new Overlay();
-    this.ltimes = stores?.ltimes;
+    this.#records = stores?.membership ?? new OwnedRecordMap();
     this.intents = new IntentBuffer(recentIntentTimeout);
     const none = (): Map<string, MembershipRecord> => new Map();
     const byStatus = { failed: none(), left: none(), leaving: none() };

@@ -1,7 +1,6 @@
 import type { Bytes, Instant } from "../base/units.js";
 import { isGone } from "../swim/member.js";
-import { encodeSerfMessage } from "../wire/serf-codec.js";
-import type { LamportTime, SentSerfPushPull, SerfPushPull } from "../wire/serf-messages.js";
+import type { LamportTime, SerfPushPull } from "../wire/serf-messages.js";
 import { handleLeaveIntent, handleOwnStatus } from "./announcements.js";
 import type { SerfContext } from "./context.js";
 import { successor } from "./lamport.js";
@@ -11,24 +10,16 @@ import { successor } from "./lamport.js";
  */
 
 export function encodeState(ctx: SerfContext): Bytes {
-  const { clocks, membership, userEvents } = ctx;
-  return encodeSerfMessage({
+  const { clocks, membership, stateCodec, userEvents } = ctx;
+  const state = {
     kind: "push-pull",
     ltime: clocks.member.time,
     eventLtime: clocks.event.time,
     queryLtime: clocks.query.time,
-    statusLtimes: statusLtimes(ctx),
     leftMembers: [...membership.left.keys()],
     events: userEvents.slots(),
-  });
-}
-
-function statusLtimes({ membership }: SerfContext): SentSerfPushPull["statusLtimes"] {
-  const { ltimes } = membership;
-  if (ltimes !== undefined) return { length: membership.size, pieces: ltimes.encoded() };
-  const times = new Map<string, LamportTime>();
-  for (const { member, statusLtime } of membership.records()) times.set(member.name, statusLtime);
-  return times;
+  } as const;
+  return stateCodec.encode(state, membership.records());
 }
 
 /**
@@ -75,8 +66,7 @@ function applyIntents(ctx: SerfContext, now: Instant, remote: SerfPushPull): voi
   const left = new Set(remote.leftMembers.filter((node) => !cameBack(ctx, node)));
   for (const node of left) {
     const known = membership.statusLtime(node);
-    const unsaid = membership.ltimes === undefined ? 0 : (known ?? 0);
-    const ltime = leaveTime(remote.statusLtimes.get(node) ?? unsaid, known);
+    const ltime = leaveTime(remote.statusLtimes.get(node) ?? 0, known);
     const peer = node === self ? undefined : swim.members.get(node);
     if (peer?.state === "suspect" && membership.get(node)?.status === "alive") {
       membership.noteLeave(node, { ltime, incarnation: peer.incarnation });

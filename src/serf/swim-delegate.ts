@@ -75,11 +75,8 @@ export class SwimDelegate implements Delegate {
   }
 
   mergeRemoteState(now: Instant, state: Bytes, join: boolean, ours: boolean): void {
-    const { log, membership, own } = this.#ctx;
-    // Lamport times that we hold already are left out.
-    const remote = this.#decode(state, (bytes) =>
-      decodeSerfMessage(bytes, membership.ltimes?.known()),
-    );
+    const { log, own, stateCodec } = this.#ctx;
+    const remote = this.#decode(state, stateCodec.decode);
     if (remote === undefined) return;
     if (remote.kind !== "push-pull") {
       log.error({ kind: remote.kind }, "remote state is another message");

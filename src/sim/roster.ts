@@ -1,26 +1,20 @@
 import type { Address } from "../base/address.js";
 import { Overlay } from "../base/overlay.js";
-import type { Bytes, Instant } from "../base/units.js";
+import type { Instant } from "../base/units.js";
 import type { SerfConfig, SerfStores } from "../serf/config.js";
 import type { LastTold } from "../serf/events.js";
 import { type MembershipRecord, memberOf, versionsOf } from "../serf/membership-record.js";
 import { encodeOwnTags } from "../serf/tags.js";
 import { asPushed, type MemberRecord, type SwimMember } from "../swim/member.js";
-import type { MemberStore, PreparedEntries, Ring } from "../swim/member-store.js";
-import { EncodedList, type ListChange, ListFinder } from "../wire/encoded-list.js";
-import { noBytes } from "../wire/plain-bytes.js";
-import { encodeStatusLtime } from "../wire/serf-codec.js";
-import { encodeMemberState } from "../wire/stream.js";
-
-/** How the entries of one list follow from the records that a member holds. */
-interface Entries<Held> {
-  readonly list: EncodedList;
-  /** Where `name` is in the list; undefined if it is not. */
-  placeOf(name: string): number | undefined;
-  encode(record: Held, name: string): Bytes;
-  /** True if the list says the same of the member at `place`. */
-  isShared(record: Held, place: number): boolean;
-}
+import type { MemberStore, Ring } from "../swim/member-store.js";
+import { EncodedList } from "../wire/encoded-list.js";
+import {
+  createRosterPushPullCodec,
+  createRosterStateCodec,
+  encodeMemberState,
+  encodeStatusLtime,
+  sharedEntries,
+} from "./roster-codec.js";
 
 /**
  * Members that know each other from the beginning, all of them alive: one list for the tables of all of
@@ -57,7 +51,8 @@ export class Roster {
       encode: (record) => encodeMemberState(asPushed(record)),
       isShared: (record, place) => sameClaim(record, this.records[place]),
     });
-    return { records, ring: new RosterRing(this, records), states };
+    const ring = new RosterRing(this, records);
+    return { records, ring, codec: createRosterPushPullCodec(states, () => ring.hasAddedMembers) };
   }
 }
 
@@ -120,7 +115,7 @@ export class SerfRoster {
     return {
       swim: this.#swim.store(),
       membership,
-      ltimes,
+      codec: createRosterStateCodec(ltimes, membership),
       told: new Overlay(this.#told),
       time: this.#swim.records.length + 1,
     };
@@ -130,6 +125,8 @@ export class SerfRoster {
 /** A roster in its order, as far as nothing was moved: memory goes by what was. */
 class RosterRing implements Ring {
   length: number;
+  /** True once the node has learned of a member that was not in its table. */
+  hasAddedMembers = false;
   readonly #roster: Roster;
   /** The member's own records stand for those of the same name in the roster. */
   readonly #records: Overlay<MemberRecord>;
@@ -154,6 +151,7 @@ class RosterRing implements Ring {
   }
 
   push(record: MemberRecord): void {
+    this.hasAddedMembers = true;
     this.#moved.set(this.length, record);
     this.length += 1;
   }
@@ -187,37 +185,4 @@ class RosterRing implements Ring {
   #seated(place: number): MemberRecord {
     return this.#moved.get(place) ?? (this.#roster.records[place] as MemberRecord);
   }
-}
-
-/**
- * What a member says of all others in a push/pull, and what it need not read of what they say: as long as
- * no member believes anything else, both are one piece of memory and one comparison.
- */
-function sharedEntries<Held>(records: Overlay<Held>, entries: Entries<Held>): PreparedEntries {
-  const { encode, isShared, list, placeOf } = entries;
-  const ownChanges = (): ListChange[] => {
-    const changes: ListChange[] = [];
-    for (const [name, record] of records.ownEntries()) {
-      const place = placeOf(name);
-      if (place === undefined || isShared(record, place)) continue;
-      changes.push({ place, bytes: encode(record, name) });
-    }
-    for (const name of records.goneNames()) {
-      changes.push({ place: placeOf(name) ?? 0, bytes: noBytes });
-    }
-    return changes.sort((one, other) => one.place - other.place);
-  };
-  return {
-    encoded: () => {
-      const pieces = list.withChanges(ownChanges());
-      for (const [name, record] of records.ownEntries()) {
-        if (placeOf(name) === undefined) pieces.push(encode(record, name));
-      }
-      return pieces;
-    },
-    known: () => {
-      const changed = ownChanges().map(({ place }) => place);
-      return new ListFinder(list, placeOf, changed);
-    },
-  };
 }

@@ -17,8 +17,10 @@ import type { Delegate, Host } from "./host.js";
 import { Isolation } from "./isolation.js";
 import { Awareness } from "./local-health.js";
 import { type MemberRecord, newRecord } from "./member.js";
+import { emptyStore } from "./member-store.js";
 import { Members } from "./members.js";
 import { Neighbours } from "./neighbours.js";
+import type { PushPullCodec } from "./push-pull-codec.js";
 import { copiedTo } from "./scaling.js";
 
 /** Claims that wait to be gossiped: one for each member, and a refutation; push/pull carries the rest. */
@@ -46,6 +48,8 @@ export interface SwimBaseContext {
   readonly local: MemberRecord;
   /** The member table, which also determines the probe order. */
   readonly members: Members;
+  /** Encodes and decodes `members` for push/pull. */
+  readonly pushPullCodec: PushPullCodec;
   readonly neighbours: Neighbours;
   /** Membership updates that wait to be gossiped or piggybacked, keyed by member name. */
   readonly queue: BroadcastQueue;
@@ -63,11 +67,11 @@ export function createSwimBaseContext(
   host: Host,
   delegate: Delegate,
 ): SwimBaseContext {
-  const { advertise: address, name, versions } = config;
+  const { advertise: address, name, store = emptyStore(), versions } = config;
   const { lifeguard = wholeLifeguard, thoroughness = wholeThoroughness } = config;
   const { awarenessMaxMultiplier, retransmitMult } = config.timing;
   // No more members than a push/pull can carry.
-  const members = new Members(host.random, maxPushPullMembers, config.store);
+  const members = new Members(host.random, maxPushPullMembers, store);
   const known = members.get(name);
   const local = known
     ? members.own(known)
@@ -82,6 +86,7 @@ export function createSwimBaseContext(
     delegate,
     local,
     members,
+    pushPullCodec: store.codec,
     neighbours: new Neighbours(members, local),
     queue: new BroadcastQueue({ retransmitMult, population, capacity: maxBroadcasts }),
     acks: new PendingAcks(),

@@ -1,26 +1,16 @@
-import { Overlay } from "../base/overlay.js";
-import type { Bytes } from "../base/units.js";
-import type { ListFinder } from "../wire/encoded-list.js";
+import { OwnedRecordMap, type RecordMap } from "../base/record-map.js";
 import type { MemberRecord } from "./member.js";
+import { defaultPushPullCodec, type PushPullCodec } from "./push-pull-codec.js";
 
 /**
  * Where a member keeps what it knows of the others. It may be filled from the beginning, ourselves included,
  * and share what it has with other members of the process.
  */
 export interface MemberStore {
-  readonly records: Overlay<MemberRecord>;
+  readonly records: RecordMap<MemberRecord>;
   /** The same members in the order in which they are probed. */
   readonly ring: Ring;
-  /** Undefined if each push/pull is made and read member by member. */
-  readonly states?: PreparedEntries;
-}
-
-/** What a push/pull says of all members, at hand as bytes. */
-export interface PreparedEntries {
-  /** In pieces, each of any length. */
-  encoded(): Bytes[];
-  /** Finds what need not be read, since it is what we hold. */
-  known(): ListFinder;
+  readonly codec: PushPullCodec;
 }
 
 /** Members at places from 0 on, which can be changed in pairs. */
@@ -63,5 +53,5 @@ class ArrayRing implements Ring {
 
 /** A store of our own that is empty. */
 export function emptyStore(): MemberStore {
-  return { records: new Overlay(), ring: new ArrayRing() };
+  return { records: new OwnedRecordMap(), ring: new ArrayRing(), codec: defaultPushPullCodec };
 }

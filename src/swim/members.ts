@@ -1,9 +1,9 @@
-import type { Overlay } from "../base/overlay.js";
 import { intBelow, type Random } from "../base/random.js";
+import type { RecordMap } from "../base/record-map.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
 import type { RemoteState } from "../wire/swim-messages.js";
 import { isGone, type KnownMember, type MemberRecord, type SwimMember } from "./member.js";
-import { emptyStore, type PreparedEntries, type Ring } from "./member-store.js";
+import { emptyStore, type Ring } from "./member-store.js";
 
 /** How long a member that is gone stays in the table; a cluster's restarts take less. */
 const graceTimesRemembered = 10;
@@ -18,10 +18,8 @@ const graceTimesRemembered = 10;
  */
 export class Members {
   /** As many as `capacity` allows; names are kept until they are purged. */
-  readonly #records: Overlay<MemberRecord>;
+  readonly #records: RecordMap<MemberRecord>;
   readonly #ring: Ring;
-  /** What can be said of all members at once. */
-  readonly states: PreparedEntries | undefined;
   /** PMin, PMax, PCur, DMin, DMax, DCur of all members that there ever were; undefined if they differ. */
   #commonVersions: Bytes | undefined;
   #versionsDiffer = false;
@@ -31,12 +29,11 @@ export class Members {
   readonly #random: Random;
   readonly #capacity: number;
 
-  constructor(random: Random, capacity: number, { records, ring, states } = emptyStore()) {
+  constructor(random: Random, capacity: number, { records, ring } = emptyStore()) {
     this.#random = random;
     this.#capacity = capacity;
     this.#records = records;
     this.#ring = ring;
-    this.states = states;
     this.#here = ring.length;
     this.#commonVersions = ring.length > 0 ? ring.at(0).versions : undefined;
   }

@@ -1,12 +1,13 @@
 import { type Address, formatAddress, sameAddress, sameBytes } from "../base/address.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
-import type { PushedMember, PushPullMessage, SentStreamMessage } from "../wire/swim-messages.js";
+import type { PushedMember, PushPullMessage } from "../wire/swim-messages.js";
 import { handleDead, handleSuspect, suspectClaim } from "./accusations.js";
 import { handleAlive, isSound } from "./alive-claims.js";
 import { noteFault, pickOthers } from "./base-context.js";
 import type { SwimContext } from "./context.js";
 import type { ClaimSource } from "./host.js";
-import { asPushed, isGone, type SwimMember } from "./member.js";
+import { isGone, type KnownMember, type SwimMember } from "./member.js";
+import type { OutgoingPushPull } from "./push-pull-codec.js";
 import { pushPullInterval } from "./scaling.js";
 import type { SendReply, StreamOutcome } from "./streams.js";
 
@@ -175,18 +176,18 @@ function localState(
   now: Instant,
   join: boolean,
   isPeer: (member: SwimMember) => boolean,
-): SentStreamMessage {
+): OutgoingPushPull {
   const { delegate, isolation, local, members, self } = ctx;
   const isHidden = now < self.hiddenUntil;
-  const pieces = isHidden || isolation.hasPrivateState ? undefined : members.states?.encoded();
-  const userState = delegate.localState();
-  if (pieces !== undefined) {
-    return { kind: "push-pull", join, members: { length: members.known, pieces }, userState };
-  }
-  const shown = [...members.all()].filter((member) =>
-    member === local ? !isHidden : !isolation.isPrivate(member) || isPeer(member),
-  );
-  return { kind: "push-pull", join, members: shown.map(asPushed), userState };
+  const isShown = (member: KnownMember): boolean =>
+    member === local ? !isHidden : !isolation.isPrivate(member) || isPeer(member);
+  return {
+    kind: "push-pull",
+    join,
+    members: members.all(),
+    include: isHidden || isolation.hasPrivateState ? isShown : undefined,
+    userState: delegate.localState(),
+  };
 }
 
 function versioned({ node, state, versions }: PushedMember): Versioned {

@@ -1,10 +1,11 @@
 import { type Address, formatAddress } from "../base/address.js";
 import type { Bytes, Instant } from "../base/units.js";
 import { StreamReader, sealStream } from "../wire/stream.js";
-import type { ErrorMessage, SentStreamMessage, StreamMessage } from "../wire/swim-messages.js";
+import type { ErrorMessage, PushPullMessage, StreamMessage } from "../wire/swim-messages.js";
 import { noteFault, type SwimBaseContext } from "./base-context.js";
 import { add } from "./counters.js";
 import type { StreamId } from "./host.js";
+import type { OutgoingPushPull } from "./push-pull-codec.js";
 
 /** Connections of others that are open at once. */
 const maxInboundStreams = 2_048;
@@ -23,6 +24,9 @@ export type StreamOutcome =
 
 /** Answers what came on a stream that another member opened; `reply` sends before the stream closes. */
 type Serve = (from: Address, message: StreamMessage, reply: SendReply) => void;
+
+/** A message that can be written to a stream. */
+type SentStreamMessage = Exclude<StreamMessage, PushPullMessage> | OutgoingPushPull;
 
 export type SendReply = (message: SentStreamMessage) => void;
 
@@ -131,11 +135,11 @@ export class Streams {
   }
 
   #begin(peer: Address, deadline: Instant, done: OpenStream["done"]): OpenStream {
-    const { config, host, members } = this.#ctx;
+    const { config, host, pushPullCodec } = this.#ctx;
     const { keyring, label } = config;
     const stream = ++this.#lastStream;
     const secrets = { keyring, label, dialled: done !== undefined };
-    const reader = new StreamReader(secrets, () => members.states?.known());
+    const reader = new StreamReader(secrets, pushPullCodec.readMembers);
     const open = { stream, peer, reader, done, stood: false, ended: false, receivedBytes: 0 };
     this.#open.set(stream, open);
     // By number: what a stream held is let go when it closes, not when its time is over.
@@ -197,11 +201,15 @@ export class Streams {
   }
 
   #write(open: OpenStream, message: SentStreamMessage): void {
-    const { config, counters, host, meter } = this.#ctx;
+    const { config, counters, host, meter, pushPullCodec } = this.#ctx;
     const { compression, keyring, label } = config;
     const dialled = open.done !== undefined;
     const nonce = (): Bytes => host.nonce();
-    const bytes = sealStream(message, { compression, keyring, label, dialled, nonce });
+    const sealing = { compression, keyring, label, dialled, nonce };
+    const bytes =
+      message.kind === "push-pull"
+        ? pushPullCodec.seal(message, sealing)
+        : sealStream(message, sealing);
     counters.streamBytesSent += bytes.length;
     add(counters.traffic.streamed.sent[message.kind], bytes.length);
     meter.count("memberlist.tcp.sent", bytes.length);

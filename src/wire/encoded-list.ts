@@ -1,17 +1,18 @@
 import { firstIndex } from "../base/collections.js";
 import type { Bytes } from "../base/units.js";
+import { concat, sameContents } from "./plain-bytes.js";
 
 /**
  * Values as they are encoded, one behind the other, which many members have alike: they are encoded once,
  * sent in one piece, and recognised by their bytes when others send them.
  */
 export class EncodedList {
-  readonly #bytes: Buffer;
+  readonly #bytes: Bytes;
   /** Where each begins, and where the last ends. */
   readonly #starts: Float64Array;
 
   constructor(values: readonly Bytes[]) {
-    this.#bytes = Buffer.concat(values);
+    this.#bytes = concat(values);
     this.#starts = new Float64Array(values.length + 1);
     for (const [place, { length }] of values.entries()) {
       this.#starts[place + 1] = this.startOf(place) + length;
@@ -41,7 +42,8 @@ export class EncodedList {
   /** True if the values from `first` up to `beyond` are what begins at `position`. */
   isAt(bytes: Bytes, position: number, first: number, beyond: number): boolean {
     const [start, end] = [this.startOf(first), this.startOf(beyond)];
-    return this.#bytes.compare(bytes, position, position + end - start, start, end) === 0;
+    const candidate = bytes.subarray(position, position + end - start);
+    return sameContents(this.#bytes.subarray(start, end), candidate);
   }
 }
 
@@ -49,13 +51,6 @@ export class EncodedList {
 export interface ListChange {
   readonly place: number;
   readonly bytes: Bytes;
-}
-
-/** Values of members that are sent as they were encoded earlier. */
-export interface EncodedValues {
-  /** How many values there are; a piece may hold any number of them. */
-  readonly length: number;
-  readonly pieces: readonly Bytes[];
 }
 
 /**

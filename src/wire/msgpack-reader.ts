@@ -1,7 +1,6 @@
 import { byName } from "../base/compare-texts.js";
 import { isString, lengthWidth } from "../base/msgpack-tags.js";
 import type { Bytes } from "../base/units.js";
-import type { ListFinder } from "./encoded-list.js";
 import { DecodeError } from "./errors.js";
 import { Scanner } from "./msgpack-scanner.js";
 import { readUnsigned } from "./plain-bytes.js";
@@ -78,16 +77,13 @@ export function fieldCount(struct: number): number {
 export class Reader {
   /** Where the next value begins. */
   position: number;
-  /** Values that need not be read. */
-  readonly known: ListFinder | undefined;
   readonly #bytes: Bytes;
   /** Of the bytes; made with the first float. */
   #view: DataView | undefined;
 
-  constructor(bytes: Bytes, position = 0, known?: ListFinder) {
+  constructor(bytes: Bytes, position = 0) {
     this.#bytes = bytes;
     this.position = position;
-    this.known = known;
   }
 
   /** All that has not been read, as a view. */
@@ -207,14 +203,6 @@ export class Reader {
     const length = this.#textLength(tag);
     const start = this.#advance(length);
     return recentBytes(this.#bytes, start, length);
-  }
-
-  /** Passes over what comes next as far as it is {@link known}; how many values that were, at most `most`. */
-  passKnown(most: number): number {
-    if (this.known === undefined) return 0;
-    const { count, size } = this.known.find(this.#bytes, this.position, most);
-    this.position += size;
-    return count;
   }
 
   /** Passes over one value, whatever it is. */

@@ -30,3 +30,8 @@ export function readUnsigned(bytes: Bytes, at: number, size: number): number {
 export function writeU32(bytes: Bytes, at: number, value: number): void {
   for (let index = 0; index < 4; index += 1) bytes[at + index] = value >>> (24 - 8 * index);
 }
+
+/** Compares two byte arrays natively, which is much faster than a loop when they are long. */
+export function sameContents(a: Bytes, b: Bytes): boolean {
+  return Buffer.compare(a, b) === 0;
+}

@@ -1,37 +1,19 @@
 import type { Bytes } from "../base/units.js";
-import type { ListFinder } from "./encoded-list.js";
 import { DecodeError, tryDecode } from "./errors.js";
 import { fieldCount, fieldsOf, Reader } from "./msgpack-reader.js";
-import { writer } from "./msgpack-writer.js";
-import {
-  type LamportTime,
-  type QueryFilter,
-  queryFilters,
-  type SentSerfMessage,
-  type SerfMessage,
-  serfMessages,
-} from "./serf-messages.js";
+import { type QueryFilter, queryFilters, type SerfMessage, serfMessages } from "./serf-messages.js";
 import { encode, type Layout, type MessageTable } from "./struct.js";
 import { decodeText, encodeText } from "./text.js";
 import { tagMap } from "./values.js";
 
-/** An entry of {@link SerfPushPull.statusLtimes}. */
-export function encodeStatusLtime(name: string, ltime: LamportTime): Bytes {
-  writer.begin().key(name).int(ltime);
-  return writer.take();
-}
-
 /** The bytes of one message, type byte included; the caller owns them. */
-export function encodeSerfMessage(message: SentSerfMessage): Bytes {
+export function encodeSerfMessage(message: SerfMessage): Bytes {
   return serfMessages.encode(message);
 }
 
-/**
- * The message in a user message or user state; throws {@link DecodeError}. In a push/pull, Lamport times
- * that are `known` are passed over.
- */
-export function decodeSerfMessage(payload: Bytes, known?: ListFinder): SerfMessage {
-  return decodeFrom(serfMessages, payload, "Serf message", known) as SerfMessage;
+/** Decodes the payload of a user message or the user state of a push/pull. Throws {@link DecodeError}. */
+export function decodeSerfMessage(payload: Bytes): SerfMessage {
+  return decodeFrom(serfMessages, payload, "Serf message");
 }
 
 /** One entry of a query's filters; never empty. */
@@ -48,11 +30,10 @@ function decodeFrom<One extends { readonly kind: string }>(
   table: MessageTable<One>,
   bytes: Bytes,
   what: string,
-  known?: ListFinder,
 ): One {
   const type = bytes[0];
   if (type === undefined) throw new DecodeError("truncated", `${what} is empty`);
-  const message = table.read(type, new Reader(bytes, 1, known));
+  const message = table.read(type, new Reader(bytes, 1));
   if (message === undefined) throw new DecodeError("type", `${what} type (${type}) is not known`);
   return message;
 }

@@ -1,6 +1,5 @@
 import { assert } from "../base/errors.js";
 import type { Bytes } from "../base/units.js";
-import type { EncodedValues } from "./encoded-list.js";
 import { DecodeError } from "./errors.js";
 import { maxBufferedEvents, maxEventSlots, maxPushPullMembers } from "./limits.js";
 import { maxLtime } from "./msgpack-reader.js";
@@ -191,15 +190,10 @@ const relay: Layout<RelayMessage> = {
   },
 };
 
-/** Names and their Lamport times; reading leaves out those that the reader knows. */
-const statusLtimes: FieldLayout<ReadonlyMap<string, LamportTime> | EncodedValues> = {
+/** The Lamport time of each member's latest intent, keyed by member name. */
+const statusLtimes: FieldLayout<ReadonlyMap<string, LamportTime>> = {
   absent: new Map(),
   write(writer, times) {
-    if ("pieces" in times) {
-      writer.map(times.length);
-      for (const piece of times.pieces) writer.raw(piece);
-      return;
-    }
     writer.map(times.size);
     for (const [name, time] of times) writer.key(name).int(time);
   },
@@ -207,11 +201,8 @@ const statusLtimes: FieldLayout<ReadonlyMap<string, LamportTime> | EncodedValues
     const count = bounded(reader.map(), maxPushPullMembers);
     const times = new Map<string, LamportTime>();
     for (let index = 0; index < count; index += 1) {
-      index += reader.passKnown(count - index);
-      if (index >= count) break;
       const name = reader.text();
       times.set(name, reader.uint(maxLtime));
-      reader.known?.noteRead(name);
     }
     return times;
   },
@@ -245,8 +236,9 @@ const slots: FieldLayout<readonly (EventSlot | undefined)[]> = {
   },
 };
 
-export type SentSerfPushPull = ValueOf<typeof pushPull>;
-const pushPull = new Struct({
+export const serfPushPullType = 2;
+
+export const serfPushPullRows = {
   kind: "push-pull",
   ltime: ["LTime", ltime],
   statusLtimes: ["StatusLTimes", statusLtimes],
@@ -254,12 +246,10 @@ const pushPull = new Struct({
   eventLtime: ["EventLTime", ltime],
   events: ["Events", slots],
   queryLtime: ["QueryLTime", ltime],
-});
+} as const;
 
-/** As a push/pull is read: always with a map of the times. */
-export interface SerfPushPull extends SentSerfPushPull {
-  readonly statusLtimes: ReadonlyMap<string, LamportTime>;
-}
+export type SerfPushPull = ValueOf<typeof pushPull>;
+const pushPull = new Struct(serfPushPullRows);
 
 /** Of a decoded message all byte fields are views into what was received: copy one to keep it. */
 export type SerfMessage =
@@ -274,12 +264,10 @@ export type SerfMessage =
   | KeyResponse
   | RelayMessage;
 
-export type SentSerfMessage = Exclude<SerfMessage, SerfPushPull> | SentSerfPushPull;
-
-export const serfMessages = new MessageTable<SentSerfMessage>({
+export const serfMessages = new MessageTable<SerfMessage>({
   leave: [0, leave],
   join: [1, join],
-  "push-pull": [2, pushPull],
+  "push-pull": [serfPushPullType, pushPull],
   "user-event": [3, userEvent],
   query: [4, query],
   "query-response": [5, queryResponse],

@@ -1,5 +1,4 @@
 import type { Bytes } from "../base/units.js";
-import type { ListFinder } from "./encoded-list.js";
 import { DecodeError } from "./errors.js";
 import { maxStreamBytes, maxStreamValueBytes } from "./limits.js";
 import { Reader } from "./msgpack-reader.js";
@@ -68,14 +67,6 @@ export class StreamInput {
     const reader = new Reader(this.bytes, this.position);
     this.skip(this.#scanner.position - this.position);
     return reader;
-  }
-
-  /** Passes over the next values as far as they are `known`; how many that were, at most `most`. */
-  passKnown(known: ListFinder | undefined, most: number): number {
-    if (known === undefined || most === 0) return 0;
-    const { count, size } = known.find(this.bytes, this.position, most);
-    if (count > 0) this.skip(size);
-    return count;
   }
 
   skip(size: number): void {

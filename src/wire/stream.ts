@@ -1,6 +1,5 @@
 import type { Bytes } from "../base/units.js";
 import { boxOverheadBytes, openBox, sealBox } from "./aead.js";
-import type { ListFinder } from "./encoded-list.js";
 import { addLabel, labelHeaderBytes, type PacketSealing, type PacketSecrets } from "./envelope.js";
 import { AuthenticationError, DecodeError, tryDecode } from "./errors.js";
 import type { Keyring } from "./keyring.js";
@@ -23,7 +22,6 @@ import {
   type PushedMember,
   ping,
   type RemoteState,
-  type SentStreamMessage,
   type StreamMessage,
 } from "./swim-messages.js";
 import { encodeText } from "./text.js";
@@ -38,8 +36,8 @@ export interface StreamSecrets extends PacketSecrets {
 /** A stream is compressed even if the message gets longer by it. */
 export type StreamSealing = StreamSecrets & Omit<PacketSealing, "checksum">;
 
-/** Gives the finder of the members that need not be read in a push/pull; undefined if all are read. */
-type FindKnown = () => ListFinder | undefined;
+/** Reads the member list of a push/pull, which has `count` entries. */
+export type MemberListReader = (input: StreamInput, count: number) => Reading<PushedMember[]>;
 
 const error = new Struct({ kind: "error", error: ["Error", text] });
 
@@ -62,7 +60,7 @@ const state: FieldLayout<RemoteState | undefined> = {
   read: (reader) => states[reader.int()],
 };
 
-const memberState = new Struct({
+export const memberState = new Struct({
   node: ["Name", text],
   ip: ["Addr", ip],
   port: ["Port", u16],
@@ -76,9 +74,8 @@ const memberState = new Struct({
 export class StreamReader {
   readonly #reading: Reading<StreamMessage>;
 
-  /** `findKnown` passes over members that are known, if the stream is neither compressed nor encrypted. */
-  constructor(secrets: StreamSecrets, findKnown?: FindKnown) {
-    this.#reading = readStream(secrets, findKnown);
+  constructor(secrets: StreamSecrets, readMembers: MemberListReader = readPushedMembers) {
+    this.#reading = readStream(secrets, readMembers);
     // Runs until it waits for the first bytes.
     this.#reading.next();
   }
@@ -96,7 +93,10 @@ export class StreamReader {
 }
 
 /** Takes label, encryption and compression off, as {@link openPacket} does for a datagram. */
-function* readStream(secrets: StreamSecrets, findKnown?: FindKnown): Reading<StreamMessage> {
+function* readStream(
+  secrets: StreamSecrets,
+  readMembers: MemberListReader,
+): Reading<StreamMessage> {
   const { dialled, keyring, label } = secrets;
   const input = new StreamInput(noBytes);
   let start: number | undefined;
@@ -107,34 +107,44 @@ function* readStream(secrets: StreamSecrets, findKnown?: FindKnown): Reading<Str
   input.skip(start);
   const type = (yield* input.take(1))[0] as number;
   if (type === messageTypes.encrypted) {
-    if (keyring !== undefined) return yield* readBox(input, keyring, label);
+    if (keyring !== undefined) return yield* readBox(input, keyring, label, readMembers);
     throw new AuthenticationError("Remote state is encrypted and encryption is not configured");
   }
   if (keyring !== undefined) {
     throw new AuthenticationError("Encryption is configured but remote state is not encrypted");
   }
-  if (type === messageTypes.compressed) return yield* readCompressed(input, start);
-  return yield* readStreamBody(input, type, findKnown);
+  if (type === messageTypes.compressed) return yield* readCompressed(input, start, readMembers);
+  return yield* readStreamBody(input, type, readMembers);
 }
 
-function* readBox(input: StreamInput, keyring: Keyring, label: string): Reading<StreamMessage> {
+function* readBox(
+  input: StreamInput,
+  keyring: Keyring,
+  label: string,
+  readMembers: MemberListReader,
+): Reading<StreamMessage> {
   const size = readUnsigned(yield* input.take(4), 0, 4);
   if (size > maxStreamBoxBytes) {
     throw new DecodeError("limit", `Remote node state is larger than limit (${size})`, true);
   }
   const plain = openBox(keyring, yield* input.take(size), boxData(size, label));
-  return readWhole(plain[0] === messageTypes.compressed ? inflate(plain) : plain);
+  return readWhole(plain[0] === messageTypes.compressed ? inflate(plain) : plain, readMembers);
 }
 
 /** The type byte of the frame stands at `start`. */
-function* readCompressed(input: StreamInput, start: number): Reading<StreamMessage> {
+function* readCompressed(
+  input: StreamInput,
+  start: number,
+  readMembers: MemberListReader,
+): Reading<StreamMessage> {
   const scanner = new Scanner(start + 1);
   for (;;) {
     const complete = scanner.scan(input.bytes);
     if (scanner.position + scanner.pending > maxStreamBytes) {
       throw new DecodeError("limit", "too many bytes on a stream", true);
     }
-    if (complete) return readWhole(inflate(input.bytes.subarray(start, scanner.position)));
+    if (complete)
+      return readWhole(inflate(input.bytes.subarray(start, scanner.position)), readMembers);
     yield* input.more();
   }
 }
@@ -147,10 +157,11 @@ function inflate(frame: Bytes): Bytes {
 }
 
 /** A message of which there will be no more bytes. */
-function readWhole(frame: Bytes): StreamMessage {
+function readWhole(frame: Bytes, readMembers: MemberListReader): StreamMessage {
   const type = frame[0];
   if (type === undefined) throw new DecodeError("truncated", "frame is empty");
-  const message = readStreamBody(new StreamInput(frame.subarray(1)), type).next().value;
+  const message = readStreamBody(new StreamInput(frame.subarray(1)), type, readMembers).next()
+    .value;
   if (message === undefined) throw new DecodeError("truncated", "frame ends within its message");
   return message;
 }
@@ -159,14 +170,14 @@ function readWhole(frame: Bytes): StreamMessage {
 function* readStreamBody(
   input: StreamInput,
   type: number,
-  findKnown?: FindKnown,
+  readMembers: MemberListReader,
 ): Reading<StreamMessage> {
   switch (type) {
     case messageTypes.pushPull: {
       const header = pushPullHeader.read(yield* input.value());
       if (header.members > maxPushPullMembers) throw tooMany("members in a push/pull");
       if (header.userStateBytes > maxUserStateBytes) throw tooMany("bytes of user state");
-      const members = yield* readPushedMembers(input, header.members, findKnown?.());
+      const members = yield* readMembers(input, header.members);
       const userState = yield* input.take(header.userStateBytes);
       return { kind: "push-pull", join: header.join, members, userState };
     }
@@ -186,27 +197,16 @@ function* readStreamBody(
   }
 }
 
-/** Reads `count` members, and leaves out those that are `known`. */
-function* readPushedMembers(
-  input: StreamInput,
-  count: number,
-  known?: ListFinder,
-): Reading<PushedMember[]> {
+/** Reads `count` entries and drops those whose state is unknown, as memberlist does. */
+export function* readPushedMembers(input: StreamInput, count: number): Reading<PushedMember[]> {
   const members: PushedMember[] = [];
-  let left = count;
-  for (;;) {
-    left -= input.passKnown(known, left);
-    if (left === 0) return members;
-    if (!input.hasValue()) {
-      yield* input.more();
-      continue;
-    }
+  for (let index = 0; index < count; index += 1) {
+    // This is `input.value()` inlined, which avoids one generator per member.
+    while (!input.hasValue()) yield* input.more();
     const member = memberState.read(input.takeValue());
-    left -= 1;
-    if (member.state === undefined) continue;
-    members.push(member as PushedMember);
-    known?.noteRead(member.node);
+    if (member.state !== undefined) members.push(member as PushedMember);
   }
+  return members;
 }
 
 /** Type byte and length before a sealed box. */
@@ -222,10 +222,14 @@ function boxData(size: number, label: string): Bytes {
 }
 
 /** All bytes that carry one message over a stream; the caller owns them. */
-export function sealStream(message: SentStreamMessage, sealing: StreamSealing): Bytes {
+export function sealStream(message: StreamMessage, sealing: StreamSealing): Bytes {
+  return sealStreamFrame(encodeStreamBody(message), sealing);
+}
+
+/** Compresses, encrypts and labels an encoded message as `sealing` requires. */
+export function sealStreamFrame(body: Bytes, sealing: StreamSealing): Bytes {
   const { compression, keyring, label, dialled, nonce } = sealing;
-  let frame = encodeStreamBody(message);
-  if (compression) frame = deflateFrame(frame);
+  let frame = compression ? deflateFrame(body) : body;
   if (keyring !== undefined) {
     const size = boxOverheadBytes + frame.length;
     frame = concat([boxHeader(size), sealBox(keyring, nonce(), frame, boxData(size, label))]);
@@ -234,14 +238,12 @@ export function sealStream(message: SentStreamMessage, sealing: StreamSealing): 
 }
 
 /** The frame of one message, type byte included. */
-function encodeStreamBody(message: SentStreamMessage): Bytes {
+function encodeStreamBody(message: StreamMessage): Bytes {
   switch (message.kind) {
     case "push-pull": {
       const { join, members, userState } = message;
       const header = { join, members: members.length, userStateBytes: userState.length };
       pushPullHeader.write(writer.begin(messageTypes.pushPull), header);
-      // The long pieces are copied once, into their place.
-      if ("pieces" in members) return concat([writer.take(), ...members.pieces, userState]);
       for (const member of members) memberState.write(writer, member);
       writer.raw(userState);
       return writer.take();
@@ -257,9 +259,4 @@ function encodeStreamBody(message: SentStreamMessage): Bytes {
     case "error":
       return encode(error, message, messageTypes.error);
   }
-}
-
-/** As a push/pull carries it. */
-export function encodeMemberState(member: PushedMember): Bytes {
-  return encode(memberState, member);
 }

@@ -1,5 +1,4 @@
 import type { Bytes } from "../base/units.js";
-import type { EncodedValues } from "./encoded-list.js";
 import { fieldCount, fieldsOf, maxU16, maxU32 } from "./msgpack-reader.js";
 import { noBytes } from "./plain-bytes.js";
 import { type Layout, MessageTable, Struct, type ValueOf } from "./struct.js";
@@ -255,8 +254,3 @@ export interface PushPullMessage {
 
 /** What a stream may carry. */
 export type StreamMessage = PushPullMessage | Ping | Ack | UserMessage | ErrorMessage;
-
-/** What can be sent over a stream: the members of a push/pull may be encoded already. */
-export type SentStreamMessage =
-  | StreamMessage
-  | (Omit<PushPullMessage, "members"> & { readonly members: EncodedValues });

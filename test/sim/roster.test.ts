@@ -3,8 +3,9 @@ import { expect, test } from "vitest";
 import { SeededRandom } from "../../src/base/random.js";
 import { Roster } from "../../src/sim/roster.js";
 import { asPushed, type MemberRecord } from "../../src/swim/member.js";
+import type { MemberStore } from "../../src/swim/member-store.js";
 import { Members } from "../../src/swim/members.js";
-import { encodeMemberState, StreamReader, sealStream } from "../../src/wire/stream.js";
+import { StreamReader, sealStream } from "../../src/wire/stream.js";
 import type { PushPullMessage } from "../../src/wire/swim-messages.js";
 import { address, noBytes, stockVersions } from "../support/swim-host.js";
 
@@ -112,26 +113,26 @@ test("what a table says of a roster in one piece is what it says of each member"
       fc.integer({ min: 1, max: 200 }),
       (ours, theirs, pieceBytes) => {
         const roster = new Roster(names.map(memberOf));
-        const [here, there] = [ours, theirs].map((steps) => {
-          const members = new Members(new SeededRandom(1), 1_000, roster.store());
+        const [ourStore, theirStore] = [roster.store(), roster.store()];
+        const tableAfter = (steps: readonly Step[], store: MemberStore): Members => {
+          const members = new Members(new SeededRandom(1), 1_000, store);
           for (const [index, one] of steps.entries()) apply(members, one, 5_000 * index);
           return members;
-        }) as [Members, Members];
-        const states = there.states?.encoded() ?? [];
+        };
+        const here = tableAfter(ours, ourStore);
+        const there = tableAfter(theirs, theirStore);
         const said = Array.from(there.all(), asPushed);
-        expect(Buffer.concat(states)).toEqual(Buffer.concat(said.map(encodeMemberState)));
 
         const secrets = { keyring: undefined, label: "", dialled: true };
-        const bytes = sealStream(
-          {
-            kind: "push-pull",
-            join: false,
-            members: { length: said.length, pieces: states },
-            userState: noBytes,
-          },
-          { ...secrets, compression: false, nonce: () => noBytes },
+        const sealing = { ...secrets, compression: false, nonce: () => noBytes };
+        const message = { kind: "push-pull", join: false, userState: noBytes } as const;
+        const bytes = theirStore.codec.seal(
+          { ...message, members: there.all(), include: undefined },
+          sealing,
         );
-        const reader = new StreamReader(secrets, () => here.states?.known());
+        expect(bytes).toEqual(sealStream({ ...message, members: said }, sealing));
+
+        const reader = new StreamReader(secrets, ourStore.codec.readMembers);
         let read: PushPullMessage | undefined;
         for (let from = 0; from < bytes.length; from += pieceBytes) {
           read ??= reader.feed(bytes.slice(from, from + pieceBytes)) as PushPullMessage | undefined;

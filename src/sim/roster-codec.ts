@@ -1,0 +1,218 @@
+import { InvariantError } from "../base/errors.js";
+import type { Overlay } from "../base/overlay.js";
+import type { Bytes } from "../base/units.js";
+import type { MembershipRecord } from "../serf/membership-record.js";
+import type { SerfStateCodec } from "../serf/state-codec.js";
+import { defaultPushPullCodec, type PushPullCodec } from "../swim/push-pull-codec.js";
+import { type EncodedList, type ListChange, ListFinder } from "../wire/encoded-list.js";
+import { maxPushPullMembers } from "../wire/limits.js";
+import { maxLtime, Reader } from "../wire/msgpack-reader.js";
+import { writer } from "../wire/msgpack-writer.js";
+import { concat, noBytes } from "../wire/plain-bytes.js";
+import { decodeSerfMessage } from "../wire/serf-codec.js";
+import { type LamportTime, serfPushPullRows, serfPushPullType } from "../wire/serf-messages.js";
+import { memberState, pushPullHeader, readPushedMembers, sealStreamFrame } from "../wire/stream.js";
+import { encode, type FieldLayout, Struct } from "../wire/struct.js";
+import { messageTypes, type PushedMember } from "../wire/swim-messages.js";
+import { bounded } from "../wire/values.js";
+
+/*
+ * Push/pull codecs for nodes that share a roster.
+ *
+ * A push/pull lists every member, so encoding, decoding and merging it entry by entry would take
+ * most of the time in a simulation of thousands of nodes. These codecs encode the roster once. A
+ * sender splices its own changes into those bytes, and a receiver skips the entries that are
+ * identical to its own records, because merging them has no effect.
+ *
+ * A node must behave exactly as it does with the default codecs, and must send the same bytes.
+ * test/sim/push-pull-codecs.test.ts compares the two. Only `World.populate` installs these codecs;
+ * the seeded fault histories use the default ones.
+ */
+
+/** What a push/pull says of all members, at hand as bytes. */
+interface PreparedEntries {
+  /** The number of entries in {@link encoded}. */
+  readonly length: number;
+  /** In pieces, each of any length. */
+  encoded(): Bytes[];
+  /** Finds what need not be read, since it is what we hold. */
+  known(): ListFinder;
+}
+
+/** How the entries of one list follow from the records that a member holds. */
+interface Entries<Held> {
+  readonly list: EncodedList;
+  /** Where `name` is in the list; undefined if it is not. */
+  placeOf(name: string): number | undefined;
+  encode(record: Held, name: string): Bytes;
+  /** True if the list says the same of the member at `place`. */
+  isShared(record: Held, place: number): boolean;
+}
+
+/**
+ * The number of leading entries that are never skipped. `answerExchange` treats a list with a single
+ * member as the sign of a restarted peer, so a longer list must not shrink to that.
+ */
+const minEntriesRead = 2;
+
+/**
+ * Returns the SWIM codec of one node.
+ *
+ * After a join storm a node compares the length of each received list with its own member count
+ * (surge.ts). The codec therefore stops skipping entries once `hasAddedMembers` returns true.
+ */
+export function createRosterPushPullCodec(
+  states: PreparedEntries,
+  hasAddedMembers: () => boolean,
+): PushPullCodec {
+  return {
+    seal(message, sealing) {
+      if (message.include !== undefined) return defaultPushPullCodec.seal(message, sealing);
+      const { join, userState } = message;
+      const counts = { join, members: states.length, userStateBytes: userState.length };
+      const header = encode(pushPullHeader, counts, messageTypes.pushPull);
+      return sealStreamFrame(concat([header, ...states.encoded(), userState]), sealing);
+    },
+    *readMembers(input, count) {
+      if (count <= minEntriesRead || hasAddedMembers())
+        return yield* readPushedMembers(input, count);
+      const members = yield* readPushedMembers(input, minEntriesRead);
+      const known = states.known();
+      for (const { node } of members) known.noteRead(node);
+      let remaining = count - minEntriesRead;
+      while (remaining > 0) {
+        const skipped = known.find(input.bytes, input.position, remaining);
+        input.skip(skipped.size);
+        remaining -= skipped.count;
+        if (remaining === 0) break;
+        for (const member of yield* readPushedMembers(input, 1)) {
+          members.push(member);
+          known.noteRead(member.node);
+        }
+        remaining -= 1;
+      }
+      return members;
+    },
+  };
+}
+
+/** Returns the Serf codec of the node whose membership table is `membership`. */
+export function createRosterStateCodec(
+  ltimes: PreparedEntries,
+  membership: Overlay<MembershipRecord>,
+): SerfStateCodec {
+  return {
+    encode(state) {
+      // Encoding an entry resets the shared writer, so the entries must be encoded before the message.
+      const statusLtimes = { length: ltimes.length, pieces: ltimes.encoded() };
+      return encode(preparedState, { ...state, statusLtimes }, serfPushPullType);
+    },
+    decode(bytes) {
+      if (bytes[0] !== serfPushPullType) return decodeSerfMessage(bytes);
+      const layout = stateLayout<Map<string, LamportTime>>({
+        absent: new Map(),
+        write: unsupported,
+        read: (reader) => readChangedLtimes(reader, bytes, ltimes.known()),
+      });
+      const state = layout.read(new Reader(bytes, 1));
+      // Merging looks up the time of each member that has left. A skipped time equals our own.
+      for (const name of state.leftMembers) {
+        const record = membership.get(name);
+        if (record === undefined || state.statusLtimes.has(name)) continue;
+        state.statusLtimes.set(name, record.statusLtime);
+      }
+      return state;
+    },
+  };
+}
+
+/** The layout for sending Serf's state with status times that are already encoded. */
+const preparedState = stateLayout<{ length: number; pieces: readonly Bytes[] }>({
+  absent: { length: 0, pieces: [] },
+  write(output, ltimes) {
+    output.map(ltimes.length);
+    for (const piece of ltimes.pieces) output.raw(piece);
+  },
+  read: unsupported,
+});
+
+/** Returns the layout of Serf's push/pull with a different layout for the status times. */
+function stateLayout<Times>(times: FieldLayout<Times>) {
+  const [name] = serfPushPullRows.statusLtimes;
+  return new Struct({ ...serfPushPullRows, statusLtimes: [name, times] });
+}
+
+function unsupported(): never {
+  throw new InvariantError("this layout works in one direction only");
+}
+
+/** Reads the status times that differ from the receiver's own. `reader` must be reading `bytes`. */
+function readChangedLtimes(
+  reader: Reader,
+  bytes: Bytes,
+  known: ListFinder,
+): Map<string, LamportTime> {
+  const times = new Map<string, LamportTime>();
+  let remaining = bounded(reader.map(), maxPushPullMembers);
+  while (remaining > 0) {
+    const skipped = known.find(bytes, reader.position, remaining);
+    reader.position += skipped.size;
+    remaining -= skipped.count;
+    if (remaining === 0) break;
+    const name = reader.text();
+    times.set(name, reader.uint(maxLtime));
+    known.noteRead(name);
+    remaining -= 1;
+  }
+  return times;
+}
+
+/**
+ * What a member says of all others in a push/pull, and what it need not read of what they say: as long as
+ * no member believes anything else, both are one piece of memory and one comparison.
+ */
+export function sharedEntries<Held>(
+  records: Overlay<Held>,
+  entries: Entries<Held>,
+): PreparedEntries {
+  const { encode, isShared, list, placeOf } = entries;
+  const ownChanges = (): ListChange[] => {
+    const changes: ListChange[] = [];
+    for (const [name, record] of records.ownEntries()) {
+      const place = placeOf(name);
+      if (place === undefined || isShared(record, place)) continue;
+      changes.push({ place, bytes: encode(record, name) });
+    }
+    for (const name of records.goneNames()) {
+      changes.push({ place: placeOf(name) ?? 0, bytes: noBytes });
+    }
+    return changes.sort((one, other) => one.place - other.place);
+  };
+  return {
+    get length() {
+      return records.size;
+    },
+    encoded: () => {
+      const pieces = list.withChanges(ownChanges());
+      for (const [name, record] of records.ownEntries()) {
+        if (placeOf(name) === undefined) pieces.push(encode(record, name));
+      }
+      return pieces;
+    },
+    known: () => {
+      const changed = ownChanges().map(({ place }) => place);
+      return new ListFinder(list, placeOf, changed);
+    },
+  };
+}
+
+/** As a push/pull carries it. */
+export function encodeMemberState(member: PushedMember): Bytes {
+  return encode(memberState, member);
+}
+
+/** An entry of {@link SerfPushPull.statusLtimes}. */
+export function encodeStatusLtime(name: string, ltime: LamportTime): Bytes {
+  writer.begin().key(name).int(ltime);
+  return writer.take();
+}

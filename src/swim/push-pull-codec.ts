@@ -1,0 +1,39 @@
+import type { Bytes } from "../base/units.js";
+import {
+  type MemberListReader,
+  readPushedMembers,
+  type StreamSealing,
+  sealStream,
+} from "../wire/stream.js";
+import type { PushedMember } from "../wire/swim-messages.js";
+import { asPushed, type KnownMember } from "./member.js";
+
+/** A push/pull that has not been encoded yet. It is valid only until the member table changes. */
+export interface OutgoingPushPull {
+  readonly kind: "push-pull";
+  readonly join: boolean;
+  /** The whole member table. It can be iterated once. */
+  readonly members: Iterable<KnownMember>;
+  /** Selects the members to send. Undefined sends all of them. */
+  readonly include: ((member: KnownMember) => boolean) | undefined;
+  readonly userState: Bytes;
+}
+
+/** Converts between the member table and the bytes of a push/pull. */
+export interface PushPullCodec {
+  /** Returns the bytes to write to the stream. */
+  seal(message: OutgoingPushPull, sealing: StreamSealing): Bytes;
+  readonly readMembers: MemberListReader;
+}
+
+/** The codec that agents use. */
+export const defaultPushPullCodec: PushPullCodec = {
+  seal({ include, join, kind, members, userState }, sealing) {
+    const pushed: PushedMember[] = [];
+    for (const member of members) {
+      if (include === undefined || include(member)) pushed.push(asPushed(member));
+    }
+    return sealStream({ kind, join, members: pushed, userState }, sealing);
+  },
+  readMembers: readPushedMembers,
+};

@@ -1,0 +1,96 @@
+import { afterEach, describe, expect, test, vi } from "vitest";
+import { minutes, seconds } from "#base/units.js";
+import { Serf } from "#serf/serf.js";
+import { defaultStateCodec } from "#serf/state-codec.js";
+import { SerfRoster } from "#sim/roster.js";
+import { type NodeConfig, World } from "#sim/world.js";
+import { defaultPushPullCodec } from "#swim/push-pull-codec.js";
+import { History } from "./trial/history.js";
+import { drawPlan } from "./trial/plan.js";
+import { simulate } from "./trial/trial.js";
+
+afterEach(() => {
+  vi.restoreAllMocks();
+});
+
+test.for([1, 2, 3])(
+  "the fault history of seed %i uses the agent's tables and push/pull codecs",
+  (seed) => {
+    const seal = vi.spyOn(defaultPushPullCodec, "seal");
+    const readMembers = vi.spyOn(defaultPushPullCodec, "readMembers");
+    const encode = vi.spyOn(defaultStateCodec, "encode");
+    const decode = vi.spyOn(defaultStateCodec, "decode");
+    const nodesWithCustomStores: string[] = [];
+
+    const { failure } = simulate(drawPlan(seed), (config, host) => {
+      if (config.stores !== undefined) nodesWithCustomStores.push(config.name);
+      return new Serf(config, host);
+    });
+
+    expect(failure).toBeUndefined();
+    expect(nodesWithCustomStores).toEqual([]);
+    for (const spy of [seal, readMembers, encode, decode]) expect(spy).toHaveBeenCalled();
+  },
+);
+
+describe("nodes that share a roster behave identically with the roster's and the default codecs", () => {
+  const size = 12;
+
+  /** Crashes one node, lets another leave, and stalls a third until it has been declared dead. */
+  function failAndLeave(world: World): void {
+    world.crash(world.node(3));
+    world.pause(world.node(4));
+    const leaver = world.node(5).process;
+    leaver?.feed((now) => leaver.serf.leave(now, () => world.crash(world.node(5))));
+    world.run(minutes(1));
+    world.resume(world.node(4));
+  }
+
+  /** Joins enough nodes at once to trigger the extra push/pulls that follow a join storm. */
+  function joinStorm(world: World): void {
+    for (let index = 0; index < 6; index += 1) {
+      world.start(world.add(`new${index}`)).join([world.node(index)]);
+    }
+  }
+
+  /** Cuts off two nodes, so that both have private suspicions when they reconnect. */
+  function isolate(world: World): void {
+    for (const index of [1, 2]) world.block(world.node(index));
+    world.run(seconds(40));
+    for (const index of [1, 2]) world.unblock(world.node(index));
+  }
+
+  function digestOf(disturb: (world: World) => void, config: NodeConfig): string {
+    const history = new History();
+    const world = new World({ seed: 1, config, history });
+    world.populate(Array.from({ length: size }, (_, index) => `n${index}`));
+    world.run(seconds(5));
+    disturb(world);
+    world.run(minutes(2));
+    expect(world.total("pushPulls")).toBeGreaterThan(size);
+    return history.digest;
+  }
+
+  /** Keeps the shared tables, which determine the probe order, and replaces only the codecs. */
+  function useDefaultCodecs(): void {
+    const { stores } = SerfRoster.prototype;
+    vi.spyOn(SerfRoster.prototype, "stores").mockImplementation(function (this: SerfRoster) {
+      const shared = stores.call(this);
+      const swim = { ...shared.swim, codec: defaultPushPullCodec };
+      return { ...shared, swim, codec: defaultStateCodec };
+    });
+  }
+
+  describe.for([false, true])("compression=%s", (compression) => {
+    test.for([
+      { name: "failures and a leave", disturb: failAndLeave },
+      { name: "a join storm", disturb: joinStorm },
+      { name: "an isolation", disturb: isolate },
+    ])("$name", ({ disturb }) => {
+      const config = { compression, isolation: true };
+      const withRosterCodecs = digestOf(disturb, config);
+      useDefaultCodecs();
+      expect(digestOf(disturb, config)).toBe(withRosterCodecs);
+    });
+  });
+});
