@@ -1,10 +1,8 @@
 import { InvariantError } from "../base/errors.js";
-import type { Overlay } from "../base/overlay.js";
 import type { Bytes } from "../base/units.js";
 import type { MembershipRecord } from "../serf/membership-record.js";
 import type { SerfStateCodec } from "../serf/state-codec.js";
 import { defaultPushPullCodec, type PushPullCodec } from "../swim/push-pull-codec.js";
-import { type EncodedList, type ListChange, ListFinder } from "../wire/encoded-list.js";
 import { maxPushPullMembers } from "../wire/limits.js";
 import { maxLtime, Reader } from "../wire/msgpack-reader.js";
 import { writer } from "../wire/msgpack-writer.js";
@@ -15,6 +13,8 @@ import { memberState, pushPullHeader, readPushedMembers, sealStreamFrame } from 
 import { encode, type FieldLayout, Struct } from "../wire/struct.js";
 import { messageTypes, type PushedMember } from "../wire/swim-messages.js";
 import { bounded } from "../wire/values.js";
+import { type EncodedList, type ListChange, ListFinder } from "./encoded-list.js";
+import type { Overlay } from "./overlay.js";
 
 /*
  * Push/pull codecs for nodes that share a roster.

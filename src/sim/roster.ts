@@ -1,5 +1,4 @@
 import type { Address } from "../base/address.js";
-import { Overlay } from "../base/overlay.js";
 import type { Instant } from "../base/units.js";
 import type { SerfConfig, SerfStores } from "../serf/config.js";
 import type { LastTold } from "../serf/events.js";
@@ -7,7 +6,8 @@ import { type MembershipRecord, memberOf, versionsOf } from "../serf/membership-
 import { encodeOwnTags } from "../serf/tags.js";
 import { asPushed, type MemberRecord, type SwimMember } from "../swim/member.js";
 import type { MemberStore, Ring } from "../swim/member-store.js";
-import { EncodedList } from "../wire/encoded-list.js";
+import { EncodedList } from "./encoded-list.js";
+import { Overlay } from "./overlay.js";
 import {
   createRosterPushPullCodec,
   createRosterStateCodec,
