@@ -49,7 +49,7 @@ export function bundleLibrary(outdir) {
 export function bundleSimulator(outdir) {
   return build({
     ...programOptions,
-    entryPoints: ["src/simulate/worker.ts"],
+    entryPoints: ["src/sim/report/worker.ts"],
     outfile: `${outdir}/simulate/worker.js`,
   });
 }

@@ -16,7 +16,7 @@ const browserOptions = {
 export function bundleReportAssets(outdir) {
   return build({
     ...browserOptions,
-    entryPoints: ["src/simulate-page/page.ts", "src/simulate-page/page.css"],
+    entryPoints: ["src/sim/page/page.ts", "src/sim/page/page.css"],
     outdir: `${outdir}/simulate-page`,
     format: "iife",
     banner: { js: `/*\n${licenceNotice("node_modules/uplot")}*/` },

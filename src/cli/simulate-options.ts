@@ -1,6 +1,6 @@
 import { OperatorError } from "../base/errors.js";
 import { hours, type Millis, seconds } from "../base/units.js";
-import type { Job, ProfileName } from "../simulate/job.js";
+import type { Job, ProfileName } from "../sim/report/job.js";
 import { type Arguments, flags } from "./command.js";
 import { formatOption } from "./output.js";
 

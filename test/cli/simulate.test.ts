@@ -6,9 +6,9 @@ import { parseArguments } from "../../src/cli/argv.js";
 import { runCommandLine } from "../../src/cli/main.js";
 import { readJob, simulateOptions } from "../../src/cli/simulate-options.js";
 import { progressBar, StatusLine } from "../../src/cli/status-line.js";
-import type { Plot } from "../../src/simulate/plots.js";
-import { simulate as simulation } from "../../src/simulate/simulation.js";
-import { bytes, count, memory, range, time } from "../../src/simulate/units.js";
+import type { Plot } from "../../src/sim/report/plots.js";
+import { simulate as simulation } from "../../src/sim/report/simulation.js";
+import { bytes, count, memory, range, time } from "../../src/sim/report/units.js";
 import { FakeTerminal } from "./fake-terminal.js";
 import { bad, type Ran } from "./run-command.js";
 

@@ -3,7 +3,7 @@ import { SeededRandom } from "../../src/base/random.js";
 import { type Instant, minutes, seconds } from "../../src/base/units.js";
 import type { SeedPlan, SeedSource } from "../../src/serf/seeds.js";
 import { pauseOf, type SeedSearch } from "../../src/serf/seeds.js";
-import { World, type WorldNode } from "../../src/sim/world.js";
+import { World, type WorldNode } from "../../src/sim/engine/world.js";
 import { RecordedLog } from "../support/recorded-log.js";
 
 const interval = seconds(30);

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { intBelow, SeededRandom } from "../../src/base/random.js";
 import { seconds } from "../../src/base/units.js";
-import type { WorldNode } from "../../src/sim/world.js";
+import type { WorldNode } from "../../src/sim/engine/world.js";
 import { seeds } from "../support/seeds.js";
 import { BalancedWorld } from "./balanced-world.js";
 

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { SeededRandom } from "../../src/base/random.js";
-import { VirtualDisk } from "../../src/sim/disk.js";
+import { VirtualDisk } from "../../src/sim/engine/disk.js";
 
 const random = (): SeededRandom => new SeededRandom(1, 1);
 const clock = (ltime: number) => ({ kind: "clock", ltime }) as const;

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { seconds } from "../../src/base/units.js";
-import { World } from "../../src/sim/world.js";
+import { World } from "../../src/sim/engine/world.js";
 
 const nothing = new Uint8Array(0);
 

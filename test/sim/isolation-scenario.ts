@@ -1,6 +1,6 @@
 import { SeededRandom } from "../../src/base/random.js";
 import { type Millis, seconds } from "../../src/base/units.js";
-import type { Process } from "../../src/sim/process.js";
+import type { Process } from "../../src/sim/engine/process.js";
 import { profiles } from "../../src/swim/config.js";
 import { BalancedWorld } from "./balanced-world.js";
 

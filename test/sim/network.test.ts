@@ -5,7 +5,7 @@ import {
   Network,
   type NetworkFault,
   quietConditions,
-} from "../../src/sim/network.js";
+} from "../../src/sim/engine/network.js";
 
 function network(conditions: Partial<Conditions> = {}): Network {
   return new Network(new SeededRandom(1, 2), { ...quietConditions, ...conditions });

@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { Overlay } from "../../src/sim/overlay.js";
+import { Overlay } from "../../src/sim/engine/overlay.js";
 
 const name = fc.constantFrom("a", "b", "c", "d", "e");
 const change = fc.oneof(

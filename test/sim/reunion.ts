@@ -1,8 +1,8 @@
 import { intBelow, type Random, SeededRandom, shuffle } from "../../src/base/random.js";
 import { type Instant, type Millis, minutes, seconds } from "../../src/base/units.js";
 import type { SeedSource } from "../../src/serf/seeds.js";
-import { silent } from "../../src/sim/process.js";
-import { World, type WorldNode } from "../../src/sim/world.js";
+import { silent } from "../../src/sim/engine/process.js";
+import { World, type WorldNode } from "../../src/sim/engine/world.js";
 
 export interface ReunionReport {
   readonly members: number;

@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { SeededRandom } from "../../src/base/random.js";
-import { Roster } from "../../src/sim/roster.js";
+import { Roster } from "../../src/sim/engine/roster.js";
 import { asPushed, type MemberRecord } from "../../src/swim/member.js";
 import type { MemberStore } from "../../src/swim/member-store.js";
 import { Members } from "../../src/swim/members.js";

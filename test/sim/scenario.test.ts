@@ -1,9 +1,18 @@
 import { describe, expect, test } from "vitest";
 import { seconds } from "../../src/base/units.js";
-import { quietConditions } from "../../src/sim/network.js";
-import { curveOf, distributionOf, quantile, rangeOf } from "../../src/sim/scenario/quantiles.js";
-import { runScenario, type Scenario, type ScenarioReport } from "../../src/sim/scenario/run.js";
-import { summarise } from "../../src/sim/scenario/summary.js";
+import { quietConditions } from "../../src/sim/engine/network.js";
+import {
+  curveOf,
+  distributionOf,
+  quantile,
+  rangeOf,
+} from "../../src/sim/engine/scenario/quantiles.js";
+import {
+  runScenario,
+  type Scenario,
+  type ScenarioReport,
+} from "../../src/sim/engine/scenario/run.js";
+import { summarise } from "../../src/sim/engine/scenario/summary.js";
 import { profiles } from "../../src/swim/config.js";
 
 const plain: Scenario = {

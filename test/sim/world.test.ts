@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
 import { minutes, seconds } from "../../src/base/units.js";
 import type { SerfEvent } from "../../src/serf/events.js";
-import type { Process } from "../../src/sim/process.js";
-import { type StartOptions, World, type WorldNode } from "../../src/sim/world.js";
+import type { Process } from "../../src/sim/engine/process.js";
+import { type StartOptions, World, type WorldNode } from "../../src/sim/engine/world.js";
 
 /** Who was told what: `n1 member-failed n2`. */
 class Told {

@@ -12,9 +12,9 @@ import {
   type SnapshotRecord,
   type SnapshotState,
 } from "../../src/serf/snapshot.js";
-import { type NetworkFault, quietConditions } from "../../src/sim/network.js";
-import type { Process } from "../../src/sim/process.js";
-import { World, type WorldNode } from "../../src/sim/world.js";
+import { type NetworkFault, quietConditions } from "../../src/sim/engine/network.js";
+import type { Process } from "../../src/sim/engine/process.js";
+import { World, type WorldNode } from "../../src/sim/engine/world.js";
 import type { RemoteState } from "../../src/wire/swim-messages.js";
 import { RecordedLog } from "./recorded-log.js";
 

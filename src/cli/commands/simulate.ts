@@ -1,8 +1,8 @@
 import { shellWord } from "../../base/shell-words.js";
-import type { Job, JobProgress } from "../../simulate/job.js";
-import { simulate } from "../../simulate/simulation.js";
-import { tablesOf, toText } from "../../simulate/tables.js";
-import { count, share, time } from "../../simulate/units.js";
+import type { Job, JobProgress } from "../../sim/report/job.js";
+import { simulate } from "../../sim/report/simulation.js";
+import { tablesOf, toText } from "../../sim/report/tables.js";
+import { count, share, time } from "../../sim/report/units.js";
 import { UsageError } from "../argv.js";
 import type { Arguments, Command } from "../command.js";
 import { printer } from "../output.js";
@@ -42,7 +42,7 @@ export const simulateCommand: Command = {
     const writeReport =
       path === undefined
         ? undefined
-        : (await import("../../simulate/html.js")).reportWriter(path, pageAssets);
+        : (await import("../../sim/report/html.js")).reportWriter(path, pageAssets);
     const line = new StatusLine(terminal);
     const bar = progressBar(line);
     const show = ({ done, nodes, seed }: JobProgress) =>

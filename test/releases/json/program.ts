@@ -20,7 +20,7 @@ export function withProgram<Result>(root: string, use: (program: Program) => Res
     extends: "./tsconfig.base.json",
     compilerOptions: { composite: false, incremental: false, noEmit: true, types: ["node"] },
     include: ["src/**/*.ts"],
-    exclude: ["src/page", "src/simulate-page", "src/demo", "src/kit"],
+    exclude: ["src/page", "src/sim/page", "src/demo", "src/kit"],
   });
   // The configuration exists only in memory. `undefined` makes the compiler use the real file system.
   const fs = { readFile: (path: string) => (path === configPath ? config : undefined) };

@@ -1,6 +1,6 @@
 import { Worker } from "node:worker_threads";
-import { OperatorError } from "../base/errors.js";
-import { systemCode } from "../base/system-texts.js";
+import { OperatorError } from "../../base/errors.js";
+import { systemCode } from "../../base/system-texts.js";
 import type { Job, JobProgress, SizeResult, WorkerMessage } from "./job.js";
 import { memory } from "./units.js";
 

@@ -1,14 +1,14 @@
-import type { Address } from "../base/address.js";
-import { assert } from "../base/errors.js";
-import type { Log } from "../base/log.js";
-import type { Random } from "../base/random.js";
-import type { TimerCallback } from "../base/timers.js";
-import type { Bytes, Instant } from "../base/units.js";
-import type { SerfConfig } from "../serf/config.js";
-import type { SerfOutput } from "../serf/events.js";
-import { Serf } from "../serf/serf.js";
-import type { SnapshotState } from "../serf/snapshot.js";
-import type { JoinResult } from "../swim/join.js";
+import type { Address } from "../../base/address.js";
+import { assert } from "../../base/errors.js";
+import type { Log } from "../../base/log.js";
+import type { Random } from "../../base/random.js";
+import type { TimerCallback } from "../../base/timers.js";
+import type { Bytes, Instant } from "../../base/units.js";
+import type { SerfConfig } from "../../serf/config.js";
+import type { SerfOutput } from "../../serf/events.js";
+import { Serf } from "../../serf/serf.js";
+import type { SnapshotState } from "../../serf/snapshot.js";
+import type { JoinResult } from "../../swim/join.js";
 
 /** What a process that does not read can have waiting; what comes then is dropped (Linux: rmem_max). */
 const socketBufferBytes = 212_992;

@@ -1,4 +1,4 @@
-import type { Address } from "../base/address.js";
+import type { Address } from "../../base/address.js";
 import { VirtualDisk } from "./disk.js";
 import type { Process } from "./process.js";
 

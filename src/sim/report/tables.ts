@@ -1,4 +1,4 @@
-import type { DetectionSummary, SpreadSummary } from "../sim/scenario/summary.js";
+import type { DetectionSummary, SpreadSummary } from "../engine/scenario/summary.js";
 import type { SizeResult } from "./job.js";
 import { bytes, count, digits, memory, none, range, time } from "./units.js";
 

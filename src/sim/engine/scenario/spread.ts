@@ -1,4 +1,4 @@
-import type { Instant } from "../../base/units.js";
+import type { Instant } from "../../../base/units.js";
 import { curveOf, quantile, sumOf } from "./quantiles.js";
 
 export type SpreadReport = ReturnType<Spread["report"]>;

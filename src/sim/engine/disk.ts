@@ -1,5 +1,5 @@
-import { intBelow, type Random } from "../base/random.js";
-import type { Instant, Millis } from "../base/units.js";
+import { intBelow, type Random } from "../../base/random.js";
+import type { Instant, Millis } from "../../base/units.js";
 import {
   compactionBytes,
   compactSnapshot,
@@ -7,7 +7,7 @@ import {
   type Replay,
   replaySnapshot,
   type SnapshotRecord,
-} from "../serf/snapshot.js";
+} from "../../serf/snapshot.js";
 
 /** As the agent's snapshot file: lines wait so long at most. */
 const flushInterval: Millis = 500;

@@ -1,10 +1,10 @@
-import { assert } from "../../base/errors.js";
-import { intBelow, type Random, SeededRandom, shuffle } from "../../base/random.js";
-import { type Instant, type Millis, seconds } from "../../base/units.js";
-import type { Serf } from "../../serf/serf.js";
-import type { Timing } from "../../swim/config.js";
-import { minSuspicion } from "../../swim/scaling.js";
-import { encodeText } from "../../wire/text.js";
+import { assert } from "../../../base/errors.js";
+import { intBelow, type Random, SeededRandom, shuffle } from "../../../base/random.js";
+import { type Instant, type Millis, seconds } from "../../../base/units.js";
+import type { Serf } from "../../../serf/serf.js";
+import type { Timing } from "../../../swim/config.js";
+import { minSuspicion } from "../../../swim/scaling.js";
+import { encodeText } from "../../../wire/text.js";
 import type { Conditions } from "../network.js";
 import type { Process } from "../process.js";
 import { World, type WorldNode } from "../world.js";

@@ -1,7 +1,7 @@
-import type { Millis } from "../base/units.js";
-import type { Scenario } from "../sim/scenario/run.js";
-import type { SizeSummary } from "../sim/scenario/summary.js";
-import type { profiles } from "../swim/config.js";
+import type { Millis } from "../../base/units.js";
+import type { profiles } from "../../swim/config.js";
+import type { Scenario } from "../engine/scenario/run.js";
+import type { SizeSummary } from "../engine/scenario/summary.js";
 
 export type ProfileName = keyof typeof profiles;
 

@@ -1,11 +1,11 @@
-import type { Address } from "../base/address.js";
-import type { Instant } from "../base/units.js";
-import type { SerfConfig, SerfStores } from "../serf/config.js";
-import type { LastTold } from "../serf/events.js";
-import { type MembershipRecord, memberOf, versionsOf } from "../serf/membership-record.js";
-import { encodeOwnTags } from "../serf/tags.js";
-import { asPushed, type MemberRecord, type SwimMember } from "../swim/member.js";
-import type { MemberStore, Ring } from "../swim/member-store.js";
+import type { Address } from "../../base/address.js";
+import type { Instant } from "../../base/units.js";
+import type { SerfConfig, SerfStores } from "../../serf/config.js";
+import type { LastTold } from "../../serf/events.js";
+import { type MembershipRecord, memberOf, versionsOf } from "../../serf/membership-record.js";
+import { encodeOwnTags } from "../../serf/tags.js";
+import { asPushed, type MemberRecord, type SwimMember } from "../../swim/member.js";
+import type { MemberStore, Ring } from "../../swim/member-store.js";
 import { EncodedList } from "./encoded-list.js";
 import { Overlay } from "./overlay.js";
 import {

@@ -8,8 +8,8 @@ import {
   writeFileSync,
 } from "node:fs";
 import { dirname } from "node:path";
-import { OperatorError, reasonOf } from "../base/errors.js";
-import type { DetectionSummary } from "../sim/scenario/summary.js";
+import { OperatorError, reasonOf } from "../../base/errors.js";
+import type { DetectionSummary } from "../engine/scenario/summary.js";
 import type { SizeResult } from "./job.js";
 import { type Plot, plotsOf } from "./plots.js";
 import type { ReportTable } from "./tables.js";

@@ -1,4 +1,4 @@
-import type { Instant, Millis } from "../../base/units.js";
+import type { Instant, Millis } from "../../../base/units.js";
 import type { World } from "../world.js";
 
 /** What IPv4 and UDP put around each packet. */

@@ -1,4 +1,4 @@
-import type { RecordMap } from "../base/record-map.js";
+import type { RecordMap } from "../../base/record-map.js";
 
 /**
  * A map that begins with the entries of another one, which it shares and never changes: it takes memory

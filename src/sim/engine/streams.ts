@@ -1,8 +1,8 @@
-import { type Address, formatAddress } from "../base/address.js";
-import { assert } from "../base/errors.js";
-import { intBelow, type Random } from "../base/random.js";
-import type { Bytes, Instant, Millis } from "../base/units.js";
-import type { StreamId } from "../swim/host.js";
+import { type Address, formatAddress } from "../../base/address.js";
+import { assert } from "../../base/errors.js";
+import { intBelow, type Random } from "../../base/random.js";
+import type { Bytes, Instant, Millis } from "../../base/units.js";
+import type { StreamId } from "../../swim/host.js";
 import type { Hosts } from "./hosts.js";
 import type { Network } from "./network.js";
 import type { Process } from "./process.js";

@@ -1,5 +1,5 @@
-import { intBelow, type Random } from "../base/random.js";
-import type { Bytes, Instant, Millis } from "../base/units.js";
+import { intBelow, type Random } from "../../base/random.js";
+import type { Bytes, Instant, Millis } from "../../base/units.js";
 
 /** How the network is while nothing is wrong with it. */
 export interface Conditions {

@@ -1,5 +1,5 @@
-import type { Millis } from "../base/units.js";
-import type { Range } from "../sim/scenario/quantiles.js";
+import type { Millis } from "../../base/units.js";
+import type { Range } from "../engine/scenario/quantiles.js";
 
 /** What stands for a figure that there is none of. */
 export const none = "–";

@@ -1,18 +1,23 @@
-import { InvariantError } from "../base/errors.js";
-import type { Bytes } from "../base/units.js";
-import type { MembershipRecord } from "../serf/membership-record.js";
-import type { SerfStateCodec } from "../serf/state-codec.js";
-import { defaultPushPullCodec, type PushPullCodec } from "../swim/push-pull-codec.js";
-import { maxPushPullMembers } from "../wire/limits.js";
-import { maxLtime, Reader } from "../wire/msgpack-reader.js";
-import { writer } from "../wire/msgpack-writer.js";
-import { concat, noBytes } from "../wire/plain-bytes.js";
-import { decodeSerfMessage } from "../wire/serf-codec.js";
-import { type LamportTime, serfPushPullRows, serfPushPullType } from "../wire/serf-messages.js";
-import { memberState, pushPullHeader, readPushedMembers, sealStreamFrame } from "../wire/stream.js";
-import { encode, type FieldLayout, Struct } from "../wire/struct.js";
-import { messageTypes, type PushedMember } from "../wire/swim-messages.js";
-import { bounded } from "../wire/values.js";
+import { InvariantError } from "../../base/errors.js";
+import type { Bytes } from "../../base/units.js";
+import type { MembershipRecord } from "../../serf/membership-record.js";
+import type { SerfStateCodec } from "../../serf/state-codec.js";
+import { defaultPushPullCodec, type PushPullCodec } from "../../swim/push-pull-codec.js";
+import { maxPushPullMembers } from "../../wire/limits.js";
+import { maxLtime, Reader } from "../../wire/msgpack-reader.js";
+import { writer } from "../../wire/msgpack-writer.js";
+import { concat, noBytes } from "../../wire/plain-bytes.js";
+import { decodeSerfMessage } from "../../wire/serf-codec.js";
+import { type LamportTime, serfPushPullRows, serfPushPullType } from "../../wire/serf-messages.js";
+import {
+  memberState,
+  pushPullHeader,
+  readPushedMembers,
+  sealStreamFrame,
+} from "../../wire/stream.js";
+import { encode, type FieldLayout, Struct } from "../../wire/struct.js";
+import { messageTypes, type PushedMember } from "../../wire/swim-messages.js";
+import { bounded } from "../../wire/values.js";
 import { type EncodedList, type ListChange, ListFinder } from "./encoded-list.js";
 import type { Overlay } from "./overlay.js";
 

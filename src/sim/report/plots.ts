@@ -1,4 +1,4 @@
-import type { Curve } from "../sim/scenario/quantiles.js";
+import type { Curve } from "../engine/scenario/quantiles.js";
 import type { SizeResult } from "./job.js";
 import { count } from "./units.js";
 

@@ -1,5 +1,5 @@
-import type { Instant, Millis } from "../../base/units.js";
-import type { SerfEvent } from "../../serf/events.js";
+import type { Instant, Millis } from "../../../base/units.js";
+import type { SerfEvent } from "../../../serf/events.js";
 import type { Process } from "../process.js";
 import type { Observer, World } from "../world.js";
 import { Spread } from "./spread.js";

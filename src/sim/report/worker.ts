@@ -1,9 +1,9 @@
 import { parentPort, workerData } from "node:worker_threads";
-import { assert } from "../base/errors.js";
-import { sumOf } from "../sim/scenario/quantiles.js";
-import { runScenario, type ScenarioReport } from "../sim/scenario/run.js";
-import { summarise } from "../sim/scenario/summary.js";
-import { profiles } from "../swim/config.js";
+import { assert } from "../../base/errors.js";
+import { profiles } from "../../swim/config.js";
+import { sumOf } from "../engine/scenario/quantiles.js";
+import { runScenario, type ScenarioReport } from "../engine/scenario/run.js";
+import { summarise } from "../engine/scenario/summary.js";
 import type { Job, Size, SizeResult, WorkerMessage } from "./job.js";
 
 /** How often the worker tells how far it is, in milliseconds of real time. */

@@ -1,6 +1,6 @@
-import { firstIndex } from "../base/collections.js";
-import type { Bytes } from "../base/units.js";
-import { concat, sameContents } from "../wire/plain-bytes.js";
+import { firstIndex } from "../../base/collections.js";
+import type { Bytes } from "../../base/units.js";
+import { concat, sameContents } from "../../wire/plain-bytes.js";
 
 /**
  * Values as they are encoded, one behind the other, which many members have alike: they are encoded once,

@@ -1,5 +1,5 @@
 import uPlot from "uplot";
-import type { Axis, Plot, Series } from "../simulate/plots.js";
+import type { Axis, Plot, Series } from "../report/plots.js";
 
 /** A series with its colour in the scheme that is shown. */
 type StrokedSeries = Series & { readonly stroke: string };
