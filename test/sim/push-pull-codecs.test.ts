@@ -1,10 +1,14 @@
 import { afterEach, describe, expect, test, vi } from "vitest";
 import { minutes, seconds } from "#base/units.js";
+import { serfDefaults } from "#serf/config.js";
 import { Serf } from "#serf/serf.js";
 import { defaultStateCodec } from "#serf/state-codec.js";
 import { SerfRoster } from "#sim/roster.js";
 import { type NodeConfig, World } from "#sim/world.js";
 import { defaultPushPullCodec } from "#swim/push-pull-codec.js";
+import { noBytes } from "#wire/plain-bytes.js";
+import { StreamReader } from "#wire/stream.js";
+import { address } from "../support/swim-host.js";
 import { History } from "./trial/history.js";
 import { drawPlan } from "./trial/plan.js";
 import { simulate } from "./trial/trial.js";
@@ -92,5 +96,37 @@ describe("nodes that share a roster behave identically with the roster's and the
       useDefaultCodecs();
       expect(digestOf(disturb, config)).toBe(withRosterCodecs);
     });
+  });
+});
+
+describe("a node that receives a push/pull identical to its own state", () => {
+  const members = ["a", "b", "c", "d"].map((name) => ({ name, address: address("10.0.0.1:1") }));
+  const roster = new SerfRoster(members, { ...serfDefaults, tags: new Map() }, 0);
+
+  test("reads the first two members and skips the rest", () => {
+    const { codec, records } = roster.stores().swim;
+    const secrets = { keyring: undefined, label: "", dialled: true };
+    const bytes = codec.seal(
+      {
+        kind: "push-pull",
+        join: false,
+        members: records.values(),
+        include: undefined,
+        userState: noBytes,
+      },
+      { ...secrets, compression: false, nonce: () => noBytes },
+    );
+    const message = new StreamReader(secrets, codec.readMembers).feed(bytes);
+    expect(message).toMatchObject({ members: [{ node: "a" }, { node: "b" }] });
+  });
+
+  test("keeps the status times of members that have left and skips the rest", () => {
+    const { codec, membership } = roster.stores();
+    const clocks = { ltime: 5, eventLtime: 1, queryLtime: 1 };
+    const bytes = codec.encode(
+      { kind: "push-pull", ...clocks, leftMembers: ["c"], events: [] },
+      membership.values(),
+    );
+    expect(codec.decode(bytes)).toHaveProperty("statusLtimes", new Map([["c", 3]]));
   });
 });
