@@ -1,6 +1,6 @@
 import { formatAddress } from "../base/address.js";
 import { deferred } from "../base/deferred.js";
-import { asFault, introduce, withPrefix } from "../base/errors.js";
+import { asFault, introduce, type OperatorError, withPrefix } from "../base/errors.js";
 import type { Warn } from "../base/trailing-data.js";
 import { type Millis, seconds } from "../base/units.js";
 import { Agent } from "./agent.js";
@@ -30,7 +30,7 @@ type AgentEnd = "left" | "stopped" | "failed";
 const leaveLimit: Millis = seconds(3);
 
 /** How the start fails where the ports of gossip or RPC are taken, mostly by another agent. */
-const agentPortTaken = /^(Failed to start the|Error starting RPC) .*: address already in use$/;
+const agentPortTaken = "GOSSIPD_ERR_AGENT_ADDRESS_IN_USE";
 const portsAdvice =
   "Another agent may run here. Give this one ports of its own: -bind 127.0.0.1:7947 -rpc-addr 127.0.0.1:7374";
 
@@ -105,7 +105,7 @@ class AgentRun {
 
   /** Starts the agent, waits for the outcome, stops the agent, and resolves with the exit code. */
   async run(make: CompanionMaker | undefined): Promise<number> {
-    this.#start(make).catch((thrown: unknown) => this.#refuseStart(asFault(thrown).message));
+    this.#start(make).catch((thrown: unknown) => this.#refuseStart(asFault(thrown)));
     const outcome = await this.#outcome.promise;
     const agent = this.#agent;
     await agent?.stop();
@@ -175,9 +175,9 @@ class AgentRun {
     this.#syslog = syslog;
   }
 
-  #refuseStart(message: string): void {
+  #refuseStart({ code, message }: OperatorError): void {
     this.#say(message);
-    if (agentPortTaken.test(message)) this.#say(portsAdvice);
+    if (code === agentPortTaken) this.#say(portsAdvice);
     if (this.#agent?.isLeaving !== true) this.#end("failed");
   }
 

@@ -4,11 +4,80 @@ export class InvariantError extends Error {
 }
 
 /**
+ * Identifies the kind of an {@link OperatorError}. Codes are stable across releases, but messages
+ * are not, so branch on the code. Later releases may add codes.
+ */
+export type OperatorErrorCode =
+  /** The default, for a failure that has no more specific code. */
+  | "GOSSIPD_ERR_FAILED"
+  /** An argument or option is unknown, has the wrong type or is out of range. */
+  | "GOSSIPD_ERR_INVALID_ARGUMENT"
+  /** A setting, or a file that it names, is invalid or unreadable. */
+  | "GOSSIPD_ERR_INVALID_CONFIG"
+  /** A member filter is not a valid regular expression. */
+  | "GOSSIPD_ERR_INVALID_FILTER"
+  /** A user event, query, query response or tag set exceeds its size limit. */
+  | "GOSSIPD_ERR_TOO_LARGE"
+  /** The gossip or RPC address is in use, usually by another agent. */
+  | "GOSSIPD_ERR_AGENT_ADDRESS_IN_USE"
+  /** The HTTP or DNS address is in use. */
+  | "GOSSIPD_ERR_ADDRESS_IN_USE"
+  /** A listener could not be started for another reason. */
+  | "GOSSIPD_ERR_LISTEN_FAILED"
+  /** The operating system denied access to a port or socket. */
+  | "GOSSIPD_ERR_PERMISSION_DENIED"
+  /** A host name could not be resolved. */
+  | "GOSSIPD_ERR_HOST_NOT_FOUND"
+  /** Nothing listens at the RPC address. */
+  | "GOSSIPD_ERR_CONNECTION_REFUSED"
+  /** The RPC address could not be reached for another reason. */
+  | "GOSSIPD_ERR_CONNECT_FAILED"
+  /** The RPC connection was closed or lost. */
+  | "GOSSIPD_ERR_CONNECTION_CLOSED"
+  /** The agent did not accept the RPC connection or respond in time. */
+  | "GOSSIPD_ERR_TIMEOUT"
+  /** The peer sent data that is not a valid RPC response. */
+  | "GOSSIPD_ERR_PROTOCOL"
+  /** The agent requires an RPC auth token and none was sent. */
+  | "GOSSIPD_ERR_AUTH_REQUIRED"
+  /** The agent rejected the RPC auth token. */
+  | "GOSSIPD_ERR_AUTH_INVALID"
+  /** The agent is Serf or an older gossipd and does not support the request. */
+  | "GOSSIPD_ERR_UNSUPPORTED"
+  /** None of the given addresses could be joined. */
+  | "GOSSIPD_ERR_JOIN_FAILED"
+  /** The query is past its deadline or is no longer pending. */
+  | "GOSSIPD_ERR_QUERY_EXPIRED"
+  /** A keyring operation failed. The error is a `KeyError` with a `report`. */
+  | "GOSSIPD_ERR_KEY_OPERATION_FAILED"
+  /** The embedded agent has stopped or left the cluster. */
+  | "GOSSIPD_ERR_AGENT_STOPPED";
+
+export interface OperatorErrorOptions {
+  readonly cause?: unknown;
+  /** Defaults to the code of `cause` if that is an OperatorError, otherwise to `GOSSIPD_ERR_FAILED`. */
+  readonly code?: OperatorErrorCode | undefined;
+}
+
+/**
  * The operator's to mend: one line that names the option, file or address, what was found there
  * and what would be right. Shown without a stack; the exit code is 1.
  */
 export class OperatorError extends Error {
   override readonly name = "OperatorError";
+  readonly code: OperatorErrorCode;
+
+  constructor(message?: string, options?: OperatorErrorOptions) {
+    super(message, options);
+    const inherited = options?.cause instanceof OperatorError ? options.cause.code : undefined;
+    this.code = options?.code ?? inherited ?? "GOSSIPD_ERR_FAILED";
+  }
+}
+
+/** Returns `error` if it has a specific code, otherwise an error with the same message and `code`. */
+export function withFallbackCode(error: OperatorError, code: OperatorErrorCode): OperatorError {
+  if (error.code !== "GOSSIPD_ERR_FAILED" || code === error.code) return error;
+  return new OperatorError(error.message, { cause: error, code });
 }
 
 /** What a caught value says, for a log line or an error text. */

@@ -1,4 +1,4 @@
-import { reasonOf } from "./errors.js";
+import { OperatorError, type OperatorErrorCode, reasonOf } from "./errors.js";
 
 /** What Go, and so Serf's users and their scripts, call the errors of the system. */
 const goTexts: Readonly<Record<string, string>> = {
@@ -37,6 +37,8 @@ export function systemText(code: string): string | undefined {
 
 /** `ENOENT` and the like; undefined if `thrown` is no error of the system. */
 export function systemCode(thrown: unknown): string | undefined {
+  // An OperatorError has a `code` too, but it is not an errno name.
+  if (thrown instanceof OperatorError) return undefined;
   const code = thrown instanceof Error && "code" in thrown ? thrown.code : undefined;
   return typeof code === "string" ? code : undefined;
 }
@@ -44,4 +46,11 @@ export function systemCode(thrown: unknown): string | undefined {
 /** Why the system refused something, in Go's words if there are any; of other errors the message. */
 export function systemFault(thrown: unknown): string {
   return systemText(systemCode(thrown) ?? "") ?? reasonOf(thrown);
+}
+
+/** Classifies the system error of a failed `listen` or `bind` call. */
+export function listenErrorCode(thrown: unknown): OperatorErrorCode {
+  const code = systemCode(thrown);
+  if (code === "EADDRINUSE") return "GOSSIPD_ERR_ADDRESS_IN_USE";
+  return code === "EACCES" ? "GOSSIPD_ERR_PERMISSION_DENIED" : "GOSSIPD_ERR_LISTEN_FAILED";
 }

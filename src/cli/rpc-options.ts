@@ -27,7 +27,7 @@ class NoAgentError extends OperatorError {
   readonly advice: string;
 
   constructor(message: string, address: string, program: string) {
-    super(message);
+    super(message, { code: "GOSSIPD_ERR_CONNECTION_REFUSED" });
     this.advice = `No agent runs at ${address}. Start one with "${program} agent", or say where it is: -rpc-addr HOST:PORT\n`;
   }
 }
@@ -69,7 +69,7 @@ export async function connectAgent(
     return await RpcClient.connect({ host, port, authKey, timeouts });
   } catch (thrown) {
     const fault = prefixed(connectFailure, thrown);
-    if (!fault.message.endsWith("connection refused")) throw fault;
+    if (fault.code !== "GOSSIPD_ERR_CONNECTION_REFUSED") throw fault;
     throw new NoAgentError(fault.message, formatHostPort(host, port), program);
   }
 }

@@ -69,7 +69,11 @@ export function examineAgent(examination: Examination, reached: Contact | Operat
   return findings.all;
 }
 
-function explainUnreached({ message }: Error, examination: Examination, findings: Findings): Found {
+function explainUnreached(
+  { code, message }: OperatorError,
+  examination: Examination,
+  findings: Findings,
+): Found {
   const { plan, proxyConfigs, services, wrongAddress } = examination;
   // An operator who asks for services alone may well have no agent.
   const mayLack = plan.isGiven || (services.length > 0 && proxyConfigs.length === 0);
@@ -78,7 +82,7 @@ function explainUnreached({ message }: Error, examination: Examination, findings
     const details = { remedy: "set it to HOST:PORT, or unset it" };
     return mayLack ? variable.warn(message, details) : variable.fail(message, details);
   }
-  if (/auth/i.test(message)) {
+  if (code === "GOSSIPD_ERR_AUTH_REQUIRED" || code === "GOSSIPD_ERR_AUTH_INVALID") {
     return findings.fail(`it refuses us: ${message}`, {
       cause: "it was started with rpc_auth",
       remedy: "give its token: -rpc-auth TOKEN, or SERF_RPC_AUTH",

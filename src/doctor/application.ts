@@ -1,4 +1,5 @@
 import { basename } from "node:path";
+import { classifyExit } from "../base/application-exit.js";
 import { firstCommand } from "../base/shell-words.js";
 import type { ApplicationCheck, ApplicationState } from "../observe/setup.js";
 import { listenersOf, portStateOf } from "../system/listeners.js";
@@ -51,10 +52,11 @@ function tellEnd(state: ApplicationState, isExplained: boolean, findings: Findin
 }
 
 function causeOfEnd(lastEnd: string): string | undefined {
-  if (/SIGKILL|status 137/.test(lastEnd)) {
+  const exit = classifyExit(lastEnd);
+  if (exit === "killed") {
     return "it was killed, mostly because it took more memory than it may";
   }
-  return /SIGSEGV|SIGABRT|SIGBUS|status 13[49]/.test(lastEnd) ? "it crashed" : undefined;
+  return exit === "crashed" ? "it crashed" : undefined;
 }
 
 async function examineListening(

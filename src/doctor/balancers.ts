@@ -138,7 +138,7 @@ async function examinePool(
   const found = [...candidates.byKey.values()];
   const ready = found.filter(({ wish }) => wish === "ready");
   for (const { node, reason } of candidates.refused.slice(0, 10)) {
-    const remedy = /\bport\b/.test(reason)
+    const remedy = candidates.portRejections.has(node)
       ? `on ${node}: gossipd tags -set ${pool.portTag}=PORT, or give the pool "port": PORT`
       : `on ${node}: correct its name, address or tags (gossipd members shows them)`;
     findings.fail(`member ${node} becomes no server: ${reason}`, { remedy });

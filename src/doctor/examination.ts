@@ -33,6 +33,15 @@ export interface Diagnosis {
 /** Something that is looked at beside others, and what it is called if it is not finished in time. */
 export type ExaminedPart = readonly [title: string, findings: Found | Promise<Found>];
 
+/** A configuration error, with the facts that determine the suggested fix. */
+export interface ConfigProblem {
+  readonly line: string;
+  /** The file that contains the invalid value, if known. */
+  readonly file: string | undefined;
+  /** True if the encryption key or the keyring file is invalid. */
+  readonly isKeyError: boolean;
+}
+
 /** What an agent would be started with, and what only the agent's own code can make of it. */
 export interface PlannedAgent extends SeedDeps {
   /** Whether flags, files or variables say anything of the agent but where it takes commands. */
@@ -40,7 +49,7 @@ export interface PlannedAgent extends SeedDeps {
   /** A command with the flags that were given, to be typed again; those of a secret are not repeated. */
   withFlags(command: string): string;
   /** Of the configuration; a line each. */
-  readonly faults: readonly string[];
+  readonly faults: readonly ConfigProblem[];
   readonly warnings: readonly string[];
   /** Where it takes commands, as its clients write it; undefined: that was not said. */
   readonly rpc: HostPort | undefined;

@@ -5,6 +5,7 @@ import { type Contact, examineAgent, reachAgent } from "./agent-contact.js";
 import { examineApplication } from "./application.js";
 import { examineCluster } from "./cluster.js";
 import {
+  type ConfigProblem,
   type Diagnosis,
   defaultRpc,
   type Examination,
@@ -117,18 +118,18 @@ function* clusterParts(contact: Contact): Generator<ExaminedPart> {
 function examineConfig({ faults, isGiven, warnings, withFlags }: PlannedAgent): Found {
   const findings = new Findings("config", "configuration of the agent");
   const show = withFlags("gossipd config show");
-  for (const line of faults) findings.fail(line, { remedy: remedyOfConfig(line, show) });
+  for (const problem of faults) {
+    findings.fail(problem.line, { remedy: remedyOfConfig(problem, show) });
+  }
   for (const line of warnings) findings.warn(line.replace(/^Warning: /, ""));
   if (isGiven || findings.hasFaults) return findings.orOk("is valid");
   return findings.skip("none was given: -config-file or flags of the agent");
 }
 
 /** A fault of a configuration says itself what would be right, and mostly where. */
-function remedyOfConfig(line: string, show: string): readonly string[] {
-  const key = /key|keyring/i.test(line) && /encrypt|keyring/i.test(line);
-  const file = /\(file ([^,)]+)/.exec(line)?.[1] ?? /^(\S+\.json):/.exec(line)?.[1];
+function remedyOfConfig({ file, isKeyError }: ConfigProblem, show: string): readonly string[] {
   return [
-    ...(key ? ["a key that is one: gossipd keygen, the same on all members"] : []),
+    ...(isKeyError ? ["a key that is one: gossipd keygen, the same on all members"] : []),
     file === undefined
       ? `correct it; where each value comes from: ${show}`
       : `correct it in ${file}, then: gossipd config check -config-file ${pathWord(file)}`,

@@ -83,8 +83,8 @@ async function askWorker(look: ProcessLook, path: string): Promise<Found> {
   const { parsed, running } = look;
   const answers = await new RuntimeSocket(path, socketTimeout).ask(["show stat"]).catch(asFault);
   if (answers instanceof Error) {
-    const { message } = answers;
-    if (/permission denied/.test(message)) {
+    const { code, message } = answers;
+    if (code === "GOSSIPD_ERR_PERMISSION_DENIED") {
       return running.skip(message, { remedy: "run this as the user of HAProxy, or as root" });
     }
     return running.fail(`HAProxy does not answer: ${message}`, {

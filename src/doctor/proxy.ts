@@ -1,4 +1,4 @@
-import { asFault, attempt } from "../base/errors.js";
+import { asFault, attempt, type OperatorError } from "../base/errors.js";
 import { readAnyText } from "../files/read-text.js";
 import { Findings, type Found } from "./finding.js";
 import { inspectHaproxy } from "./haproxy.js";
@@ -46,8 +46,8 @@ export async function examineProxy(question: ProxyQuestion, deps: ServerDeps): P
   program.orOk(`is at ${binary}`);
   if (!isThere) return [...program.all, ...config.all];
   if (binary !== undefined) {
-    const refusal = await inspection.check(binary).catch((thrown) => asFault(thrown).message);
-    if (refusal) config.fail(refusal, explainRefusal(refusal, binary, text, question));
+    const refusal = await inspection.check(binary).catch(asFault);
+    if (refusal) config.fail(refusal.message, explainRefusal(refusal, binary, text, question));
   }
   examineMarkers(inspection, text, question, config);
   config.orOk(`${title} accepts it`);
@@ -88,14 +88,20 @@ async function examineGroups(
   return [...examined.flat(), ...pools];
 }
 
-function explainRefusal(words: string, binary: string, text: string, question: ProxyQuestion) {
+function explainRefusal(
+  { code, message: words }: OperatorError,
+  binary: string,
+  text: string,
+  question: ProxyQuestion,
+) {
   const { file, proxy } = question;
   const { checker, line: named, mend, title } = kinds[proxy.kind];
   const number = Number(named.exec(words)?.[1]);
   const line = text.split("\n")[number - 1]?.trim();
-  const cause = /could not resolve address/.test(words)
-    ? "a name that nobody knows keeps HAProxy from starting; write addresses, or: init-addr last,libc,none"
-    : `until that is right ${title} starts with nothing, and a running one keeps what it had`;
+  const cause =
+    code === "GOSSIPD_ERR_HOST_NOT_FOUND"
+      ? "a name that nobody knows keeps HAProxy from starting; write addresses, or: init-addr last,libc,none"
+      : `until that is right ${title} starts with nothing, and a running one keeps what it had`;
   const change = line ? [`${mend} line ${number} of ${file}: ${line.slice(0, 120)}`] : [];
   return { cause, remedy: [...change, `then: ${binary} ${checker} ${proxy.mainFile || file}`] };
 }

@@ -26,8 +26,7 @@ export async function examineService(command: string, place: CommandPlace, tries
   const [program = "", ...rest] = words;
   if (program === "") return findings.skip("only a shell can tell what it runs");
   await examineCommand(words, place, findings);
-  await examinePort(intendedPort(rest, configsOf(rest, place.folder)), findings);
-  const listens = findings.all.some(({ found }) => /^listens/.test(found));
+  const listens = await examinePort(intendedPort(rest, configsOf(rest, place.folder)), findings);
   if (tries && !listens) await tryIt(command, place.folder, findings);
   if (findings.all.length > 0) return findings.all;
   return findings.ok("its program, and the files and folders that it names, are there");
@@ -166,8 +165,9 @@ function intendedPort(words: readonly string[], configs: readonly string[]): num
   return [...flagged, ...configured].map(Number).find((port) => port > 0 && port < 65_536);
 }
 
-async function examinePort(port: number | undefined, findings: Findings): Promise<void> {
-  if (port === undefined) return;
+/** Returns true if a process listens on `port`, even if only on loopback. */
+async function examinePort(port: number | undefined, findings: Findings): Promise<boolean> {
+  if (port === undefined) return false;
   const listeners = await readListeners();
   const { listens, others } = portStateOf(listeners, port);
   if (listens === "yes") findings.ok(`listens on port ${port}`);
@@ -182,6 +182,7 @@ async function examinePort(port: number | undefined, findings: Findings): Promis
       remedy: "start it, with -try to see what it says",
     });
   }
+  return listens === "yes" || listens === "loopback";
 }
 
 async function tryIt(command: string, folder: string, findings: Findings): Promise<Found> {

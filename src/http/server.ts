@@ -223,10 +223,14 @@ async function yieldStaleSocket(path: string): Promise<void> {
   const found = lstatSync(path, { throwIfNoEntry: false });
   if (found === undefined) return;
   if (!found.isSocket()) {
-    throw new OperatorError(`listen unix ${path}: there is something else that is no socket`);
+    throw new OperatorError(`listen unix ${path}: there is something else that is no socket`, {
+      code: "GOSSIPD_ERR_LISTEN_FAILED",
+    });
   }
   if (await answers(path)) {
-    throw new OperatorError(`listen unix ${path}: another process listens there`);
+    throw new OperatorError(`listen unix ${path}: another process listens there`, {
+      code: "GOSSIPD_ERR_ADDRESS_IN_USE",
+    });
   }
   rmSync(path, { force: true });
 }

@@ -19,6 +19,7 @@ import {
 } from "./members.js";
 import type { KeyReport, QueryOptions, QueryReply } from "./queries.js";
 import {
+  callWithRpcCode,
   failJoin,
   keyReportOf,
   patternsOf,
@@ -26,6 +27,7 @@ import {
   publicStats,
   questionOf,
   repliesTo,
+  rethrowWithRpcCode,
 } from "./translation.js";
 
 /**
@@ -174,7 +176,9 @@ export class Agent {
    * longer than 512 bytes, or if they could not be sent within `broadcastTimeout`.
    */
   async setTags(set: StringRecord, remove: readonly string[] = []): Promise<void> {
-    await this.#ask((api) => api.setTags(pairsOf("set", set), textsOf("remove", remove)));
+    await this.#ask((api) => api.setTags(pairsOf("set", set), textsOf("remove", remove))).catch(
+      rethrowWithRpcCode,
+    );
   }
 
   /**
@@ -189,7 +193,7 @@ export class Agent {
     { coalesce = true }: { readonly coalesce?: boolean | undefined } = {},
   ): Promise<void> {
     this.#life.check();
-    this.#embedded.api.userEvent(...userEventOf(name, payload, coalesce));
+    callWithRpcCode(() => this.#embedded.api.userEvent(...userEventOf(name, payload, coalesce)));
   }
 
   /**
@@ -213,7 +217,7 @@ export class Agent {
     return repliesTo(async (sink) => {
       this.#life.check();
       const question = questionOf(name, payload, options);
-      const { stop, done } = queryWithin(this.#embedded.api, question, sink);
+      const { stop, done } = callWithRpcCode(() => queryWithin(this.#embedded.api, question, sink));
       return { stop, done: this.#life.whileIt(() => done) };
     });
   }

@@ -39,7 +39,9 @@ export function isTextRecord(value: unknown): value is Record<string, string> {
 
 /** The value is not shown: it may be a key. */
 function wrongType(name: string, wanted: string): OperatorError {
-  return new OperatorError(`${JSON.stringify(name)} must be ${wanted}`);
+  return new OperatorError(`${JSON.stringify(name)} must be ${wanted}`, {
+    code: "GOSSIPD_ERR_INVALID_ARGUMENT",
+  });
 }
 
 /**

@@ -4,7 +4,7 @@ import { type Option, options, type Settings, type Values } from "../agent/confi
 import { readAgentFiles } from "../agent/disk/agent-files.js";
 import { Logs } from "../agent/log/logs.js";
 import { planAgent } from "../agent/preflight/plan.js";
-import { OperatorError } from "../base/errors.js";
+import { asFault, OperatorError, withFallbackCode } from "../base/errors.js";
 import { isCount, isObject, isTexts } from "../base/json-object.js";
 import { suggest } from "../base/suggest.js";
 import type { Warn } from "../base/trailing-data.js";
@@ -12,7 +12,7 @@ import type { AgentOptions } from "./agent-options.js";
 import { isTextRecord } from "./arguments.js";
 import type { ClusterEvent } from "./events.js";
 import type { Life } from "./life.js";
-import { clusterEvent } from "./translation.js";
+import { callWithRpcCode, clusterEvent } from "./translation.js";
 
 /** Settings that belong to a process of its own, beside those of `run`. */
 const ofProcesses: ReadonlySet<keyof Settings> = new Set([
@@ -53,7 +53,7 @@ export async function startEmbedded(
   life: Life,
   tell: (event: ClusterEvent) => void,
 ): Promise<Agent> {
-  const config = configOf(optionLayer(options));
+  const config = await loadingConfig(() => configOf(optionLayer(options)));
   const { settings } = config;
   const { log } = options;
   // A line comes indented and with its newline.
@@ -64,8 +64,8 @@ export async function startEmbedded(
     else logs.of("agent").warn({}, warning);
   };
   logs.open();
-  const plan = await planAgent(config, warn);
-  const files = readAgentFiles(settings, warn);
+  const plan = await loadingConfig(() => planAgent(config, warn));
+  const files = await loadingConfig(() => readAgentFiles(settings, warn));
   for (const warning of config.warnings) logs.of("agent").warn({}, warning);
   for (const notice of plan.notices) logs.of("agent").info({}, notice);
   const exit = (_outcome: string, reason: string): void => void life.end(reason);
@@ -75,7 +75,7 @@ export async function startEmbedded(
     life.begin(() => agent.stop());
     const answer = async (id: number, payload: Uint8Array): Promise<void> => {
       life.check();
-      agent.api.respond(id, payload);
+      callWithRpcCode(() => agent.api.respond(id, payload));
     };
     agent.api.subscribe("*", (record) => {
       const event = clusterEvent(record, answer);
@@ -83,13 +83,25 @@ export async function startEmbedded(
     });
     await agent.serve();
     const { contacted, failures } = (await agent.enter()) ?? {};
-    if (contacted === 0) throw new OperatorError(`none could be joined: ${failures?.join("; ")}`);
+    if (contacted === 0)
+      throw new OperatorError(`none could be joined: ${failures?.join("; ")}`, {
+        code: "GOSSIPD_ERR_JOIN_FAILED",
+      });
     // An RPC client may have made it leave meanwhile.
     life.check();
     return agent;
   } catch (error) {
     await life.end("the start failed");
     throw error;
+  }
+}
+
+/** Runs a step that validates settings. An error without a specific code is a configuration error. */
+async function loadingConfig<Result>(step: () => Result | Promise<Result>): Promise<Result> {
+  try {
+    return await step();
+  } catch (thrown) {
+    throw withFallbackCode(asFault(thrown), "GOSSIPD_ERR_INVALID_CONFIG");
   }
 }
 
@@ -102,7 +114,9 @@ function optionLayer({ log, ...given }: AgentOptions): Values {
     if (option === undefined) {
       const near = suggest(name, ["log", ...settings.keys()]);
       const hint = near === undefined ? "" : `, did you mean ${near}?`;
-      throw new OperatorError(`there is no option ${JSON.stringify(name)}${hint}`);
+      throw new OperatorError(`there is no option ${JSON.stringify(name)}${hint}`, {
+        code: "GOSSIPD_ERR_INVALID_ARGUMENT",
+      });
     }
     if (value === undefined) continue;
     const [wanted, fits] = types[option.kind];
@@ -115,5 +129,7 @@ function optionLayer({ log, ...given }: AgentOptions): Values {
 /** Only numbers are shown: among the rest may be keys. */
 function wrongOption(name: string, wanted: string, value: unknown): OperatorError {
   const found = typeof value === "number" ? `, not ${value}` : "";
-  return new OperatorError(`the option ${JSON.stringify(name)} must be ${wanted}${found}`);
+  return new OperatorError(`the option ${JSON.stringify(name)} must be ${wanted}${found}`, {
+    code: "GOSSIPD_ERR_INVALID_ARGUMENT",
+  });
 }

@@ -84,7 +84,9 @@ export function isMemberEvent(name: string): name is MemberEventType {
 /** Checks the arguments of `on`. Throws {@link OperatorError}. */
 export function checkListener(name: string, listener: unknown): void {
   if (!isMemberEvent(name) && !/^(?:\*|(?:user|query)(?::.+)?)$/s.test(textOf("name", name))) {
-    throw new OperatorError(`there is no event ${JSON.stringify(name)} to listen to`);
+    throw new OperatorError(`there is no event ${JSON.stringify(name)} to listen to`, {
+      code: "GOSSIPD_ERR_INVALID_ARGUMENT",
+    });
   }
   checkFunction("listener", listener);
 }

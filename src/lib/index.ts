@@ -4,7 +4,11 @@
  *
  * @packageDocumentation
  */
-export { OperatorError } from "../base/errors.js";
+export {
+  OperatorError,
+  type OperatorErrorCode,
+  type OperatorErrorOptions,
+} from "../base/errors.js";
 export type { Resolution, ResolvedMember, ResolvedPlace } from "../observe/resolution.js";
 export { Agent } from "./agent.js";
 export type { AgentOptions } from "./agent-options.js";

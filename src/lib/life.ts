@@ -52,6 +52,8 @@ export class Life {
   }
 
   #over(reason: string): OperatorError {
-    return new OperatorError(`the agent has ended: ${reason}`);
+    return new OperatorError(`the agent has ended: ${reason}`, {
+      code: "GOSSIPD_ERR_AGENT_STOPPED",
+    });
   }
 }

@@ -38,7 +38,7 @@ export class KeyError extends OperatorError {
   readonly report: KeyReport;
 
   constructor(message: string, report: KeyReport) {
-    super(message);
+    super(message, { code: "GOSSIPD_ERR_KEY_OPERATION_FAILED" });
     this.report = report;
   }
 }

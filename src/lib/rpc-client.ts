@@ -264,7 +264,8 @@ function streamFilter(name: EventName): string {
 
 /** What is to be dialled. Throws {@link OperatorError}. */
 function rpcTarget({ address = "127.0.0.1:7373", authKey = "" }: RpcAddress): RpcTarget {
-  if (typeof authKey !== "string") throw new OperatorError('"authKey" must be a string');
+  if (typeof authKey !== "string")
+    throw new OperatorError('"authKey" must be a string', { code: "GOSSIPD_ERR_INVALID_ARGUMENT" });
   const [, bracketed, plain, digits] =
     /^(?:\[([^\]]+)\]|([^:[\]]+)):(\d{1,5})$/.exec(String(address)) ?? [];
   const host = bracketed ?? plain;
@@ -272,5 +273,6 @@ function rpcTarget({ address = "127.0.0.1:7373", authKey = "" }: RpcAddress): Rp
   if (host !== undefined && port <= 65_535) return { host, port, authKey };
   throw new OperatorError(
     `"address" must be host:port or [v6]:port, not ${JSON.stringify(address)}`,
+    { code: "GOSSIPD_ERR_INVALID_ARGUMENT" },
   );
 }

@@ -1,10 +1,11 @@
 import { EventEmitter, on } from "node:events";
 import { formatIp } from "../base/address.js";
-import { asFault, OperatorError } from "../base/errors.js";
+import { asFault, OperatorError, withFallbackCode } from "../base/errors.js";
 import type { KeyReport as ClusterKeyReport } from "../base/key-report.js";
 import type { Member as ClusterMember } from "../base/member.js";
 import type * as rpc from "../rpc/api.js";
 import type { RemoteQuery } from "../rpc/client.js";
+import { parseJoinFailures, rpcErrorCode } from "../rpc/errors.js";
 import { longestQuery, maxRelays } from "../rpc/messages.js";
 import { bytesOf, flagOf, type Payload, pairsOf, textOf, textsOf } from "./arguments.js";
 import { type ClusterEvent, isMemberEvent } from "./events.js";
@@ -61,10 +62,14 @@ export function questionOf(name: string, payload: Payload, options: QueryOptions
   const { filterNodes = [], filterTags = {}, requestAck = false, timeout = 0 } = options;
   const { relayFactor = 0 } = options;
   if (!Number.isInteger(relayFactor) || relayFactor < 0 || relayFactor > maxRelays) {
-    throw new OperatorError(`"relayFactor" must be 0 to ${maxRelays}, not ${relayFactor}`);
+    throw new OperatorError(`"relayFactor" must be 0 to ${maxRelays}, not ${relayFactor}`, {
+      code: "GOSSIPD_ERR_INVALID_ARGUMENT",
+    });
   }
   if (!Number.isFinite(timeout) || timeout < 0) {
-    throw new OperatorError(`"timeout" must be milliseconds, not negative, not ${timeout}`);
+    throw new OperatorError(`"timeout" must be milliseconds, not negative, not ${timeout}`, {
+      code: "GOSSIPD_ERR_INVALID_ARGUMENT",
+    });
   }
   return {
     name: textOf("name", name),
@@ -115,8 +120,26 @@ export function keyReportOf({ messages, keys, error, ...counts }: ClusterKeyRepo
 /** For `catch`: throws the failures of a join again, in one line. Serf lists them in several. */
 export function failJoin(cause: unknown): never {
   const { message } = asFault(cause);
-  const failures = Array.from(message.matchAll(/^\t\* (.*)$/gm), ([, failure]) => failure);
+  const failures = parseJoinFailures(message);
   throw new OperatorError(failures.length === 0 ? message.trim() : failures.join("; "), { cause });
+}
+
+/**
+ * Rethrows an error of the embedded agent with the code that an RPC client would get for it. The
+ * Serf layer reports errors in Serf's own words, which are the error strings of the RPC protocol.
+ */
+export function rethrowWithRpcCode(thrown: unknown): never {
+  const error = asFault(thrown);
+  throw withFallbackCode(error, rpcErrorCode(error.message));
+}
+
+/** Calls the embedded agent synchronously. Errors pass through {@link rethrowWithRpcCode}. */
+export function callWithRpcCode<Result>(call: () => Result): Result {
+  try {
+    return call();
+  } catch (thrown) {
+    return rethrowWithRpcCode(thrown);
+  }
 }
 
 /**

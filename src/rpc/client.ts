@@ -1,5 +1,5 @@
 import { deferred } from "../base/deferred.js";
-import { OperatorError } from "../base/errors.js";
+import { OperatorError, type OperatorErrorCode } from "../base/errors.js";
 import type { KeyOperation, KeyReport } from "../base/key-report.js";
 import type { Member } from "../base/member.js";
 import type { Bytes, Millis } from "../base/units.js";
@@ -13,6 +13,7 @@ import type {
   Stats,
 } from "./api.js";
 import { RpcConnection, type RpcTarget } from "./connection.js";
+import { toRpcError } from "./errors.js";
 import { eventRecord, logRecord, queryRecord, rpcErrors } from "./messages.js";
 
 /** A query that the agent has taken. */
@@ -28,6 +29,7 @@ export class UnknownTopicError extends OperatorError {
   constructor(topic: string) {
     super(
       `the agent does not know how to answer that (${topic}): it is one of Serf's, or an older gossipd`,
+      { code: "GOSSIPD_ERR_UNSUPPORTED" },
     );
   }
 }
@@ -123,7 +125,8 @@ export class RpcClient {
         sink(record);
       }
     };
-    const end = (reason: string): void => done.reject(new OperatorError(reason));
+    const end = (reason: string, code: OperatorErrorCode): void =>
+      done.reject(new OperatorError(reason, { code }));
     const seq = await connection.follow("query", question, { take, end });
     const { answer, cluster } = connection.timeouts;
     const patience = question.timeout === undefined ? cluster : question.timeout + answer;
@@ -144,7 +147,7 @@ export class RpcClient {
       operation === "list"
         ? await this.#connection.exchange("list-keys", undefined, cluster)
         : await this.#connection.exchange(`${operation}-key`, key, cluster);
-    if (body === undefined) throw new OperatorError(error);
+    if (body === undefined) throw toRpcError(error);
     return { ...body, error: error === "" ? undefined : error };
   }
 
@@ -167,7 +170,7 @@ export class RpcClient {
     const body = { body: JSON.stringify(ask), topic };
     const { body: answer, error } = await this.#connection.exchange("ask", body, patience);
     if (error === rpcErrors.command) throw new UnknownTopicError(topic);
-    if (error !== "" || answer === undefined) throw new OperatorError(error);
+    if (error !== "" || answer === undefined) throw toRpcError(error);
     return JSON.parse(answer) as Topics[Name]["answer"];
   }
 
@@ -179,8 +182,8 @@ export class RpcClient {
     try {
       return await this.ask(topic, ask);
     } catch (thrown) {
-      const isOlder = thrown instanceof OperatorError && /knows no topic/.test(thrown.message);
-      if (!(thrown instanceof UnknownTopicError) && !isOlder) throw thrown;
+      const isOlder = thrown instanceof OperatorError && thrown.code === "GOSSIPD_ERR_UNSUPPORTED";
+      if (!isOlder) throw thrown;
       return undefined;
     }
   }

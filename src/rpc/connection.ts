@@ -2,9 +2,10 @@ import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import { formatHostPort } from "../base/address.js";
 import { deferred } from "../base/deferred.js";
-import { OperatorError, reasonOf } from "../base/errors.js";
+import { OperatorError, type OperatorErrorCode, reasonOf } from "../base/errors.js";
 import { systemCode, systemFault } from "../base/system-texts.js";
 import { longestTimer, type Millis, seconds } from "../base/units.js";
+import { toRpcError } from "./errors.js";
 import { FramingError, ValueReader } from "./framing.js";
 import {
   commands,
@@ -47,7 +48,7 @@ interface RecordTaker {
   /** Takes a record of the request `seq`. Throws FramingError if it is none. */
   take(record: unknown, seq: number): void;
   /** The connection is over. */
-  end?(reason: string): void;
+  end?(reason: string, code: OperatorErrorCode): void;
 }
 
 interface RpcAnswer<C extends RpcCommand> {
@@ -80,6 +81,8 @@ export class RpcConnection {
   #header: { readonly error: string; readonly seq: number } | undefined;
   #stalled: NodeJS.Timeout | undefined;
   #reason: string | undefined;
+  /** The code that belongs to `#reason`. */
+  #closeCode: OperatorErrorCode = "GOSSIPD_ERR_CONNECTION_CLOSED";
 
   /** Dials, shakes hands and authenticates. Throws OperatorError. */
   static async open(target: RpcTarget): Promise<RpcConnection> {
@@ -113,7 +116,7 @@ export class RpcConnection {
     patience = this.timeouts.answer,
   ): Promise<ResponseBody<C>> {
     const answer = await this.exchange(command, body, patience);
-    if (answer.error !== "") throw new OperatorError(answer.error);
+    if (answer.error !== "") throw toRpcError(answer.error);
     // Without an error the body is there, if the command has one.
     return answer.body as ResponseBody<C>;
   }
@@ -124,7 +127,8 @@ export class RpcConnection {
     body: RequestBody<C>,
     patience: Millis,
   ): Promise<RpcAnswer<C>> {
-    if (this.#reason !== undefined) throw new OperatorError(this.#reason);
+    if (this.#reason !== undefined)
+      throw new OperatorError(this.#reason, { code: this.#closeCode });
     this.#lastSeq += 1;
     const seq = this.#lastSeq;
     const { explains, request, response } = commands[command];
@@ -163,24 +167,28 @@ export class RpcConnection {
   }
 
   /** Ends the connection, and with it all requests and followers; the first reason counts and is returned. */
-  end(reason: string): string {
+  end(reason: string, code: OperatorErrorCode = "GOSSIPD_ERR_CONNECTION_CLOSED"): string {
+    if (this.#reason === undefined) this.#closeCode = code;
     this.#reason ??= reason;
     clearTimeout(this.#stalled);
     this.#socket.destroy();
     for (const [seq, { reject }] of this.#pending) {
       // An agent that closes the connection says why in a header that no body follows.
       const said = this.#header?.seq === seq ? this.#header.error : "";
-      reject(new OperatorError(said || this.#reason));
+      reject(said ? toRpcError(said) : new OperatorError(this.#reason, { code: this.#closeCode }));
     }
     this.#pending.clear();
-    for (const follower of this.#followers.values()) follower.end?.(this.#reason);
+    for (const follower of this.#followers.values()) follower.end?.(this.#reason, this.#closeCode);
     this.#followers.clear();
     return this.#reason;
   }
 
   /** Ends the connection after `patience`, unless the caller clears the timer before. */
   endAfter(patience: Millis, reason: string): NodeJS.Timeout {
-    return setTimeout(() => this.end(reason), Math.min(patience, longestTimer));
+    return setTimeout(
+      () => this.end(reason, "GOSSIPD_ERR_TIMEOUT"),
+      Math.min(patience, longestTimer),
+    );
   }
 
   #receive(chunk: Buffer): void {
@@ -191,7 +199,7 @@ export class RpcConnection {
       }
     } catch (thrown) {
       if (!(thrown instanceof FramingError)) throw thrown;
-      this.end(`the agent sent what is no answer: ${thrown.message}`);
+      this.end(`the agent sent what is no answer: ${thrown.message}`, "GOSSIPD_ERR_PROTOCOL");
     }
     clearTimeout(this.#stalled);
     if (this.#reason !== undefined || !(this.#reader.partial || this.#header)) return;
@@ -228,7 +236,8 @@ export class RpcConnection {
 async function dial(host: string, port: number, timeout: Millis): Promise<Socket> {
   const socket = connect({ host, port, ...socketOptions });
   const attempt = `dial tcp ${formatHostPort(host, port)}`;
-  const giveUp = () => socket.destroy(new OperatorError(`${attempt}: i/o timeout`));
+  const giveUp = () =>
+    socket.destroy(new OperatorError(`${attempt}: i/o timeout`, { code: "GOSSIPD_ERR_TIMEOUT" }));
   const timer = setTimeout(giveUp, Math.min(timeout, longestTimer));
   try {
     await once(socket, "connect");
@@ -239,9 +248,15 @@ async function dial(host: string, port: number, timeout: Millis): Promise<Socket
     const first: unknown = thrown instanceof AggregateError ? thrown.errors[0] : thrown;
     const code = systemCode(first);
     if (code === "ENOTFOUND" || code === "EAI_AGAIN") {
-      throw new OperatorError(`dial tcp: lookup ${host}: no such host`);
+      throw new OperatorError(`dial tcp: lookup ${host}: no such host`, {
+        code: "GOSSIPD_ERR_HOST_NOT_FOUND",
+      });
     }
-    throw new OperatorError(`${attempt}: connect: ${systemFault(first)}`);
+    throw new OperatorError(`${attempt}: connect: ${systemFault(first)}`, {
+      cause: first,
+      code:
+        code === "ECONNREFUSED" ? "GOSSIPD_ERR_CONNECTION_REFUSED" : "GOSSIPD_ERR_CONNECT_FAILED",
+    });
   } finally {
     clearTimeout(timer);
   }

@@ -1,4 +1,5 @@
 import { constants as system } from "node:os";
+import { formatExitStatus } from "../base/application-exit.js";
 import type { Log } from "../base/log.js";
 import { type Instant, type Millis, seconds } from "../base/units.js";
 import type { Application, Ending } from "./application.js";
@@ -232,7 +233,7 @@ function shellStatus(ending: Ending): number {
 function endingText(ending: Ending): string {
   switch (ending.kind) {
     case "exited":
-      return `exit status ${ending.status}`;
+      return formatExitStatus(ending.status);
     case "signalled":
       return `ended by ${ending.signal}`;
     case "interrupted":

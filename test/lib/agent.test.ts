@@ -64,7 +64,11 @@ test("after its end an agent refuses what it is asked, and ends no second time",
     agent.forceLeave("x"),
   ]);
   for (const refusal of refusals) {
-    expect(refusal).toMatchObject({ reason: new OperatorError("the agent has ended: stopped") });
+    expect(refusal).toMatchObject({
+      reason: new OperatorError("the agent has ended: stopped", {
+        code: "GOSSIPD_ERR_AGENT_STOPPED",
+      }),
+    });
   }
   await agent.leave();
   expect(await agent.closed).toBe("stopped");
@@ -77,7 +81,9 @@ test("what waits when the agent is stopped is told so", async () => {
   const waiting = one.leave();
   waiting.catch(() => {});
   await one.stop();
-  await expect(waiting).rejects.toThrow(new OperatorError("the agent has ended: stopped"));
+  await expect(waiting).rejects.toThrow(
+    new OperatorError("the agent has ended: stopped", { code: "GOSSIPD_ERR_AGENT_STOPPED" }),
+  );
 });
 
 test("at the end of its scope an agent leaves", async () => {
@@ -100,7 +106,9 @@ test("tags are deleted, then set, and the rest stays", async () => {
   await agent.setTags({ b: "4", d: "5" }, ["a", "b"]);
   expect(agent.self.tags).toEqual({ b: "4", c: "3", d: "5" });
   await expect(agent.setTags({ long: "x".repeat(600) })).rejects.toThrow(
-    new OperatorError("Encoded length of tags exceeds limit of 512 bytes"),
+    new OperatorError("Encoded length of tags exceeds limit of 512 bytes", {
+      code: "GOSSIPD_ERR_TOO_LARGE",
+    }),
   );
 });
 
@@ -149,7 +157,9 @@ test("RPC clients are served only if an address is given", async () => {
   const served = await embed({ rpcAddr: `${freshIp()}:0`, rpcAuth: "secret" });
   const address = served.rpcAddress;
   const stranger = await RpcClient.connect({ address });
-  await expect(stranger.members()).rejects.toThrow(new OperatorError("Authentication required"));
+  await expect(stranger.members()).rejects.toThrow(
+    new OperatorError("Authentication required", { code: "GOSSIPD_ERR_AUTH_REQUIRED" }),
+  );
   const client = await RpcClient.connect({ address, authKey: "secret" });
   expect(await client.members()).toEqual(served.members());
   await client.leave();
@@ -206,7 +216,11 @@ test.for<{ options: object; message: string }>([
   "options $options are refused in one line that names what is wrong",
   async ({ options, message }) => {
     const started = Agent.start({ bind: `${freshIp()}:0`, ...(options as AgentOptions) });
-    await expect(started).rejects.toThrow(new OperatorError(message));
+    await expect(started).rejects.toThrow(OperatorError);
+    await expect(started).rejects.toMatchObject({
+      message,
+      code: expect.stringMatching(/^GOSSIPD_ERR_INVALID_(ARGUMENT|CONFIG)$/),
+    });
   },
 );
 
@@ -239,10 +253,12 @@ test("an agent that is told to end while it starts does not go on", async () => 
   const bind = freshIp();
   const life = new Life();
   life.check = (): void => {
-    throw new OperatorError("the agent has ended: told to");
+    throw new OperatorError("the agent has ended: told to", { code: "GOSSIPD_ERR_AGENT_STOPPED" });
   };
   const started = startEmbedded({ bind }, life, () => {});
-  await expect(started).rejects.toThrow(new OperatorError("the agent has ended: told to"));
+  await expect(started).rejects.toThrow(
+    new OperatorError("the agent has ended: told to", { code: "GOSSIPD_ERR_AGENT_STOPPED" }),
+  );
   await embed({ bind });
 });
 

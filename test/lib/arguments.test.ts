@@ -50,7 +50,9 @@ test.for<[call: string, call: (to: Untyped) => unknown, fault: string]>([
 ])("%s is refused by agent and client before anybody hears of it", async ([, call, fault]) => {
   const { agent, client } = await both();
   for (const to of [agent, client]) {
-    await expect((async () => call(to))()).rejects.toThrow(new OperatorError(fault));
+    await expect((async () => call(to))()).rejects.toThrow(
+      new OperatorError(fault, { code: "GOSSIPD_ERR_INVALID_ARGUMENT" }),
+    );
   }
   // The connection goes on.
   expect(await client.members()).toHaveLength(1);

@@ -112,7 +112,9 @@ test.for(["member-jion", "user:", "", "member-join,member-leave"])(
   async (name) => {
     const agent = await embed();
     expect(() => agent.on(name as EventName, () => {})).toThrow(
-      new OperatorError(`there is no event ${JSON.stringify(name)} to listen to`),
+      new OperatorError(`there is no event ${JSON.stringify(name)} to listen to`, {
+        code: "GOSSIPD_ERR_INVALID_ARGUMENT",
+      }),
     );
   },
 );
@@ -151,6 +153,8 @@ test("members, user events and who fails are told as they come", async () => {
 test("a user event that is too long is refused", async () => {
   const agent = await embed();
   await expect(agent.userEvent("x", "y".repeat(600))).rejects.toThrow(
-    new OperatorError("user event exceeds configured limit of 512 bytes before encoding"),
+    new OperatorError("user event exceeds configured limit of 512 bytes before encoding", {
+      code: "GOSSIPD_ERR_TOO_LARGE",
+    }),
   );
 });

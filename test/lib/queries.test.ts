@@ -61,7 +61,9 @@ test("a query ends with the agent", async () => {
   waiting.catch(() => {});
   await until("it is asked", () => agent.stats().serf?.query_time !== "1");
   await agent.stop();
-  const ended = new OperatorError("the agent has ended: stopped");
+  const ended = new OperatorError("the agent has ended: stopped", {
+    code: "GOSSIPD_ERR_AGENT_STOPPED",
+  });
   await expect(waiting).rejects.toThrow(ended);
   await expect(all(agent.query("load"))).rejects.toThrow(ended);
 });
@@ -71,10 +73,14 @@ test("what is no query is refused when it is asked", async () => {
   await expect(all(agent.query("_serf_conflict"))).rejects.toThrow(OperatorError);
   await expect(all(agent.query("x", "y".repeat(2_000)))).rejects.toThrow(OperatorError);
   await expect(all(agent.query("x", "", { relayFactor: 256 }))).rejects.toThrow(
-    new OperatorError('"relayFactor" must be 0 to 255, not 256'),
+    new OperatorError('"relayFactor" must be 0 to 255, not 256', {
+      code: "GOSSIPD_ERR_INVALID_ARGUMENT",
+    }),
   );
   await expect(all(agent.query("x", "", { timeout: -1 }))).rejects.toThrow(
-    new OperatorError('"timeout" must be milliseconds, not negative, not -1'),
+    new OperatorError('"timeout" must be milliseconds, not negative, not -1', {
+      code: "GOSSIPD_ERR_INVALID_ARGUMENT",
+    }),
   );
 });
 

@@ -90,16 +90,24 @@ test.for<{ to: object; message: string }>([
   },
   { to: { address: "::1:80" }, message: '"address" must be host:port or [v6]:port, not "::1:80"' },
   { to: { authKey: 5 }, message: '"authKey" must be a string' },
-  { to: { address: "127.0.0.1:1" }, message: "dial tcp 127.0.0.1:1: connect: connection refused" },
-])("a client of $to is refused in one line", async ({ to, message }) => {
-  await expect(RpcClient.connect(to)).rejects.toThrow(new OperatorError(message));
+  {
+    to: { address: "127.0.0.1:1" },
+    message: "dial tcp 127.0.0.1:1: connect: connection refused",
+    code: "GOSSIPD_ERR_CONNECTION_REFUSED" as const,
+  },
+])("a client of $to is refused in one line", async ({ to, message, code }) => {
+  await expect(RpcClient.connect(to)).rejects.toThrow(
+    new OperatorError(message, { code: code ?? "GOSSIPD_ERR_INVALID_ARGUMENT" }),
+  );
 });
 
 test("there is no event but those of the agent", async () => {
   const bench = await Bench.start();
   const client = await connect(bench.port);
   await expect(client.on("member-jion" as "*", () => {})).rejects.toThrow(
-    new OperatorError('there is no event "member-jion" to listen to'),
+    new OperatorError('there is no event "member-jion" to listen to', {
+      code: "GOSSIPD_ERR_INVALID_ARGUMENT",
+    }),
   );
   await expect(client.monitor("loud" as "info", () => {})).rejects.toThrow(OperatorError);
 });

@@ -44,7 +44,8 @@ export function agentApi(context: ApiContext, leave: () => Promise<unknown>): Rp
 
     async join(existing, replay) {
       const { contacted, failures } = await join(existing, replay);
-      if (contacted === 0 && failures.length > 0) throw new OperatorError(failureList(failures));
+      if (contacted === 0 && failures.length > 0)
+        throw new OperatorError(failureList(failures), { code: "GOSSIPD_ERR_JOIN_FAILED" });
       return contacted;
     },
 

@@ -1,4 +1,4 @@
-import { asFault, ignoreFault, OperatorError } from "../../base/errors.js";
+import { asFault, ignoreFault, OperatorError, withPrefix } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 import type { RpcServer } from "../../rpc/server.js";
 import type { LiveSettings } from "../config/live-settings.js";
@@ -18,12 +18,15 @@ export function rpcListener({ live, log, served }: RpcListenerDeps, server: RpcS
   const serve = async (): Promise<void> => {
     const { rpcAddr: address } = live.settings;
     try {
-      const { host, port } = splitRpcAddress(address);
+      const { host, port } = withPrefix("listen tcp", () => splitRpcAddress(address));
       const listening = host === "" ? listenEverywhere(server, port) : server.listen(host, port);
       served.rpc = localAddress(host, await listening);
     } catch (error) {
-      const reason = asFault(error).message.replace(/^address/, "listen tcp: address");
-      throw new OperatorError(`Error starting RPC listener: ${reason}`, { cause: error });
+      const { code, message: reason } = asFault(error);
+      throw new OperatorError(`Error starting RPC listener: ${reason}`, {
+        cause: error,
+        code: code === "GOSSIPD_ERR_ADDRESS_IN_USE" ? "GOSSIPD_ERR_AGENT_ADDRESS_IN_USE" : code,
+      });
     }
     if (isRpcOpen(live.settings)) {
       log.warn({ address }, "other machines command this agent without a token, set rpc_auth");

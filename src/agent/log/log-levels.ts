@@ -28,6 +28,7 @@ export function parseLevel(text: string): Level {
   const valid = levels.map(levelName).join(" ");
   throw new OperatorError(
     `Invalid log level: ${text.toUpperCase()}. Valid log levels are: [${valid}]`,
+    { code: "GOSSIPD_ERR_INVALID_CONFIG" },
   );
 }
 

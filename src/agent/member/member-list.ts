@@ -61,7 +61,9 @@ export function memberPredicate(filter: MemberFilter): (member: Member) => boole
 function anchored(what: string, text: string): (value: string) => boolean {
   if (text === "") return () => true;
   if (text.length > maxExpressionLength) {
-    throw new OperatorError(`Failed to compile regex for ${what}: too long`);
+    throw new OperatorError(`Failed to compile regex for ${what}: too long`, {
+      code: "GOSSIPD_ERR_INVALID_FILTER",
+    });
   }
   try {
     const pattern = compilePattern(`^${text}$`);
@@ -69,6 +71,9 @@ function anchored(what: string, text: string): (value: string) => boolean {
   } catch (error) {
     // The compiler throws nothing but its complaints about the pattern.
     const reason = reasonOf(error);
-    throw new OperatorError(`Failed to compile regex for ${what}: ${reason}`, { cause: error });
+    throw new OperatorError(`Failed to compile regex for ${what}: ${reason}`, {
+      cause: error,
+      code: "GOSSIPD_ERR_INVALID_FILTER",
+    });
   }
 }

@@ -25,7 +25,7 @@ export function splitHostPort(text: string): { host: string; port: number | unde
   const colons = text.split(":").length - 1;
   if (colons > 1 || /[[\]]/.test(text)) {
     const fault = colons > 1 ? "too many colons in address" : "brackets do not match";
-    throw new OperatorError(`address ${text}: ${fault}`);
+    throw new OperatorError(`address ${text}: ${fault}`, { code: "GOSSIPD_ERR_INVALID_CONFIG" });
   }
   const [host, port] = text.split(":") as [string, string | undefined];
   return { host, port: parsePort(port) };
@@ -34,15 +34,24 @@ export function splitHostPort(text: string): { host: string; port: number | unde
 function parsePort(text: string | undefined): number | undefined {
   if (text === undefined) return undefined;
   const port = portNumber(text);
-  if (port === undefined) throw new OperatorError(`address tcp/${text}: unknown port`);
-  if (port > 65_535) throw new OperatorError(`address ${text}: invalid port`);
+  if (port === undefined)
+    throw new OperatorError(`address tcp/${text}: unknown port`, {
+      code: "GOSSIPD_ERR_INVALID_CONFIG",
+    });
+  if (port > 65_535)
+    throw new OperatorError(`address ${text}: invalid port`, {
+      code: "GOSSIPD_ERR_INVALID_CONFIG",
+    });
   return port;
 }
 
 /** Takes an address apart that needs a port, as `-rpc-addr` does. Throws {@link OperatorError} in Go's words. */
 export function splitRpcAddress(text: string): { host: string; port: number } {
   const { host, port } = splitHostPort(text);
-  if (port === undefined) throw new OperatorError(`address ${text}: missing port in address`);
+  if (port === undefined)
+    throw new OperatorError(`address ${text}: missing port in address`, {
+      code: "GOSSIPD_ERR_INVALID_CONFIG",
+    });
   return { host, port };
 }
 

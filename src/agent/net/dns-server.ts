@@ -5,7 +5,7 @@ import { formatHostPort } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 import { Places } from "../../base/places.js";
-import { systemCode } from "../../base/system-texts.js";
+import { listenErrorCode, systemCode } from "../../base/system-texts.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
 import { type Asker, answer, type DnsAnswer, type Zone } from "../../dns/answer.js";
 import { systemReason } from "../../system/system-errors.js";
@@ -102,7 +102,7 @@ export class DnsServer {
       const hint = systemCode(error) === "EACCES" ? "; ports below 1024 are root's, take 8600" : "";
       const where = formatHostPort(host, port);
       const message = `Error starting DNS listener: listen ${where}: ${systemReason(error)}${hint}`;
-      throw new OperatorError(message, { cause: error });
+      throw new OperatorError(message, { cause: error, code: listenErrorCode(error) });
     }
   }
 

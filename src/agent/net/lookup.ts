@@ -21,9 +21,13 @@ const answerTime: Millis = 300;
 export async function lookupHost(host: string): Promise<readonly Bytes[]> {
   const isHere = !isNode(process.execPath) || (await isAnswered(host));
   const { addresses, code } = await (isHere ? lookUp(host) : apart.lookUp(host));
-  if (code !== undefined) throw new OperatorError(`lookup ${host}: ${lookupReason(code)}`);
+  if (code !== undefined)
+    throw new OperatorError(`lookup ${host}: ${lookupReason(code)}`, {
+      code: "GOSSIPD_ERR_HOST_NOT_FOUND",
+    });
   const ips = addresses.flatMap(({ address }) => parseIp(address) ?? []);
-  if (ips.length === 0) throw new OperatorError(`lookup ${host}: no such host`);
+  if (ips.length === 0)
+    throw new OperatorError(`lookup ${host}: no such host`, { code: "GOSSIPD_ERR_HOST_NOT_FOUND" });
   return ips;
 }
 

@@ -4,7 +4,7 @@ import { type Address, formatAddress, formatIp } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 import { Places } from "../../base/places.js";
-import { systemCode } from "../../base/system-texts.js";
+import { listenErrorCode, systemCode } from "../../base/system-texts.js";
 import type { Bytes } from "../../base/units.js";
 import type { StreamId } from "../../swim/host.js";
 import { systemReason } from "../../system/system-errors.js";
@@ -189,7 +189,14 @@ export class TcpStreams {
 export function listenFailure(kind: "TCP" | "UDP", at: Address, cause: unknown): OperatorError {
   const where = `"${formatIp(at.ip)}" port ${at.port}`;
   const reason = `listen ${kind.toLowerCase()} ${formatAddress(at)}: bind: ${systemReason(cause)}`;
-  return new OperatorError(`Failed to start ${kind} listener on ${where}: ${reason}`, { cause });
+  const code =
+    systemCode(cause) === "EADDRINUSE"
+      ? "GOSSIPD_ERR_AGENT_ADDRESS_IN_USE"
+      : listenErrorCode(cause);
+  return new OperatorError(`Failed to start ${kind} listener on ${where}: ${reason}`, {
+    cause,
+    code,
+  });
 }
 
 /** What Go says: users search for these words. */

@@ -1,13 +1,13 @@
-import { accessSync, constants } from "node:fs";
+import { accessSync, constants, existsSync } from "node:fs";
 import { dirname } from "node:path";
-import { asFault, OperatorError, withPrefix } from "../../base/errors.js";
+import { asFault, type OperatorError, withPrefix } from "../../base/errors.js";
 import type { Warn } from "../../base/trailing-data.js";
 import { encodeOwnTags } from "../../serf/tags.js";
 import { checkUserEventLimit } from "../../serf/user-events.js";
 import { parseChecks } from "../../supervise/checks.js";
 import { parseRestartPolicy, parseStopSignal } from "../../supervise/restart-policy.js";
 import { askingSystem } from "../../system/system-errors.js";
-import { type Given, loadConfig } from "../config/config.js";
+import { type Config, type Given, loadConfig } from "../config/config.js";
 import { dnsPlanOf } from "../config/dns-plan.js";
 import { orRefuse } from "../config/faults.js";
 import { lbConfigOf } from "../config/lb-config.js";
@@ -78,11 +78,20 @@ const checks: readonly SettingCheck[] = [
  * The faults are a line each, without repeats. If there is none, the agent would start and do all that it is to do.
  */
 export async function checkConfig(given: Given) {
-  const faults = new Map<string, string>();
-  const refuse = ({ message }: OperatorError, from: readonly Source[] = []): void => {
+  const faults = new Map<string, { line: string; file: string | undefined; isKeyError: boolean }>();
+  const refuse = (
+    { message }: OperatorError,
+    from: readonly Source[] = [],
+    isKeyError = false,
+  ): void => {
     if (faults.has(message)) return;
     const named = from.filter(({ kind }) => kind !== "default").map(describeSource);
-    faults.set(message, named.length === 0 ? message : `${message} (${named.join(", ")})`);
+    const line = named.length === 0 ? message : `${message} (${named.join(", ")})`;
+    faults.set(message, {
+      line,
+      file: sourceFile(from.find(({ kind }) => kind !== "default")),
+      isKeyError,
+    });
   };
   const trailingData = new Set<string>();
   const warn: Warn = (warning) => trailingData.add(warning);
@@ -92,14 +101,16 @@ export async function checkConfig(given: Given) {
       await run(config.settings, warn);
     } catch (error) {
       const from = fields.flatMap((field) => sourcesOf(config.origins[field]));
-      refuse(asFault(error), from);
+      refuse(asFault(error), from, run === loadKeyring);
     }
   }
   try {
     await lbConfigOf(config, warn);
   } catch (error) {
     // Its lines say where they come from.
-    for (const line of asFault(error).message.split("\n")) refuse(new OperatorError(line));
+    for (const line of asFault(error).message.split("\n")) {
+      faults.set(line, { line, file: lbConfigFile(config), isKeyError: false });
+    }
   }
   for (const field of ["startJoin", "retryJoin"] as const) {
     for (const [index, text] of config.settings[field].entries()) {
@@ -115,9 +126,20 @@ export async function checkConfig(given: Given) {
   ];
   return {
     config: { ...config, warnings },
-    faults: [...faults.values()],
+    faults: [...faults.values()].map(({ line }) => line),
+    problems: [...faults.values()],
     hasTrailingData: trailingData.size > 0,
   };
+}
+
+function sourceFile(source: Source | undefined): string | undefined {
+  return source?.kind === "file" ? source.name : undefined;
+}
+
+/** Returns the file that holds the load balancer's configuration, if there is one. */
+function lbConfigFile({ origins, settings }: Config): string | undefined {
+  if (settings.loadBalancer !== undefined) return sourceFile(origins.loadBalancer);
+  return existsSync(settings.lbFile) ? settings.lbFile : undefined;
 }
 
 async function findAdvertised(settings: Settings): Promise<void> {

@@ -131,7 +131,9 @@ export function checkProtocol({ protocol }: Pick<Settings, "protocol">): void {
   const { min, max } = protocols;
   if (protocol >= min && protocol <= max) return;
   const fault = `Protocol version '${protocol}' too ${protocol < min ? "low" : "high"}`;
-  throw new OperatorError(`${fault}. Must be in range: [${min}, ${max}]`);
+  throw new OperatorError(`${fault}. Must be in range: [${min}, ${max}]`, {
+    code: "GOSSIPD_ERR_INVALID_CONFIG",
+  });
 }
 
 /** Refuses a name that is to be checked and is not valid. Throws {@link OperatorError}. */

@@ -2,6 +2,7 @@ import { OperatorError } from "../../base/errors.js";
 import type { Bytes } from "../../base/units.js";
 import { Chronicle, entriesAbout } from "../../observe/chronicle.js";
 import type { TopicName, Topics } from "../../observe/topics.js";
+import { unsupportedTopicError } from "../../rpc/errors.js";
 import { encodeText } from "../../wire/text.js";
 
 /** What an agent knows of the past, and whom it tells: its own commands, HTTP clients and other agents. */
@@ -34,7 +35,7 @@ export class TopicAnswers {
   /** Rejects with {@link OperatorError}. */
   async answer(topic: string, ask: object): Promise<unknown> {
     const answer = this.#answers.get(topic);
-    if (answer === undefined) throw new OperatorError(`this agent knows no topic ${topic}`);
+    if (answer === undefined) throw unsupportedTopicError(topic);
     return await answer(ask);
   }
 }

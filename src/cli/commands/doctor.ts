@@ -89,7 +89,7 @@ const probeTimeout = seconds(1);
 
 async function planOf(args: Arguments, terminal: Terminal): Promise<PlannedAgent> {
   const given = givenToAgent(args, terminal);
-  const { config, faults } = await checkConfig(given);
+  const { config, problems } = await checkConfig(given);
   const { origins, settings } = config;
   // What cannot be read here is among the faults already.
   const bind = await resolveBind(settings).catch(ignoreFault);
@@ -100,7 +100,7 @@ async function planOf(args: Arguments, terminal: Terminal): Promise<PlannedAgent
   return {
     isGiven,
     withFlags: (command) => withFlags(command, given.flags),
-    faults: isGiven ? faults : [],
+    faults: isGiven ? problems : [],
     warnings: isGiven ? config.warnings : [],
     rpc: rpc && { host: clientHost(rpc.host), port: rpc.port },
     rpcAuth: settings.rpcAuth || undefined,

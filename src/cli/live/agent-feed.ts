@@ -1,9 +1,8 @@
 import { deferred } from "../../base/deferred.js";
-import { asFault, OperatorError } from "../../base/errors.js";
+import { asFault, OperatorError, type OperatorErrorCode } from "../../base/errors.js";
 import { memberEvents } from "../../base/member.js";
 import type { Millis } from "../../base/units.js";
 import type { RpcClient } from "../../rpc/client.js";
-import { rpcErrors } from "../../rpc/messages.js";
 import { within } from "../../system/timers.js";
 
 /** What is known of an agent at one time. */
@@ -23,7 +22,11 @@ export interface AgentFeed<T> {
 }
 
 /** An agent gives these errors again however often we ask. */
-const finalErrors = [rpcErrors.authInvalid, rpcErrors.authRequired, "Failed to compile regex"];
+const finalErrors: readonly OperatorErrorCode[] = [
+  "GOSSIPD_ERR_AUTH_INVALID",
+  "GOSSIPD_ERR_AUTH_REQUIRED",
+  "GOSSIPD_ERR_INVALID_FILTER",
+];
 
 /** Between two readings, however many events there are. */
 const shortestPause: Millis = 100;
@@ -55,9 +58,9 @@ export async function followAgent<T, End>(feed: AgentFeed<T>, until: Promise<End
       try {
         await visit();
       } catch (thrown) {
-        const { message } = asFault(thrown);
+        const { code, message } = asFault(thrown);
         if (isOver) return;
-        const isFinal = finalErrors.some((text) => message.includes(text));
+        const isFinal = finalErrors.includes(code);
         if (isFinal || (value === undefined && !feed.isPatient)) throw thrown;
         feed.onState({ kind: "away", reason: message, value });
         await pause(reconnectPause);
@@ -71,7 +74,9 @@ export async function followAgent<T, End>(feed: AgentFeed<T>, until: Promise<End
       if (isOver) return;
       // Before the first reading, or what happens in between is missed.
       await agent.stream(memberEvents.join(","), wake);
-      const lost = agent.closed.then((reason) => Promise.reject(new OperatorError(reason)));
+      const lost = agent.closed.then((reason) =>
+        Promise.reject(new OperatorError(reason, { code: "GOSSIPD_ERR_CONNECTION_CLOSED" })),
+      );
       lost.catch(() => {});
       while (!isOver) {
         isWoken = false;

@@ -61,7 +61,9 @@ export async function renderTemplate(question: TemplateQuestion): Promise<string
       "Maximum call stack size exceeded",
       "it is nested too deeply, or in itself",
     );
-    throw new OperatorError(`${fault}${lackOf(question.desired, fault)}`, { cause: error });
+    throw new OperatorError(`${fault}${lackOf(question.desired, liquidMessage(error))}`, {
+      cause: error,
+    });
   }
   const rendered = String(output);
   refuseOutput(rendered, template);
@@ -213,14 +215,20 @@ function lackOf({ pools }: Desired, fault: string): string {
   return `: ${firstOf(nodes, 1)} has no tag ${tag} that can be printed; "required_tags": ["${tag}"] in the pool refuses such members, and {{ ... | default: "" }} does without`;
 }
 
+/** Returns Liquid's own error message without the position that Liquid appends. */
+function liquidMessage(thrown: unknown): string {
+  const original = thrown instanceof Error ? (thrown as LiquidError).originalError : undefined;
+  return oneLine(reasonOf(original ?? thrown)).replace(/, (file:.*, )?line:.*$/, "");
+}
+
 /** Where the fault is and what it is, without Liquid's excerpt of the lines around it. */
 function faultIn(template: string, files: ReadonlyMap<string, string>, thrown: unknown): string {
   if (!(thrown instanceof Error) || !("token" in thrown)) {
     return `the template ${template}: ${oneLine(reasonOf(thrown))}`;
   }
-  const { token, originalError, message } = thrown as LiquidError;
+  const { token } = thrown as LiquidError;
   const [line] = token.getPosition();
-  const words = oneLine(originalError?.message ?? message).replace(/, (file:.*, )?line:.*$/, "");
+  const words = liquidMessage(thrown);
   // Not all of Liquid's tokens know their file, but all know its text.
   const file = files.get(token.input) ?? token.file ?? template;
   return `${file === template ? template : `${template} (in ${basename(file)})`}, line ${line}: ${words}`;

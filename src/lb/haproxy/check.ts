@@ -6,6 +6,7 @@ import { oneLine } from "../values.js";
 import { fieldOf } from "./answers.js";
 import { serversOf } from "./config-servers.js";
 import type { ConfigText } from "./config-text.js";
+import { configCheckErrorCode } from "./replies.js";
 import type { AroundHaproxy } from "./start.js";
 
 /** An error shows so many of the checker's lines; the others repeat them. */
@@ -31,12 +32,15 @@ export async function checkHaproxy(
   if (result.timedOut) {
     throw new OperatorError(
       `cannot check ${file}: ${binary} -c did not end within ${timeout} ms (names that are looked up?); ${words}`,
+      { code: configCheckErrorCode(words) },
     );
   }
   if (result.code === 0) return;
   const how =
     result.code === undefined ? (result.signal ?? "could not be started") : `status ${result.code}`;
-  throw new OperatorError(`HAProxy refuses ${file} (${how}): ${words}`);
+  throw new OperatorError(`HAProxy refuses ${file} (${how}): ${words}`, {
+    code: configCheckErrorCode(words),
+  });
 }
 
 /** Lines that only say that there were others. */

@@ -9,6 +9,7 @@ import {
   stateRows,
   statRows,
 } from "./answers.js";
+import { classifyReply } from "./replies.js";
 import type { ServerLine } from "./server-lines.js";
 import type { MasterSocket, RuntimeSocket } from "./sockets.js";
 
@@ -99,7 +100,7 @@ const statColumns = ["svname", "scur", "qcur", "used_conn_cur", "srv_icur"] as c
 
 /** What the two answers for a backend say; none if it has no such backend. */
 function servedInBackend(backend: string, state: string, stat: string): readonly ServedServer[] {
-  if (/^Can't find backend/.test(state)) return [];
+  if (classifyReply(state) === "backend-not-found") return [];
   const stats = new Map(statRows(stat, statColumns).map((row) => [row.svname, row]));
   return stateRows(state, stateColumns).flatMap((row): ServedServer | [] => {
     const name = row.srv_name;

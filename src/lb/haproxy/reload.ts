@@ -9,6 +9,7 @@ import { FileRefused, ProxyBusy } from "../proxy.js";
 import { alertsIn } from "./check.js";
 import { observeHaproxy } from "./observe.js";
 import { haproxyFamilyOf } from "./process-table.js";
+import { classifyReply } from "./replies.js";
 import type { PlannedPool } from "./runtime-slot.js";
 import type { ServerLine } from "./server-lines.js";
 import type { MasterSocket, MasterState, RuntimeSocket } from "./sockets.js";
@@ -66,10 +67,11 @@ async function byMaster(paths: ReloadPaths, master: MasterSocket, end: Instant):
   const before = await awaitMasterState(paths, master, Math.min(end, paths.now() + masterGrace));
   // Before 2.7 nothing is answered, and the connection may well break: what counts is what follows.
   const answer = await master.ask("reload", paths.timeout).catch(() => "");
-  if (/^Success=0.*\n?.*still in progress/m.test(answer)) {
+  const reply = classifyReply(answer);
+  if (reply === "reload-in-progress") {
     throw new ProxyBusy(`HAProxy is loading its file already: ${paths.file} is loaded after that`);
   }
-  if (/^Success=0/m.test(answer)) throw refused(paths, alertsIn(answer, paths.file, paths.file));
+  if (reply === "reload-failed") throw refused(paths, alertsIn(answer, paths.file, paths.file));
   let seen: MasterState | undefined;
   let trouble = "";
   do {

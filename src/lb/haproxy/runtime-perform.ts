@@ -3,6 +3,7 @@ import { OperatorError } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
 import type { Step } from "../model.js";
 import { fieldOf, processOf, serverPlacesIn } from "./answers.js";
+import { classifyReply, isNotFoundReply } from "./replies.js";
 import type { RuntimeSocket } from "./sockets.js";
 
 type Socket = Pick<RuntimeSocket, "ask" | "path">;
@@ -77,7 +78,7 @@ async function move(
   const refused = refusalsIn(commands, answers);
   answers = answers.slice(commands.length);
   for (;;) {
-    const servers = answers.filter((one) => !one.startsWith("Can't find")).flatMap(serverPlacesIn);
+    const servers = answers.filter((one) => !isNotFoundReply(one)).flatMap(serverPlacesIn);
     const there = new Set(servers.map(({ ip, name, port }) => addressCommand(name, ip, port)));
     const waiting = commands.filter((command) => !there.has(command));
     if (waiting.length === 0 || performance.now() > end) return { refused, waiting };
@@ -93,10 +94,11 @@ async function move(
 export function isConsent(command: string, answer: string): boolean {
   if (answer === "") return true;
   if (isAddress(command)) return answer.split(", ").every((words) => addressNews.test(words));
-  if (command.startsWith("add server ")) return answer === "New server registered.";
+  if (command.startsWith("add server ")) return classifyReply(answer) === "server-added";
   // One that still has connections is tried again, as long as it is there.
   if (command.startsWith("del server ")) {
-    return answer === "Server deleted." || answer.startsWith("Server still has connections");
+    const code = classifyReply(answer);
+    return code === "server-deleted" || code === "server-busy";
   }
   return false;
 }

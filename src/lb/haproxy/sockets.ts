@@ -1,6 +1,7 @@
 import { createConnection } from "node:net";
 import { deferred } from "../../base/deferred.js";
 import { assert, OperatorError } from "../../base/errors.js";
+import { systemCode } from "../../base/system-texts.js";
 import type { Millis } from "../../base/units.js";
 import { schedule } from "../../system/timers.js";
 
@@ -18,6 +19,11 @@ const hints = {
 
 type SocketKind = keyof typeof hints;
 
+function isAccessDenied(error: unknown): boolean {
+  const code = systemCode(error);
+  return code === "EACCES" || code === "EPERM";
+}
+
 function troubleOf({ code, message }: NodeJS.ErrnoException, kind: SocketKind): string {
   if (code === "ENOENT") return `not there: ${hints[kind].missing}`;
   if (code === "EACCES" || code === "EPERM") return `permission denied: ${hints[kind].denied}`;
@@ -29,7 +35,12 @@ function connect(kind: SocketKind, path: string, timeout: Millis, lack: () => st
   const socket = createConnection({ path }).setEncoding("utf8");
   const { promise, resolve, reject } = deferred();
   const fail = (what: string, cause?: unknown): void =>
-    reject(new OperatorError(`${kind} socket ${path}: ${what}`, { cause }));
+    reject(
+      new OperatorError(`${kind} socket ${path}: ${what}`, {
+        cause,
+        code: isAccessDenied(cause) ? "GOSSIPD_ERR_PERMISSION_DENIED" : undefined,
+      }),
+    );
   socket.once("error", (error) => fail(troubleOf(error, kind), error));
   const stuck = (): void => fail(`${lack()} within ${timeout} ms: is HAProxy stuck?`);
   const outcome = promise.finally(schedule(timeout, stuck)).finally(() => socket.destroy());

@@ -89,6 +89,8 @@ export class Candidates {
   /** In the order of names. */
   readonly byKey = new Map<string, Candidate>();
   readonly refused: MemberRefusal[] = [];
+  /** The nodes in `refused` whose port is missing, invalid or used by another member. */
+  readonly portRejections = new Set<string>();
   readonly #pool: PoolConfig;
   readonly #roster: MembersByName;
   /** What {@link whereabouts} says of members that match. */
@@ -130,7 +132,7 @@ export class Candidates {
       const read = readCandidate(this.#pool, one);
       if (read.fault === undefined) matching.push(read.value);
       // The operator need not know what is wrong with a dead member.
-      else if (status === "alive") this.#refuse(name, read.fault);
+      else if (status === "alive") this.#refuse(name, read.fault, !hasValidPort(this.#pool, tags));
     }
     return matching;
   }
@@ -147,7 +149,7 @@ export class Candidates {
       const holder = holders.get(addressKey(one));
       if (holder === undefined || holder === one) return true;
       const reason = `${one.ip} port ${one.port} is the server of ${holder.node} already; give each member an address or port of its own`;
-      if (isAlive(one)) this.#refuse(one.node, reason);
+      if (isAlive(one)) this.#refuse(one.node, reason, true);
       this.#fates.set(one.node, "replaced");
       return false;
     });
@@ -169,11 +171,17 @@ export class Candidates {
     }
   }
 
-  #refuse(name: string, reason: string): void {
+  #refuse(name: string, reason: string, isPortError = false): void {
     this.#fates.set(name, "refused");
     const node = oneLine(name, 64);
+    if (isPortError) this.portRejections.add(node);
     this.refused.push({ pool: this.#pool.name, node, reason: oneLine(reason, 300) });
   }
+}
+
+function hasValidPort({ port, portTag }: PoolConfig, tags: LbMember["tags"]): boolean {
+  const text = tags.get(portTag);
+  return (text === undefined ? port : readPort(text).value) !== undefined;
 }
 
 /** A member as a server of `pool`, or all that is wrong with its values. */

@@ -285,6 +285,7 @@ describe("joins", () => {
           "\t* Failed to resolve /x: empty node name provided\n" +
           `\t* Failed to join 127.0.0.77: dial tcp 127.0.0.77:${port}: connect: connection refused\n` +
           "\t* Failed to join 127.0.0.78: dial tcp 127.0.0.78:1: connect: connection refused\n\n",
+        { code: "GOSSIPD_ERR_JOIN_FAILED" },
       ),
     );
   });

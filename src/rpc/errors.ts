@@ -1,0 +1,50 @@
+// Serf's RPC protocol reports errors as plain strings. This is the only module that interprets
+// them. The strings are part of the protocol: Serf and earlier gossipd releases send and match
+// them, so they must not be reworded.
+import { OperatorError, type OperatorErrorCode } from "../base/errors.js";
+import { rpcErrors } from "./messages.js";
+
+const unknownTopicPrefix = "this agent knows no topic ";
+
+const exactCodes: ReadonlyMap<string, OperatorErrorCode> = new Map([
+  [rpcErrors.authRequired, "GOSSIPD_ERR_AUTH_REQUIRED"],
+  [rpcErrors.authInvalid, "GOSSIPD_ERR_AUTH_INVALID"],
+  [rpcErrors.command, "GOSSIPD_ERR_UNSUPPORTED"],
+  [rpcErrors.version, "GOSSIPD_ERR_UNSUPPORTED"],
+  [rpcErrors.query, "GOSSIPD_ERR_QUERY_EXPIRED"],
+]);
+
+/** Every pattern is anchored, because the rest of an error may quote user input. */
+const patternCodes: readonly (readonly [RegExp, OperatorErrorCode])[] = [
+  [new RegExp(`^${unknownTopicPrefix}`), "GOSSIPD_ERR_UNSUPPORTED"],
+  [/^Failed to compile regex/, "GOSSIPD_ERR_INVALID_FILTER"],
+  [
+    /^(Invalid event filter|Unknown log level|Queries cannot contain)/,
+    "GOSSIPD_ERR_INVALID_ARGUMENT",
+  ],
+  [/^\d+ errors? occurred:/, "GOSSIPD_ERR_JOIN_FAILED"],
+  [/^failed to respond to key query: response is past the deadline/, "GOSSIPD_ERR_QUERY_EXPIRED"],
+  [/^failed to respond to key query: response exceeds /, "GOSSIPD_ERR_TOO_LARGE"],
+  [/^((encoded )?user event|query|Encoded length of tags) exceeds /, "GOSSIPD_ERR_TOO_LARGE"],
+];
+
+/** Returns the code for an error string of Serf's RPC protocol. */
+export function rpcErrorCode(text: string): OperatorErrorCode {
+  const code = exactCodes.get(text) ?? patternCodes.find(([pattern]) => pattern.test(text))?.[1];
+  return code ?? "GOSSIPD_ERR_FAILED";
+}
+
+/** Converts the error string of an RPC response to an error with the same message and a code. */
+export function toRpcError(text: string): OperatorError {
+  return new OperatorError(text, { code: rpcErrorCode(text) });
+}
+
+/** Returns the error that an agent sends for an `ask` topic that it does not implement. */
+export function unsupportedTopicError(topic: string): OperatorError {
+  return toRpcError(`${unknownTopicPrefix}${topic}`);
+}
+
+/** Returns the items of Serf's multi-line join error, or an empty list for any other string. */
+export function parseJoinFailures(text: string): readonly string[] {
+  return Array.from(text.matchAll(/^\t\* (.*)$/gm), ([, failure = ""]) => failure);
+}

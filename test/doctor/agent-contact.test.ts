@@ -1,0 +1,38 @@
+import { Socket } from "node:net";
+import { expect, onTestFinished, test, vi } from "vitest";
+import { asFault } from "../../src/base/errors.js";
+import { examineAgent, reachAgent } from "../../src/doctor/agent-contact.js";
+import type { Examination } from "../../src/doctor/examination.js";
+import { Bench } from "../rpc/bench.js";
+
+/** Refuses every connection of this test before any DNS lookup or network traffic. */
+function refuseConnections(): void {
+  const spy = vi.spyOn(Socket.prototype, "connect").mockImplementation(function (this: Socket) {
+    return this.destroy(Object.assign(new Error("refused"), { code: "ECONNREFUSED" }));
+  });
+  onTestFinished(() => spy.mockRestore());
+}
+
+async function diagnose(target: Examination["target"]) {
+  const options = { target, plan: { isGiven: false }, proxyConfigs: [], services: [] };
+  const examination = options as unknown as Examination;
+  return examineAgent(examination, await reachAgent(examination).catch(asFault));
+}
+
+test("reports a stopped agent at auth-1:7373 as not running, not as an auth failure", async () => {
+  refuseConnections();
+  const [finding] = await diagnose({ host: "auth-1", port: 7373, authKey: "" });
+  expect(finding?.found).toBe(
+    "it is not running: dial tcp auth-1:7373: connect: connection refused",
+  );
+  expect(finding?.remedy.join()).not.toContain("-rpc-auth");
+});
+
+test.for(["", "wrong"])(
+  "suggests -rpc-auth when the agent rejects the token %j",
+  async (authKey) => {
+    const { port } = await Bench.start({ authKey: "secret" });
+    const [finding] = await diagnose({ host: "127.0.0.1", port, authKey });
+    expect(finding?.remedy.join()).toContain("-rpc-auth");
+  },
+);
