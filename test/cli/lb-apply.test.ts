@@ -126,12 +126,16 @@ describe("a look", () => {
   test("is 2 when it cannot be told, and says why away from stdout", async () => {
     const place = await Place.make(web1);
     writeFileSync(place.file, "no markers\n");
-    expect(await place.lb("diff")).toMatchObject({ code: 2, stdout: "", stderr: /gossipd begin/ });
+    expect(await place.lb("diff")).toMatchObject({
+      code: 2,
+      stdout: "",
+      stderr: expect.stringMatching(/gossipd begin/),
+    });
     await place.bench.server.close();
     expect(await place.lb("diff")).toMatchObject({
       code: 2,
       stdout: "",
-      stderr: /^Error connecting to Serf agent/,
+      stderr: expect.stringMatching(/^Error connecting to Serf agent/),
     });
   });
 
@@ -158,7 +162,10 @@ describe("a look", () => {
       return { code, stdout: terminal.stdout, stderr: terminal.stderr };
     };
     expect(await keeps(place.config)).toEqual({ code: 0, stdout: "", stderr: "" });
-    expect(await keeps(null)).toMatchObject({ code: 2, stderr: /configured in no file. Give -lb/ });
+    expect(await keeps(null)).toMatchObject({
+      code: 2,
+      stderr: expect.stringMatching(/configured in no file. Give -lb/),
+    });
   });
 
   test("wants to know which balancer is meant", async () => {
@@ -196,7 +203,11 @@ describe("a pass", () => {
       member("web1", { ip: [10, 6, 6, 6], tags: { role: "web", port: "80" } }),
     ];
     const refused = await place.lb("apply", "-q");
-    expect(refused).toMatchObject({ code: 1, stdout: "", stderr: /^edge: failed: .*check\.sh/m });
+    expect(refused).toMatchObject({
+      code: 1,
+      stdout: "",
+      stderr: expect.stringMatching(/^edge: failed: .*check\.sh/m),
+    });
     expect(place.text).toBe(fileWith("server web1 10.0.0.1:80"));
   });
 
@@ -212,7 +223,11 @@ describe("a pass", () => {
     const place = await Place.make(web1);
     const state = await StateDir.open(join(place.folder, "state"), new RecordedLog());
     const ran = await place.lb("apply", "-timeout=100ms");
-    expect(ran).toMatchObject({ code: 1, stdout: "", stderr: /is in use by process \d+/ });
+    expect(ran).toMatchObject({
+      code: 1,
+      stdout: "",
+      stderr: expect.stringMatching(/is in use by process \d+/),
+    });
     // Long after the pass has found it taken; if it is slower than that, it has nothing to wait for.
     setTimeout(() => void state.close(), 300);
     expect(await place.lb("apply")).toMatchObject({ code: 0, stderr: "" });

@@ -129,7 +129,7 @@ describe("the exit code", () => {
     rmSync(join(folder, "state", "status.json"));
     expect(await statusIn(folder)).toMatchObject({
       code: 2,
-      stderr: /no such file or directory\n$/,
+      stderr: expect.stringMatching(/no such file or directory\n$/),
     });
   });
 
@@ -242,7 +242,7 @@ describe("the agent's own", () => {
     const bench = await agentWith(statusOf([balancer("edge")], { self: "lb2" }));
     expect(await run(bench, "lb", "status")).toMatchObject({
       code: 2,
-      stderr: /is of lb2, not of lb1/,
+      stderr: expect.stringMatching(/is of lb2, not of lb1/),
     });
   });
 
