@@ -7,6 +7,7 @@ import { SerfRoster } from "#sim/roster.js";
 import { type NodeConfig, World } from "#sim/world.js";
 import { defaultPushPullCodec } from "#swim/push-pull-codec.js";
 import { noBytes } from "#wire/plain-bytes.js";
+import type { SerfPushPull } from "#wire/serf-messages.js";
 import { StreamReader } from "#wire/stream.js";
 import { address } from "../support/swim-host.js";
 import { History } from "./trial/history.js";
@@ -127,6 +128,7 @@ describe("a node that receives a push/pull identical to its own state", () => {
       { kind: "push-pull", ...clocks, leftMembers: ["c"], events: [] },
       membership.values(),
     );
-    expect(codec.decode(bytes)).toHaveProperty("statusLtimes", new Map([["c", 3]]));
+    const { statusLtimes } = codec.decode(bytes) as SerfPushPull;
+    expect([...statusLtimes]).toEqual([["c", 3]]);
   });
 });
