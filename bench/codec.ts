@@ -26,7 +26,7 @@ const messages: Record<string, PacketMessage> = {
   suspect: { kind: "suspect", node: "web-7f9c", incarnation: 3, from: "balancer-1" },
 };
 
-/** The same fields, as msgpackr has to be given them. */
+/** Converts a message to the plain object that msgpackr encodes. */
 function plain(message: PacketMessage): Record<string, unknown> {
   return Object.fromEntries(Object.entries(message).filter(([name]) => name !== "kind"));
 }
@@ -37,7 +37,7 @@ const packr = new Packr({
   encodeUndefinedAsNil: true,
 });
 
-/** Nanoseconds per call. */
+/** Returns the mean duration of `run` in nanoseconds. */
 function time(run: () => unknown): number {
   const calls = 20_000;
   const start = process.hrtime.bigint();
@@ -45,7 +45,7 @@ function time(run: () => unknown): number {
   return Number(process.hrtime.bigint() - start) / calls;
 }
 
-/** Our gossip codec beside msgpackr, on the messages that a cluster sends all day. */
+/** Compares the gossip codec with msgpackr on the most frequent message types. */
 export async function benchCodec(): Promise<void> {
   for (const [name, message] of Object.entries(messages)) {
     const object = plain(message);

@@ -5,67 +5,76 @@ import { type NetworkFault, quietConditions } from "#sim/network.js";
 import type { Process } from "#sim/process.js";
 import { World, type WorldNode } from "#sim/world.js";
 
-/** What is done to a group to learn how soon it sees what is true, and how often what is not. */
+/** A fault scenario for measuring detection latency and false positives. */
 type Ordeal =
-  /** One process is killed, its host lives. */
+  /** One process is killed while its host stays up. */
   | { readonly kind: "kill" }
-  /** One process is killed and started again after `after`, at the same address. */
+  /** One process is killed and restarted at the same address after `after`. */
   | { readonly kind: "restart"; readonly after: Millis }
-  /** Every process is killed and started again once, at random moments, some at once. */
+  /** Every process is killed and restarted once, at random and possibly overlapping times. */
   | { readonly kind: "restart storm"; readonly after: Millis }
-  /** A third of the processes stand still for `time`, three times. */
+  /** A third of the processes are suspended for `time`, three times. */
   | { readonly kind: "pause"; readonly time: Millis }
-  /** As pause, but timers go on: the anomaly of Lifeguard's paper. */
+  /** Like `pause`, but timers keep firing. This is the anomaly from the Lifeguard paper. */
   | { readonly kind: "block"; readonly time: Millis }
-  /** A third of the nodes is cut off for `time`. */
+  /** A third of the nodes are partitioned from the rest for `time`. */
   | { readonly kind: "partition"; readonly time: Millis }
-  /** Nothing but what the network does by itself. */
+  /** No faults other than the configured network conditions. */
   | { readonly kind: "calm" };
 
 export interface DetectionOptions {
   readonly seed: number;
   readonly members: number;
   readonly ordeal: Ordeal;
-  /** As {@link SwimConfig.refusals}. */
+  /** See {@link SwimConfig.refusals}. */
   readonly refusals: boolean;
-  /** The share of all packets that get lost. */
+  /** Fraction of packets that are dropped. */
   readonly loss?: number;
-  /** The share of nodes that take no connections, whatever runs there, from the start of the ordeal on. */
+  /**
+   * Fraction of nodes that refuse TCP connections during the scenario, even while their agent is
+   * running.
+   */
   readonly refusing?: number;
-  /** How long is watched after the ordeal began. */
+  /** How long to simulate after the scenario starts. */
   readonly watched?: Millis;
 }
 
 export interface Detection {
-  /** From the kill to the first and to the last member that was told; undefined if one never was. */
+  /**
+   * Time from the kill until the first and the last member detected it. Undefined if that never
+   * happened.
+   */
   readonly first: Millis | undefined;
   readonly last: Millis | undefined;
-  /** How often a member was told that a process has failed that was up, for longer than news travels. */
+  /**
+   * Number of `member-failed` events for a process that had been up for longer than
+   * `propagationTime`.
+   */
   readonly falseAlarms: number;
-  /** Of these, how often it was one that nothing was done to. */
+  /** The subset of `falsePositives` whose subject was not affected by any fault. */
   readonly falseAlarmsOfHealthy: number;
-  /** How often a member was told so of a process that had just been started again. */
+  /** Number of `member-failed` events for a process that had only just restarted. */
   readonly lateAlarms: number;
-  /** Sent by all while watched: datagrams, and connections begun. */
+  /** Total datagrams sent and TCP connections opened during the scenario. */
   readonly packets: number;
   readonly dials: number;
-  /** Suspicions that a refusal ended early. */
+  /** Number of suspicions that were cut short by a refused connection. */
   readonly shortened: number;
 }
 
-/** Until all members know each other, and all is said. */
+/** Time for the cluster to converge and for its broadcast queues to drain. */
 const calmTime: Millis = seconds(40);
 
-/** Larger groups begin as ones that have been for long. */
+/** Larger clusters start already converged instead of joining. */
 const largestJoin = 100;
 
-/** How long a dead claim may be under way. */
+/** Time allowed for a dead message to propagate. */
 const newsTime: Millis = seconds(1);
 
-/** Kills, restarts and the like happen within this time after {@link calmTime}. */
+/** Faults start at a random time within this window after {@link warmUpTime}. */
 const spread: Millis = seconds(3);
 
-/** Runs one ordeal; the same options give the same result. */
+/** Simulates one scenario. The result is deterministic for given options. */
 export function detect(options: DetectionOptions): Detection {
   return new DetectionRun(options).run();
 }
@@ -74,7 +83,7 @@ class DetectionRun {
   readonly #options: DetectionOptions;
   readonly #world: World;
   readonly #random: SeededRandom;
-  /** Nodes that something was done to. */
+  /** Names of the nodes that a fault was injected into. */
   readonly #touched = new Set<string>();
   readonly #told = new Map<string, Instant>();
   #killed: { readonly name: string; readonly at: Instant } | undefined;
@@ -177,7 +186,7 @@ class DetectionRun {
     if ("after" in ordeal) world.at(at + ordeal.after, () => this.#start(node));
   }
 
-  /** Joins the others through one that is up. */
+  /** Starts a node and joins it through a random running peer. */
   #start(node: WorldNode): void {
     const world = this.#world;
     const others = world.nodes.filter((other) => other !== node && other.process?.runs === true);

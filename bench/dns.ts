@@ -12,14 +12,16 @@ const port = 8_600;
 const members = 10;
 const seconds = 20;
 
-/** Questions a second: just within the agent's limit, and far beyond it. */
+/** Query rates per second, just below the agent's rate limit and far above it. */
 const cases = [
   { type: "A", rate: 9_000 },
   { type: "SRV", rate: 9_000 },
   { type: "A", rate: 40_000 },
 ] as const;
 
-/** What answers cost an agent on loopback, and how late its timers come meanwhile. */
+/**
+ * Measures the agent's CPU usage and event loop delay while it serves DNS queries over loopback.
+ */
 export async function benchDns(): Promise<void> {
   exitAtSignals();
   process.stdout.write(
@@ -50,7 +52,10 @@ export async function benchDns(): Promise<void> {
   }
 }
 
-/** Resolves with the number of answers that had all members. */
+/**
+ * Sends queries at `rate` per second. Resolves with the number of responses that listed all
+ * members.
+ */
 async function ask(ip: string, question: Buffer, rate: number): Promise<number> {
   let answers = 0;
   const socket = createSocket("udp4", (answer) => {

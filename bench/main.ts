@@ -53,7 +53,7 @@ switch (what) {
   case "simulator":
     await benchSimulator();
     break;
-  // A child of the above.
+  // Internal: the child process that `simulator` spawns.
   case "simulator-run":
     runSimulator(args[0] ?? "");
     break;

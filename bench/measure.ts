@@ -1,12 +1,12 @@
-/** The middle of `values`; of an even number the lower of the two. */
+/** Returns the median. For an even count, returns the lower of the two middle values. */
 export function median(values: readonly number[]): number {
   const sorted = [...values].sort((one, other) => one - other);
   return sorted[Math.floor((sorted.length - 1) / 2)] ?? Number.NaN;
 }
 
 /**
- * Runs every candidate in turns, so that a busy machine slows all of them alike, and gives each one's
- * median.
+ * Returns the median result of each candidate. Runs are interleaved so that machine load affects
+ * all candidates equally.
  */
 export async function inTurns<Name extends string>(
   rounds: number,
@@ -23,7 +23,7 @@ export async function inTurns<Name extends string>(
   >;
 }
 
-/** One line per candidate: its median and how many times that of `base` it is. */
+/** Prints each candidate's median and its ratio to `base`. */
 export function printRatios<Name extends string>(
   title: string,
   unit: string,

@@ -17,15 +17,18 @@ const program = join(import.meta.dirname, "../../bin/gossipd.js");
 const httpPort = 7_380;
 
 /**
- * `without`: an agent that serves nothing of HTTP. `on`: TCP, Unix socket, token and journal, and nobody asks.
- * `asked`: the same after a visit to the page and three scrapes, with one event stream open. `beside`: another
- * program, such as an earlier version of ours.
+ * The configurations to compare:
+ *
+ * - `without`: no HTTP server.
+ * - `on`: HTTP on TCP and a Unix socket, with a token and a journal, but no requests.
+ * - `asked`: like `on`, after one page load and three scrapes, with one event stream open.
+ * - `beside`: another binary, such as an earlier gossipd release.
  */
 type Candidate = "without" | "on" | "asked" | "beside";
 
 /**
- * The memory of an agent with all that others can look at, beside one without; all at the same time, a while
- * after their start. `rss` is what the system counts; each agent is alone in its cluster.
+ * Compares the RSS of an agent with and without its observability features. All candidates run
+ * concurrently as single-node clusters and are measured after an idle period.
  */
 export async function benchObserve(args: readonly string[]): Promise<void> {
   const { values } = parseArgs({
@@ -80,7 +83,7 @@ function startAgent(bin: string, candidate: Candidate, ip: string, folder: strin
   });
 }
 
-/** What a browser asks for that shows the page, and a Prometheus. */
+/** Sends the requests of one page load and three Prometheus scrapes. */
 async function visit(ip: string): Promise<void> {
   const stream = connect(httpPort, ip);
   stream.write("GET /v1/events HTTP/1.1\r\nHost: localhost\r\n\r\n");

@@ -1,4 +1,5 @@
-// One table: `npm run bench:refusal -- [--members N] [--seeds N] [--only TEXT]`.
+// Compares failure detection with and without refusal detection. Usage: `npm run bench:refusal --
+// [--members N] [--seeds N] [--only TEXT]`.
 import { parseArgs } from "node:util";
 import { type Detection, type DetectionOptions, detect } from "./detection.js";
 
@@ -79,7 +80,7 @@ function sum(counts: readonly number[]): string {
   return String(counts.reduce((total, count) => total + count, 0));
 }
 
-/** Median, range, and how often there was none. */
+/** Formats the median and range, plus the number of runs without a detection. */
 function times(found: readonly (number | undefined)[]): string {
   const sorted = found.filter((time) => time !== undefined).sort((one, other) => one - other);
   const at = (share: number): string =>

@@ -1,11 +1,11 @@
 import { History } from "#trial/history.js";
 import type { SeedResult } from "./sim-worker.js";
 
-/** Puts results back into the order of their seeds. */
+/** Buffers simulation results and emits them in seed order. */
 export class Ordered {
-  /** The first that is missing. */
+  /** The next seed to emit. */
   next: number;
-  /** As many as are under way. */
+  /** Results that arrived out of order. Bounded by the number of seeds in flight. */
   readonly #early = new Map<number, SeedResult>();
   readonly #history = new History(1);
   readonly #take: (result: SeedResult) => void;
@@ -15,7 +15,7 @@ export class Ordered {
     this.#take = take;
   }
 
-  /** Of all histories so far. */
+  /** Combined digest of all histories emitted so far. */
   get digest(): string {
     return this.#history.digest;
   }

@@ -2,16 +2,16 @@ import { once } from "node:events";
 import { Worker } from "node:worker_threads";
 import type { SeedResult } from "./sim-worker.js";
 
-/** Seeds that a worker has before it, so that it never waits for us. */
+/** Number of seeds queued per worker, so that a worker never idles waiting for the main thread. */
 const ahead = 4;
 
 /**
- * Simulates seeds on many cores, as many at a time as there are workers. What becomes of a seed does not
- * depend on who simulates it, nor on what else is simulated.
+ * Simulates seeds in parallel on `jobs` worker threads. A seed's result does not depend on the
+ * worker or on the other seeds.
  */
 export async function simulateMany(options: {
   readonly jobs: number;
-  /** The next seed; undefined if there is to be no more. */
+  /** Returns the next seed, or undefined to stop. */
   readonly next: () => number | undefined;
   readonly done: (result: SeedResult) => void;
 }): Promise<void> {
@@ -35,7 +35,7 @@ export async function simulateMany(options: {
         feed();
       });
       feed();
-      // An error of a worker is one of ours: it ends all.
+      // A worker error is a bug. `once` rejects with it, which aborts the whole run.
       await once(worker, "exit");
     }),
   );

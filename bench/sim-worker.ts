@@ -3,12 +3,15 @@ import { drawPlan } from "#trial/plan.js";
 import { explain } from "#trial/report.js";
 import { simulate } from "#trial/trial.js";
 
-/** What became of one seed. */
+/** The result of simulating one seed. */
 export interface SeedResult {
   readonly seed: number;
-  /** Of its history. */
+  /** Digest of the run's history. */
   readonly digest: string;
-  /** What broke, the fewest steps and the command; undefined if all was well. */
+  /**
+   * The violated invariant, the minimised steps and the replay command. Undefined if the seed
+   * passed.
+   */
   readonly failure: string | undefined;
 }
 

@@ -16,10 +16,10 @@ const usage = `usage: npm run sim -- [--seeds N] [--first N] [--minutes M] [--jo
          a plan that was kept
 `;
 
-/** How often is told how far we are: on a terminal, and elsewhere. */
+/** Interval between progress reports, which is shorter on a terminal. */
 const tellInterval = process.stdout.isTTY ? 500 : 30_000;
 
-/** After so many failures there is enough to look at. */
+/** Stop scheduling seeds after this many failures. */
 const maxFailures = 10;
 
 const given = readArguments();
@@ -31,7 +31,7 @@ interface Arguments {
   readonly minutes: number;
   readonly jobs: number;
   readonly digests: boolean;
-  /** One alone, and how it is named in a command. */
+  /** The single plan to run, and the command-line arguments that select it. */
   readonly plan: { readonly whole: TrialPlan; readonly which: string } | undefined;
   readonly steps: readonly number[] | undefined;
   readonly save: string | undefined;
@@ -84,7 +84,7 @@ function numberOf(text: string, least: number): number {
   throw new Error(`"${text}" is not a number from ${least} on`);
 }
 
-/** True if no rule was broken. */
+/** Returns true if no invariant was violated. */
 async function run(): Promise<boolean> {
   const { plan, save, steps } = given;
   if (plan === undefined) return runMany();

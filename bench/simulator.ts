@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { fileURLToPath } from "node:url";
 import { World } from "#sim/world.js";
 
-/** What is measured: a group at rest, or one whose members all join the first at once. */
+/** The starting state: an idle converged cluster, or all members joining the first at once. */
 type Begin = "populated" | "join-storm";
 
 interface Run {
@@ -12,12 +12,12 @@ interface Run {
   readonly virtualSeconds: number;
 }
 
-/** What a run costs in a process of its own. */
+/** Resource usage of one run, measured in a dedicated process. */
 interface Cost {
   readonly cpuSeconds: number;
   readonly heapMegabytes: number;
   readonly packets: number;
-  /** Members in the smallest view at the end. */
+  /** Size of the smallest member list at the end of the run. */
   readonly smallestView: number;
 }
 
@@ -28,12 +28,15 @@ const runs: readonly Run[] = [
 ];
 
 /**
- * What is alive at a time in a group of thousands, its packets and timers, is more than the young
- * generation of V8's heap holds by default: then each collection copies all of it.
+ * Semi-space size for V8. With thousands of members, the live packets and timers exceed the default
+ * young generation, and every scavenge would copy all of them.
  */
 const youngMegabytes = 256;
 
-/** Costs of simulated groups, each in a process of its own: CPU time, memory, packets. */
+/**
+ * Measures the CPU time, memory and packet throughput of simulated clusters, each in its own
+ * process.
+ */
 export async function benchSimulator(): Promise<void> {
   process.stdout.write("\nsimulated groups, lan profile, without compression and hashing\n");
   for (const run of runs) {
@@ -62,7 +65,7 @@ async function inChild(run: Run): Promise<Cost> {
   return JSON.parse(text) as Cost;
 }
 
-/** The other end of {@link inChild}. */
+/** Entry point of the child process that {@link runInChild} spawns. */
 export function runSimulator(text: string): void {
   process.stdout.write(JSON.stringify(measure(JSON.parse(text) as Run)));
 }

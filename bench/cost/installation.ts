@@ -15,17 +15,17 @@ import { fileURLToPath } from "node:url";
 
 const root = fileURLToPath(new URL("../../../", import.meta.url));
 
-/** gossipd and a Node.js, laid out and started as in the image. */
+/** gossipd and Node.js, installed with the same layout and launcher as in the Docker image. */
 export interface Installation {
-  /** The launcher. */
+  /** Path of the launcher script. */
   readonly gossipd: string;
   readonly node: string;
-  /** What `COPY --from=gossipd /usr/local /usr/local` adds, in MB of 10^6 bytes. */
+  /** Size that `COPY --from=gossipd /usr/local /usr/local` adds to an image, in MB (10^6 bytes). */
   readonly megabytes: number;
   remove(): void;
 }
 
-/** Takes Node.js from npm's package `node`, the newest of the major version `major`. */
+/** Installs gossipd with the latest Node.js release of version `major`, downloaded from npm. */
 export function install(major: string): Installation {
   const folder = mkdtempSync(join(tmpdir(), "gossipd-cost-"));
   const home = join(folder, "lib/gossipd");
@@ -64,7 +64,7 @@ export function install(major: string): Installation {
   chmodSync(gossipd, 0o755);
   cpSync(join(root, "docker/image/start.cjs"), join(home, "start.cjs"));
   run("env", `PATH=${folder}/bin:${process.env.PATH}`, join(root, "docker/image/compile.sh"));
-  // Pages of a file that is not on the disk yet would count as a process's own.
+  // Flush the binary, because its dirty page cache would count as the process's private memory.
   run("sync", node);
   return {
     gossipd,

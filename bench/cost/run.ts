@@ -21,20 +21,22 @@ export const costUsage = `       npm run bench -- cost [--node 24] [--rounds 5] 
 
 const page = fileURLToPath(new URL("../../../docs/cost.md", import.meta.url));
 
-/** Commands are so short that several are timed together. */
+/** Commands are too short to time individually, so each is repeated this many times. */
 const repeats = 10;
 
 const clusterSize = 10;
 
-/** After members have come: the memory that they took for the moment is given back by then. */
+/** Time after a mass join by which temporary allocations have been released. */
 const settleMillis = 15_000;
 
-/** The sockets of an agent, and nothing that uses them: what any agent on Node.js costs at least. */
+/**
+ * Opens an agent's sockets and does nothing else. This is the baseline for any agent on Node.js.
+ */
 const bareNode = `const [ip] = process.argv.slice(1);
 require("node:dgram").createSocket("udp4").bind(${gossipPort}, ip);
 for (const port of [${gossipPort}, ${rpcPort}]) require("node:net").createServer().listen(port, ip);`;
 
-/** A connection and a line of output: what any client on Node.js costs at least. */
+/** Opens a connection and prints a line. This is the baseline for any CLI client on Node.js. */
 const bareClient = `const socket = require("node:net").connect(${rpcPort}, "127.0.0.1", () => {
   process.stdout.write("\\n");
   socket.destroy();
@@ -44,11 +46,14 @@ interface Options {
   readonly rounds: number;
   readonly minutes: readonly number[];
   readonly members: readonly number[];
-  /** How many agents are started together. */
+  /** Number of agents that are started concurrently. */
   readonly crowd: number;
 }
 
-/** What one agent costs, beside Serf's and a bare Node.js; in turns, or all at the same time. */
+/**
+ * Measures an agent's resource usage against Serf and bare Node.js. Candidates run interleaved or
+ * concurrently.
+ */
 export async function benchCost(args: readonly string[]): Promise<void> {
   const { values } = parseArgs({
     args: [...args],
@@ -79,7 +84,7 @@ export async function benchCost(args: readonly string[]): Promise<void> {
   process.exit(0);
 }
 
-/** Puts a table where the page has that of the same Node.js. */
+/** Replaces the table for this Node.js version in docs/cost.md. */
 function replaceTable(major: string, table: string): void {
   const [begin, end] = [`<!-- Node.js ${major} -->`, "<!-- end -->"];
   const text = readFileSync(page, "utf8");
@@ -135,7 +140,7 @@ class CostRun {
     this.#rows.set(title, row);
   }
 
-  /** Until a client can connect. */
+  /** Measures the time until the RPC port accepts connections. */
   async #starts(): Promise<void> {
     const { node } = this.#installation;
     this.#note("`node -e 0`, processor ms", "floor", commandMillis(node, "-e", "0"));
@@ -167,7 +172,7 @@ class CostRun {
     }
   }
 
-  /** What members that an agent hears of add to its memory. */
+  /** Measures how much memory `size` members add to an agent. */
   async #taken(kind: Kind, size: number): Promise<void> {
     const ip = freshNet();
     const crowd = new Crowd([ip(2)], size);
@@ -187,7 +192,10 @@ class CostRun {
     }
   }
 
-  /** As many processes as {@link #crowd} has, until they only listen. */
+  /**
+   * Baseline for {@link #measureMassStart}: starts as many bare Node.js processes and waits until
+   * they listen.
+   */
   async #bareCrowd(): Promise<void> {
     const { crowd } = this.#options;
     const net = freshNet();
@@ -208,7 +216,7 @@ class CostRun {
     return new Program("Node.js", [this.#installation.node, "-e", bareNode, ip]);
   }
 
-  /** Agents that run already. */
+  /** Measures convergence when agents that are already running join at once. */
   async #joining(kind: Kind): Promise<void> {
     const group = await Group.start(kind, this.#options.crowd);
     try {
@@ -220,7 +228,9 @@ class CostRun {
     }
   }
 
-  /** Agents that are started together, as by `docker compose up`, until each sees all. */
+  /**
+   * Starts agents concurrently, as `docker compose up` does, and measures the time to convergence.
+   */
   async #crowd(kind: Kind): Promise<void> {
     const { crowd } = this.#options;
     const ip = freshNet();
@@ -251,7 +261,7 @@ class CostRun {
     });
   }
 
-  /** All at the same time: alone and in clusters. */
+  /** Measures idle memory and CPU usage of single agents and clusters, all running concurrently. */
   async #resting(): Promise<void> {
     const { minutes, rounds } = this.#options;
     tell(`at rest, ${minutes.at(-1)} min`);
@@ -304,7 +314,7 @@ async function isListening(ip: string): Promise<boolean> {
   });
 }
 
-/** Processor time of a command and all that it starts. */
+/** Returns the mean CPU time of a command, including its child processes. */
 function commandMillis(...command: readonly string[]): number {
   const script = `TIMEFORMAT='%U %S'; time for one in {1..${repeats}}; do "$@" >&3 2>&3 || exit 1; done 3>/dev/null`;
   const said = execFileSync("bash", ["-c", `{ ${script}; } 2>&1`, "bash", ...command], {

@@ -122,7 +122,10 @@ async function withStage(
   }
 }
 
-/** Makes `count` members from number `first` the pool, and resolves with the time until they are served. */
+/**
+ * Replaces the pool with `count` members numbered from `first`. Resolves with the time until they
+ * are in service.
+ */
 type Serve = (first: number, count: number) => Promise<number>;
 
 /** Runs `measure` against a balancer in this process, without gossip, web servers or health checks. */

@@ -14,11 +14,11 @@ const cases = [
   { servers: 3, megabytes: 10 },
 ];
 
-/** The members' claims have been gossiped by then. */
+/** Time by which the members' alive messages are no longer being retransmitted. */
 const settleMillis = 90_000;
 const sampleMillis = 20_000;
 
-/** The share of a core that a balancer's agent takes while nothing changes; all cases at the same time. */
+/** Measures the idle CPU usage of a balancer's agent. All cases run concurrently. */
 export async function benchRest(): Promise<void> {
   const rows = await Promise.all(
     cases.map(async ({ megabytes, servers }) => {
@@ -65,7 +65,7 @@ function addresses(count: number): string[] {
     .slice(0, count);
 }
 
-/** A backend of the owner's, in lines of 100 bytes. */
+/** Returns an unmanaged backend of the given size, made of 100-byte lines. */
 function rules(megabytes: number): string {
   const rule = (index: number): string => `    http-request set-header x-${index} `.padEnd(99, "a");
   const lines = Array.from({ length: megabytes * 10_000 }, (_, index) => rule(index));

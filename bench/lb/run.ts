@@ -11,7 +11,7 @@ export const lbUsage = `       npm run bench -- lb [--rounds N] [--only NAME,...
        npm run bench -- lb --reactions [--rounds N] [--markdown]
 `;
 
-/** Who keeps the same HAProxy in step. */
+/** The ways of managing HAProxy that are compared. */
 const candidates: Readonly<Record<string, StageOptions>> = {
   "gossipd, socket": { wiring: "built-in" },
   "gossipd, reload": {
@@ -35,10 +35,13 @@ const figures = {
 type Figure = keyof typeof figures;
 type Samples = Record<Figure, number[]>;
 
-/** All that is sent, requests per second: what is measured has that grain. */
+/** Total requests per second. This limits the resolution of the measurements. */
 const rate = 300;
 
-/** Real HAProxy under load: how soon it has what members do, by our own part and by scripts, in turns. */
+/**
+ * Measures how quickly an HAProxy under load reflects membership changes, with the built-in
+ * balancer and with handler scripts.
+ */
 export async function benchLb(args: readonly string[]): Promise<void> {
   const { values } = parseArgs({
     args: [...args],
@@ -109,7 +112,9 @@ async function measure(name: string, options: StageOptions, rounds: number): Pro
   return samples;
 }
 
-/** From the order to join, at an agent that runs already, to the first answer of its web server. */
+/**
+ * Measures the time from a running agent's join request to the first response from its web server.
+ */
 async function join(stage: Stage, load: Load, name: string): Promise<number> {
   const node = await stage.add(name, { joins: false });
   const began = performance.now();
@@ -121,7 +126,10 @@ async function join(stage: Stage, load: Load, name: string): Promise<number> {
   return first - began;
 }
 
-/** From the signal to the last request that its web server answered; that one runs on meanwhile. */
+/**
+ * Measures the time from the leave signal to the last request that reached the web server, which
+ * keeps running.
+ */
 async function leave(stage: Stage, load: Load, name: string): Promise<number> {
   const node = stage.node(name);
   stage.nodes.delete(name);

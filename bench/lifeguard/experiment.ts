@@ -10,76 +10,81 @@ import {
   wholeThoroughness,
 } from "#swim/config.js";
 
-/** What of Lifeguard is on, and how patient it is. */
+/** The enabled Lifeguard components and the suspicion timeout parameters. */
 export interface LifeguardConfiguration {
   readonly parts: LifeguardParts;
   /**
-   * As `SwimConfig.isolation`: what goes beyond Lifeguard. Without it claims are also spread as memberlist
-   * does, which the paper measured; with it as we do.
+   * Enables `SwimConfig.isolation` and gossipd's gossip extensions, both of which go beyond
+   * Lifeguard. If false, updates are disseminated as in memberlist, which is what the paper
+   * measured.
    */
   readonly isolation: boolean;
-  /** The shortest time to refute, in probe intervals times the logarithm of the group (the paper's α). */
+  /**
+   * Minimum suspicion timeout, as a multiple of the probe interval times log(cluster size). This is
+   * α in the paper.
+   */
   readonly alpha: number;
-  /** The longest, in shortest ones (the paper's β). */
+  /** Maximum suspicion timeout, as a multiple of the minimum. This is β in the paper. */
   readonly beta: number;
 }
 
 /**
- * What is wrong with the members that have an anomaly.
+ * The fault injected into the impaired members:
  *
- * `block`: they neither send nor handle messages, but their timers run, all of them: as of an event loop
- * whose network is gone. `hang`: the same, but a part that wants to send gets stuck there, as memberlist's
- * threads do, which the paper blocked; so no more than one probe fails in the meantime. `pause`: all of
- * them stands still, as a stalled event loop, a stopped process or a frozen machine does.
+ * - `block`: the member neither sends nor receives, but all its timers fire, like an event loop
+ *   that has lost its network.
+ * - `hang`: like `block`, but a task that tries to send stalls, as memberlist's blocked goroutines
+ *   do in the paper. At most one probe fails during the anomaly.
+ * - `pause`: the whole member stops, like a stalled event loop, a suspended process or a frozen VM.
  */
 export type Anomaly = "block" | "hang" | "pause";
 
-/** One combination of the paper's interval experiment. */
+/** One parameter combination of the paper's Interval experiment. */
 export interface IntervalCell {
-  /** How many members have the anomaly at the same time (C). */
+  /** Number of concurrent anomalies (C). */
   readonly concurrent: number;
-  /** How long it takes each time (D). */
+  /** Duration of each anomaly (D). */
   readonly duration: Millis;
-  /** How long they are free in between (I). */
+  /** Interval between anomalies (I). */
   readonly interval: Millis;
 }
 
 export interface IntervalCounts {
-  /** Members that never had an anomaly and were declared failed, at any member. */
+  /** False positives: failure events, at any member, about a member that was never impaired. */
   readonly fp: number;
-  /** Those of {@link fp} that a member was told that never had an anomaly either. */
+  /** The subset of {@link fp} that was raised at healthy members (FP− in the paper). */
   readonly fpMinus: number;
-  /** Datagrams sent by all. */
+  /** Total number of datagrams sent. */
   readonly messages: number;
-  /** In datagrams and streams. */
+  /** Total bytes sent over UDP and TCP. */
   readonly bytes: number;
 }
 
-/** When the failure of one member was known, after its anomaly began. */
+/** Time from the start of a member's anomaly until its failure was detected. */
 export interface DetectionLatency {
-  /** To any member. */
+  /** Until the first healthy member detected it. */
   readonly first: Millis;
-  /** To all that never had an anomaly. */
+  /** Until all healthy members had detected it. */
   readonly full: Millis;
 }
 
-/** The paper's parameters; those of D and I are given from memory. */
+/** The paper's parameters. The values of D and I are quoted from memory. */
 export const paperCells = {
   concurrent: [1, 4, 8, 12, 16, 20, 24, 28, 32],
   duration: [128, 512, 2_048, 8_192, 16_384, 32_768],
   interval: [1, 4, 16, 64, 256, 1_024, 4_096, 16_384],
 } as const;
 
-/** Members of the group; a smaller one is for tests. */
+/** Default cluster size. Tests use a smaller one. */
 const groupSize = 128;
 
-/** How long nothing happens before the first anomaly. */
+/** Time before the first anomaly. */
 const quietTime: Millis = seconds(15);
 
-/** Cycles begin until so long after the first. */
+/** New anomaly cycles start for this long after the first. */
 const cyclingTime: Millis = seconds(120);
 
-/** The group knows each other; all is told at once, so that all is counted. */
+/** A converged cluster with event coalescing disabled, so that every failure event is counted. */
 class Experiment implements Observer {
   readonly world: World;
   readonly impaired: readonly WorldNode[];
@@ -131,7 +136,7 @@ class Experiment implements Observer {
     }
   }
 
-  /** When members that never had an anomaly were told that `name` has failed, in that order. */
+  /** Returns the times at which healthy members reported `name` as failed, in order. */
   detectionsOf(name: string): readonly Instant[] {
     return this.#detections.get(name) ?? [];
   }
@@ -152,7 +157,7 @@ class Experiment implements Observer {
   }
 }
 
-/** Members are impaired and free in turns: how often is it found that others have failed? */
+/** Runs the Interval experiment, which impairs members repeatedly and counts false positives. */
 export function runInterval(
   configuration: LifeguardConfiguration,
   anomaly: Anomaly,
@@ -173,7 +178,10 @@ export function runInterval(
   return { fp, fpMinus, messages, bytes };
 }
 
-/** Members are impaired once: how soon is that known? Undefined for those that it was not found of. */
+/**
+ * Runs the Threshold experiment, which impairs members once and measures detection latency. An
+ * entry is undefined if not all healthy members detected that failure.
+ */
 export function runThreshold(
   configuration: LifeguardConfiguration,
   anomaly: Anomaly,

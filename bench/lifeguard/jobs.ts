@@ -13,7 +13,7 @@ import {
 export interface Job {
   readonly configuration: ConfigurationName;
   readonly anomaly: Anomaly;
-  /** Without an interval it is the threshold experiment. */
+  /** A cell without an interval selects the Threshold experiment. */
   readonly cell: Omit<IntervalCell, "interval"> & { readonly interval?: number };
   readonly seed: number;
 }
@@ -28,7 +28,9 @@ const parts = (probe: boolean, suspicion: boolean, buddy: boolean) => ({ probe, 
 const paper = { isolation: false, alpha: 5, beta: 6 } as const;
 const lifeguard = { ...paper, parts: parts(true, true, true) } as const;
 
-/** The paper's five, what goes beyond them, and its tuning. */
+/**
+ * The paper's five configurations, plus variants with gossipd's extensions and lower values of α.
+ */
 const configurations = {
   SWIM: { ...paper, parts: parts(false, false, false) },
   "LHA-Probe": { ...paper, parts: parts(true, false, false) },
@@ -46,14 +48,14 @@ export type ConfigurationName = keyof typeof configurations;
 
 export const configurationNames = Object.keys(configurations) as ConfigurationName[];
 
-/** The set for a look; the full one is the paper's. */
+/** A reduced parameter set for a quick run. `--full` uses the paper's. */
 const quickCells = {
   concurrent: [4, 16, 32],
   duration: [2_048, 8_192, 16_384],
   interval: [64, 1_024, 4_096],
 } as const;
 
-/** Detection needs an anomaly that lasts. */
+/** Shorter anomalies are not detected, so the Threshold experiment skips them. */
 const shortestThreshold = 16_384;
 
 export function jobsOf(options: {
@@ -72,7 +74,8 @@ export function jobsOf(options: {
       for (const interval of intervals) {
         const cell =
           interval === undefined ? { concurrent, duration } : { concurrent, duration, interval };
-        // What is compared is run in turns: a run that is cut short has something of everything.
+        // Interleave the configurations, so that an interrupted run still has comparable results
+        // for each.
         for (const anomaly of anomalies) {
           for (const configuration of names) jobs.push({ configuration, anomaly, cell, seed });
         }

@@ -1,15 +1,15 @@
 import type { ConfigurationName } from "./jobs.js";
 
-/** What the paper says of its 4,320 runs, ten for each combination. */
+/** Totals that the paper reports over its 4,320 runs (ten per combination). */
 interface PaperFigures {
   readonly fp: number;
   readonly fpMinus: number;
-  /** Millions. */
+  /** In millions. */
   readonly messages: number;
   readonly gibibytes: number;
 }
 
-/** Tables IV and VI, read in the paper. */
+/** From Tables IV and VI of the Lifeguard paper. */
 export const paperFigures: Partial<Record<ConfigurationName, PaperFigures>> = {
   SWIM: { fp: 339_002, fpMinus: 1_326, messages: 435.33, gibibytes: 149.15 },
   "LHA-Probe": { fp: 229_574, fpMinus: 436, messages: 428.62, gibibytes: 134.28 },
@@ -18,12 +18,15 @@ export const paperFigures: Partial<Record<ConfigurationName, PaperFigures>> = {
   Lifeguard: { fp: 5_193, fpMinus: 25, messages: 481.42, gibibytes: 146.13 },
 };
 
-/** False positives and median full detection, percent of SWIM's: only read off a bar chart by pixel. */
+/**
+ * False positives and median full detection time as a percentage of SWIM's. These are estimates
+ * measured from a bar chart in the paper.
+ */
 export const paperTuning: Partial<Record<ConfigurationName, { fp: number; full: number }>> = {
   Lifeguard: { fp: 1.8, full: 100.1 },
   "Lifeguard, α 4": { fp: 4.7, full: 84.3 },
   "Lifeguard, α 2": { fp: 13.6, full: 56.5 },
 };
 
-/** Runs that {@link paperFigures} are the sums of. */
+/** Number of runs that {@link paperFigures} sums over. */
 export const paperRuns = 4_320;

@@ -21,7 +21,10 @@ export const lifeguardUsage = `usage: npm run bench -- lifeguard [--quick|--full
 
 const anomalies: readonly Anomaly[] = ["hang", "block", "pause"];
 
-/** Runs the Lifeguard paper's experiments on our core, and prints its tables beside ours. */
+/**
+ * Runs the Lifeguard paper's experiments in the simulator and prints the results next to the
+ * paper's.
+ */
 export async function benchLifeguard(args: readonly string[]): Promise<void> {
   const { values } = parseArgs({
     args: [...args],

@@ -8,7 +8,7 @@ const anomalyTitles: Readonly<Record<Anomaly, string>> = {
   pause: "pause: all stands still, as a stalled event loop",
 };
 
-/** Markdown, in the paper's shape, with the paper's figures beside ours. */
+/** Renders Markdown tables in the paper's layout, with the paper's figures next to ours. */
 export function tablesOf(results: readonly JobResult[], anomaly: Anomaly): string {
   const here = results.filter(({ job }) => job.anomaly === anomaly);
   return [

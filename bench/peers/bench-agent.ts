@@ -3,7 +3,7 @@ import { AgentProgram, type Kind, rpcPort } from "#kit/agent-program.js";
 import { RpcClient } from "#rpc/client.js";
 import { commandOf } from "./kinds.js";
 
-/** An agent with more to do than it can still has to answer within this, in ms. */
+/** RPC timeout in ms. It is generous because the benchmarks overload the agent. */
 const answerLimit = 60_000;
 
 export interface AgentOptions {
@@ -13,20 +13,20 @@ export interface AgentOptions {
   readonly args?: readonly string[];
 }
 
-/** An agent with its stock settings whose log is not read, and our connection to its RPC. */
+/** An agent with default settings and an RPC connection to it. Its stdout is discarded. */
 export class BenchAgent extends AgentProgram {
   readonly kind: Kind;
   #client: RpcClient | undefined;
 
-  /** Starts it and does not wait for it. */
+  /** Spawns the agent without waiting for it to be ready. */
   constructor(options: AgentOptions) {
-    // With it the image's agent renews the file for health checks.
+    // With this variable set, the Docker image's agent refreshes its health check file.
     const env = { GOSSIPD_RPC_ADDR: `${options.ip}:${rpcPort}` };
     super([...commandOf(options.kind), "agent"], { ...options, env, stdout: "ignore" });
     this.kind = options.kind;
   }
 
-  /** Resolves when the RPC answers. */
+  /** Spawns the agent and resolves when its RPC port accepts a connection. */
   static start(options: AgentOptions): Promise<BenchAgent> {
     return new BenchAgent(options).#connected();
   }

@@ -8,7 +8,7 @@ import { encodeSerfMessage, encodeTags } from "#wire/serf-codec.js";
 import { StreamReader, type StreamSealing, sealStream } from "#wire/stream.js";
 import type { PushedMember } from "#wire/swim-messages.js";
 
-/** memberlist's and Serf's protocol versions, as both programs announce them. */
+/** The memberlist and Serf protocol versions that both implementations advertise. */
 const versions = Uint8Array.of(1, 5, 2, 2, 5, 5);
 
 const sealing: StreamSealing = {
@@ -20,8 +20,8 @@ const sealing: StreamSealing = {
 };
 
 /**
- * Members that do not exist, shared out over some addresses. Each ping there is answered, so they stay alive in the
- * view of an agent that is told of them.
+ * A set of fake members spread over a few addresses. Every ping to those addresses is acked, so an
+ * agent keeps the members alive.
  */
 export class Crowd {
   readonly #ips: readonly string[];
@@ -49,7 +49,7 @@ export class Crowd {
     }
   }
 
-  /** Tells the agent at `ip` of all, as a member does that exchanges its state. */
+  /** Announces all fake members to the agent at `ip` in one push/pull. */
   async enter(ip: string): Promise<void> {
     const userState = encodeSerfMessage({
       kind: "push-pull",
@@ -66,7 +66,7 @@ export class Crowd {
     const reader = new StreamReader({ keyring: undefined, label: "", dialled: true });
     socket.write(sealStream(message, sealing));
     try {
-      // With its answer the agent has taken ours.
+      // The reply shows that the agent has received our state.
       for await (const chunk of socket) if (reader.feed(chunk as Buffer) !== undefined) return;
       throw new Error(`${ip} closed the exchange`);
     } finally {

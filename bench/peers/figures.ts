@@ -1,10 +1,10 @@
-/** What is measured, and what it should be. */
+/** A measured quantity and its performance target. */
 export interface Figure {
   readonly title: string;
   readonly unit: string;
-  /** The value over Serf's, or over the floor. Without one nothing is aimed at. */
+  /** Target ratio to Serf or to the bare Node.js baseline, if any. */
   readonly aim?: Aim;
-  /** The worst of all counts as well, and not only the middle. */
+  /** Whether the worst sample must also be no worse than the baseline's worst. */
   readonly worst?: boolean;
 }
 
@@ -18,7 +18,7 @@ const noMoreThanSerf: Aim = { over: "serf", bound: "at most", factor: 1 };
 const noLessThanSerf: Aim = { over: "serf", bound: "at least", factor: 1 };
 const nearNode: Aim = { over: "floor", bound: "at most", factor: 1.5 };
 
-/** In the order in which they are shown. */
+/** All metrics, in display order. */
 export const figures = {
   start: { title: "start to RPC ready", unit: "ms", aim: nearNode },
   cli: { title: "`members` on the command line", unit: "ms", aim: nearNode },
@@ -74,10 +74,10 @@ export const figures = {
 
 export type FigureName = keyof typeof figures;
 
-/** One value of a figure. */
+/** One measured value of a metric. */
 export interface Sample {
   readonly figure: FigureName;
   readonly value: number;
-  /** What it was measured with, such as `200/s`; rows of their own. */
+  /** A parameter of the measurement, such as `200/s`. Each variant gets its own row. */
   readonly variant?: string;
 }

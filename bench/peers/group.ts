@@ -5,26 +5,26 @@ import { holds, pause } from "#kit/waiting.js";
 import { BenchAgent } from "./bench-agent.js";
 import { MemberWatch } from "./member-watch.js";
 
-/** So many are started at once: more would only wait for the processor. */
+/** Number of agents to start concurrently. More would only compete for CPU. */
 const batch = 5;
 
-/** For the rest of the log from before to come, after a watch has begun. */
+/** Time for an agent's log backlog to arrive after subscribing. */
 const backlogMillis = 300;
 
-/** Agents of one kind, each on an address of its own. */
+/** A cluster of agents of one implementation, each on its own address. */
 export class Group {
   readonly kind: Kind;
-  /** How many it was started with. */
+  /** Initial number of agents. */
   readonly size: number;
   readonly watch = new MemberWatch();
-  /** When the first of them was started. */
+  /** Time at which the first agent was started. */
   readonly startedAt = performance.now();
-  /** All that were started. */
+  /** Every agent that was started, for cleanup. */
   readonly #started: BenchAgent[] = [];
-  /** Those that nobody took away. */
+  /** The agents that have not been removed. */
   readonly #agents: BenchAgent[] = [];
 
-  /** Starts agents that do not know each other yet. */
+  /** Starts `size` agents without joining them. */
   static async start(kind: Kind, size: number): Promise<Group> {
     const group = new Group(kind, size);
     const ip = freshNet();
@@ -34,7 +34,8 @@ export class Group {
         const started = hosts.map((host) =>
           BenchAgent.start({ kind, name: `n${host + 1}`, ip: ip(host + 1) }),
         );
-        // All of them have to be known before one that failed ends the rest.
+        // Record every agent that started before rethrowing a failure, so that all of them are
+        // cleaned up.
         const settled = await Promise.allSettled(started);
         for (const one of settled) if (one.status === "fulfilled") group.#started.push(one.value);
         await Promise.all(started);
@@ -62,18 +63,21 @@ export class Group {
     return this.#agents.map(({ name }) => name);
   }
 
-  /** The one that all others join. */
+  /** The agent that the others join through. */
   get seed(): BenchAgent {
     return this.#agents[0] as BenchAgent;
   }
 
-  /** All join one at the same time; resolves when each was answered. */
+  /** Joins all agents to the seed concurrently and resolves when every join has returned. */
   async joinAll(): Promise<void> {
     const target = `${this.seed.ip}:${gossipPort}`;
     await Promise.all(this.#agents.slice(1).map(({ client }) => client.join([target], false)));
   }
 
-  /** Waits until all hold all for alive, and helps those who still lack a member after `patience` ms. */
+  /**
+   * Waits until every agent sees every other as alive. If that takes longer than `gracePeriod` ms,
+   * repeats the joins and waits up to `limit` ms more.
+   */
   async agree(patience: number, limit: number): Promise<void> {
     if (await holds(() => this.#agrees(), patience, 250)) return;
     await this.joinAll();
@@ -81,7 +85,7 @@ export class Group {
     throw new Error(`the ${this.#agents.length} agents of ${this.kind} do not find together`);
   }
 
-  /** The last agent, which the group then does without. */
+  /** Removes the last agent from the list and returns it, still running. */
   takeOne(): BenchAgent {
     const agent = this.#agents.pop();
     if (agent === undefined || this.#agents.length === 0) throw new Error("nobody is left");

@@ -2,13 +2,13 @@ import type { BenchAgent } from "./bench-agent.js";
 
 export type ChangeKind = "join" | "leave" | "failed";
 
-/** What one agent says has become of a member. */
+/** A membership change logged by an agent. */
 export interface Change {
   readonly kind: ChangeKind;
   readonly member: string;
 }
 
-/** A change that {@link MemberWatch} saw; `at` is of our clock. */
+/** A change observed by {@link MemberWatcher}. `at` is on the benchmark's clock. */
 export interface SeenChange extends Change {
   readonly viewer: string;
   readonly at: number;
@@ -20,7 +20,7 @@ const changeKinds: Readonly<Record<string, ChangeKind>> = {
   Failed: "failed",
 };
 
-/** Of a line of an agent's log; undefined if it is about something else. */
+/** Parses a membership change from a log line. Returns undefined for any other line. */
 export function parseChange(line: string): Change | undefined {
   const match = /serf: EventMember(\w+)(?: \(forced\))?: (\S+)/.exec(line);
   const kind = changeKinds[match?.[1] ?? ""];
@@ -28,8 +28,9 @@ export function parseChange(line: string): Change | undefined {
 }
 
 /**
- * What all agents of a group say of their members, on one clock, in the line of the log that both
- * programs write at once: handlers and event streams are told a second later, when nothing more comes.
+ * Collects the membership changes of all agents on a single clock. It reads the log, which both
+ * implementations write immediately. Handlers and event streams would lag by a second because of
+ * event coalescing.
  */
 export class MemberWatch {
   readonly #sinks = new Set<(change: SeenChange) => void>();
@@ -44,7 +45,7 @@ export class MemberWatch {
     });
   }
 
-  /** Tells `sink` until the result is called. */
+  /** Registers a listener and returns a function that removes it. */
   listen(sink: (change: SeenChange) => void): () => void {
     this.#sinks.add(sink);
     return () => this.#sinks.delete(sink);

@@ -4,21 +4,22 @@ import { rpcPort } from "#kit/agent-program.js";
 import { within } from "#kit/waiting.js";
 import { packValues, ValueReader } from "#rpc/framing.js";
 
-/** Always the same, so that answers are of the same length. */
+/** A fixed sequence number keeps all responses the same length. */
 const seq = 7;
 
 const longestAnswer = 64 * 1_048_576;
 const answerLimit = 10_000;
 
 /**
- * Asks an agent for its members and does not look at the answer: reading thousands of them takes longer
- * than giving them. Its end is known by its length, which is learnt once.
+ * Times the `members` RPC without decoding the response, because decoding thousands of members
+ * takes longer than the agent needs to send them. The response length is measured once and then
+ * used to detect the end.
  */
 export class MembersProbe {
   readonly #socket: Socket;
   readonly #request = packValues({ Command: "members", Seq: seq });
   #answerBytes = 0;
-  /** Of the answer that is on its way. */
+  /** Bytes still expected for the response in flight. */
   #missing = 0;
   #arrived: () => void = () => {};
 
@@ -40,12 +41,12 @@ export class MembersProbe {
     this.#socket = socket;
   }
 
-  /** Of one answer. */
+  /** Size of one response. */
   get answerBytes(): number {
     return this.#answerBytes;
   }
 
-  /** Milliseconds until the whole answer is here. */
+  /** Sends one request and returns the time in ms until the response is complete. */
   async ask(): Promise<number> {
     const arrived = new Promise<void>((resolve) => {
       this.#arrived = resolve;
@@ -66,7 +67,7 @@ export class MembersProbe {
     this.#answerBytes = await this.#read(2);
   }
 
-  /** Reads so many values; resolves with their bytes. */
+  /** Reads `values` msgpack values and resolves with their total size in bytes. */
   async #read(values: number): Promise<number> {
     const reader = new ValueReader(longestAnswer);
     let bytes = 0;

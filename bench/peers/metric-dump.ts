@@ -1,7 +1,9 @@
-/** How long an interval of an agent's own measurements is; they begin at multiples of it. */
+/**
+ * Length of an agent's metrics aggregation interval. Intervals start at multiples of this value.
+ */
 export const intervalMillis = 10_000;
 
-/** What went out to the network. */
+/** Outbound network traffic. */
 export interface Traffic {
   readonly packets: number;
   readonly udpBytes: number;
@@ -19,9 +21,8 @@ export function addTraffic(one: Traffic, other: Traffic): Traffic {
 }
 
 /**
- * What an agent sent in the intervals that begin from `from` on and before `to` (in ms since 1970), as
- * it says when it gets SIGUSR1. Both programs count the same: what they hand to their sockets, without
- * the headers of UDP, TCP and IP.
+ * Sums the traffic in a SIGUSR1 metrics dump over the intervals that start in [`from`, `to`), in
+ * epoch ms. Both implementations count payload bytes, without UDP, TCP or IP headers.
  */
 export function parseTraffic(dump: string, from: number, to: number): Traffic {
   const traffic = { ...noTraffic };
@@ -42,7 +43,7 @@ export function parseTraffic(dump: string, from: number, to: number): Traffic {
   return traffic;
 }
 
-/** A time as Go prints it, such as `2026-11-21 17:25:30 +0000 UTC`, in ms since 1970. */
+/** Parses a Go timestamp such as `2026-11-21 17:25:30 +0000 UTC` into epoch ms. */
 function parseGoTime(text: string): number {
   const parts = /^(\S+) (\S+) ([+-]\d\d)(\d\d)/.exec(text);
   if (parts === null) throw new Error(`"${text}" is no time`);

@@ -1,13 +1,13 @@
 import { parseArgs } from "node:util";
 
 export interface PeersOptions {
-  /** Names of scenarios; undefined for all. */
+  /** Names of the scenarios to run, or undefined for all. */
   readonly only: readonly string[] | undefined;
-  /** Sizes of the groups, ascending. */
+  /** Cluster sizes, in ascending order. */
   readonly agents: readonly number[];
-  /** How often each program has its turn. */
+  /** Number of rounds per implementation. */
   readonly rounds: number;
-  /** Where all values go. */
+  /** File to write the raw samples to. */
   readonly json: string | undefined;
   readonly markdown: boolean;
 }
@@ -15,10 +15,10 @@ export interface PeersOptions {
 export const peersUsage = `usage: npm run bench -- peers [--only NAME,...] [--agents 10,50] [--rounds 2] [--json FILE] [--markdown]
 `;
 
-/** More agents than a host of one loopback net has addresses for. */
+/** Limited by the number of host addresses in one loopback subnet. */
 const mostAgents = 250;
 
-/** Throws an Error that says what is wrong; `names` are the scenarios there are. */
+/** Parses the command line and throws on invalid input. `names` lists the valid scenarios. */
 export function parsePeersOptions(args: readonly string[], names: readonly string[]): PeersOptions {
   const { values } = parseArgs({
     args: [...args],

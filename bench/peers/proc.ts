@@ -1,17 +1,19 @@
 import { readdirSync, readFileSync } from "node:fs";
 
-/** In MB of 2^20 bytes. */
+/** Memory usage in MiB. */
 export interface Memory {
   readonly rss: number;
-  /** What no other process shares. */
+  /** Private memory, not shared with any other process. */
   readonly own: number;
-  /** What the process has written of that: the rest can be read from its files again. */
+  /**
+   * Private dirty memory. The rest of the private memory is backed by files and can be reclaimed.
+   */
   readonly dirty: number;
-  /** What is shared counts in part. */
+  /** Proportional set size. */
   readonly pss: number;
 }
 
-/** Of what /proc/PID/smaps_rollup says. */
+/** Parses the contents of /proc/PID/smaps_rollup. */
 export function parseMemory(text: string): Memory {
   const megabytes = (field: string): number => {
     const kilobytes = new RegExp(`^${field}:\\s+(\\d+) kB`, "m").exec(text)?.[1];
@@ -31,8 +33,8 @@ export function memoryOf(pid: number): Memory {
 }
 
 /**
- * Milliseconds of CPU that the threads of a process have used so far. The scheduler's own account: ticks
- * of 10 ms say nothing of a process that runs for 2 ms in a second.
+ * Returns the CPU time in ms that all threads of a process have used. Reads schedstat, because 10
+ * ms clock ticks are too coarse for a process that runs 2 ms per second.
  */
 export function cpuOf(pid: number): number {
   let nanos = 0;

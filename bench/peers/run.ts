@@ -25,21 +25,32 @@ import { failureLines, markdownTable, textTable } from "./tables.js";
 
 const loneScenarios: readonly LoneScenario[] = [start, cli, alone, handler, members];
 
-/** In this order on one group: what is idle has to be past its youth, and at the end a member is lost. */
+/**
+ * These run in order on one cluster. `idle` needs a warmed-up cluster, and the last two remove
+ * members.
+ */
 const groupScenarios: readonly GroupScenario[] = [event, query, stall, idle, leave, kill];
 
-/** On a group of its own: what it leaves in the queues of Serf takes a minute to get out. */
+/**
+ * These need their own cluster, because Serf takes a minute to drain the broadcasts that they
+ * queue.
+ */
 const ownScenarios: readonly GroupScenario[] = [burst];
 
-/** Joins of a fresh group in each round; the last one's group goes on to the other scenarios. */
+/**
+ * Number of fresh clusters to converge per round. The last one is reused for the other scenarios.
+ */
 const joins = 3;
 
 const startLimit = 120_000;
 
-/** For those who have not found together by themselves. */
+/** Time to wait for convergence before and after repeating the joins. */
 const agreeLimits = [5_000, 60_000] as const;
 
-/** Serf's agents beside ours: the same scripts on both, in turns. Resolves with the exit code. */
+/**
+ * Runs the same scenarios against Serf and gossipd, alternating between them. Resolves with the
+ * exit code.
+ */
 export async function benchPeers(args: readonly string[]): Promise<number> {
   const scenarios = [...loneScenarios, ...groupScenarios, ...ownScenarios];
   const names = ["converge", ...scenarios.map(({ name }) => name)];
@@ -76,7 +87,7 @@ class Run {
     }
   }
 
-  /** Prints what came of it; 1 if something could not be measured. */
+  /** Prints the results. Returns 1 if any measurement failed, otherwise 0. */
   conclude(): number {
     const { json, markdown } = this.#options;
     const { failures } = this.#sheet;
@@ -109,7 +120,7 @@ class Run {
     });
   }
 
-  /** One program's turn: all that is measured of its groups. */
+  /** Runs all cluster scenarios for one implementation and cluster size. */
   async #turn(kind: Kind, size: number, round: number): Promise<void> {
     const setting = `${size} agents`;
     const isLargest = size === this.#options.agents.at(-1);
@@ -149,7 +160,10 @@ class Run {
     return undefined;
   }
 
-  /** Runs `scenario` in `group`, or in a fresh one; undefined if the group is of no use any more. */
+  /**
+   * Runs `scenario` on `existing`, or on a new cluster. Returns the cluster, or undefined if the
+   * scenario failed and the cluster was stopped.
+   */
   async #inGroup(
     kind: Kind,
     size: number,
@@ -193,7 +207,7 @@ class Run {
 
 const aloneSetting = "1 agent";
 
-/** A group that has found together. */
+/** Starts a cluster and waits until it has converged. */
 async function joined(kind: Kind, size: number): Promise<Group> {
   const group = await Group.start(kind, size);
   try {

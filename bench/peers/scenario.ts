@@ -2,25 +2,27 @@ import type { Sample } from "./figures.js";
 import type { Group } from "./group.js";
 import type { Candidate } from "./kinds.js";
 
-/** Measures single processes; takes the turns itself. */
+/** A scenario that measures individual processes. It interleaves the candidates itself. */
 export interface LoneScenario {
   readonly name: string;
-  /** Longer than this, in ms, it never takes. */
+  /** Timeout for the whole scenario, in ms. */
   readonly limit: number;
   run(rounds: number, note: Note): Promise<void>;
 }
 
-/** Takes samples of one candidate. */
+/** Records samples for one candidate. */
 type Note = (candidate: Candidate, samples: readonly Sample[]) => void;
 
-/** Measures something of a group that has found together, and leaves it so. */
+/** A scenario that runs on a converged cluster and leaves it converged. */
 export interface GroupScenario {
   readonly name: string;
   readonly limit: number;
-  /** Smaller groups are left out. */
+  /** The scenario is skipped for smaller clusters. */
   readonly leastAgents?: number;
-  /** It takes long: only in the first round, or even then only with the largest group. */
+  /**
+   * Restricts a slow scenario to the first round, or to the first round with the largest cluster.
+   */
   readonly sparing?: "first round" | "largest group";
-  /** What was noted counts also if something fails later. */
+  /** Samples that were already recorded are kept if the scenario fails later. */
   run(group: Group, note: (samples: readonly Sample[]) => void): Promise<void>;
 }

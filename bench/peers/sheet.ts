@@ -2,26 +2,26 @@ import { type Aim, type Figure, type FigureName, figures, type Sample } from "./
 import type { Candidate } from "./kinds.js";
 import { ratio, type Summary, summaryOf } from "./statistics.js";
 
-/** One figure under one condition, with all values that were measured. */
+/** All samples of one metric under one condition. */
 export interface Row {
   readonly figure: FigureName;
-  /** Such as `50 agents`, or empty. */
+  /** For example `50 agents`. May be empty. */
   readonly condition: string;
   readonly values: Readonly<Record<Candidate, readonly number[]>>;
 }
 
-/** A part of the run that gave no values. */
+/** A scenario that failed to complete. */
 export interface Failure {
   readonly what: string;
   readonly reason: string;
 }
 
-/** What was measured so far, and what could not be. */
+/** Collects the samples and failures of a benchmark run. */
 export class Sheet {
   readonly failures: Failure[] = [];
   readonly #rows = new Map<string, Row & { readonly values: Record<Candidate, number[]> }>();
 
-  /** `setting` is what all samples have in common, such as `50 agents`. */
+  /** `setting` is the condition that all the samples share, such as `50 agents`. */
   add(candidate: Candidate, setting: string, samples: readonly Sample[]): void {
     for (const { figure, value, variant = "" } of samples) {
       const condition = [setting, variant].filter((text) => text !== "").join(", ");
@@ -41,7 +41,7 @@ export class Sheet {
     return failure;
   }
 
-  /** In the order of {@link figures}; of one figure in the order in which they came. */
+  /** Returns the rows in the order of {@link metrics}, and in insertion order within a metric. */
   rows(): readonly Row[] {
     const names = Object.keys(figures);
     const place = ({ figure }: Row): number => names.indexOf(figure);
@@ -49,15 +49,15 @@ export class Sheet {
   }
 }
 
-/** How a row compares. */
+/** Summary statistics and ratios for one row. */
 export interface Comparison {
   readonly serf: Summary | undefined;
   readonly gossipd: Summary | undefined;
   readonly floor: Summary | undefined;
-  /** Our median over Serf's; undefined if there is none. */
+  /** Ratio of gossipd's median to Serf's, or undefined if it cannot be computed. */
   readonly overSerf: number | undefined;
   readonly overFloor: number | undefined;
-  /** Undefined if nothing is aimed at, or it cannot be told. */
+  /** Whether the target is met. Undefined if there is no target or not enough data. */
   readonly reached: boolean | undefined;
 }
 

@@ -1,4 +1,7 @@
-/** The middle of `values`; of an even number the mean of the two. NaN if there is none. */
+/**
+ * Returns the median, averaging the two middle values for an even count. Returns NaN for an empty
+ * list.
+ */
 export function median(values: readonly number[]): number {
   const sorted = ascending(values);
   const [low, high] = [Math.floor((sorted.length - 1) / 2), Math.ceil((sorted.length - 1) / 2)];
@@ -12,7 +15,7 @@ export interface Summary {
   readonly count: number;
 }
 
-/** Undefined if there are no values. */
+/** Returns undefined for an empty list. */
 export function summaryOf(values: readonly number[]): Summary | undefined {
   const sorted = ascending(values);
   const [least, most] = [sorted[0], sorted.at(-1)];
@@ -20,7 +23,7 @@ export function summaryOf(values: readonly number[]): Summary | undefined {
   return { median: median(values), least, most, count: values.length };
 }
 
-/** Of nothing to nothing it is 1; undefined if only the base is nothing. */
+/** Returns `value / base`. 0/0 is 1, and any other division by zero is undefined. */
 export function ratio(value: number, base: number): number | undefined {
   if (value === base) return 1;
   return base === 0 ? undefined : value / base;

@@ -4,7 +4,7 @@ import type { Summary } from "./statistics.js";
 
 const head = ["figure", "at", "unit", "Serf", "gossipd", "x Serf", "x floor", "aim", ""];
 
-/** For a terminal. */
+/** Formats the rows as aligned plain text. */
 export function textTable(rows: readonly Row[]): string {
   const lines = [head, ...rows.map(cellsOf)];
   const widths = head.map((_, column) => Math.max(...lines.map((line) => width(line[column]))));
@@ -14,7 +14,7 @@ export function textTable(rows: readonly Row[]): string {
     .join("");
 }
 
-/** For a document. */
+/** Formats the rows as a Markdown table. */
 export function markdownTable(rows: readonly Row[]): string {
   const rule = head.map((_, column) => (column >= 3 && column <= 6 ? "---:" : "---"));
   return [head, rule, ...rows.map(cellsOf)].map((cells) => `| ${cells.join(" | ")} |\n`).join("");
@@ -41,7 +41,7 @@ function cellsOf(row: Row): string[] {
   ];
 }
 
-/** `median (least-most)`. */
+/** Formats a summary as `median (min-max)`. */
 function valueCell(summary: Summary | undefined): string {
   if (summary === undefined) return "-";
   const { count, least, median, most } = summary;
@@ -49,7 +49,7 @@ function valueCell(summary: Summary | undefined): string {
   return `${shown(median)} (${shown(least)}-${shown(most)})`;
 }
 
-/** Three digits, or all of a whole number that has more. */
+/** Formats a number with three significant digits, without rounding its integer part. */
 export function shown(value: number): string {
   if (value === 0) return "0";
   const magnitude = Math.floor(Math.log10(Math.abs(value)));

@@ -6,32 +6,32 @@ import { quietConditions } from "#sim/network.js";
 import { type NodeConfig, World, type WorldNode } from "#sim/world.js";
 import { profiles } from "#swim/config.js";
 
-/** What is told: a user event, new tags, or that a member leaves. */
+/** The update to broadcast: a user event, a tag change or a leave. */
 export type RumourKind = "event" | "tags" | "leave";
 
-/** One rumour after the other in a group at rest. */
+/** Options for sending a series of broadcasts, one at a time, in an idle cluster. */
 export interface RumourOptions {
   readonly kind: RumourKind;
   readonly members: number;
   readonly rumours: number;
   readonly seed: number;
-  /** The share of packets that get lost. */
+  /** Fraction of packets that are dropped. */
   readonly loss?: number;
   readonly config?: NodeConfig;
-  /** What every other member is started with besides. */
+  /** Config overrides for every second member. */
   readonly others?: NodeConfig;
 }
 
 export interface RumourReport {
-  /** Of how many rumours a member did not hear, before a push/pull would have told of it. */
+  /** Number of broadcasts that missed at least one member. Periodic push/pull is disabled. */
   readonly missed: number;
-  /** By rumour, sorted: when the last of those that heard it did. */
+  /** For each broadcast, the time until its last delivery, in ascending order. */
   readonly times: readonly Millis[];
-  /** Packets that a member sent by rumour, besides two a second for probes. */
+  /** Mean packets per member and broadcast, excluding two per second for probes. */
   readonly packets: number;
 }
 
-/** After so long gossip has ended. */
+/** Time by which all retransmits of a broadcast have been sent. */
 const patience: Millis = seconds(3);
 
 export function runRumours(options: RumourOptions): RumourReport {
@@ -71,7 +71,7 @@ class Group {
     this.#world.observer = { told: ({ name }, event) => this.#note(name, event) };
   }
 
-  /** All know all, by exchanges if need be, and nothing waits to be told. */
+  /** Starts the cluster and runs until it has converged and its broadcast queues are empty. */
   settle(): void {
     for (const node of this.#world.nodes) {
       this.#start(node);
@@ -96,7 +96,7 @@ class Group {
     if (this.#heard.size < members) this.#missed += 1;
     this.#times.push(this.#lastAt - at);
     if (this.#options.kind === "leave") this.#comeBack(node);
-    // At another time between two turns of gossip.
+    // Randomise the phase of the next broadcast relative to the gossip interval.
     this.#world.run(200 * this.#random.next());
   }
 

@@ -8,7 +8,7 @@ export const stormUsage = `       npm run bench -- storm [--members 10,50,100] [
 
 type Ways = Pick<StormOptions, "config" | "others">;
 
-/** Who takes part. */
+/** The cluster compositions to compare. */
 const groups: Readonly<Record<string, Ways>> = {
   memberlist: { config: memberlistWays },
   mixed: { others: memberlistWays },
@@ -23,10 +23,12 @@ const storms: Readonly<Record<string, Pick<StormOptions, "loss" | "spread">>> = 
 
 const rumourKinds: readonly RumourKind[] = ["event", "tags", "leave"];
 
-/** Rumours in one world, until the next seed. */
+/** Number of broadcasts per simulated world before moving to the next seed. */
 const rumoursPerSeed = 500;
 
-/** How soon all see all, and what is missed, as memberlist spreads what is new and as we do. */
+/**
+ * Compares convergence time and missed broadcasts between memberlist's dissemination and gossipd's.
+ */
 export function benchStorm(args: readonly string[]): void {
   const { values } = parseArgs({
     args: [...args],

@@ -5,49 +5,53 @@ import { quietConditions } from "#sim/network.js";
 import { type NodeConfig, type Observer, World } from "#sim/world.js";
 import { memberlistThoroughness } from "#swim/config.js";
 
-/** Of a member that spreads what is new as memberlist does, and so Serf. */
+/** Config for a node that disseminates updates like memberlist, and therefore like Serf. */
 export const memberlistWays: NodeConfig = { thoroughness: memberlistThoroughness };
 
-/** Members that start cold and join the first of them. */
+/** Options for a join storm, in which all members start cold and join the first one. */
 export interface StormOptions {
   readonly members: number;
   readonly seed: number;
-  /** They start at random within so long; 0, the default: all at once. */
+  /** Members start at random times within this window. The default, 0, starts them all at once. */
   readonly spread?: Millis;
-  /** The share of packets that get lost. */
+  /** Fraction of packets that are dropped. */
   readonly loss?: number;
-  /** What all are started with. */
+  /** Config for all members. */
   readonly config?: NodeConfig;
-  /** What the first and every other one are started with besides: a mixed group. */
+  /**
+   * Config overrides for every second member, starting with the first, to simulate a mixed cluster.
+   */
   readonly others?: NodeConfig;
 }
 
-/** How a storm went; times since the last one has started. */
+/** The result of a join storm. Times are relative to the start of the last member. */
 export interface StormReport {
-  /** When all saw all; infinite if that took longer than the run waits. */
+  /** Time until every member saw every other, or Infinity if the run timed out. */
   readonly convergedAfter: Millis;
-  /** When each saw all, the first of them first. */
+  /** For each member, the time until it saw all others, in ascending order. */
   readonly completeAfter: readonly Millis[];
-  /** Who had not seen whom {@link lookAfter} the last start. */
+  /** The members that each observer had not yet seen at {@link gossipDeadline}. */
   readonly missed: readonly { readonly who: string; readonly whom: string }[];
-  /** How often a member was declared failed. */
+  /** Number of times that a member was declared failed. */
   readonly falseFailures: number;
-  /** Sent until {@link trafficTime} after the last start, by a member on average. */
+  /** Mean traffic per member up to {@link trafficWindow} after the last start. */
   readonly packets: number;
   readonly packetBytes: number;
   readonly streamBytes: number;
 }
 
-/** Gossip has ended by then; a member that it has missed waits for a push/pull. */
+/** Gossip has finished by this time. A member that it missed must wait for a push/pull. */
 const lookAfter: Millis = seconds(4);
 
-/** By then all is said that a storm gives reason to say, but for regular push/pulls. */
+/** By this time, the only remaining traffic from the storm is periodic push/pull. */
 const trafficTime: Millis = seconds(20);
 
-/** Serf's second push/pull among 100 members comes within this. */
+/** Long enough for Serf's second push/pull in a cluster of 100. */
 const patience: Millis = minutes(5);
 
-/** One storm, and how long it took until all saw all. Packets are not compressed, as budgets count them. */
+/**
+ * Simulates one join storm. Compression is off, because packet budgets count uncompressed bytes.
+ */
 export function runStorm(options: StormOptions): StormReport {
   const storm = new Storm(options);
   storm.runUntil(lookAfter);
@@ -90,7 +94,7 @@ class Storm {
     }
   }
 
-  /** The first to see all first. */
+  /** Time until each member saw all others, in ascending order. */
   get completeAfter(): Millis[] {
     return Array.from(this.#world.nodes, ({ index }) => {
       const at = this.#completeAt.get(index);

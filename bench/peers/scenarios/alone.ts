@@ -9,11 +9,14 @@ import type { LoneScenario } from "../scenario.js";
 const settleMillis = 4_000;
 const windowMillis = 8_000;
 
-/** Holds one UDP and one TCP socket and does nothing: what any agent on Node.js costs at least. */
+/** Opens one UDP and one TCP socket and idles. This is the baseline for any agent on Node.js. */
 const bareNode = `require("node:dgram").createSocket("udp4").bind(0, "127.0.0.1");
 require("node:net").createServer().listen(0, "127.0.0.1");`;
 
-/** Memory and CPU of one agent alone, beside a bare Node.js with sockets; all at the same time. */
+/**
+ * Measures the memory and CPU usage of a single idle agent against bare Node.js, all running
+ * concurrently.
+ */
 export const alone: LoneScenario = {
   name: "alone",
   limit: 300_000,

@@ -8,16 +8,21 @@ const rates = [50, 100, 200, 400, 800];
 
 const burstMillis = 5_000;
 
-/** Nothing came for so long: what is still missing is lost. */
+/** After this long without a delivery, the missing events count as lost. */
 const quietMillis = 2_500;
 
-/** After the burst. Serf's queue then still holds what is older than anybody would take. */
+/**
+ * Maximum wait after the burst. By then, Serf's queue holds only events that are too old to be
+ * accepted.
+ */
 const drainLimit = 18_000;
 
-/** The share, in percent, up to which nothing is said to be lost. */
+/** Loss percentage below which a rate counts as lossless. */
 const lossless = 0.01;
 
-/** Events at growing rates, all said by one agent, and how many of them did not get everywhere. */
+/**
+ * Sends user events from one agent at increasing rates and measures the share of missed deliveries.
+ */
 export const burst: GroupScenario = {
   name: "burst",
   limit: 300_000,
@@ -37,7 +42,7 @@ export const burst: GroupScenario = {
   },
 };
 
-/** The share that was lost in percent, and when the last arrived, counted from the begin. */
+/** Returns the percentage of lost deliveries and the time from the start to the last delivery. */
 async function burstAt(
   group: Group,
   rate: number,
@@ -60,7 +65,7 @@ async function burstAt(
     const now = performance.now() - begin;
     const wanted = Math.min(total, Math.ceil((now * rate) / 1_000));
     for (; sent < wanted; sent += 1) {
-      // An agent that is too busy to answer has lost it, if it has; the others wait for nothing.
+      // Do not wait for the RPC. If an overloaded agent drops the event, it shows up as lost.
       void seed.client.userEvent(`burst${rate}-${sent}`, new Uint8Array(0), false).catch(() => {});
     }
     await pause(5);

@@ -2,12 +2,12 @@ import { holds } from "#kit/waiting.js";
 import type { Sample } from "../figures.js";
 import type { Group } from "../group.js";
 
-/** An agent that does not know all by then waits for an exchange that comes by chance. */
+/** An agent that has not converged by then depends on a random push/pull to catch up. */
 export const convergeLimit = 45_000;
 
 /**
- * Lets a group that was just started join one seed, all at once, and measures until every agent has seen
- * every other. What takes longer than the limit counts as the limit.
+ * Joins all agents of a fresh cluster to one seed at once and measures the time until every agent
+ * has seen every other. The result is capped at `convergenceTimeout`.
  */
 export async function converge(group: Group): Promise<readonly Sample[]> {
   const { agents, size, watch } = group;

@@ -2,18 +2,20 @@ import { holds, pause } from "#kit/waiting.js";
 import type { Group } from "../group.js";
 import type { ChangeKind } from "../member-watch.js";
 
-/** When the others noticed, in ms after it happened, ascending; and what they took it for at first. */
+/** How the rest of the cluster observed a departure. */
 export interface Departure {
+  /** Time in ms until each peer noticed, in ascending order. */
   readonly seenAfter: readonly number[];
+  /** Number of `leave` and `failed` events that the peers logged. */
   readonly taken: Readonly<Record<Exclude<ChangeKind, "join">, number>>;
-  /** Until the process was gone. */
+  /** Time until the process exited. */
   readonly goneAfter: number;
 }
 
-/** For whatever was said about the last one to be said. */
+/** Time for the gossip about the departure to die down. */
 const quietMillis = 2_000;
 
-/** Sends `signal` to one agent of a group, and waits until all others have noticed that it is gone. */
+/** Sends `signal` to one agent and waits until all other agents have noticed its departure. */
 export async function depart(
   group: Group,
   signal: "SIGKILL" | "SIGINT",
@@ -24,7 +26,7 @@ export async function depart(
   const taken = { leave: 0, failed: 0 };
   const stop = group.watch.listen(({ at, kind, member, viewer }) => {
     if (member !== agent.name || viewer === agent.name || kind === "join") return;
-    // An agent that takes it for failed first and corrects that later was wrong all the same.
+    // Count every event. Reporting a failure and correcting it later is still an error.
     taken[kind] += 1;
     if (!seen.has(viewer)) seen.set(viewer, at);
   });

@@ -1,9 +1,12 @@
 import type { Group } from "../group.js";
 
-/** What `sink` is told: who got which event, by the number at the end of its name, and when. */
+/** Called with the receiving agent, the numeric suffix of the event name, and the arrival time. */
 export type EventSink = (viewer: string, number: number, at: number) => void;
 
-/** Follows all user events named `PREFIX-NUMBER` at all agents of `group`; the result ends that. */
+/**
+ * Subscribes to user events named `PREFIX-NUMBER` on every agent. Returns a function that
+ * unsubscribes.
+ */
 export async function watchEvents(
   { agents }: Group,
   prefix: string,

@@ -5,13 +5,16 @@ import { watchEvents } from "./event-watch.js";
 
 const events = 10;
 
-/** Gossip needs half a second; a member that misses an event then has it from the next exchange of full states. */
+/**
+ * Gossip takes about half a second. A member that it misses gets the event only with the next
+ * push/pull.
+ */
 const eventLimit = 4_000;
 
-/** Between one event and the next, to be alone with it. */
+/** Pause between events, so that they do not overlap. */
 const pauseMillis = 400;
 
-/** Single events, until every agent's event stream has told of them. */
+/** Measures the time until a single user event appears on every agent's event stream. */
 export const event: GroupScenario = {
   name: "event",
   limit: 120_000,

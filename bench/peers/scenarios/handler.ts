@@ -10,10 +10,12 @@ import { BenchAgent } from "../bench-agent.js";
 import { kinds } from "../kinds.js";
 import type { LoneScenario } from "../scenario.js";
 
-/** Events in each round. */
 const events = 20;
 
-/** From the request for an event until its handler runs, beside a shell that we start ourselves. */
+/**
+ * Measures the time from sending a user event until its handler starts. The baseline spawns the
+ * script directly.
+ */
 export const handler: LoneScenario = {
   name: "handler",
   limit: 120_000,
@@ -24,7 +26,7 @@ export const handler: LoneScenario = {
     try {
       const port = await bell.listen();
       const script = join(folder, "ring.sh");
-      // Bash opens the connection by itself: no further program takes part in what is measured.
+      // Bash opens the connection itself, so no other process adds to the measurement.
       writeFileSync(script, `#!/bin/bash\n: > /dev/tcp/127.0.0.1/${port}\n`, { mode: 0o755 });
       const ip = freshNet();
       for (const kind of kinds) {
@@ -50,7 +52,7 @@ export const handler: LoneScenario = {
   },
 };
 
-/** Is rung by any client that connects. */
+/** A TCP server that times how long it takes for a client to connect. */
 class Bell {
   readonly #server: Server = createServer((socket) => socket.destroy());
 
@@ -62,13 +64,13 @@ class Bell {
     return address.port;
   }
 
-  /** Milliseconds from the begin of `act` to the ring. */
+  /** Returns the time in ms from calling `action` until the next connection. */
   async after(act: () => Promise<void>): Promise<number> {
     const rung = once(this.#server, "connection").then(() => performance.now());
     const begin = performance.now();
     await act();
     const value = (await within("the handler", 10_000, rung)) - begin;
-    // The next one should find the processor idle again.
+    // Let the CPU go idle before the next sample.
     await pause(30);
     return value;
   }

@@ -8,25 +8,27 @@ import type { GroupScenario } from "../scenario.js";
 import { median } from "../statistics.js";
 
 /**
- * Full exchanges begin within this, or one interval after; from then on, each agent begins one in each
- * interval.
+ * Each agent starts anti-entropy within this time, or one interval later. From then on it starts
+ * one push/pull per interval.
  */
 const youthMillis = 30_000;
 
-/** After whatever was done to the group before. */
+/** Time for the previous scenario's traffic to die down. */
 const settleMillis = 4_000;
 
-/** Whole intervals of the agents' own measurements; they keep no more than five. */
+/** Number of metrics intervals per window. An agent retains at most five. */
 const intervals = 3;
 const windowMillis = intervals * intervalMillis;
 
-/** Until an interval that is over is told, and the news have come. */
+/** Time for a completed interval to appear in the metrics dump. */
 const dumpMillis = 2_000;
 
-/** From so many members on, full exchanges come half as often, every minute (memberlist, pushPullScale). */
+/**
+ * From this cluster size, the push/pull interval doubles to one minute (memberlist, pushPullScale).
+ */
 const slowExchanges = 33;
 
-/** Memory, CPU and traffic of agents to whom nothing happens, from one full exchange to the next. */
+/** Measures the memory, CPU usage and traffic of an idle cluster over a full push/pull interval. */
 export const idle: GroupScenario = {
   name: "idle",
   limit: 200_000,
@@ -39,7 +41,7 @@ export const idle: GroupScenario = {
     await pause(from - Date.now());
     const cpuBefore = agents.map(({ pid }) => cpuOf(pid));
     await pause(from + windowMillis - Date.now());
-    // Before the first dump, which costs more than idling, in time and in memory.
+    // Sample before the first metrics dump, which uses more CPU and memory than idling.
     const memory = agents.map(({ pid }) => memoryOf(pid));
     const cpu = agents.map(
       ({ pid }, index) => (1_000 * (cpuOf(pid) - (cpuBefore[index] ?? 0))) / windowMillis,
@@ -61,7 +63,7 @@ export const idle: GroupScenario = {
   },
 };
 
-/** Per agent and second: what one sends another gets. */
+/** Returns the mean traffic per agent and second. Received traffic equals sent traffic. */
 function rates(sent: readonly Traffic[], seconds: number): Sample[] {
   const mean = (part: keyof Traffic): number =>
     sent.reduce((sum, one) => sum + one[part], 0) / sent.length / seconds;
@@ -72,7 +74,7 @@ function rates(sent: readonly Traffic[], seconds: number): Sample[] {
   ];
 }
 
-/** What each agent says that it sent in the window that began at `from`. */
+/** Returns the traffic that each agent reports for the window that starts at `from`. */
 async function traffic({ agents }: Group, from: number): Promise<Traffic[]> {
   const before = agents.map(({ stderr }) => stderr.length);
   for (const agent of agents) agent.signal("SIGUSR1");

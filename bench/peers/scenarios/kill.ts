@@ -3,7 +3,7 @@ import { depart } from "./departure.js";
 
 const kills = 2;
 
-/** Agents are killed, one after the other. */
+/** Kills agents one at a time and measures the detection time. */
 export const kill: GroupScenario = {
   name: "kill",
   limit: 150_000,

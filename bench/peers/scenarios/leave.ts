@@ -3,7 +3,7 @@ import { depart } from "./departure.js";
 
 const leaves = 3;
 
-/** Agents leave gracefully, one after the other. */
+/** Makes agents leave gracefully one at a time and measures the propagation time. */
 export const leave: GroupScenario = {
   name: "leave",
   limit: 120_000,

@@ -12,16 +12,16 @@ import { median } from "../statistics.js";
 
 const sizes = [1_000, 5_000];
 
-/** So long one client asks again and again. */
+/** How long one client sends back-to-back requests. */
 const askMillis = 2_500;
 
-/** The first answers are slower than all others, with Node.js. */
+/** The first responses are slower on Node.js, so they are not measured. */
 const warmUp = 20;
 
-/** For the first gossip about so many members. */
+/** Time for the initial gossip about the new members to die down. */
 const settleMillis = 2_000;
 
-/** An agent with many members: taking them in, and telling them. */
+/** Measures how quickly an agent merges and lists a large member list. */
 export const members: LoneScenario = {
   name: "members",
   limit: 400_000,

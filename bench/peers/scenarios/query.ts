@@ -5,10 +5,10 @@ import type { GroupScenario } from "../scenario.js";
 const queries = 6;
 const timeoutMillis = 4_000;
 
-/** Between one query and the next, to be alone with it. */
+/** Pause between queries, so that they do not overlap. */
 const pauseMillis = 400;
 
-/** A query of one agent to all, until every agent has said that it got it. */
+/** Measures the time until every agent has acked a query. */
 export const query: GroupScenario = {
   name: "query",
   limit: 90_000,

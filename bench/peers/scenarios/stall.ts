@@ -4,10 +4,13 @@ import type { GroupScenario } from "../scenario.js";
 const stopped = 5;
 const stopMillis = 8_000;
 
-/** For what those who were stopped believe when they go on. */
+/** Time for the resumed agents to spread any stale suspicions. */
 const afterMillis = 6_000;
 
-/** Some agents stand still and go on again; nobody may take others for failed because of it. */
+/**
+ * Suspends and resumes some agents, and counts how often healthy members are wrongly declared
+ * failed.
+ */
 export const stall: GroupScenario = {
   name: "stall",
   limit: 180_000,

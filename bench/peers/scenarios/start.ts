@@ -8,10 +8,9 @@ import { BenchAgent } from "../bench-agent.js";
 import { commandOf, kinds } from "../kinds.js";
 import type { LoneScenario } from "../scenario.js";
 
-/** In each round, everybody's turn comes so often. */
 const runs = 8;
 
-/** How long an agent takes until a client can connect, beside a bare `node -e 0`. */
+/** Measures the time until an agent accepts RPC connections. The baseline is `node -e 0`. */
 export const start: LoneScenario = {
   name: "start",
   limit: 120_000,
@@ -27,7 +26,7 @@ export const start: LoneScenario = {
   },
 };
 
-/** How long the command line takes to show the members, beside a bare `node -e 0`. */
+/** Measures the run time of the `members` command. The baseline is `node -e 0`. */
 export const cli: LoneScenario = {
   name: "cli",
   limit: 60_000,
