@@ -7,13 +7,13 @@ import type { Server } from "./servers.ts";
 export interface Views {
   readonly pools: () => readonly (PoolReport | undefined)[];
   readonly events: EventLog;
-  /** Addresses with ports at which agents tell their numbers. */
+  /** Returns the `host:port` of each agent's metrics endpoint. */
   readonly targets: () => readonly string[];
-  /** About the controller itself. */
+  /** Returns status fields that describe the controller itself. */
   readonly self: () => Readonly<Record<string, unknown>>;
-  /** ms between two checks. */
+  /** Interval between checks, in ms. */
   readonly checkInterval: number;
-  /** ms since the last check that succeeded; undefined before the first. */
+  /** Returns the time in ms since the last successful check, or undefined before the first. */
   readonly sinceCheck: () => number | undefined;
 }
 
@@ -28,13 +28,13 @@ const endpoints = {
   "/targets": "the agents of all members that are alive, for http_sd_configs of Prometheus",
 };
 
-/** What is answered: an object as JSON, a text as Prometheus wants it. */
+/** An API response. An object is sent as JSON, and a string in the Prometheus text format. */
 interface Answer {
   readonly status: number;
   readonly body: object | string;
 }
 
-/** The HTTP endpoints. They only read: nothing can be changed by them. */
+/** Creates the controller's read-only HTTP API. */
 export function createApi(views: Views): HttpServer {
   return createServer({ requestTimeout: 10_000 }, (request, response) => {
     const { status, body } = answerTo(views, request.method ?? "GET", request.url ?? "/");

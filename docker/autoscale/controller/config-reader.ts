@@ -1,7 +1,10 @@
-/** The file is not as it should be: one line that says all that is wrong. */
+/** An invalid config file. The message lists all problems on one line. */
 export class ConfigError extends Error {}
 
-/** One object of the configuration file. All that is wrong is collected, each with its place. */
+/**
+ * Reads typed values from one object of the config file. Problems are collected with their key
+ * paths instead of being thrown.
+ */
 export class ConfigReader {
   readonly #value: Readonly<Record<string, unknown>>;
   readonly #place: string;
@@ -15,7 +18,6 @@ export class ConfigReader {
     if (!isObject(value)) this.#report("", "must be an object");
   }
 
-  /** The keys of an object that names things by its keys. */
   names(): string[] {
     return Object.keys(this.#value);
   }
@@ -24,7 +26,7 @@ export class ConfigReader {
     return this.#value[key] !== undefined;
   }
 
-  /** The object under `key`; without one, an empty one that is not complained about. */
+  /** Returns a reader for the object at `key`. A missing key is treated as an empty object. */
   object(key: string): ConfigReader {
     const value = this.#take(key);
     return new ConfigReader(value ?? {}, this.#placeOf(key), this.#problems);
@@ -44,7 +46,7 @@ export class ConfigReader {
     return [];
   }
 
-  /** An object whose values are texts. */
+  /** Reads an object whose values are all strings. */
   record(key: string): Record<string, string> {
     const value = this.#take(key) ?? {};
     if (isObject(value) && Object.values(value).every((each) => typeof each === "string")) {
@@ -67,7 +69,7 @@ export class ConfigReader {
     return value;
   }
 
-  /** A duration such as "500ms", "5s", "1.5m" or "1h", in ms. */
+  /** Reads a duration such as "500ms", "5s", "1.5m" or "1h" and returns it in ms. */
   duration(key: string, fallback: string): number {
     const value = this.#take(key) ?? fallback;
     const match = typeof value === "string" ? /^(\d+(?:\.\d+)?)(ms|s|m|h)$/.exec(value) : null;
@@ -77,12 +79,12 @@ export class ConfigReader {
     return 0;
   }
 
-  /** Complains about what is at `key`. */
+  /** Records a problem with the value at `key`. */
   problem(key: string, what: string): void {
     this.#report(key, what);
   }
 
-  /** Complains about what nobody asked for: it would be believed to have an effect. */
+  /** Reports every key that was not read, so that a misspelled option is not silently ignored. */
   end(): void {
     for (const key of this.names()) {
       if (!this.#known.has(key)) {

@@ -1,38 +1,46 @@
 import { ConfigError, ConfigReader } from "./config-reader.ts";
 import { type BusinessHours, daysOfWeek, isTimeZone, type PoolSize } from "./schedule.ts";
 
-/** What the load of a pool can be measured by; each is a sum over all its servers. */
+/** The available load metrics. Each is summed over all servers of a pool. */
 const metrics = ["requests_in_flight", "requests_per_second", "cpu_percent"] as const;
 export type Metric = (typeof metrics)[number];
 
-/** Per server: above `grow` there are too few, and if the others stay below `shrink` one is too many. */
+/**
+ * Per-server load thresholds. The pool grows above `grow`, and shrinks if the remaining servers
+ * would stay below `shrink`.
+ */
 export interface Threshold {
   readonly grow: number;
   readonly shrink: number;
 }
 
-/** A pool of identical containers. All durations here and below are ms. */
+/** A pool of identical containers. All durations in this file are in ms. */
 export interface ServiceConfig {
-  /** The containers are NAME-1, NAME-2, ..., and so are the members in them. */
+  /** Prefix of the container and member names, which are NAME-1, NAME-2 and so on. */
   readonly name: string;
   readonly image: string;
   readonly environment: Readonly<Record<string, string>>;
-  /** Variables that containers get as the controller has them: keys do not belong into this file. */
+  /**
+   * Variables passed through from the controller's environment, which keeps secrets out of the
+   * config file.
+   */
   readonly inheritEnvironment: readonly string[];
-  /** Bytes; 0 is no limit. */
+  /** Memory limit in bytes, or 0 for no limit. */
   readonly memory: number;
   readonly size: PoolSize;
   readonly businessHours: BusinessHours | undefined;
   readonly thresholds: ReadonlyMap<Metric, Threshold>;
-  /** Between two changes that make it larger. */
+  /** Minimum time between the last size change and a scale-up. */
   readonly growCooldown: number;
-  /** After any change, and for so long load must have been low, before it is made smaller. */
+  /**
+   * Minimum time since the last size change, and minimum duration of low load, before a scale-down.
+   */
   readonly shrinkCooldown: number;
-  /** A container whose member is not ready after so long is replaced. */
+  /** A container is replaced if its member is not ready within this time. */
   readonly startTimeout: number;
-  /** A container that does not end by itself after so long is killed. */
+  /** Grace period between SIGTERM and SIGKILL. */
   readonly stopTimeout: number;
-  /** Where balancers, members with a tag `balancer`, tell their numbers. */
+  /** Where to read HAProxy statistics on the members that have a `balancer` tag. */
   readonly balancer: {
     readonly backend: string;
     readonly port: number;
@@ -40,19 +48,21 @@ export interface ServiceConfig {
 }
 
 export interface Config {
-  /** Host and port of the HTTP endpoints. */
+  /** Listen address of the HTTP API. */
   readonly listen: { readonly host: string; readonly port: number };
   readonly dockerSocket: string;
-  /** Members to join. */
+  /** Seed addresses. */
   readonly join: readonly string[];
   readonly checkInterval: number;
   readonly sampleInterval: number;
-  /** Over so long load is measured: what comes and goes within it is no reason for anything. */
+  /** Period over which load is averaged, so that short spikes do not trigger scaling. */
   readonly loadWindow: number;
   readonly services: readonly ServiceConfig[];
 }
 
-/** Throws an {@link ConfigError} that names all that is wrong in the file, each with its place. */
+/**
+ * Parses the config file. Throws a {@link ConfigError} that lists every problem with its key path.
+ */
 export function parseConfig(text: string, file: string): Config {
   const problems: string[] = [];
   const config = readConfig(new ConfigReader(jsonOf(text, file), "", problems), problems);
@@ -85,7 +95,7 @@ function readConfig(reader: ConfigReader, problems: string[]): Config {
     services: names.map((name) => readService(name, services.object(name))),
   };
   for (const name of names) {
-    // Names of containers, members and hosts at once.
+    // The name must be valid as a container name, member name and hostname.
     if (!/^[a-z][a-z0-9-]{0,40}$/.test(name)) {
       problems.push(`services.${name} must be named by small letters, digits and dashes`);
     }
@@ -155,7 +165,7 @@ function readHours(service: ConfigReader, size: PoolSize): BusinessHours | undef
   return hours;
 }
 
-/** Minutes since midnight of a text such as "08:30". */
+/** Reads a time of day such as "08:30" as minutes since midnight. */
 function readTime(reader: ConfigReader, key: string): number {
   const [, hour, minute] = /^([01]\d|2[0-3]):([0-5]\d)$/.exec(reader.text(key)) ?? [];
   if (hour === undefined) reader.problem(key, 'must be a time such as "08:30"');

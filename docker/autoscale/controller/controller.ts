@@ -6,7 +6,7 @@ import type { Docker, Surroundings } from "./docker.ts";
 import type { EventLog } from "./event-log.ts";
 import { Pool, type PoolReport } from "./pool.ts";
 
-/** Where the agents of this stack serve HTTP. */
+/** HTTP port of the agents in this stack. */
 export const agentPort = 7380;
 
 export interface ControllerOptions {
@@ -17,7 +17,7 @@ export interface ControllerOptions {
   readonly events: EventLog;
 }
 
-/** Checks all pools every now and then, and at once when gossip tells of a change. */
+/** Reconciles all pools periodically, and immediately after a membership change. */
 export class Controller implements Views {
   readonly events: EventLog;
   readonly checkInterval: number;
@@ -27,7 +27,7 @@ export class Controller implements Views {
   #checkedAt: number | undefined;
   #isOver = false;
   #isPoked = false;
-  /** Ends the wait before the next check. */
+  /** Interrupts the wait before the next check. */
   #wake = (): void => {};
   #loop: Promise<void> = Promise.resolve();
 
@@ -49,7 +49,7 @@ export class Controller implements Views {
     );
   }
 
-  /** Until {@link end}. */
+  /** Runs until {@link stop} is called. */
   async run(): Promise<void> {
     const { agent, config } = this.#options;
     this.events.add("started", undefined, `every ${config.checkInterval / 1_000} s`);
@@ -57,7 +57,7 @@ export class Controller implements Views {
       this.#isPoked = true;
       this.#wake();
     };
-    // A new member, one that is ready now, one that is gone: none of them has to wait.
+    // React to membership changes without waiting for the next interval.
     for (const name of ["member-join", "member-update", "member-failed", "member-leave"] as const) {
       agent.on(name, poke);
     }
@@ -68,7 +68,7 @@ export class Controller implements Views {
     await this.#loop.finally(() => clearInterval(sampler));
   }
 
-  /** Resolves when the check that is under way is over. */
+  /** Stops the loop and resolves when the check in progress has finished. */
   async end(): Promise<void> {
     this.#isOver = true;
     this.#wake();

@@ -1,66 +1,71 @@
 import { request } from "node:http";
 import { OperatorError } from "gossipd";
 
-/** A container as a list of the engine has it. */
+/** An entry in the Docker engine's container list. */
 export interface Container {
   readonly id: string;
-  /** The host name that it was given, which is also the name of its member. */
+  /** The container's hostname, which is also its member name. */
   readonly name: string;
-  /** The engine's word: created, running, paused, restarting, removing, exited or dead. */
+  /** The engine's state: created, running, paused, restarting, removing, exited or dead. */
   readonly state: string;
-  /** What the engine says of it in words, such as "Exited (137) 3 seconds ago". */
+  /** The engine's human-readable status, such as "Exited (137) 3 seconds ago". */
   readonly status: string;
-  /** Its address in the pool's network. */
+  /** IP address in the pool's network. */
   readonly address: string | undefined;
-  /** ms since 1970. */
+  /** In epoch ms. */
   readonly createdAt: number;
 }
 
-/** What containers are created from. */
+/** The parameters for creating a container. */
 export interface ContainerPlan {
   readonly containerName: string;
   readonly hostname: string;
   readonly image: string;
   readonly environment: readonly string[];
   readonly network: string;
-  /** Bytes; 0 is no limit. */
+  /** Memory limit in bytes, or 0 for no limit. */
   readonly memory: number;
   readonly labels: Readonly<Record<string, string>>;
 }
 
-/** Where the controller itself runs. */
+/** The Compose project and network that the controller runs in. */
 export interface Surroundings {
-  /** The compose project, so that its commands know the pool's containers. */
+  /**
+   * Pool containers are labelled with this project, so that `docker compose` commands include them.
+   */
   readonly project: string;
   readonly network: string;
 }
 
-/** The label with the name that {@link Container} has. */
+/** The label that holds {@link Container.name}. */
 const nameLabel = "gossipd.autoscale.name";
-/** Of an answer, in characters. */
+/** In characters. */
 const maxAnswer = 8_000_000;
 
 interface Answer {
   readonly status: number;
   readonly text: string;
-  /** Of the API, as the engine knows it. */
+  /** The engine's API version, from the `Api-Version` header. */
   readonly version: string | undefined;
 }
 
 /**
- * The few calls of the Docker Engine API that a pool needs, as Docker 20.10 and all later ones know them. They are made
- * in the engine's own version of the API, since each engine refuses those that are too old for it, or too new.
+ * A minimal Docker Engine API client for Docker 20.10 and later. Requests use the engine's own API
+ * version, because an engine rejects versions that are too old or too new for it.
  */
 export class Docker {
   readonly #socket: string;
-  /** undefined: the engine has not told it, or is another one by now. */
+  /**
+   * The negotiated API version. Undefined before the first request and after a 400, which may mean
+   * that the engine was replaced.
+   */
   #version: string | undefined;
 
   constructor(socket: string) {
     this.#socket = socket;
   }
 
-  /** Looks at the container that this process runs in. */
+  /** Inspects the controller's own container to find its project and network. */
   async surroundings(hostname: string): Promise<Surroundings> {
     const self = (await this.#ask("GET", `/containers/${encodeURIComponent(hostname)}/json`)) as {
       Config: { Labels: Record<string, string> };
@@ -71,7 +76,7 @@ export class Docker {
     return { project: self.Config.Labels["com.docker.compose.project"] ?? "autoscale", network };
   }
 
-  /** All containers with the labels, those that ended too, by their names. */
+  /** Lists all containers that have `labels`, including stopped ones, sorted by name. */
   async list(labels: Readonly<Record<string, string>>): Promise<Container[]> {
     const label = Object.entries(labels).map(([name, value]) => `${name}=${value}`);
     const filters = encodeURIComponent(JSON.stringify({ label }));
@@ -96,7 +101,7 @@ export class Docker {
     );
   }
 
-  /** Creates and starts one. One that cannot be started is removed again. */
+  /** Creates and starts a container. Removes it again if it fails to start. */
   async run(plan: ContainerPlan): Promise<void> {
     const name = encodeURIComponent(plan.containerName);
     const created = (await this.#ask("POST", `/containers/create?name=${name}`, {
@@ -109,7 +114,7 @@ export class Docker {
         Memory: plan.memory,
         CapDrop: ["ALL"],
         SecurityOpt: ["no-new-privileges"],
-        // The controller replaces what ends: two who start it again get in each other's way.
+        // The controller replaces containers that exit. A restart policy would race with it.
         RestartPolicy: { Name: "no" },
       },
     })) as { Id: string };
@@ -121,18 +126,18 @@ export class Docker {
     }
   }
 
-  /** SIGTERM, after `timeout` ms SIGKILL; resolves when it has ended. */
+  /** Sends SIGTERM, then SIGKILL after `timeout` ms. Resolves when the container has exited. */
   async stop(id: string, timeout: number): Promise<void> {
     const seconds = Math.ceil(timeout / 1_000);
     await this.#ask("POST", `/containers/${id}/stop?t=${seconds}`, undefined, timeout + 10_000);
   }
 
-  /** Kills it if it runs, and removes it with its volumes. */
+  /** Force-removes the container and its volumes. */
   async remove(id: string): Promise<void> {
     await this.#ask("DELETE", `/containers/${id}?force=1&v=1`);
   }
 
-  /** The time that it has computed since its start, ms of one processor. */
+  /** Returns the container's total CPU time in ms. */
   async cpuTime(id: string): Promise<number> {
     const stats = (await this.#ask(
       "GET",
@@ -143,7 +148,10 @@ export class Docker {
     return stats.cpu_stats.cpu_usage.total_usage / 1e6;
   }
 
-  /** Rejects with an {@link OperatorError} of one line. What is not there any more is no error. */
+  /**
+   * Calls the API and rejects with a one-line {@link OperatorError} on failure. A 404 from
+   * starting, stopping or removing a container is not an error.
+   */
   async #ask(method: string, path: string, body?: unknown, timeout = 20_000): Promise<unknown> {
     const what = `Docker engine at ${this.#socket}: ${method} ${path.replace(/\?.*/s, "")}`;
     const { status, text } = await this.#sendVersioned(method, path, body, timeout).catch(

@@ -1,15 +1,15 @@
 export interface LoggedEvent {
-  /** ISO 8601. */
+  /** ISO 8601 timestamp. */
   readonly time: string;
   readonly service: string | undefined;
   readonly kind: "started" | "grow" | "shrink" | "start" | "stop" | "ended" | "ready" | "error";
   readonly text: string;
 }
 
-/** What happened lately, oldest first. */
+/** A bounded history of recent controller events. */
 export class EventLog {
   readonly #tell: (line: string) => void;
-  /** At most `limit`; the oldest are forgotten. */
+  /** Oldest first. The oldest event is dropped when there are more than `limit`. */
   readonly #events: LoggedEvent[] = [];
   readonly #limit: number;
 
@@ -20,7 +20,7 @@ export class EventLog {
 
   add(kind: LoggedEvent["kind"], service: string | undefined, text: string): void {
     const event = { time: new Date().toISOString(), service, kind, text };
-    // An engine that is away says the same every few seconds.
+    // Skip repeated errors. An unreachable engine causes the same one on every check.
     const last = this.#events.findLast((each) => each.service === service);
     if (kind === "error" && last?.kind === kind && last.text === text) return;
     this.#events.push(event);
@@ -28,7 +28,7 @@ export class EventLog {
     this.#tell(`${event.time} ${service ?? "-"} ${kind}: ${text}`);
   }
 
-  /** The newest first. */
+  /** Returns the last `count` events, newest first. */
   newest(count: number): LoggedEvent[] {
     return this.#events.slice(-count).reverse();
   }

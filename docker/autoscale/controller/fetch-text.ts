@@ -1,9 +1,12 @@
 import { get } from "node:http";
 
-/** Far more than HAProxy says of a thousand servers, in characters. */
+/** In characters. This is far more than HAProxy's statistics for a thousand servers. */
 const maxText = 2_000_000;
 
-/** What is at `url`, by HTTP. (The global fetch would cost the controller ten megabytes.) */
+/**
+ * Fetches `url` over HTTP and returns the body. The global `fetch` is avoided because it would add
+ * 10 MB to the controller's memory.
+ */
 export function fetchText(url: string, timeout: number): Promise<string> {
   return new Promise((resolve, reject) => {
     const asked = get(url, { signal: AbortSignal.timeout(timeout) }, (response) => {

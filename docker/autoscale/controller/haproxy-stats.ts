@@ -1,16 +1,17 @@
-/** What HAProxy says of a backend as a whole. */
+/** HAProxy's aggregate statistics for one backend. */
 export interface BackendNumbers {
-  /** Requests that are with a server or wait for one. */
+  /** Requests that are being served or are queued. */
   readonly inFlight: number;
-  /** Of them those that wait. */
+  /** The subset of `inFlight` that is waiting for a server. */
   readonly queued: number;
-  /** Requests since HAProxy's start. */
+  /** Total requests since HAProxy started. */
   readonly requests: number;
 }
 
 /**
- * The numbers of `backend` out of HAProxy's statistics as CSV (HAProxy's management guide, 9.1): columns
- * go by the names in the first line. Undefined if it has no such backend, or says something else.
+ * Extracts the statistics of `backend` from HAProxy's CSV output (management guide, section 9.1).
+ * Columns are looked up by their header names. Returns undefined if the backend is missing or the
+ * input is malformed.
  */
 export function backendNumbers(csv: string, backend: string): BackendNumbers | undefined {
   const [head = "", ...rows] = csv.split("\n", 10_000);

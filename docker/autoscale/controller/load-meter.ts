@@ -9,17 +9,17 @@ import { LoadWindow } from "./load-window.ts";
 /**
  * Measures the load of one pool.
  *
- * At the balancers, since there all of it comes by: what servers tell of themselves is bounded by what they
- * can do, so that a pool that is far too small looks just full. Each alive member with a tag
- * `balancer` is asked, and one that does not answer leaves the load unknown.
+ * Load is read from the balancers, which see all requests. A server's own numbers are capped by its
+ * capacity, so a badly undersized pool would only look full. Every alive member with a `balancer`
+ * tag is polled, and the load is unknown if any of them does not respond.
  */
 export class LoadMeter {
   readonly #service: ServiceConfig;
   readonly #docker: Docker;
   readonly #length: number;
-  /** By the names of the balancers that are alive. */
+  /** Keyed by the name of each alive balancer. */
   readonly #windows = new Map<string, LoadWindow>();
-  /** By the ids of containers that run. */
+  /** Keyed by the ID of each running container. */
   readonly #cpuTimes = new Map<string, { readonly at: number; readonly time: number }>();
   #cpuPercent: number | undefined;
 
@@ -29,7 +29,7 @@ export class LoadMeter {
     this.#length = length;
   }
 
-  /** Asks every balancer for its numbers. */
+  /** Polls the statistics of every balancer. */
   async sample(members: readonly Member[]): Promise<void> {
     const balancers = members.filter(
       ({ status, tags }) => status === "alive" && tags.balancer !== undefined,
@@ -39,7 +39,7 @@ export class LoadMeter {
     await Promise.all(balancers.map(({ name, address }) => this.#ask(name, address)));
   }
 
-  /** Looks at what the containers have computed since the last look. */
+  /** Measures the containers' CPU usage since the previous call. */
   async sampleCpu(ids: readonly string[]): Promise<void> {
     if (!this.#service.thresholds.has("cpu_percent")) return;
     const before = new Map(this.#cpuTimes);
@@ -56,7 +56,7 @@ export class LoadMeter {
     this.#cpuPercent = shares?.reduce((sum, share) => sum + share, 0);
   }
 
-  /** Sums over all balancers; what could not be measured is missing. */
+  /** Returns the totals across all balancers. Metrics that could not be measured are omitted. */
   totals(now: number): Map<Metric, number> {
     const totals = new Map<Metric, number>();
     const loads = [...this.#windows.values()].map((window) => window.load(now));
@@ -69,7 +69,7 @@ export class LoadMeter {
     return totals;
   }
 
-  /** Requests that wait for a server, as far as is known. */
+  /** Returns the number of queued requests on the balancers whose load is known. */
   queued(now: number): number {
     return sum([...this.#windows.values()].map((window) => window.load(now)?.queued ?? 0));
   }
@@ -84,7 +84,7 @@ export class LoadMeter {
       const numbers = backendNumbers(csv, backend);
       if (numbers !== undefined) window.add(performance.now(), numbers);
     } catch {
-      // The window has no new look, and says so.
+      // Skip this sample. The window reports an unknown load once its samples have expired.
     }
   }
 }

@@ -1,6 +1,6 @@
 import type { BackendNumbers } from "./haproxy-stats.ts";
 
-/** What one balancer said at one moment. */
+/** A balancer's statistics at one point in time. */
 interface Sample extends BackendNumbers {
   readonly at: number;
 }
@@ -12,14 +12,14 @@ export interface BalancerLoad {
 }
 
 /**
- * What one balancer said during the last `length` ms.
+ * A sliding window over one balancer's statistics.
  *
- * How many requests are under way is only ever seen at one moment, so several looks are averaged. How
- * many came is a counter, so that the first and the last look tell it exactly.
+ * Requests in flight is a gauge, so it is averaged over the samples. Total requests is a counter,
+ * so the first and last samples give the exact rate.
  */
 export class LoadWindow {
   readonly #length: number;
-  /** Not older than the window, and one that is, for the counter. */
+  /** The samples within the window, plus the last one before it as the counter's baseline. */
   #samples: Sample[] = [];
 
   constructor(length: number) {
@@ -28,7 +28,7 @@ export class LoadWindow {
 
   add(now: number, numbers: BackendNumbers): void {
     const last = this.#samples.at(-1);
-    // A counter that fell is that of another process.
+    // The counter was reset, so HAProxy has restarted.
     if (last !== undefined && numbers.requests < last.requests) this.#samples = [];
     this.#samples.push({ ...numbers, at: now });
     const begin = now - this.#length;
@@ -36,7 +36,10 @@ export class LoadWindow {
     if (inside > 1) this.#samples.splice(0, inside - 1);
   }
 
-  /** Undefined if there were less than two looks lately: one that is gone has no load, or all of it. */
+  /**
+   * Returns undefined if there are fewer than two samples or none is recent. An unreachable
+   * balancer might be idle or overloaded.
+   */
   load(now: number): BalancerLoad | undefined {
     const begin = now - this.#length;
     const recent = this.#samples.filter(({ at }) => at > begin);

@@ -8,7 +8,7 @@ import { agentPort, Controller } from "./controller.ts";
 import { Docker } from "./docker.ts";
 import { EventLog } from "./event-log.ts";
 
-/** `node main.ts CONFIG`, or `node main.ts -check CONFIG` to see only whether the file is right. */
+/** Usage: `node main.ts CONFIG`, or `node main.ts -check CONFIG` to only validate the file. */
 async function main(args: readonly string[]): Promise<void> {
   const isCheck = args[0] === "-check";
   const file = args[isCheck ? 1 : 0] ?? "/etc/autoscale/autoscale.json";
@@ -25,7 +25,7 @@ async function run(config: Config): Promise<void> {
     tags: { role: "controller" },
     retryJoin: config.join,
     encryptKey: process.env.GOSSIPD_ENCRYPT_KEY,
-    // For `gossipd members` and `gossipd health` in this container, and for Prometheus.
+    // Used by `gossipd members` and `gossipd health` in this container, and by Prometheus.
     rpcAddr: "127.0.0.1:7373",
     httpAddr: [`0.0.0.0:${agentPort}`],
     logLevel: "warn",
@@ -41,7 +41,7 @@ async function run(config: Config): Promise<void> {
   const { host, port } = config.listen;
   const api = createApi(controller).listen(port, host);
   api.once("error", (error) => fail(new OperatorError(`${host}:${port}: ${error.message}`)));
-  // The pool goes on without a controller, so that one can be replaced while requests are served.
+  // Leave the pool's containers running, so that the controller can be replaced without downtime.
   const end = (): void => {
     api.close();
     void controller

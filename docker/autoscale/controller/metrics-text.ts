@@ -1,6 +1,9 @@
 import type { PoolReport } from "./pool.ts";
 
-/** The pools in Prometheus's text format. Labels are names of the configuration and words of fixed lists. */
+/**
+ * Renders the pools in the Prometheus text format. Label values need no escaping, because they are
+ * validated service names or fixed strings.
+ */
 export function metricsText(pools: readonly PoolReport[], sinceCheck: number | undefined): string {
   const lines: string[] = [];
   const family = (name: string, kind: "gauge" | "counter", help: string): void => {

@@ -12,13 +12,13 @@ export interface PoolOptions {
   readonly docker: Docker;
   readonly surroundings: Surroundings;
   readonly events: EventLog;
-  /** All that gossip knows, at this moment. */
+  /** Returns the current member list. */
   readonly members: () => readonly Member[];
-  /** ms over which load is measured. */
+  /** Length of the load window, in ms. */
   readonly window: number;
 }
 
-/** A pool at one moment, for those who ask. */
+/** A snapshot of a pool for the API and metrics. */
 export interface PoolReport {
   readonly service: ServiceConfig;
   readonly size: PoolSize;
@@ -28,7 +28,7 @@ export interface PoolReport {
   readonly servers: readonly Server[];
   readonly load: ReadonlyMap<Metric, number>;
   readonly queued: number;
-  /** Changes since the start of the controller. */
+  /** Container counts since the controller started. */
   readonly started: number;
   readonly stopped: number;
   readonly ended: number;
@@ -43,20 +43,21 @@ const nobody: Readonly<Record<Phase, number>> = {
   stopping: 0,
   ended: 0,
 };
-/** Waits after starts in vain: this, doubled each time, up to the longest. */
+/** Exponential backoff after failed starts, in ms. */
 const firstWait = 2_000;
 const longestWait = 300_000;
 
 /**
- * The containers of one service. All that has to last is in the engine and in the gossip, so that a
- * controller that was away takes over what runs; the order to leave goes to the container itself, where
- * `gossipd run` has the balancers take it out before the application is stopped.
+ * Manages the containers of one service. All durable state is in the Docker engine and the cluster,
+ * so a restarted controller adopts the running containers. To remove a server, the pool just stops
+ * its container, where `gossipd run` waits for the balancers to drain it before stopping the
+ * application.
  */
 export class Pool {
   readonly #options: PoolOptions;
   readonly #meter: LoadMeter;
   readonly #servers: Servers;
-  /** Orders to stop that are under way, by the id of the container. */
+  /** Stop operations in progress, by container ID. */
   readonly #stopping = new Map<string, Promise<void>>();
   #scaler: Scaler | undefined;
   #report: PoolReport | undefined;
@@ -76,7 +77,7 @@ export class Pool {
     return this.#options.service.name;
   }
 
-  /** As of the last check; undefined before the first. */
+  /** The report from the last check, or undefined before the first. */
   get report(): PoolReport | undefined {
     return this.#report;
   }
@@ -85,7 +86,7 @@ export class Pool {
     await this.#meter.sample(this.#options.members());
   }
 
-  /** Looks, decides and acts. Rejects with an OperatorError if the engine does not do what it should. */
+  /** Runs one reconciliation. Rejects with an `OperatorError` if a Docker call fails. */
   async check(): Promise<void> {
     const now = performance.now();
     const servers = await this.#look(now);
@@ -132,7 +133,10 @@ export class Pool {
     return new Scaler(this.#options.service, running, now);
   }
 
-  /** Removes what ended by itself, and stops what runs but serves nobody. */
+  /**
+   * Removes containers that have exited, and stops running ones that never became ready or whose
+   * member failed.
+   */
   async #clear(now: number, servers: readonly Server[], before: readonly Server[]): Promise<void> {
     const { docker, members } = this.#options;
     for (const { container, phase } of servers) {
@@ -148,7 +152,8 @@ export class Pool {
       this.#putOff(now);
       this.#stop(container, `was not ready within ${this.#options.service.startTimeout / 1_000} s`);
     }
-    // A controller that sees no other member is cut off itself, and probably so if many are lost: one at a time.
+    // If the controller sees no other member, it is the one that is isolated. Many lost members
+    // suggest the same, so stop only one at a time.
     const lost = servers.find(({ phase }) => phase === "lost");
     const sees = members().filter(({ status }) => status === "alive").length;
     if (lost && sees > 1 && count(servers, "stopping") === 0) {
@@ -163,7 +168,7 @@ export class Pool {
       const names = this.#freeNames(taken, target - usable.length);
       await Promise.all(names.map((name) => this.#start(now, name)));
     }
-    // Those that serve nobody yet go first, then the youngest: the oldest have proved themselves.
+    // Stop starting containers first, then the newest, because the oldest have proved stable.
     const surplus = usable
       .toSorted((one, other) => rank(one) - rank(other) || age(one) - age(other))
       .slice(0, Math.max(0, usable.length - target));
@@ -195,7 +200,7 @@ export class Pool {
     }
   }
 
-  /** Does not wait: until a container is drained and has ended, the pool is looked after all the same. */
+  /** Stops and removes the container in the background, so that checks continue while it drains. */
   #stop(container: Container, why: string): void {
     if (this.#stopping.has(container.id)) return;
     this.#tell("stop", `${container.name} ${why}`);
@@ -214,14 +219,14 @@ export class Pool {
     this.#stopping.set(container.id, work());
   }
 
-  /** No new starts for a while. */
+  /** Delays further starts with exponential backoff. */
   #putOff(now: number): void {
     const wait = Math.min(firstWait * 2 ** this.#failedStarts, longestWait);
     this.#failedStarts = Math.min(this.#failedStarts + 1, 20);
     this.#noStartBefore = Math.max(this.#noStartBefore, now + wait);
   }
 
-  /** The lowest numbers that nobody has: names come back, so that there are only so many. */
+  /** Returns the lowest unused names. Reusing names keeps the member list bounded. */
   #freeNames(servers: readonly Server[], count: number): string[] {
     const taken = new Set(servers.map(({ container }) => container.name));
     const names: string[] = [];

@@ -1,24 +1,24 @@
 import type { Metric, Threshold } from "./config.ts";
 import type { PoolSize } from "./schedule.ts";
 
-/** What a pool looks like at one moment. */
+/** The state of a pool at one point in time. */
 export interface Situation {
-  /** ms of any clock that only goes forward. */
+  /** Monotonic time in ms. */
   readonly now: number;
   readonly size: PoolSize;
-  /** Servers that requests are sent to. */
+  /** Number of servers that are receiving requests. */
   readonly ready: number;
-  /** Servers that will be ready soon. */
+  /** Number of servers that are not ready yet. */
   readonly starting: number;
-  /** Sums over the pool; a metric that could not be measured is missing. */
+  /** Totals across the pool. Metrics that could not be measured are omitted. */
   readonly load: ReadonlyMap<Metric, number>;
 }
 
 export interface Decision {
-  /** How many servers there should be. */
+  /** Desired number of servers. */
   readonly target: number;
   readonly change: "grow" | "shrink" | "none";
-  /** A sentence for people. */
+  /** Human-readable explanation. */
   readonly reason: string;
 }
 
@@ -29,12 +29,13 @@ export interface ScalerOptions {
 }
 
 /**
- * How many servers a pool should have.
+ * Decides how many servers a pool should have.
  *
- * It grows at once to what the load needs, but never to more than twice as many, and waits until those
- * that start are ready: what has piled up meanwhile is not load. It shrinks by one, and only when what
- * the others would have to carry has been little for the whole cooldown. What cannot be measured never
- * makes it smaller: no answer is not no load.
+ * It scales up immediately to the size that the load requires, but at most doubles the pool and
+ * then waits for the new servers to be ready, because a backlog overstates the real load. It scales
+ * down one server at a time, and only after the load on the remaining servers would have been low
+ * for the whole cooldown. It never scales down while a metric is missing, because missing data does
+ * not mean zero load.
  */
 export class Scaler {
   readonly #options: ScalerOptions;
@@ -42,7 +43,7 @@ export class Scaler {
   #changedAt: number;
   #calmSince: number | undefined;
 
-  /** Takes over the `running` servers that are there, as they are. */
+  /** Uses the number of `running` servers as the initial target. */
   constructor(options: ScalerOptions, running: number, now: number) {
     this.#options = options;
     this.#target = running;
@@ -67,7 +68,7 @@ export class Scaler {
     return this.#grow(situation) ?? this.#shrink(situation);
   }
 
-  /** Undefined if the load does not ask for more. */
+  /** Returns undefined if the load does not require more servers. */
   #grow({ now, size, ready, starting, load }: Situation): Decision | undefined {
     const needs = [...this.#options.thresholds].map(([metric, { grow }]) => {
       const total = load.get(metric) ?? 0;
@@ -102,7 +103,7 @@ export class Scaler {
     return this.#change(now, rest, `${loads}: ${servers(rest)} can carry it`);
   }
 
-  /** Whether one server less would have less than `shrink` each, by every measure. */
+  /** Returns whether every metric would stay below its `shrink` threshold with one server fewer. */
   #isCalm({ load }: Situation): boolean {
     const rest = Math.max(1, this.#target - 1);
     return [...this.#options.thresholds].every(([metric, { shrink }]) => {

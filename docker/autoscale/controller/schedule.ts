@@ -1,25 +1,25 @@
 export const daysOfWeek = ["mon", "tue", "wed", "thu", "fri", "sat", "sun"] as const;
 type DayOfWeek = (typeof daysOfWeek)[number];
 
-/** How many servers there are at least and at most. */
+/** Bounds on the number of servers. */
 export interface PoolSize {
   readonly minimum: number;
   readonly maximum: number;
 }
 
-/** Hours of the week in which another size holds. */
+/** Weekly hours during which different size bounds apply. */
 export interface BusinessHours {
   readonly timeZone: string;
   readonly days: readonly DayOfWeek[];
-  /** Minutes since midnight; up to midnight and beyond, into the next day, if `to` is not later. */
+  /** Minutes since midnight. If `to` is not after `from`, the period ends on the next day. */
   readonly from: number;
   readonly to: number;
   readonly size: PoolSize;
 }
 
 /**
- * Whether `time`, ms since 1970, is within the hours. The clock of the wall counts: an hour that is
- * left out or comes twice when clocks change is short or long by as much.
+ * Returns whether `time` (epoch ms) is within business hours. Uses local wall-clock time, so a
+ * daylight saving change can shorten or lengthen the period.
  */
 export function isWithin(hours: BusinessHours, time: number): boolean {
   const { day, minute } = wallClock(time, hours.timeZone);

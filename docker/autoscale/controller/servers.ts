@@ -2,17 +2,23 @@ import type { Member } from "gossipd";
 import type { Container } from "./docker.ts";
 
 /**
- * How far a server is: `starting` until its member is ready; `ready`; `away` while its member says that it
- * wants no requests (drained or in maintenance by hand, or leaving); `lost` if the others hold its member for
- * failed while the container runs; `late` if it was not ready in time; `stopping` by us; `ended` by itself.
+ * The lifecycle phase of a server:
+ *
+ * - `starting`: its member is not ready yet.
+ * - `ready`: its member is alive and ready.
+ * - `away`: its member is draining, in maintenance or leaving.
+ * - `lost`: the container is running, but the cluster considers its member failed.
+ * - `late`: it did not become ready within the start timeout.
+ * - `stopping`: the controller is stopping it.
+ * - `ended`: the container exited on its own.
  */
 export type Phase = "starting" | "ready" | "away" | "lost" | "late" | "stopping" | "ended";
 
-/** A container together with the member in it. */
+/** A container and the phase derived from its member. */
 export interface Server {
   readonly container: Container;
   readonly phase: Phase;
-  /** Since when, by the clock that was given. */
+  /** Time at which the phase began, on the caller's clock. */
   readonly since: number;
 }
 
@@ -22,17 +28,17 @@ interface Memory {
   wasAlive: boolean;
 }
 
-/** What the engine says of containers put together with what gossip says of their members. */
+/** Derives each server's phase from the engine's container list and the cluster's member list. */
 export class Servers {
   readonly #startTimeout: number;
-  /** One for each container that the engine has. */
+  /** Keyed by container ID. An entry is deleted when its container disappears. */
   readonly #memories = new Map<string, Memory>();
 
   constructor(startTimeout: number) {
     this.#startTimeout = startTimeout;
   }
 
-  /** `stopping` holds the ids of those that were told to stop. */
+  /** `stopping` holds the IDs of the containers that the controller is stopping. */
   update(
     now: number,
     containers: readonly Container[],
@@ -44,7 +50,7 @@ export class Servers {
     return containers.map((container) => {
       const memory = this.#memories.get(container.id) ?? fresh(now);
       this.#memories.set(container.id, memory);
-      // A member of this name at another address is that of a container before.
+      // A member with this name at a different address belongs to an earlier container.
       const member = members.find(
         ({ name, address }) => name === container.name && address === container.address,
       );
@@ -74,7 +80,7 @@ export class Servers {
     } else if (wasAlive) {
       return member?.status === "failed" ? "lost" : "away";
     }
-    // Here are also those with the address and name of a member that is gone.
+    // This also covers a new container that reuses the name and address of a departed member.
     if (phase === "late") return "late";
     return phase === "starting" && now - since >= this.#startTimeout ? "late" : "starting";
   }
