@@ -19,30 +19,36 @@ import type { AgentPart } from "./part.js";
 import { partsOf } from "./part-list.js";
 import { Drain } from "./services/drain.js";
 
-/** When the application has ended, the leave waits this long for a join: a seed may be silent for longer. */
+/**
+ * Maximum time to wait for an in-flight join before leaving after the application exits. An
+ * unresponsive seed can block the join for much longer.
+ */
 const joinGrace: Millis = seconds(1);
 
 /**
- * The life of one member of a cluster. All programs lead it in the same way: {@link start}, {@link serve},
- * {@link enter}, perhaps {@link leave}, and {@link stop}.
+ * Manages the lifecycle of one cluster member. Callers invoke {@link start}, {@link listen}, {@link
+ * startAndJoin}, optionally {@link leave}, and {@link stop}, in that order.
  */
 export class Agent {
   readonly context: AgentContext;
-  /** What can be asked of the agent. */
+  /** The operations that the agent exposes to clients. */
   readonly api: RpcApi;
   readonly #drain: Drain;
   readonly #parts: readonly AgentPart[];
-  /** The parts that have not heard yet that the agent goes, the last first. */
+  /** Components whose `onLeave` hook has not been called yet, in reverse start order. */
   readonly #notWithdrawn: AgentPart[];
   #joining: Promise<unknown> = Promise.resolve();
-  /** Set when the leave begins, and resolves when only the others are left to tell; undefined: the agent stays. */
+  /** Set when a leave starts. Resolves when the only remaining step is to broadcast the leave. */
   #readyToLeave: Promise<void> | undefined;
   #othersTold: Promise<void> | undefined;
   #giveUpLeave: () => void = () => {};
   #isStopping = false;
   #stopped: Promise<void> | undefined;
 
-  /** Opens the gossip sockets and begins to be a member. Throws OperatorError; nothing is left open then. */
+  /**
+   * Opens the gossip sockets and starts the components. On failure, closes everything it opened and
+   * throws `OperatorError`.
+   */
   static async start(host: AgentHost): Promise<Agent> {
     const { logs, plan, title } = host;
     logs.of("agent").info({}, `${title} agent starting`);
@@ -58,7 +64,8 @@ export class Agent {
       { stop: () => closeSockets(sockets) },
     ];
     try {
-      // Not before the sockets: they tell whether another agent runs with the same settings and file.
+      // Bind the sockets first. That fails if another agent with the same settings is already using
+      // the snapshot file.
       const snapshot = recoverSnapshot(plan.config.settings, logs.of("serf"), metrics);
       open.push({ stop: () => snapshot?.file?.close() });
       const agent = new Agent(host, { sockets, metrics, snapshot });
@@ -80,7 +87,10 @@ export class Agent {
     this.#notWithdrawn = this.#parts.toReversed();
   }
 
-  /** Whether the agent was told to leave, by a signal, a client or the end of its application. */
+  /**
+   * Whether a leave has been triggered by a signal, a client or the exit of the supervised
+   * application.
+   */
   get isLeaving(): boolean {
     return this.#readyToLeave !== undefined;
   }
@@ -89,15 +99,17 @@ export class Agent {
     return !this.isLeaving && !this.#isStopping;
   }
 
-  /** Begins to serve clients and to be found by other hosts. Throws OperatorError. */
+  /** Starts the client listeners and mDNS discovery. Throws `OperatorError` on failure. */
   async serve(): Promise<void> {
     for (const part of this.#parts) if (this.#stays) await part.serve?.();
   }
 
   /**
-   * Begins the application, joins `start_join` once, and then looks for the members that `retry_join`, `start_join`
-   * and `discover` lead to, and stays with them. Resolves with how the join went; undefined if there is nothing to
-   * join. An application that ends by itself begins the leave, and `onLeave` is called then.
+   * Starts the supervised application, joins `start_join` once, and then keeps rejoining the seeds
+   * from `retry_join`, `start_join` and `discover` in the background.
+   *
+   * Resolves with the outcome of the initial join, or undefined if there is nothing to join. If the
+   * application exits on its own, a leave starts and `onLeave` is called.
    */
   async enter(onLeave: () => void = () => {}): Promise<JoinOutcome | undefined> {
     if (this.isLeaving) return undefined;
@@ -120,7 +132,8 @@ export class Agent {
     };
     const ended = (): void => {
       if (!this.#stays) return;
-      // No balancer is waited for, but the join is: a member that hears of this one after its leave sees it fail.
+      // Skip the drain, but wait for the join. A peer that learns of this member only after its
+      // leave would mark it as failed.
       this.#readyToLeave = within(joinGrace, this.#joining).then(() => this.#withdraw());
       onLeave();
     };
@@ -131,7 +144,7 @@ export class Agent {
     for (const part of this.#parts) part.changed?.();
   }
 
-  /** See `LiveSettings.reload`. */
+  /** Applies a reloaded configuration. See `LiveSettings.reload` for the return value. */
   reload(config: Config, warn: Warn): string | undefined {
     const { balancing, live, names } = this.context;
     const fault = live.reload(config);
@@ -141,9 +154,12 @@ export class Agent {
   }
 
   /**
-   * Leaves once, and in the same way for a signal, an RPC client and a program: balancers take the member out, its
-   * application ends, the other members are told. Resolves when they know or the agent has stopped; with false if
-   * telling them takes longer than `limit`. The agent goes on answering until {@link stop}.
+   * Leaves the cluster gracefully: drains the member from the balancers, stops the supervised
+   * application and broadcasts the leave. Concurrent calls share one leave.
+   *
+   * Resolves with true when the leave has been broadcast or the agent has stopped, and with false
+   * if the broadcast takes longer than `timeout`. The agent keeps serving clients until {@link
+   * stop}.
    */
   async leave(limit?: Millis): Promise<boolean> {
     this.#readyToLeave ??= this.#drainAndEndCompanion();
@@ -175,9 +191,13 @@ export class Agent {
     });
   }
 
-  /** Ends everything. Without a leave before, the others will see this member fail. Later calls wait for the first. */
+  /**
+   * Shuts down the agent. Without a prior leave, peers will detect this member as failed.
+   * Idempotent.
+   */
   stop(): Promise<void> {
-    // First of all: an application that rests reports its end before `#end` has returned its promise.
+    // Set this first, because an application in restart backoff reports its exit synchronously from
+    // within `#shutdown`.
     this.#isStopping = true;
     this.#stopped ??= this.#end();
     return this.#stopped;
@@ -185,17 +205,17 @@ export class Agent {
 
   async #end(): Promise<void> {
     const { companion, driver, log, logs, serf } = this.context;
-    // After a leave the companion has ended already.
+    // This is a no-op after a leave, which has already stopped the application.
     await companion?.end(undefined);
     log.info({}, "requesting serf shutdown");
-    // A leave that is under way is cut off, at whichever step it is.
+    // Abort any leave that is in progress.
     this.#othersTold ??= Promise.resolve();
     this.#drain.stop();
     this.#giveUpLeave();
     this.#withdraw();
     if (serf.state !== "left") {
       logs.of("serf").warn({}, "Shutdown without a Leave");
-      // The others should notice at once, however long handlers take.
+      // Stop gossiping before waiting for handlers, so that peers detect the failure without delay.
       await driver.stop();
     }
     await stopAll(this.#parts);
@@ -203,7 +223,7 @@ export class Agent {
   }
 }
 
-/** In reverse: what a part needs stays until it has ended. */
+/** Stops the components in reverse order, so that each one stops before its dependencies. */
 async function stopAll(parts: readonly AgentPart[]): Promise<void> {
   for (const part of parts.toReversed()) await part.stop?.();
 }

@@ -34,31 +34,31 @@ import { Balancing } from "./services/balancing.js";
 import { MemoryRelease, processMemory } from "./services/memory-release.js";
 import { Names } from "./services/names.js";
 
-/** What an agent gets of the program that starts it. */
+/** Configuration and callbacks provided by the program that embeds the agent. */
 export interface AgentHost {
   readonly plan: AgentPlan;
   readonly files: AgentFiles;
   readonly logs: Logs;
-  /** How the program calls itself in its log. */
+  /** The program name used in log messages. */
   readonly title: string;
-  /** Called when the program should stop the agent; `reason` says why. */
+  /** Called when the program should stop the agent. */
   readonly exit: (outcome: "left" | "failed", reason: string) => void;
-  /** Called when clients may command the agent by RPC; undefined: they may not. */
+  /** Called once the RPC server is listening. If undefined, the agent does not serve RPC. */
   readonly rpcServed?: () => void;
-  /** What lives and ends with the agent; undefined without one. */
+  /** The application supervised by `gossipd run`, if any. */
   readonly companion?: Companion | undefined;
-  /** The process is the agent's alone, and may stand still for a collection of garbage. */
+  /** Whether the agent has the process to itself and may pause it to force a garbage collection. */
   readonly hasProcess?: boolean;
 }
 
-/** What is open before there is a member. */
+/** Resources that are opened before the local node is created. */
 export interface Opened {
   readonly sockets: Sockets;
   readonly metrics: Metrics;
   readonly snapshot: RecoveredSnapshot | undefined;
 }
 
-/** What the parts of an agent share: its host, its member, and all that the member needs in order to run. */
+/** State and services shared by all agent components. */
 export interface AgentContext extends AgentHost, Opened, Insight {
   /** The logger of the `agent` component. */
   readonly log: Log;
@@ -119,8 +119,8 @@ interface ConnectedStage
     > {}
 
 /**
- * Makes the member and connects it; nothing runs yet. `noteChange` is called when what can be read of the members has
- * changed, or may be believed from now on. Throws OperatorError.
+ * Creates and wires up the local node without starting it. `onMembersChanged` is called when the
+ * member list changes or becomes complete. Throws `OperatorError`.
  */
 export function contextOf(host: AgentHost, opened: Opened, noteChange: () => void): AgentContext {
   const member = connect({ ...host, ...opened, ...makeMember(host, opened, noteChange) });
@@ -153,7 +153,7 @@ export function contextOf(host: AgentHost, opened: Opened, noteChange: () => voi
   return { ...member, live, network, address, join, noteContact };
 }
 
-/** The state machine, and what watches it. */
+/** Creates the Serf state machine and its observers. */
 function makeMember(
   host: AgentHost,
   { metrics, snapshot, sockets }: Opened,
@@ -169,7 +169,7 @@ function makeMember(
     swimLog.warn({}, "Binding to public address without encryption!");
   }
   const insight = newInsight();
-  // A member with an application says `starting` until that is ready.
+  // A member with a supervised application advertises `starting` until the application is ready.
   const beneath = new Map<string, string>(companion === undefined ? [] : [[stateTag, "starting"]]);
   const tags = toldTags({ beneath, kept: files.tags, passing: new Map() });
   const own = { advertise: advertised, bindPort: bound.port, keyring: files.keyring, tags };
@@ -196,15 +196,18 @@ function makeMember(
 
 type Unconnected = AgentHost & Opened & MemberStage;
 
-/** Puts the member on its sockets. Its events go to the agent's own answers first, and otherwise to the handlers. */
+/**
+ * Connects the Serf state machine to its sockets. Queries go to the built-in query handler first,
+ * and all remaining events go to the event handlers.
+ */
 function connect(member: Unconnected): ConnectedStage {
   const { arrival, beneath, chronicle, files, log, logs, metrics, plan, serf } = member;
   const { handlers, settings } = plan.config;
-  /** Where clients reach the agent; empty until it serves them. */
+  /** Addresses of the client listeners. Empty until they are listening. */
   const served: ListenAddresses = { rpc: "", http: [] };
-  /** What scripts and the application inherit. */
+  /** Returns the environment that handlers and the supervised application inherit. */
   const environment = () => inheritedEnvironment(process.env, served.rpc);
-  /** undefined while the agent may not know all of them. */
+  /** Returns all members, or undefined while the member list may be incomplete. */
   const members = () => (arrival.isComplete ? serf.members() : undefined);
   const respond: RpcApi["respond"] = (id, payload) =>
     driver.feed((at) => serf.respond(at, id, payload));
@@ -251,7 +254,7 @@ function connect(member: Unconnected): ConnectedStage {
   return { ...member, served, environment, members, hub, driver, tags, names, balancing };
 }
 
-/** The journal of an agent as its settings want it. Throws OperatorError. */
+/** Opens the handler journal according to the settings. Throws `OperatorError`. */
 function openJournal({ chronicle, files, log, plan }: Unconnected): HandlerJournal {
   const { encryptKey, handlerJournal, httpToken, rpcAuth } = plan.config.settings;
   return new HandlerJournal({
@@ -259,7 +262,7 @@ function openJournal({ chronicle, files, log, plan }: Unconnected): HandlerJourn
     now,
     wallClock: () => Date.now(),
     path: handlerJournal === "" ? undefined : handlerJournal,
-    // Keys come and go while the agent runs.
+    // Evaluated on each use, because keys can be installed and removed at runtime.
     secrets: () => [
       encryptKey,
       rpcAuth,

@@ -16,7 +16,7 @@ import { answerWhy } from "./queries/why-answers.js";
 import { healthFile } from "./services/health-file.js";
 import { Standing } from "./status/standing.js";
 
-/** The parts of an agent, in the order in which they begin. They stop in reverse. */
+/** Creates the agent's components in start order. They are stopped in reverse order. */
 export function partsOf(
   context: AgentContext,
   api: RpcApi,
@@ -40,7 +40,8 @@ export function partsOf(
     { stop: () => metrics.close() },
     new MetricPoll({ serf, rpc: rpc.counters, metrics }),
     { stop: () => context.snapshot?.file?.close() },
-    // What cannot be balanced is refused before another member hears of this one.
+    // Open the load balancer before gossip starts, so that an invalid configuration fails before
+    // peers learn of this member.
     { begin: () => balancing.open(plan.lb) },
     { begin: () => driver.start(), stop: () => driver.stop() },
     standing,
@@ -50,7 +51,8 @@ export function partsOf(
     httpService({ ...context, api, rpc, standing, handlerStates, isLeaving }),
     context.names,
     ...[health, context.memory].filter((part) => part !== undefined),
-    // After all that handlers may ask: those that are under way end first.
+    // Listed after the listeners, so that running handlers can still query the agent during
+    // shutdown.
     { changed: () => hub.noteChange(), stop: () => hub.stop() },
     {
       begin: () => balancing.start(),
@@ -63,7 +65,7 @@ export function partsOf(
   ];
 }
 
-/** What the agent tells its own commands and other agents, beside what Serf has. */
+/** Registers the topics and peer queries that gossipd offers in addition to Serf's API. */
 function offerAnswers(context: AgentContext, standing: Standing): void {
   const { chronicle, companion, files, live, names, peers, serf, topics } = context;
   const { nodeName: self, queryResponseSizeLimit: responseLimit } = live.settings;

@@ -3,49 +3,57 @@ import type { Millis } from "../base/units.js";
 import type { ApplicationState } from "../observe/setup.js";
 
 /**
- * A piece of an agent, which lives as long as that. The agent has a list of them: `begin`, `serve` and `changed`
- * are called in its order, `leaving` and `stop` in reverse.
+ * A part of the agent with lifecycle hooks. `start`, `listen` and `onMembersChanged` are called in
+ * list order, `onLeave` and `stop` in reverse order.
  */
 export interface AgentPart {
-  /** The agent becomes a member. Throws or rejects with `OperatorError` to refuse that. */
+  /** Called when the agent starts. Throws or rejects with `OperatorError` to abort startup. */
   begin?(): void | Promise<void>;
-  /** Clients and other hosts may find the agent. Rejects with `OperatorError` if they cannot. */
+  /**
+   * Starts accepting requests from clients and other hosts. Rejects with `OperatorError` on
+   * failure.
+   */
   serve?(): void | Promise<void>;
-  /** What can be read of the members has changed, or that it may be believed. */
+  /** Called when the member list changes or becomes complete. */
   changed?(): void;
-  /** The agent goes, with a leave or without: what it sees of others is worth nothing any more. Called once. */
+  /**
+   * Called once when the agent starts to leave or shut down. The member list is unreliable from
+   * then on.
+   */
   leaving?(): void;
-  /** Ends what is left; the parts after this one have ended. */
+  /** Releases the component's resources. All later components have already stopped. */
   stop?(): void | Promise<void>;
 }
 
-/** What {@link Companion}s reach of their agent. */
+/** The agent services available to a {@link SupervisedApp}. */
 interface CompanionHost {
   readonly log: Log;
-  /** What the companion inherits of the agent's environment. */
+  /** The environment that the application inherits from the agent. */
   readonly environment: Readonly<Record<string, string | undefined>>;
-  /** What the member tells balancers of itself, unless the operator or a drain says something else. */
+  /** Sets the state tag that balancers see, unless the operator or a drain overrides it. */
   tell(state: "starting" | "ready"): void;
-  /** The companion has ended, by itself or because it was told to. */
+  /** Called when the application has exited or was stopped, and will not be restarted. */
   ended(): void;
 }
 
-/** What an agent begins and ends with: the application of the command `run`. */
+/** The application that `gossipd run` starts and stops together with the agent. */
 export interface Companion {
-  /** Once the agent is there. */
+  /** Starts the application. Called once the agent is running. */
   begin(host: CompanionHost): void;
-  /** A signal that is not the agent's. */
+  /** Forwards a signal to the application. */
   signal(signal: NodeJS.Signals): void;
   /**
-   * Ends it, `spent` after the member said that it goes, undefined if it did not; resolves when it is gone.
-   * Later calls wait for the first.
+   * Stops the application and resolves when it has exited. `elapsed` is the time since the member
+   * started draining, or undefined if it did not drain. Idempotent.
    */
   end(spent: Millis | undefined): Promise<void>;
-  /** Ends it now. */
+  /** Kills the application immediately. */
   kill(): void;
   readonly state: ApplicationState;
-  /** undefined unless it ran and has ended. */
+  /** The final exit status, or undefined if the application has not exited. */
   readonly status: number | undefined;
-  /** What tells agent and application to end, besides SIGTERM and SIGINT. */
+  /**
+   * The signal that stops both the agent and the application, in addition to SIGTERM and SIGINT.
+   */
   readonly stopSignal: NodeJS.Signals;
 }

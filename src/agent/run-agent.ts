@@ -16,49 +16,58 @@ import type { Companion } from "./part.js";
 import { planAgent } from "./preflight/plan.js";
 import type { CompanionMaker } from "./services/supervision.js";
 
-/** The signals that an agent understands, by what Go and so Serf's users call them. */
+/** The signals that the agent handles, with the Go names that Serf prints for them. */
 const signalNames = { SIGINT: "interrupt", SIGTERM: "terminated", SIGHUP: "hangup" } as const;
 
 export type AgentSignal = keyof typeof signalNames;
 
 export type Reaction = "leave" | "stop" | "reload";
 
-/** How a run ends: the others know of its leave, a signal stops it without one, or something has failed. */
+/**
+ * How the agent exited: after a graceful leave, stopped by a signal without leaving, or with an
+ * error.
+ */
 type AgentEnd = "left" | "stopped" | "failed";
 
-/** A leave that takes longer is cut off. */
+/** Maximum time to wait for the leave broadcast. */
 const leaveLimit: Millis = seconds(3);
 
-/** How the start fails where the ports of gossip or RPC are taken, mostly by another agent. */
+/** Matches the startup error for a gossip or RPC port that is in use, usually by another agent. */
 const agentPortTaken = "GOSSIPD_ERR_AGENT_ADDRESS_IN_USE";
 const portsAdvice =
   "Another agent may run here. Give this one ports of its own: -bind 127.0.0.1:7947 -rpc-addr 127.0.0.1:7374";
 
-/** No operator types a second ctrl-C so soon. */
+/**
+ * A second SIGINT within this window is treated as a duplicate. No user presses Ctrl-C twice this
+ * quickly.
+ */
 const echoTime: Millis = 50;
 
-/** An application that ends so soon after a signal is taken to have ended by it. */
+/**
+ * If the application exits within this window after a forwarded signal, the exit is attributed to
+ * that signal.
+ */
 const blameTime: Millis = seconds(10);
 
-/** Signals that end some applications, and mean something else to others. */
+/** Signals that stop some applications but have a different meaning for others. */
 const stopsSome: readonly NodeJS.Signals[] = ["SIGQUIT", "SIGUSR1", "SIGUSR2"];
 
-/** The signals that the agent passes on to its application. SIGHUP is for both. */
+/** Signals that the agent forwards to the application. SIGHUP also reloads the agent. */
 const passedOn = ["SIGHUP", ...stopsSome, "SIGALRM", "SIGWINCH", "SIGCONT"] as const;
 
-/** The process as the agent sees it. */
+/** The program name and output streams of the agent's process. */
 export interface AgentTerminal {
-  /** The name under which the program was called. */
+  /** The name that the program was invoked with. */
   readonly program: string;
-  /** Writes `text` to stdout as it is. */
+  /** Writes `text` to stdout verbatim. */
   out(text: string): void;
-  /** Writes `text` to stderr as it is. */
+  /** Writes `text` to stderr verbatim. */
   err(text: string): void;
 }
 
 /**
- * Runs an agent until it is told to end, or the companion that it has by `make` has ended; resolves with
- * the exit code.
+ * Runs an agent until it is asked to stop or the application created by `createApp` exits. Resolves
+ * with the process exit code.
  */
 export async function runAgent(
   given: Given,
@@ -73,7 +82,7 @@ export async function runAgent(
   };
   for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const)
     on(signal, () => life.handle(signal));
-  // Without a listener for SIGUSR1 Node.js would open a debugger port.
+  // Always handle SIGUSR1, because Node.js opens a debugger port if there is no listener.
   if (make === undefined) on("SIGUSR1", () => terminal.err(life.dumpMetrics()));
   else for (const signal of passedOn) on(signal, () => life.passOn(signal));
   const code = await life.run(make);
@@ -81,17 +90,22 @@ export async function runAgent(
   return code;
 }
 
-/** One agent from its start to its end, in that order, and what the operator sees of it. */
+/**
+ * Drives one agent from startup to shutdown, handles signals and prints progress to the terminal.
+ */
 class AgentRun {
   readonly #given: Given;
   readonly #terminal: AgentTerminal;
   /** Prints directly instead of logging, so that no log level hides the warning. */
   readonly #warn: Warn = (warning) => this.#say(warning);
   readonly #outcome = deferred<AgentEnd>();
-  /** The outcome is known, and what is left is being ended. */
+  /** Whether the outcome has been decided and shutdown is in progress. */
   #isOver = false;
   #interruptedAt = Number.NEGATIVE_INFINITY;
-  /** Whether a signal has told the agent to leave: a second one does not wait for that. */
+  /**
+   * Whether a signal has started a graceful leave. A second signal then forces an immediate
+   * shutdown.
+   */
   #isTold = false;
   #passedOn: { readonly signal: NodeJS.Signals; readonly at: number } | undefined;
   #agent: Agent | undefined;
@@ -134,13 +148,13 @@ class AgentRun {
     const host = { plan, files, logs, title, exit, rpcServed, companion, hasProcess: true };
     const agent = await introduce(failedTo("start"), () => Agent.start(host));
     this.#agent = agent;
-    // A signal that came before there was an agent had nothing to stop.
+    // Honor a signal that arrived while the agent was still starting.
     if (this.#isOver) return await agent.stop();
     await agent.serve();
     if (this.#isOver) return;
     this.#say(`${title} agent running!`);
     for (const line of bannerLines(agent.context)) this.#tell(line);
-    // An agent that is told to leave this early does not start its application.
+    // Do not start the application if a leave was requested during startup.
     if (!agent.isLeaving) this.#companion = companion;
     await this.#enter(agent, logs);
   }
@@ -152,7 +166,7 @@ class AgentRun {
     if (outcome?.contacted === 0) this.#say(failureList(outcome.failures));
     else if (outcome !== undefined)
       this.#tell(`Join completed. Synced with ${outcome.contacted} initial agents`);
-    // An operator who told the agent to end meanwhile has the last word.
+    // A leave or stop requested during the join takes precedence over the join's outcome.
     if (agent.isLeaving || this.#isOver) return;
     if (outcome?.contacted !== 0) {
       this.#tell("");
@@ -184,7 +198,8 @@ class AgentRun {
   #companionEnded(agent: Agent): void {
     agent.context.logs.open();
     this.#leave(agent, "The application has ended, leaving...");
-    // Images of nginx, HAProxy and others are stopped by a signal that means something else elsewhere.
+    // Container images such as nginx and HAProxy use a STOPSIGNAL that we only forward. Warn that
+    // the drain was skipped.
     const passed = this.#passedOn;
     if (passed === undefined || performance.now() - passed.at > blameTime) return;
     const { signal } = passed;
@@ -204,7 +219,10 @@ class AgentRun {
     }
   }
 
-  /** A signal for the companion, unless it is what ends that. */
+  /**
+   * Forwards a signal to the application. The configured stop signal is handled like SIGTERM
+   * instead.
+   */
   passOn(signal: NodeJS.Signals): void {
     const companion = this.#companion;
     if (companion === undefined) return;
@@ -214,7 +232,7 @@ class AgentRun {
     } else if (signal !== "SIGHUP") this.handle("SIGTERM");
   }
 
-  /** Empty before the agent runs. */
+  /** Returns the metrics dump, or an empty string if the agent has not started. */
   dumpMetrics(): string {
     return this.#agent?.context.metrics.dump() ?? "";
   }
@@ -227,11 +245,11 @@ class AgentRun {
       this.#end("failed");
       return;
     }
-    // The start may still be under way, and what comes now belongs to the log.
+    // Startup may still be in progress. Stop buffering the log so that the shutdown is visible.
     agent.context.logs.open();
     const reaction = reactionTo(signal, agent.context.live.settings);
     if (reaction === "reload") this.#reload(agent);
-    // The operator who sends a second signal does not want to wait any longer.
+    // A signal during shutdown forces an immediate exit.
     else if (this.#isOver) process.exit(1);
     else if (this.#isTold) {
       this.#companion?.kill();
@@ -243,14 +261,17 @@ class AgentRun {
     }
   }
 
-  /** A ctrl-C reaches every process in front of a terminal, and an init there passes it on once more. */
+  /**
+   * Detects a duplicate SIGINT. Ctrl-C goes to every process in the foreground group, and an init
+   * process in that group forwards it again.
+   */
   #isEcho(): boolean {
     const last = this.#interruptedAt;
     this.#interruptedAt = performance.now();
     return this.#interruptedAt - last < echoTime;
   }
 
-  /** The run ends when the others know that the agent leaves, or have not heard it in time. */
+  /** Leaves the cluster and exits once the leave has been broadcast or has timed out. */
   #leave(agent: Agent, why: string): void {
     this.#say(why);
     void agent.leave(leaveLimit).then((isKnown) => this.#end(isKnown ? "left" : "failed"));
@@ -270,7 +291,10 @@ class AgentRun {
   }
 }
 
-/** On SIGTERM the agent leaves unless it is told not to; Serf stops unless it is told to leave. */
+/**
+ * Returns the action for a signal. On SIGTERM gossipd leaves by default, whereas Serf stops without
+ * leaving by default.
+ */
 export function reactionTo(
   signal: AgentSignal,
   settings: Pick<Settings, "leaveOnTerminate" | "skipLeaveOnInterrupt">,
@@ -280,14 +304,17 @@ export function reactionTo(
   return leaves ? "leave" : "stop";
 }
 
-/** The status of an application counts, unless the agent failed before it was told to leave. */
+/**
+ * Returns the process exit code. The application's exit status is used unless the agent failed
+ * before a leave was requested.
+ */
 function exitCode(outcome: AgentEnd, isLeaving: boolean, companion: Companion | undefined): number {
   if (companion === undefined) return outcome === "left" ? 0 : 1;
   if (outcome !== "failed") return companion.status ?? 0;
   return isLeaving ? (companion.status ?? 1) : 1;
 }
 
-/** What an agent says about itself when it runs; a label ends where Serf's ends. */
+/** Returns the startup banner. Labels are aligned as in Serf. */
 function bannerLines({ address, files, live, names, served }: AgentContext): string[] {
   const { settings } = live;
   const { discover } = settings;

@@ -18,10 +18,13 @@ type Subject = { readonly hub: EventHub } & Pick<HandlerHost, "members">;
 type LogAsk = Partial<Topics["handlers-log"]["ask"]>;
 type RerunAsk = Partial<Topics["handlers-rerun"]["ask"]>;
 
-/** How long an answer may wait for the end of a run. */
+/** Maximum time for which a rerun request waits for the run to finish. */
 const longestWait: Millis = 60_000;
 
-/** Answers what clients ask about an agent's handlers. What comes back tells how they fare, in their order. */
+/**
+ * Registers the `handlers`, `handlers-log` and `handlers-rerun` topics. Returns a function that
+ * reports the state of each handler in configuration order.
+ */
 export function answerAboutHandlers(topics: TopicAnswers, of: Subject): () => HandlerState[] {
   const { journal } = of.hub;
   const states = (): HandlerState[] => of.hub.scripts().map((script) => handlerState(of, script));
@@ -94,7 +97,8 @@ async function rerun({ hub, members }: Subject, ask: RerunAsk): Promise<Rerun> {
     event === undefined
       ? hub.stateHandlers.repeat(handler.script)
       : hub.repeat(handler.script, { event, cause: "rerun", of: record.id });
-  // A run that could not be begun rejects at once; one that takes its time is not waited for.
+  // A rerun that cannot be queued rejects immediately. A slow one keeps running after the wait
+  // expires.
   const id = await inTime(Math.min(wait, longestWait), run);
   const ended = id === undefined ? undefined : hub.journal.run(id);
   const told = new Set(event && "members" in event ? event.members.map(({ name }) => name) : []);
@@ -108,7 +112,10 @@ async function rerun({ hub, members }: Subject, ask: RerunAsk): Promise<Rerun> {
   };
 }
 
-/** The run of that id; else the last one that failed; else the last one of the script that is named. */
+/**
+ * Finds the run to repeat: the one with the given ID, or else the last failed run, or else the last
+ * run of the named script.
+ */
 function meantRun(hub: EventHub, { id, script }: RerunAsk): RunRecord {
   const { journal } = hub;
   if (id !== undefined) {
@@ -127,7 +134,10 @@ function meantRun(hub: EventHub, { id, script }: RerunAsk): RunRecord {
   return run;
 }
 
-/** Runs of this command line, or else of this program, which is all that HTTP tells of one. Without either, all. */
+/**
+ * Returns the runs whose command line equals `script`, falling back to a match on the program name,
+ * which is all that the HTTP API exposes. Returns all runs if `script` is undefined.
+ */
 function runsCalled(journal: HandlerJournal, script: string | undefined): readonly RunRecord[] {
   if (script === undefined) return journal.runs();
   const name = journal.nameOf(script);

@@ -25,7 +25,10 @@ interface ServiceContext extends Omit<MetricSource, "http" | "loop" | "now"> {
   readonly isLeaving: () => boolean;
 }
 
-/** The agent's HTTP server. Nothing of it is loaded without an address, and nothing of Prometheus before a scrape. */
+/**
+ * Creates the HTTP server component. The server is loaded only if an address is configured, and the
+ * Prometheus code only on the first scrape.
+ */
 export function httpService(context: ServiceContext): AgentPart {
   const { api, arrival, balancing, chronicle, live, logs, plan, served, standing } = context;
   let server: HttpServer | undefined;
@@ -59,7 +62,10 @@ export function httpService(context: ServiceContext): AgentPart {
     });
   }
 
-  /** Loading fails while the program's files are being replaced; then the next scrape tries again. */
+  /**
+   * Serves a scrape. The lazy import can fail while an upgrade replaces the program's files, in
+   * which case the next scrape retries it.
+   */
   async function metrics(): ReturnType<HttpHost["metrics"]> {
     if (scrape === undefined) {
       const { openMetrics } = await lateModule(() => import("../prometheus/open.js"));

@@ -29,7 +29,7 @@ interface ApiContext {
   readonly balancing: Pick<Balancing, "statusFile">;
 }
 
-/** What RPC clients can ask of the agent. After `leave` it goes on answering until it is stopped. */
+/** Creates the API that RPC clients call. It keeps working after `leave` until the agent stops. */
 export function agentApi(context: ApiContext, leave: () => Promise<unknown>): RpcApi {
   const { coordinates, driver, hub, join, log, logs, serf, tags, topics } = context;
   return {
@@ -92,7 +92,7 @@ export function agentApi(context: ApiContext, leave: () => Promise<unknown>): Rp
   };
 }
 
-/** What Serf's log says of them. */
+/** Serf's log messages for the key operations. */
 const keyOperations: Readonly<Record<KeyOperation, string>> = {
   install: "Initiating key installation",
   use: "Initiating primary key change",
@@ -100,7 +100,7 @@ const keyOperations: Readonly<Record<KeyOperation, string>> = {
   list: "Initiating key listing",
 };
 
-/** In the words of Serf, which scripts read. */
+/** Collects the agent's stats under Serf's key names, which scripts depend on. */
 function statsOf({ balancing, coordinates, hub, serf }: ApiContext): Stats {
   const stats = serf.stats();
   const figures: [string, number | boolean][] = [
@@ -129,7 +129,7 @@ function statsOf({ balancing, coordinates, hub, serf }: ApiContext): Stats {
   return sections;
 }
 
-/** What Go calls the architectures that Node calls otherwise. */
+/** Go's names for the architectures that Node.js names differently. */
 const goArchitectures: Readonly<Record<string, string>> = { x64: "amd64", ia32: "386" };
 
 function runtimeStats(): ReadonlyMap<string, string> {
@@ -139,7 +139,7 @@ function runtimeStats(): ReadonlyMap<string, string> {
     ["arch", goArchitectures[arch()] ?? arch()],
     ["version", process.version],
     ["max_procs", processors],
-    // The nearest thing that Node has: what is under way or waited for.
+    // Active resources are the closest Node.js equivalent of goroutines.
     ["goroutines", String(process.getActiveResourcesInfo().length)],
     ["cpu_count", processors],
   ]);

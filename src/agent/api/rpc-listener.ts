@@ -13,7 +13,7 @@ export interface RpcListenerDeps {
   readonly served: Pick<ListenAddresses, "rpc">;
 }
 
-/** Makes the agent's RPC server listen at `rpc_addr`. */
+/** Creates the component that binds the RPC server to `rpc_addr`. */
 export function rpcListener({ live, log, served }: RpcListenerDeps, server: RpcServer): AgentPart {
   const serve = async (): Promise<void> => {
     const { rpcAddr: address } = live.settings;
@@ -35,7 +35,7 @@ export function rpcListener({ live, log, served }: RpcListenerDeps, server: RpcS
   return { serve, stop: () => server.close() };
 }
 
-/** Without a host all addresses are meant, of both families where the system has both. */
+/** Listens on all addresses: dual-stack if IPv6 is available, otherwise IPv4 only. */
 async function listenEverywhere(server: RpcServer, port: number): Promise<number> {
   const bound = await server.listen("::", port).catch(ignoreFault);
   return bound ?? (await server.listen("0.0.0.0", port));

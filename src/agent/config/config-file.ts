@@ -14,8 +14,8 @@ import type { Layer } from "./merge.js";
 import { type Option, options, type Settings, type Values } from "./settings.js";
 
 /**
- * Reads configuration files in the order given; of a directory every `*.json` in it, sorted by
- * bytes, but no sub-directories. Faults name the file.
+ * Reads configuration files in the given order. A directory expands to its `*.json` files in byte
+ * order, without recursion. Error messages include the file name.
  */
 export function readConfigPaths(paths: readonly string[], refuse: Refuse, warn?: Warn): Layer[] {
   const files = paths.flatMap((path) => orRefuse(refuse, () => configFiles(path)) ?? []);
@@ -52,8 +52,8 @@ function reading<T>(path: string, read: () => T): T {
 }
 
 /**
- * The settings of one configuration object. Keys match in any case, types are strict, `null` counts
- * as absent, unknown keys are faults; all faults are named at once, sorted.
+ * Decodes a configuration object into settings. Keys are case-insensitive, types are strict, `null`
+ * counts as absent, and unknown keys are errors. Returns all errors, sorted.
  */
 export function decodeValues(value: unknown): { values: Values; faults: readonly string[] } {
   const values: Partial<Record<keyof Settings, unknown>> = {};
@@ -82,12 +82,14 @@ export function decodeValues(value: unknown): { values: Values; faults: readonly
   }
 }
 
-/** Invalid keys that are named: with more the file is something else. */
+/**
+ * Maximum number of invalid keys to list. A file with more is probably not a configuration file.
+ */
 const shownKeys = 32;
 
-/** Serf's text, and what may have been meant. */
+/** Formats Serf's invalid keys error and appends spelling suggestions. */
 function invalidKeys(path: string, keys: readonly string[]): string {
-  // A known one is left over if the object has it twice, spelt in two ways.
+  // A known key can be left over if the object contains it twice with different case.
   const known = knownNames(path);
   const unknown = keys.slice(0, shownKeys).filter((key) => findFolded(known, key) === undefined);
   const near = unknown.flatMap((key) => suggest(key, known) ?? []);
@@ -96,7 +98,7 @@ function invalidKeys(path: string, keys: readonly string[]): string {
   return hint === "" ? text : `${text}, did you mean ${hint}?`;
 }
 
-/** The keys that may stand in the object at `path`, leaves and objects alike. */
+/** Returns the keys allowed in the object at `path`, including those of nested objects. */
 function knownNames(path: string): Set<string> {
   const prefix = path === "" ? "" : `${path}.`;
   const keys = options.flatMap(({ key }) => (key?.startsWith(prefix) ? [key] : []));
@@ -107,7 +109,7 @@ function findFolded(keys: Iterable<string>, name: string): string | undefined {
   return [...keys].find((key) => key.toLowerCase() === name.toLowerCase());
 }
 
-/** What it returns counts only if it adds nothing to `faults`. */
+/** Decodes one option value. The result is only valid if nothing was added to `errors`. */
 function decodeValue(option: Option, key: string, value: unknown, faults: string[]): unknown {
   const expect = (type: string, isRight: boolean): unknown => {
     if (!isRight) faults.push(wrongType(key, type, value, option.secret));
@@ -118,7 +120,7 @@ function decodeValue(option: Option, key: string, value: unknown, faults: string
     case "text":
       return expect("string", typeof value === "string");
     case "integer":
-      // As in Go's decoder, a part of one is left out.
+      // Truncate fractions, as Go's decoder does.
       return typeof value === "number" ? Math.trunc(value) : expect("int", false);
     case "switch":
     case "toggle":
@@ -148,7 +150,7 @@ function readMap(path: string, value: unknown, faults: string[]): Record<string,
   return {};
 }
 
-/** In a list or a map `null` is an empty text, as in Go. */
+/** Reads a list item or map value. As in Go, `null` becomes the empty string. */
 function readString(path: string, value: unknown, faults: string[]): string {
   if (typeof value === "string") return value;
   if (value !== null) faults.push(wrongType(path, "string", value));
@@ -166,7 +168,7 @@ function goKind(value: unknown): string {
   return typeof value === "object" ? "map" : goType(value);
 }
 
-/** The type that Go's decoder gives a JSON value, as users know it from Serf's messages. */
+/** Returns the Go type name of a JSON value, as it appears in Serf's error messages. */
 function goType(value: unknown): string {
   if (Array.isArray(value)) return "[]interface {}";
   if (typeof value === "number") return "float64";

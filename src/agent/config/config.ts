@@ -22,7 +22,7 @@ import {
 } from "./merge.js";
 import { type Option, options, type Settings, takesCommands, type Values } from "./settings.js";
 
-/** What was given to an agent besides its files. */
+/** The flags and environment variables that the agent was started with. */
 export interface Given {
   readonly flags: readonly GivenFlag[];
   readonly environment: Environment;
@@ -30,24 +30,28 @@ export interface Given {
 
 export interface Config extends Merged {
   readonly handlers: readonly AnyHandlerSpec[];
-  /** For the operator, in order. */
+  /** Warnings to print for the operator, in order. */
   readonly warnings: readonly string[];
 }
 
-/** Serf's floor for the two intervals that would otherwise flood the network. */
+/**
+ * Serf's lower bound for the retry interval and the broadcast timeout. Shorter values would flood
+ * the network.
+ */
 const shortest = 1_000;
 
-/** One flag as it was given; `value` is `true` or `false` for a switch. */
+/** A parsed command-line flag. For a boolean flag, `value` is `"true"` or `"false"`. */
 export interface GivenFlag {
   readonly flag: string;
   readonly value: string;
 }
 
 /**
- * The agent's configuration: defaults, then files, then the environment, then flags; checked.
+ * Loads and validates the configuration. Precedence from lowest to highest is defaults, files,
+ * environment and flags. A reload calls this again with the same `inputs`.
  *
- * Throws {@link OperatorError} unless `refuse` does something else. Called again with the same `given`
- * for a reload. `warn` receives a warning for each file with trailing data, even if loading then fails.
+ * Errors go to `onError`, which by default throws {@link OperatorError}. `warn` receives a warning
+ * for each file with trailing data, even if loading then fails.
  */
 export function loadConfig(given: Given, refuse: Refuse = refuseAtOnce, warn?: Warn): Config {
   const flags = flagLayer(given.flags, refuse);
@@ -59,12 +63,15 @@ export function loadConfig(given: Given, refuse: Refuse = refuseAtOnce, warn?: W
   return { ...config, warnings };
 }
 
-/** The configuration of an agent inside a program, which gives all there is. Throws {@link OperatorError}. */
+/**
+ * Builds the configuration of an embedded agent from `values` and the defaults only. Throws {@link
+ * OperatorError}.
+ */
 export function configOf(values: Values): Config {
   return checked(mergeLayers([{ values, sourceOf: () => defaultSource }]), refuseAtOnce);
 }
 
-/** The checks and corrections after merging, in Serf's order. */
+/** Validates and normalizes the merged settings, in the same order as Serf. */
 function checked(merged: Merged, refuse: Refuse): Config {
   const warnings = quoteWarnings(merged);
   const [settings, origins] = [{ ...merged.settings }, { ...merged.origins }];
@@ -92,7 +99,8 @@ function checked(merged: Merged, refuse: Refuse): Config {
       refuse(fault, sourcesOf(origins[field]));
       continue;
     }
-    // Serf starts with these; -1 is what people write for no limit, which only tries can have.
+    // Serf accepts negative values here, so fall back to the default. Users write -1 for
+    // "unlimited", which is only meaningful for the retry count.
     const value = defaults[field] as number;
     const text = kind === "duration" ? formatDuration(value) : `${value}`;
     if (field !== "retryMaxAttempts") warnings.push(tooLow(`${option.key}`, text));
@@ -108,7 +116,10 @@ function tooLow(name: string, value: string): string {
   return `Warning: '${name}' is too low. Setting to ${value}`;
 }
 
-/** Names the settings that have quotes around a value, but for commands, where these may be meant. */
+/**
+ * Returns a warning for each setting whose value is wrapped in quotes. Commands are exempt, because
+ * their quotes may be intentional.
+ */
 function quoteWarnings({ settings, origins }: Merged): string[] {
   return options.flatMap((option) => {
     if (takesCommands(option)) return [];
@@ -130,19 +141,23 @@ function refuseBadNetwork({ settings, origins }: Merged, refuse: Refuse): void {
   if (mdnsInterface !== "" && discover === "") {
     fail(origins.mdnsInterface, "-mdns-iface (mdns.interface): needs -discover");
   } else if (mdnsInterface !== "" && mdnsDisableIpv4 && mdnsDisableIpv6) {
-    // Without -mdns-iface Serf starts, is found by the others and finds no member itself.
+    // This only applies with -mdns-iface. Without it Serf starts and can be discovered, but
+    // discovers no members itself.
     fail(origins.mdnsDisableIpv6, "-mdns-iface: both IPv4 and IPv6 are disabled for mDNS");
   }
   if (discover !== "") orRefuse(refuse, () => serviceName(discover), [origins.discover]);
 }
 
-/** An option as the operator may have given it: `-snapshot (snapshot_path)`. */
+/** Formats an option with its flag and its config key, for example `-snapshot (snapshot_path)`. */
 function spelled({ flag, key }: Option): string {
   if (flag === undefined) return `${key}`;
   return key === undefined ? `-${flag}` : `-${flag} (${key})`;
 }
 
-/** What the flags say. A duration or tag that cannot be read is refused. */
+/**
+ * Builds the configuration layer for the command-line flags. Invalid durations and tags are passed
+ * to `onError`.
+ */
 export function flagLayer(given: readonly GivenFlag[], refuse: Refuse): Layer {
   const values: Partial<Record<keyof Settings, unknown>> = {};
   for (const { flag, value } of given) {

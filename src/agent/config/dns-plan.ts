@@ -6,25 +6,30 @@ import { parsePortAddress } from "../net/addresses.js";
 import { type IpRange, parseRange } from "../net/ip-ranges.js";
 import type { Settings } from "./settings.js";
 
-/** How the names of the members are answered for. */
+/** The validated DNS server configuration. */
 export interface DnsPlan extends Naming {
   readonly addresses: readonly { readonly host: string; readonly port: number }[];
-  /** In whole seconds. */
+  /** TTL of DNS records in whole seconds. */
   readonly ttl: number;
-  /** Empty: this machine and private networks. */
+  /**
+   * Client networks that may query the server. If empty, only this host and private networks may.
+   */
   readonly allow: readonly IpRange[];
 }
 
-/** A part of a name that others can ask for. */
+/** Matches a valid DNS label. */
 const labelPattern = /^[a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?$/;
 
-/** What is left of a name's 253 characters is for members, roles and tags. */
+/** Leaves the rest of a DNS name's 253 characters for member names, roles and tags. */
 const maxDomainLength = 120;
 
-/** Names that lead to something else than a service; see `Directory`. */
+/** Labels that have a built-in meaning and cannot be used as service names. See `Directory`. */
 const taken = ["node", "service", "addr", "tag", "balancer", "one", "ns"];
 
-/** undefined if DNS is not answered. Rejects with {@link OperatorError}. */
+/**
+ * Parses the DNS settings. Returns undefined if DNS is disabled. Rejects with {@link
+ * OperatorError}.
+ */
 export async function dnsPlanOf(settings: Settings): Promise<DnsPlan | undefined> {
   if (settings.dnsAddr.length === 0) return undefined;
   const { dnsAddr, dnsAllow, dnsTtl } = settings;
@@ -36,7 +41,10 @@ export async function dnsPlanOf(settings: Settings): Promise<DnsPlan | undefined
   };
 }
 
-/** The names themselves, whether or not DNS is answered. Rejects with {@link OperatorError}. */
+/**
+ * Parses the DNS domain and service names, even if the DNS server is disabled. Rejects with {@link
+ * OperatorError}.
+ */
 export async function namingOf({ dnsDomain, dnsServices = {} }: Settings): Promise<Naming> {
   const domain = dnsDomain.toLowerCase().replace(/\.$/, "");
   const isName = domain.split(".").every((label) => labelPattern.test(label));

@@ -11,19 +11,22 @@ import { type Option, options, type Settings, takesCommands, type Values } from 
 
 const prefix = "GOSSIPD_";
 
-/** Names the file that health checks without flags may read in place of asking the agent; the image sets it. */
+/**
+ * Environment variable with the path of the health file, set by the Docker image. Health checks
+ * without flags read this file instead of querying the agent.
+ */
 export const healthFileVariable = "GOSSIPD_HEALTH_FILE";
 
-/** Every variable that the agent reads. */
+/** All environment variables that the agent reads. */
 const knownVariables = options.map(({ variable }) => variable);
 
 /**
- * What the environment says, for images, where a variable is easier to give than a flag. An empty
- * variable counts as none. What cannot be read is refused.
+ * Builds the configuration layer for environment variables, which are more convenient than flags in
+ * containers. An empty variable counts as unset. Invalid values are passed to `onError`.
  *
- * Quotes around the whole value are left out where they cannot be meant. Single values are written as for a
- * flag. A list is a JSON array, or has an item on each line; commas separate addresses, too. Tags are a JSON
- * object, or `key=value` separated by commas or newlines.
+ * Quotes around a whole value are stripped unless they may be intentional. Scalars use the flag
+ * syntax. A list is a JSON array or has one item per line, and addresses may also be
+ * comma-separated. Tags are a JSON object, or `key=value` pairs separated by commas or newlines.
  */
 export function environmentLayer(environment: Environment, refuse: Refuse): Layer {
   const values: Partial<Record<keyof Settings, unknown>> = {};
@@ -40,9 +43,9 @@ export function environmentLayer(environment: Environment, refuse: Refuse): Laye
   };
 }
 
-/** A warning for every variable that looks like one of the agent's and is none. */
+/** Returns a warning for each unknown variable with the `GOSSIPD_` prefix. */
 export function unknownVariableWarnings(environment: Environment): string[] {
-  // The prefix, which all have, says nothing of what was meant.
+  // Strip the common prefix, which would distort the spelling suggestions.
   const known = knownVariables.map((name) => name.slice(prefix.length));
   const unknown = Object.entries(environment).flatMap(([name, value = ""]) =>
     value !== "" && isUnknownVariable(name, value) ? name : [],
@@ -54,13 +57,19 @@ export function unknownVariableWarnings(environment: Environment): string[] {
   });
 }
 
-/** Clients may have the quotes of a secret as well; a command may need its own, but not around a filter. */
+/**
+ * Whether surrounding quotes must be preserved. Clients may use a secret with the same quotes, and
+ * a command may need its quotes unless they enclose an event filter.
+ */
 function isLiteral(option: Option, text: string): boolean {
   if (option.secret === true) return true;
   return takesCommands(option) && !/^\s*["'][^\s/]*=/.test(text);
 }
 
-/** Refuses a variable; `found` is the part at fault, by default all of it. */
+/**
+ * Throws an error for an invalid variable. `found` is the offending part and defaults to the whole
+ * value.
+ */
 type Fail = (what: string, found?: string) => never;
 
 function readVariable(option: Option, text: string): unknown {
@@ -106,7 +115,10 @@ function readList(option: Option, text: string, fail: Fail): string[] {
   return nonBlank(text.split("\n").flatMap((line) => (isAddresses ? splitAddresses(line) : line)));
 }
 
-/** A command that finds members to join has the rest of its line, commas and all. */
+/**
+ * Splits a line at commas. An `exec=` seed command extends to the end of the line and may contain
+ * commas.
+ */
 function splitAddresses(line: string): string[] {
   const at = line.search(/(?<![^,\s])exec=/);
   return at < 0 ? line.split(",") : [...line.slice(0, at).split(","), line.slice(at)];
@@ -132,8 +144,9 @@ function nonBlank(items: readonly string[]): string[] {
 }
 
 /**
- * True if a variable looks like one of the agent's and is not. Left out are what handlers/log.sh reads, what the image
- * sets, and what Kubernetes sets for services that are called gossipd or gossipd-something.
+ * Whether a variable has the `GOSSIPD_` prefix but is not a known setting. Ignores the variable
+ * that handlers/log.sh reads, the one that the image sets, and those that Kubernetes injects for
+ * services named `gossipd` or `gossipd-*`.
  */
 export function isUnknownVariable(name: string, value: string): boolean {
   if (!name.startsWith(prefix) || knownVariables.includes(name)) return false;

@@ -2,8 +2,8 @@ import { asFault, type OperatorError } from "../../base/errors.js";
 import type { Source } from "./merge.js";
 
 /**
- * Takes a fault in the configuration. A start throws it; a check keeps it and goes on with what is right.
- * `from` says where the value came from, if the message does not.
+ * Receives a configuration error. Startup throws it, whereas `config check` collects it and
+ * continues. `from` is the source of the value, if the message does not include it.
  */
 export type Refuse = (fault: OperatorError, from?: readonly Source[]) => void;
 
@@ -11,7 +11,10 @@ export const refuseAtOnce: Refuse = (fault) => {
   throw fault;
 };
 
-/** What `step` comes to; if it throws an OperatorError that is handed to `refuse`. */
+/**
+ * Returns the result of `fn`. If it throws an `OperatorError`, passes the error to `onError` and
+ * returns undefined.
+ */
 export function orRefuse<T>(
   refuse: Refuse,
   step: () => T,

@@ -7,8 +7,9 @@ import type { Config } from "./config.js";
 import { describeSource } from "./merge.js";
 
 /**
- * What `-lb` or the section `load_balancer` says; undefined without either, and then nothing of the load
- * balancer's part is loaded. Rejects with {@link OperatorError}, a line for each fault.
+ * Loads the load balancer configuration from `-lb` or the `load_balancer` section. If neither is
+ * set, returns undefined without importing any load balancer module. Rejects with an {@link
+ * OperatorError} that has one line per error.
  */
 export async function lbConfigOf(
   { origins, settings }: Config,
@@ -27,7 +28,7 @@ export async function lbConfigOf(
   );
   if (lbFile !== "") return readLbConfig(lbFile, warn);
   const { loadBalancer: source } = origins;
-  // A program that starts an agent gives it without saying from where.
+  // An embedding program passes the object directly, so it has no source to report.
   if (source.kind === "default") return decodeLbConfig(loadBalancer, "loadBalancer");
   if (source.kind !== "file") return decodeLbConfig(loadBalancer, describeSource(source));
   const folder = dirname(resolve(source.name));

@@ -8,16 +8,16 @@ import type { Config } from "./config.js";
 import { options, type Settings, writtenValue } from "./settings.js";
 import { refuseTagsBesideFile } from "./tag-sources.js";
 
-/** What a reload reaches. */
+/** The components that a configuration reload updates. */
 export interface ReloadedParts {
   readonly hub: Pick<EventHub, "setHandlers">;
-  /** Of the component `agent`. */
+  /** Logger for the `agent` component. */
   readonly log: Log;
   readonly logs: Pick<Logs, "setLevel">;
   readonly tags: { reconfigure(configured: Settings["tags"]): Promise<void> };
 }
 
-/** The settings of a running agent, some of which a reload replaces. */
+/** Holds the settings of a running agent and applies the reloadable ones on reload. */
 export class LiveSettings {
   readonly #parts: ReloadedParts;
   #settings: Settings;
@@ -27,15 +27,16 @@ export class LiveSettings {
     this.#parts = parts;
   }
 
-  /** As they are now. */
   get settings(): Settings {
     return this.#settings;
   }
 
   /**
-   * Takes over what can change while the agent runs: log level, handlers, tags, and what signals do;
-   * the log tells what changed, and what needs a restart. Returns what was wrong with the level; then
-   * the old one stays, and the rest counts. Throws {@link OperatorError} before anything changed.
+   * Applies the reloadable settings (log level, handlers, tags and signal behavior), and logs what
+   * changed and what requires a restart.
+   *
+   * If the new log level is invalid, keeps the old level, applies the rest and returns the error
+   * message. Throws {@link OperatorError} only before changing anything.
    */
   reload({ settings: given, handlers }: Config): string | undefined {
     const before = this.#settings;
@@ -46,7 +47,7 @@ export class LiveSettings {
     const settings = fault === undefined ? given : { ...given, logLevel: before.logLevel };
     hub.setHandlers(handlers);
     this.#settings = reloadedSettings(before, settings);
-    // What changed is told even if the one level or the other would hide it.
+    // Log the changes at the more verbose of the old and new levels, so that neither hides them.
     logs.setLevel(moreVerbose(before.logLevel, settings.logLevel));
     logReload(log, before, settings);
     logs.setLevel(settings.logLevel);
@@ -61,7 +62,8 @@ export class LiveSettings {
       logTags(log, before, after);
     } catch (error) {
       log.error({ reason: asFault(error).message }, "tags could not be changed");
-      // The next reload tells of them again, unless it came first.
+      // Restore the old tags so that the next reload reports the change again, unless a newer
+      // reload has already run.
       if (this.#settings.tags === after.tags) {
         this.#settings = { ...this.#settings, tags: before.tags };
       }
@@ -69,22 +71,25 @@ export class LiveSettings {
   }
 }
 
-/** `before` with what a reload takes over from `after`. */
+/** Returns `before` with the reloadable settings replaced by those in `after`. */
 export function reloadedSettings(before: Settings, after: Settings): Settings {
   const reloadable = options.filter(({ reloadable: taken }) => taken === true);
   const taken = Object.fromEntries(reloadable.map(({ field }) => [field, after[field]]));
   return { ...before, ...taken };
 }
 
-/** One line for each change that is taken over at once, one for all that need a restart. Tags come later. */
+/**
+ * Logs one line per applied change and one line for all changes that require a restart. Tags are
+ * logged separately by `logTagChanges`.
+ */
 export function logReload(log: Log, before: Settings, after: Settings): void {
-  // A role is told as the tag that it becomes.
+  // A role change is logged as a change of the `role` tag.
   const changed = options.filter(({ field }) => field !== "role" && differs(field, before, after));
   for (const option of changed) {
     const { field, kind, reloadable } = option;
     if (reloadable !== true || field === "eventHandlers" || field === "tags") continue;
     const [from, to] = [before, after].map((one) => String(writtenValue(option, one[field])));
-    // An object is told by what is made of it.
+    // Object values are omitted. The component that uses them logs the effect.
     log.info({ setting: option.name, ...(kind !== "object" && { from, to }) }, "setting changed");
   }
   if (differs("eventHandlers", before, after)) {
@@ -94,7 +99,7 @@ export function logReload(log: Log, before: Settings, after: Settings): void {
     for (const handler of added) log.info({ handler }, "event handler added");
     if (removed.length + added.length === 0) log.info({}, "event handlers reordered");
   }
-  // Only their names: the values may be secrets.
+  // Log only the names, because the values may be secrets.
   const needRestart = changed.filter((one) => one.reloadable !== true).map((one) => one.name);
   if (needRestart.length > 0) {
     log.warn({ settings: needRestart.join(" ") }, "settings changed that need a restart");
@@ -102,7 +107,7 @@ export function logReload(log: Log, before: Settings, after: Settings): void {
   if (changed.length === 0) log.info({}, "reload changed nothing");
 }
 
-/** One line for each tag that the configuration changed. */
+/** Logs one line for each configured tag that changed. */
 export function logTags(log: Log, before: Settings, after: Settings): void {
   for (const tag of new Set([...before.tags.keys(), ...after.tags.keys()].sort())) {
     const [from, to] = [before.tags.get(tag), after.tags.get(tag)];
@@ -115,7 +120,7 @@ function differs(field: keyof Settings, before: Settings, after: Settings): bool
   return JSON.stringify(before[field]) !== JSON.stringify(after[field]);
 }
 
-/** `list` without what `other` has as well; what is there twice has to be there twice in both. */
+/** Returns the multiset difference: each item in `toRemove` cancels one equal item in `list`. */
 function without(list: readonly string[], other: readonly string[]): string[] {
   const left = [...other];
   return list.filter((item) => {

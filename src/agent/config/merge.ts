@@ -1,6 +1,6 @@
 import { type Option, options, type Settings, type Values } from "./settings.js";
 
-/** Where a value came from. */
+/** The source of a configuration value. */
 export type Source =
   | { readonly kind: "default" }
   | { readonly kind: "file" | "environment" | "flag"; readonly name: string };
@@ -13,15 +13,15 @@ type OriginOf<T> = T extends readonly string[]
     ? ReadonlyMap<string, Source>
     : Source;
 
-/** Where the value of each option came from: of a list each item, of tags each key. */
+/** The source of each setting. Lists have one source per item, and tags have one per key. */
 export type Origins = { readonly [Field in keyof Settings]: OriginOf<Settings[Field]> };
 
-/** `default`, `file PATH`, `environment VARIABLE` or `flag -NAME`. */
+/** Formats a source as `default`, `file PATH`, `environment VARIABLE` or `flag -NAME`. */
 export function describeSource(source: Source): string {
   return source.kind === "default" ? source.kind : `${source.kind} ${source.name}`;
 }
 
-/** All sources of one option, each once, in the order in which they were read. */
+/** Returns the distinct sources of one option in the order in which they were read. */
 export function sourcesOf(origin: Origins[keyof Settings]): Source[] {
   if ("kind" in origin) return [origin];
   const all = [...origin.values()];
@@ -29,24 +29,26 @@ export function sourcesOf(origin: Origins[keyof Settings]): Source[] {
   return [...byText.values()];
 }
 
-/** What one source says, and what it is called for each option. */
+/** The settings from one source: a file, the environment or the flags. */
 export interface Layer {
   readonly values: Values;
   sourceOf(option: Option): Source;
 }
 
-/** Settings, and where each of them came from. */
+/** The merged settings and the source of each value. */
 export interface Merged {
   readonly settings: Settings;
   readonly origins: Origins;
 }
 
-/** The settings if nothing is given. */
 export const defaults: Settings = Object.fromEntries(
   options.map((option) => [option.field, option.default]),
 ) as unknown as Settings;
 
-/** The defaults with what `layers` say, later ones last, by the rule of each option's kind. */
+/**
+ * Merges `layers` over the defaults in order. The option's kind determines how its values are
+ * combined.
+ */
 export function mergeLayers(layers: readonly Layer[]): Merged {
   const settings: Record<string, unknown> = {};
   const origins: Record<string, unknown> = {};
@@ -70,17 +72,17 @@ function merged(option: Option, layers: readonly Layer[]): [value: unknown, orig
     return [new Map(layers.flatMap(tagsOf)), new Map(sources)];
   }
   const speaking = layers.filter(({ values }) => counts(option, values[option.field]));
-  // A switch stays with the layer that turned it on.
+  // A switch cannot be turned off again, so its source is the first layer that enabled it.
   const layer = speaking.at(option.kind === "switch" ? 0 : -1);
   if (layer === undefined) return [option.default, defaultSource];
   return [layer.values[option.field], layer.sourceOf(option)];
 }
 
-/** Whether a layer says anything by a single value: for most kinds an empty one is as good as none. */
+/** Whether a layer sets a scalar option. For most kinds, the zero value counts as unset. */
 function counts({ field, kind }: Option, value: unknown): boolean {
   if (value === undefined) return false;
   if (kind === "limit" || kind === "toggle") return true;
-  // Serf lets a protocol below one fall back as well; the other integers may be negative there.
+  // Serf also treats a negative protocol version as unset. Its other integers may be negative.
   if (field === "protocol" && Number(value) < 0) return false;
   return value !== "" && value !== 0 && value !== false;
 }

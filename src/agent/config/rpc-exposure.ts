@@ -2,7 +2,7 @@ import { parseIp } from "../../base/address.js";
 import { isLoopback } from "../net/ip-ranges.js";
 import type { Settings } from "./settings.js";
 
-/** Whether other machines command the agent without a token. */
+/** Whether the RPC listener accepts unauthenticated connections from other hosts. */
 export function isRpcOpen({ rpcAddr, rpcAuth }: Pick<Settings, "rpcAddr" | "rpcAuth">): boolean {
   if (rpcAddr === "" || rpcAuth !== "") return false;
   const [, v6, host = v6] = /^(?:\[(.*)\]|([^:]*)):[^:]+$/.exec(rpcAddr) ?? [];

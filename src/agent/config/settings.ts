@@ -2,25 +2,28 @@ import { formatDuration } from "../../base/duration.js";
 import type { Millis } from "../../base/units.js";
 import type { ValueHint } from "../../base/value-hint.js";
 
-/** What a setting of each kind is, and how a later source of it goes with an earlier one. */
+/**
+ * The value type of each setting kind. The field comments describe how values from several sources
+ * are merged.
+ */
 interface KindValues {
-  /** A later one that is not empty replaces. */
+  /** The last non-empty value wins. */
   readonly text: string;
-  /** A later one that is not zero replaces. */
+  /** The last non-zero value wins. */
   readonly integer: number;
-  /** The same, written in Go's way. */
+  /** A Go duration string such as `1m30s`. The last non-zero value wins. */
   readonly duration: Millis;
-  /** A duration of which zero counts too, as no limit. */
+  /** A duration for which zero is a valid value and means no limit. */
   readonly limit: Millis;
-  /** Can only be turned on. */
+  /** A boolean that any source can enable and none can disable. */
   readonly switch: boolean;
-  /** The last one given counts, on or off. */
+  /** A boolean for which the last value wins. */
   readonly toggle: boolean;
-  /** Later ones are appended. */
+  /** Items from all sources are concatenated. */
   readonly list: readonly string[];
-  /** Merged by key. */
+  /** Tags from all sources are merged by key. */
   readonly tags: ReadonlyMap<string, string>;
-  /** As JSON has it; a later one replaces, whole. */
+  /** A JSON object. The last value replaces earlier ones without a deep merge. */
   readonly object: Readonly<Record<string, unknown>> | undefined;
 }
 
@@ -36,37 +39,49 @@ const empty: KindValues = {
   object: undefined,
 };
 
-/** Where a setting can be given, and what it is if it is not. */
+/** Declares a setting's kind, its flag, key and variable names, and its default. */
 interface SettingRow<Kind extends keyof KindValues> {
   readonly kind: Kind;
-  /** Without dashes; after a blank what stands for the value in the help. */
+  /**
+   * The flag name without dashes, optionally followed by a space and the value placeholder for the
+   * help.
+   */
   readonly flag?: string;
-  /** In configuration files; a dot leads into an object. By default the name of the setting, `like_this`. */
+  /**
+   * The key in configuration files, with dots for nested objects. Defaults to the setting's name in
+   * snake_case.
+   */
   readonly key?: string;
-  /** In the environment, of a setting that has no key from which the name could be made. */
+  /** The environment variable, for settings that have no key to derive it from. */
   readonly variable?: string;
-  /** Left out where it is {@link empty}, as that of lists and tags always is. */
+  /**
+   * Omitted if it equals the kind's entry in {@link zeroValues}, which is always the case for lists
+   * and tags.
+   */
   readonly default?: KindValues[Kind];
-  /** What a value is, if that is more than any text. */
+  /** The kind of value expected, if it is more specific than a string. */
   readonly value?: ValueHint;
-  /** Never shown, and not handed down to handlers. */
+  /** The value is never displayed and is not inherited by handlers. */
   readonly secret?: true;
-  /** Taken over on SIGHUP; a change of any other needs a restart. */
+  /** The setting is applied on SIGHUP. Changing any other setting requires a restart. */
   readonly reloadable?: true;
-  /** For the command `run`: of other agents only the files and the environment may have it, and nothing follows. */
+  /**
+   * The setting applies only to `gossipd run`. Other agents accept it from files and the
+   * environment, but ignore it.
+   */
   readonly ofRun?: true;
-  /** The flag says the opposite of the setting. */
+  /** The flag sets the inverse of the setting. */
   readonly negated?: true;
 }
 
 type AnyRow = { [Kind in keyof KindValues]: SettingRow<Kind> }[keyof KindValues];
 
-/** A feature whose flag turns it off. */
+/** Declares a feature that is enabled by default and disabled by its flag. */
 function onByDefault(key: string, flag: string): SettingRow<"toggle"> {
   return { kind: "toggle", flag, key, default: true, negated: true };
 }
 
-/** Everything that an operator can set. {@link help} says what it is. */
+/** All agent settings. Their descriptions are in {@link help}. */
 const rows = {
   bind: { kind: "text", flag: "bind ADDR", default: "0.0.0.0", value: "address" },
   interface: { kind: "text", flag: "iface NAME" },
@@ -163,12 +178,12 @@ const rows = {
   stopTimeout: { kind: "duration", flag: "stop-timeout DURATION", ofRun: true },
 } as const satisfies Readonly<Record<string, AnyRow>>;
 
-/** What an operator can set, after defaults, files, environment and flags were merged. */
+/** The agent's settings after merging defaults, files, environment and flags. */
 export type Settings = {
   readonly [Name in keyof typeof rows]: KindValues[(typeof rows)[Name]["kind"]];
 };
 
-/** What one source says: a file, the environment, the flags, or the defaults. */
+/** The settings provided by a single source: a file, the environment, the flags or the defaults. */
 export type Values = Partial<Settings>;
 
 const help: Readonly<Record<keyof Settings, string>> = {
@@ -277,19 +292,25 @@ const help: Readonly<Record<keyof Settings, string>> = {
     "After so long an application that was told to end is killed. Default: what the drain leaves of 7s, at least 1s, which fits into the 10s that Docker gives.",
 };
 
-/** One setting, with all that the layers, the help and the completion need to know of it. */
+/**
+ * The full description of a setting, used by the configuration layers, the help and shell
+ * completion.
+ */
 export type Option = {
   [Field in keyof Settings]: Omit<SettingRow<(typeof rows)[Field]["kind"]>, "flag"> & {
     readonly field: Field;
-    /** Its key, or its flag if it has none. */
+    /** The config key, or the flag name if the setting has no key. */
     readonly name: string;
-    /** By default `GOSSIPD_` and the key in upper case, with `_` for each dot. */
+    /**
+     * The environment variable. Defaults to `GOSSIPD_` plus the uppercased key, with dots replaced
+     * by underscores.
+     */
     readonly variable: string;
-    /** Without dashes. */
+    /** The flag name without dashes. */
     readonly flag: string | undefined;
-    /** What stands for the value in the help; a switch has none. */
+    /** The value placeholder shown in the help. Boolean flags have none. */
     readonly placeholder: string | undefined;
-    /** A second flag with the same meaning. */
+    /** An alternative flag for the same setting. */
     readonly alias?: { readonly flag: string; readonly help: string };
     readonly help: string;
   };
@@ -300,7 +321,7 @@ const configDir = {
   help: "Directory of which every file that ends in .json is read, in alphabetical order.",
 };
 
-/** In the order in which the help has them. */
+/** All settings, in the order in which the help lists them. */
 export const options = Object.entries(rows).map(([field, row]) => {
   const { flag: usage, key: givenKey, variable: givenVariable }: AnyRow = row;
   const [flag, placeholder] = usage?.split(/ (.*)/, 2) ?? [];
@@ -311,12 +332,12 @@ export const options = Object.entries(rows).map(([field, row]) => {
   return { default: empty[row.kind], ...row, ...names, help: help[field as keyof Settings] };
 }) as unknown as readonly Option[];
 
-/** True of command lines, in which quotes mean something. */
+/** Whether the option's values are shell commands, in which quotes are significant. */
 export function takesCommands({ field }: Option): boolean {
   return field === "eventHandlers" || field === "checkExec";
 }
 
-/** A value as it could stand in a configuration file, unless it is a secret. */
+/** Converts a value to its configuration file form, with secrets redacted. */
 export function writtenValue({ kind, secret }: Option, value: unknown): unknown {
   if (secret === true && value !== "") return "(hidden)";
   if (kind === "duration" || kind === "limit") return formatDuration(value as number);

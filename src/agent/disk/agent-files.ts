@@ -10,13 +10,16 @@ import { refuseTagsBesideFile } from "../config/tag-sources.js";
 import { loadKeyring } from "./keyring-file.js";
 import { replaceJsonValue } from "./replace-json.js";
 
-/** What an agent starts with besides its settings. */
+/** The initial tags and keyring, which may be loaded from files. */
 export interface AgentFiles {
   readonly tags: ReadonlyMap<string, string>;
   readonly keyring: Keyring | undefined;
 }
 
-/** Reads tags file and keyring. Throws {@link OperatorError} if they contradict the settings. */
+/**
+ * Reads the tags file and the keyring. Throws {@link OperatorError} if they conflict with the
+ * settings.
+ */
 export function readAgentFiles(settings: Settings, warn?: Warn): AgentFiles {
   refuseTagsBesideFile(settings);
   return {
@@ -26,8 +29,8 @@ export function readAgentFiles(settings: Settings, warn?: Warn): AgentFiles {
 }
 
 /**
- * The tags kept in a file, undefined without a path or a file. Throws {@link OperatorError} if it cannot
- * be read or is not an object of strings.
+ * Reads the tags file. Returns undefined if `path` is empty or the file does not exist. Throws
+ * {@link OperatorError} if the file is unreadable or is not a JSON object of strings.
  */
 export function readTagsFile(path: string, warn?: Warn): ReadonlyMap<string, string> | undefined {
   if (path === "") return undefined;
@@ -49,8 +52,8 @@ function decodeTags(value: unknown): ReadonlyMap<string, string> {
 }
 
 /**
- * Replaces the file: sorted, indented by two, no newline at the end, readable by the owner alone.
- * A crash leaves the old file or the new one. Throws {@link OperatorError}.
+ * Atomically replaces the tags file, with sorted keys, two-space indentation, no trailing newline
+ * and mode 0600. Throws {@link OperatorError}.
  */
 export function writeTagsFile(path: string, tags: ReadonlyMap<string, string>): void {
   const value = Object.fromEntries(sortedByKey(tags));

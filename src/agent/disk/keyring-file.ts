@@ -11,9 +11,10 @@ import type { Settings } from "../config/settings.js";
 import { replaceJsonValue } from "./replace-json.js";
 
 /**
- * The keys that the settings ask for, undefined without encryption.
+ * Loads the keyring from `-encrypt` or the keyring file. Returns undefined if encryption is
+ * disabled.
  *
- * Throws {@link OperatorError} without ever naming a key.
+ * Throws {@link OperatorError}. Error messages never contain a key.
  */
 export function loadKeyring(
   settings: Pick<Settings, "encryptKey" | "keyringFile">,
@@ -32,16 +33,18 @@ export function loadKeyring(
 }
 
 /**
- * Rewrites the file with the keys as they are now: indented by two, no newline at the end, readable
- * by the owner alone if it is new. A crash leaves the old file or the new one. Throws
- * {@link OperatorError}.
+ * Atomically replaces the keyring file, with two-space indentation and no trailing newline. A new
+ * file gets mode 0600. Throws {@link OperatorError}.
  */
 export function saveKeyring(path: string, keys: readonly Bytes[]): void {
   const failure = `Failed to write keyring file: open ${path}`;
   askingSystem(failure, () => replaceJsonValue(path, keys.map(encodeBase64), "as before"));
 }
 
-/** The keyring of `-encrypt`, undefined without one. Throws {@link OperatorError} if `text` is no key. */
+/**
+ * Creates a keyring from the `-encrypt` value, or returns undefined if it is empty. Throws {@link
+ * OperatorError} if the key is invalid.
+ */
 export function keyringOfKey(text: string): Keyring | undefined {
   if (text === "") return undefined;
   return withPrefix("Invalid encryption key", () => new Keyring([decodeKey(text)]));
@@ -56,8 +59,8 @@ function readKeyringFile(path: string, warn?: Warn): readonly string[] {
 }
 
 /**
- * A key in the standard alphabet, padded; line ends inside are skipped. Throws {@link OperatorError}
- * in the words of Go's decoder, down to the byte that it stops at.
+ * Decodes a key in padded standard base64, ignoring line breaks. Throws {@link OperatorError} with
+ * the same message and byte offset as Go's decoder.
  */
 export function decodeKey(text: string): Bytes {
   const fault = firstIllegalByte(Buffer.from(text).toString("latin1"));
@@ -65,13 +68,16 @@ export function decodeKey(text: string): Bytes {
   return new Uint8Array(Buffer.from(text, "base64"));
 }
 
-/** Where Go's decoder, which takes four digits at a time, finds the first fault. `bytes` has a character for each. */
+/**
+ * Returns the offset at which Go's base64 decoder, which reads groups of four characters, reports
+ * an error. `bytes` is a latin1 string with one character per byte.
+ */
 function firstIllegalByte(bytes: string): number | undefined {
   const places = Array.from(bytes.matchAll(/[^\r\n]/g), ({ index }) => index);
   const text = bytes.replace(/[\r\n]/g, "");
   const digits = text.search(/[^A-Za-z0-9+/]|$/);
   const inLast = digits % 4;
-  // Go counts back from the end of the text, line ends included.
+  // For truncated input, Go counts back from the end, including line breaks.
   if (digits === text.length) return inLast === 0 ? undefined : bytes.length - inLast;
   if (text[digits] !== "=" || inLast < 2) return places[digits];
   if (inLast === 3) return places[digits + 1];

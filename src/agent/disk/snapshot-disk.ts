@@ -22,54 +22,54 @@ import { systemCode } from "../../base/system-texts.js";
 import type { Bytes } from "../../base/units.js";
 import { rewriteFile } from "../../files/in-place.js";
 
-/** An open file, as a system calls it. */
+/** A file descriptor. */
 export type Handle = number;
 
 /**
- * All that a snapshot file needs of the file system. Calls throw the system's errors; tests put a disk
- * in its place that fails when they want it to.
+ * The file system operations that the snapshot needs. They throw system errors. Tests substitute an
+ * implementation that injects failures.
  */
 export type SnapshotDisk = typeof systemDisk;
 
 export const systemDisk = {
-  /** What is at `path`, links followed. */
+  /** Returns the type of the file at `path`, following symlinks. */
   kindOf(path: string): "nothing" | "file" | "directory" | "other" {
     const stats = statSync(path, { throwIfNoEntry: false });
-    // A link that leads nowhere: opening it makes the file.
+    // This includes a dangling symlink, for which `open` creates the target.
     if (stats === undefined) return "nothing";
     if (stats.isFile()) return "file";
     return stats.isDirectory() ? "directory" : "other";
   },
-  /** All of a file. Throws as well if that is more than `limit` bytes. */
+  /** Reads a whole file. Throws if it is larger than `limit` bytes. */
   read(path: string, limit: number): Bytes {
     const { size } = statSync(path);
     if (size > limit) throw new OperatorError(`${size} bytes are too many for a snapshot`);
     return readFileSync(path);
   },
   realPath: (path: string): string => realpathSync(path),
-  /** Opens a file to write at its end; makes it with `mode` if there is none. */
+  /** Opens a file for appending, creating it with `mode` if it does not exist. */
   open: (path: string, mode: number): Handle => openSync(path, "a", mode),
-  /** Makes a file, in place of one that may be there. */
+  /** Creates a new file, removing any existing one. */
   create(path: string, mode: number): Handle {
     rmSync(path, { force: true });
     const file = openSync(path, "ax", mode);
-    // The mode of the file that it is to replace, whatever the umask.
+    // Set the exact mode regardless of the umask, to match the file being replaced.
     fchmodSync(file, mode);
     return file;
   },
   modeOf: (path: string): number => statSync(path).mode & 0o777,
-  /** Writes at the end; returns how many of the bytes were written, at least one. */
+  /** Appends to the file and returns the number of bytes written, which is at least one. */
   write: (file: Handle, bytes: Bytes): number => writeSync(file, bytes),
   truncate: (file: Handle, length: number): void => ftruncateSync(file, length),
-  /** Returns when all that was written is safe from a loss of power. */
+  /** Flushes the file to stable storage synchronously. */
   syncNow: (file: Handle): void => fsyncSync(file),
-  /** The same, without holding up anything else. */
+  /** Flushes the file to stable storage without blocking the event loop. */
   sync: (file: Handle): Promise<void> => promisify(fsync)(file),
   close: (file: Handle): void => closeSync(file),
   rename: (from: string, to: string): void => renameSync(from, to),
-  /** Replaces the content of a file, where no other can take its place. */
+  /** Overwrites a file in place, for cases where it cannot be replaced by a rename. */
   rewrite: (path: string, bytes: Bytes): void => rewriteFile(path, bytes),
-  /** Gives the file at `from` a second name, or copies it; `to` must not exist. */
+  /** Hard-links `from` to `to`, falling back to a copy. `to` must not exist. */
   duplicate(from: string, to: string): void {
     try {
       linkSync(from, to);
@@ -81,7 +81,10 @@ export const systemDisk = {
   remove: (path: string): void => rmSync(path, { force: true }),
 };
 
-/** Whether there is a snapshot at `path`. Throws {@link OperatorError} if something else is there. */
+/**
+ * Whether a snapshot file exists at `path`. Throws {@link OperatorError} if the path is not a
+ * regular file.
+ */
 export function hasSnapshot(disk: SnapshotDisk, path: string): boolean {
   const kind = disk.kindOf(path);
   if (kind === "directory") throw new OperatorError("is a directory");
@@ -89,7 +92,7 @@ export function hasSnapshot(disk: SnapshotDisk, path: string): boolean {
   return kind === "file";
 }
 
-/** Writes all of `bytes`, in as many steps as it takes; returns how many they are. */
+/** Writes all of `bytes`, continuing after short writes, and returns their length. */
 export function writeAll(disk: SnapshotDisk, file: Handle, bytes: Bytes): number {
   let done = 0;
   while (done < bytes.length) done += disk.write(file, bytes.subarray(done));

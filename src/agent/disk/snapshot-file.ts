@@ -16,85 +16,92 @@ import type { Schedule } from "../../system/timers.js";
 import { encodeText } from "../../wire/text.js";
 import { type Handle, type SnapshotDisk, writeAll } from "./snapshot-disk.js";
 
-/** Lines wait so long at most, so that many are written at once. */
+/** Maximum time for which lines are buffered, so that writes are batched. */
 const flushInterval: Millis = 500;
 
-/** After a write that failed the next one is tried so much later. */
+/** Delay before retrying a failed write. */
 const retryInterval: Millis = seconds(5);
 
-/** Lines that wait for a disk that takes nothing; beyond, the whole file is to be written anew. */
+/**
+ * Maximum size of the write buffer. If it overflows while the disk is failing, the buffer is
+ * dropped and the file must be rewritten.
+ */
 const maxWaitingBytes = 1_048_576;
 
-/** Where the next file is written before it takes the place of the old one; Serf's name for it. */
+/** Returns the temporary path used during compaction. Serf uses the same name. */
 export function compactPath(path: string): string {
   return `${path}.compact`;
 }
 
-/** What {@link SnapshotFile} works with. */
 export interface SnapshotSurroundings {
   readonly disk: SnapshotDisk;
   readonly log: Log;
-  /** Hears how long a compaction took. */
+  /** Records the duration of compactions. */
   readonly meter?: Meter;
   readonly now: () => Instant;
   readonly schedule: Schedule;
 }
 
-/** An open file of which all lines are whole. */
+/** The state of an open snapshot file. */
 export interface OpenSnapshot {
-  /** Without links. */
+  /** The real path, with symlinks resolved. */
   readonly path: string;
-  /** Its permissions, which the next file gets as well. */
+  /** The file mode, which compaction preserves. */
   readonly mode: number;
   file: Handle;
-  /** Up to here lines are whole; what follows is to be cut off. */
+  /** Length of the file up to the end of the last complete line. */
   length: number;
-  /** True if something follows that could not be cut off. */
+  /** Whether a partial line follows `length` and still has to be truncated. */
   torn: boolean;
-  /** What the lines add up to. */
+  /** The state that results from replaying all records. */
   readonly tally: SnapshotTally;
 }
 
-/** A new file that is not in place yet. */
+/** A compacted file that has not yet replaced the snapshot. */
 interface Compaction {
   readonly file: Handle;
   readonly begunAt: Instant;
   length: number;
-  /** Lines that came after it was written; at most what comes during one sync. */
+  /**
+   * Lines appended while the compacted file is being synced. Bounded by the duration of one fsync.
+   */
   readonly later: Bytes[];
 }
 
 /**
- * The snapshot file of a running agent: lines are appended, and now and then the file is written anew
- * and shorter.
+ * The append-only snapshot file of a running agent, with periodic compaction.
  *
- * A disk that fails does not disturb the agent: what it did not take is tried again later. At every
- * moment the file on disk is what was recorded up to some point, so that the next start, gossipd's or
- * Serf's, can read it wherever this process ends. Serf removes the old file before it renames the new
- * one; here the new one replaces it.
+ * Disk errors do not affect the agent, and failed writes are retried later. The file on disk always
+ * reflects a prefix of the recorded history, so gossipd or Serf can read it after a crash at any
+ * point. Compaction renames the new file over the old one, whereas Serf removes the old file first.
  */
 export class SnapshotFile {
   readonly #surroundings: SnapshotSurroundings;
   readonly #open: OpenSnapshot;
   readonly #writing: DiskTrouble;
   readonly #compacting: DiskTrouble;
-  /** At most {@link maxWaitingBytes}, if not for one line. */
+  /** Lines not yet written. Bounded by {@link maxPendingBytes} plus one line. */
   #waiting: Bytes[] = [];
   #waitingBytes = 0;
-  /** True if lines were given up: only a new file says all. */
+  /**
+   * Whether buffered lines were dropped, so that only a full rewrite can bring the file up to date.
+   */
   #isBehind = false;
-  /** After a compaction that failed: the size from which on the next one is tried. */
+  /** After a failed compaction, the file size above which compaction is retried. */
   #compactAbove = 0;
   #compaction: Compaction | undefined;
-  /** Settles when no compaction is under way any more. */
+  /** Settles when the current compaction has finished. */
   #compacted: Promise<void> = Promise.resolve();
   #lastWrite: Instant = Number.NEGATIVE_INFINITY;
   #cancelFlush: (() => void) | undefined;
-  /** Nothing may hide a leave: after it the file is not written anew any more. */
+  /**
+   * Whether a leave has been recorded. Background compaction is disabled afterwards, so that it
+   * cannot drop the leave.
+   */
   #hasLeft = false;
   #isClosed = false;
 
-  /** Takes `open` over. */
+  /** Takes ownership of `open`. */
   constructor(open: OpenSnapshot, surroundings: SnapshotSurroundings) {
     this.#surroundings = surroundings;
     this.#open = open;
@@ -108,7 +115,10 @@ export class SnapshotFile {
     this.#compacting = troubleIfNot("compacted");
   }
 
-  /** Adds a record. A leave is safe on disk afterwards, the others are written within half a second. */
+  /**
+   * Appends a record. A leave is synced to disk before this returns. Other records are flushed
+   * within 500 ms.
+   */
   append(record: SnapshotRecord): void {
     const line = formatRecord(record);
     if (line === undefined || this.#isClosed) return;
@@ -127,7 +137,7 @@ export class SnapshotFile {
     } else this.#flushSoon();
   }
 
-  /** Writes what waits and closes the file. */
+  /** Flushes pending lines and closes the file. */
   async close(): Promise<void> {
     this.#isClosed = true;
     this.#cancelFlush?.();
@@ -171,7 +181,10 @@ export class SnapshotFile {
     if (this.#hasLines() || (this.#isBehind && this.#compaction === undefined)) this.#flushSoon();
   }
 
-  /** True if lines wait to be appended; once some were given up, only a new file helps. */
+  /**
+   * Whether there are pending lines that can be appended. After lines were dropped, the file has to
+   * be rewritten instead.
+   */
   #hasLines(): boolean {
     return this.#waiting.length > 0 && !this.#isBehind;
   }
@@ -184,7 +197,7 @@ export class SnapshotFile {
       writeAll(disk, this.#open.file, bytes);
     } catch (error) {
       this.#open.torn = true;
-      // A disk that takes nothing may not give anything up either: before the next write then.
+      // The truncate may also fail on a failing disk. It is then retried before the next write.
       unlessRefused(() => this.#cutOff());
       throw error;
     }
@@ -192,7 +205,7 @@ export class SnapshotFile {
     this.#dropWaiting();
   }
 
-  /** The next line must not be glued to one that was not written to its end. */
+  /** Removes a partially written line, so that the next line is not appended to it. */
   #cutOff(): void {
     if (!this.#open.torn) return;
     this.#surroundings.disk.truncate(this.#open.file, this.#open.length);
@@ -210,7 +223,7 @@ export class SnapshotFile {
     return this.#isBehind || this.#open.length > limit;
   }
 
-  /** Writes a new file; it takes the place of the old one as soon as it is safe on disk. */
+  /** Starts a background compaction. The new file replaces the old one once it has been synced. */
   #compact(): void {
     const isBegun = this.#tryCompaction(() => {
       const compaction = this.#writeNew();
@@ -233,7 +246,10 @@ export class SnapshotFile {
     if (!isDone) this.#postpone();
   }
 
-  /** If no new file can take the place of the old one, which may be mounted by itself, that one is rewritten. */
+  /**
+   * Runs a compaction step. Falls back to rewriting in place if the file cannot be replaced, for
+   * example because it is a bind mount.
+   */
   #tryCompaction(step: () => void): boolean {
     return this.#compacting.attempt(() => {
       try {
@@ -254,13 +270,13 @@ export class SnapshotFile {
     meter?.sample("serf.snapshot.compact", now() - begunAt);
   }
 
-  /** The old file stays, and may become twice as long before the next try. */
+  /** Backs off after a failed compaction until the file has doubled in size. */
   #postpone(): void {
     this.#compactAbove = 2 * this.#open.length;
     if (this.#isBehind) this.#flushSoon();
   }
 
-  /** Compacts at once, while the whole agent waits for the disk. */
+  /** Compacts synchronously, blocking the event loop. */
   #rewrite(): void {
     const compaction = this.#writeNew();
     this.#orDiscard(compaction, () => this.#surroundings.disk.syncNow(compaction.file));
@@ -293,7 +309,9 @@ export class SnapshotFile {
     return encodeText(compactSnapshot(this.#open.tally) + (this.#hasLeft ? "leave\n" : ""));
   }
 
-  /** The file says all that there is to say, in `length` bytes. */
+  /**
+   * Resets the write state after a compaction has produced an up-to-date file of `length` bytes.
+   */
   #beginAnew(length: number): void {
     this.#open.length = length;
     this.#open.torn = false;
@@ -302,7 +320,7 @@ export class SnapshotFile {
     this.#dropWaiting();
   }
 
-  /** Takes a step with the new file, and discards that if the step fails. */
+  /** Runs `operation` and discards the compacted file if it throws. */
   #orDiscard<T>(compaction: Compaction, step: () => T): T {
     try {
       return step();

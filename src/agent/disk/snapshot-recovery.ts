@@ -21,29 +21,38 @@ import { now } from "../net/driver.js";
 import { hasSnapshot, type SnapshotDisk, systemDisk, writeAll } from "./snapshot-disk.js";
 import { compactPath, SnapshotFile, type SnapshotSurroundings } from "./snapshot-file.js";
 
-/** Serf's: all users may read where members are. */
+/** The same mode as Serf uses, which makes the snapshot world-readable. */
 const defaultMode = 0o644;
 
-/** A file that is longer is no snapshot: members by the hundred thousand fit into a tenth of it. */
+/** A larger file cannot be a snapshot. A hundred thousand members fit into a tenth of this size. */
 const maxSnapshotBytes = 256 * 1_048_576;
 
 const lineFeed = 0x0a;
 const carriageReturn = 0x0d;
 
-/** What the log shows of a line that means nothing: enough to see what the file may be instead. */
+/**
+ * Maximum number of characters of an unrecognized line to log, enough to identify what the file
+ * contains.
+ */
 const shownCharacters = 200;
 
-/** What a start finds. */
+/** The snapshot as recovered at startup. */
 export interface RecoveredSnapshot {
   readonly state: SnapshotState;
-  /** Undefined if nothing is to be written while this agent runs. */
+  /**
+   * The file to append to, or undefined if snapshot writing is disabled for this run after an
+   * error.
+   */
   readonly file: SnapshotFile | undefined;
 }
 
-/** The place of a snapshot, and what works with it. */
+/** The snapshot's path and the dependencies needed to access it. */
 type SnapshotSite = SnapshotSurroundings & { readonly path: string };
 
-/** The snapshot that the settings ask for, undefined if none. Throws {@link OperatorError}. */
+/**
+ * Opens the configured snapshot, or returns undefined if none is configured. Throws {@link
+ * OperatorError}.
+ */
 export function recoverSnapshot(
   settings: Settings,
   log: Log,
@@ -56,12 +65,13 @@ export function recoverSnapshot(
 }
 
 /**
- * Reads the snapshot at `path` and opens it to be continued.
+ * Reads the snapshot at `path` and opens it for appending.
  *
- * Whatever the file holds, the agent starts with what could be read of it, and says what could not. A
- * file that cannot be read, or holds lines that mean nothing, is kept as `PATH.unreadable-1` and so on
- * before another takes its place; if that fails as well, nothing is written. Throws
- * {@link OperatorError} if `path` can be no snapshot, or none can be made there.
+ * A corrupt snapshot never prevents startup. The agent uses the readable records and logs the rest.
+ * A file that is unreadable or has unrecognized lines is preserved as `PATH.unreadable-N` before it
+ * is replaced. If that fails too, snapshot writing is disabled.
+ *
+ * Throws {@link OperatorError} if `path` is not a regular file or cannot be created.
  */
 export function openSnapshot(
   path: string,
@@ -87,7 +97,7 @@ export function openSnapshot(
     const length = isDamaged ? replaceDamaged(site, state) : end;
     const file = disk.open(path, defaultMode);
     const real = disk.realPath(path);
-    // Of a compaction that did not come to its end.
+    // Remove the leftover of an interrupted compaction.
     disk.remove(compactPath(real));
     const tally = new SnapshotTally(rejoinAfterLeave, state);
     const torn = isTorn && !isDamaged;
@@ -101,11 +111,14 @@ export function openSnapshot(
   }
 }
 
-/** True if there is no snapshot yet. */
+/**
+ * Recovers from an interrupted Serf compaction if necessary. Returns true if no snapshot exists
+ * yet.
+ */
 function prepare({ disk, log, path }: SnapshotSite): boolean {
   try {
     if (hasSnapshot(disk, path)) return false;
-    // Serf may have ended between removing the old file and renaming the new one.
+    // Serf may have crashed between removing the old file and renaming the compacted one.
     if (disk.kindOf(compactPath(path)) !== "file") return true;
     disk.rename(compactPath(path), path);
     log.warn({ path }, "snapshot was missing, a compacted one takes its place");
@@ -124,7 +137,7 @@ function read({ disk, log, path }: SnapshotSite): Bytes | undefined {
   }
 }
 
-/** Gives way to a new file; false if the old one cannot be moved. */
+/** Renames an unreadable snapshot to make way for a new one. Returns false if the rename fails. */
 function setAside({ disk, log, path }: SnapshotSite): boolean {
   try {
     const kept = freeName(disk, path);
@@ -139,8 +152,8 @@ function setAside({ disk, log, path }: SnapshotSite): boolean {
 }
 
 /**
- * Keeps the file under another name and puts one in its place that says what could be read; returns
- * how long that is.
+ * Backs up a corrupt snapshot and replaces it with the records that could be read. Returns the new
+ * file's length.
  */
 function replaceDamaged({ disk, log, path: given }: SnapshotSite, replay: Replay): number {
   const path = disk.realPath(given);
@@ -154,7 +167,8 @@ function replaceDamaged({ disk, log, path: given }: SnapshotSite, replay: Replay
   } catch (error) {
     disk.remove(compactPath(path));
     if (!isOnlyInPlace(systemCode(error))) throw error;
-    // What is kept may be a second name of the file that is rewritten.
+    // The backup may be a hard link to the file that is about to be overwritten, so replace it with
+    // a copy.
     writeSafely(disk, kept, mode, disk.read(path, maxSnapshotBytes));
     disk.rewrite(path, bytes);
   }
@@ -182,7 +196,10 @@ function setupFailure(path: string, error: unknown): OperatorError {
   return new OperatorError(message, { cause: error });
 }
 
-/** What an agent wrote, if an editor has put a byte-order mark and other line ends into it; else the same bytes. */
+/**
+ * Strips a byte order mark and converts CRLF line endings that an editor may have added. Returns
+ * the same object if nothing changed.
+ */
 function unedited(bytes: Bytes): Bytes {
   const own = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
   const unmarked = withoutMark(own);

@@ -3,25 +3,25 @@ import type { Log } from "../../base/log.js";
 
 export type Level = keyof Log;
 
-/** The least important first. */
+/** The log levels in ascending order of severity. */
 export const levels: readonly Level[] = ["trace", "debug", "info", "warn", "error"];
 
-/** How a level is written in log lines. */
+/** Returns the level's label in log lines. */
 export function levelName(level: Level): string {
   return level === "error" ? "ERR" : level.toUpperCase();
 }
 
-/** The higher, the more important. */
+/** Returns the level's rank. Higher is more severe. */
 export function severityOf(level: Level): number {
   return levels.indexOf(level);
 }
 
-/** The level that `text` names in any case, as users write it; undefined if there is none. */
+/** Looks up a level by its case-insensitive name. Returns undefined if it is unknown. */
 export function findLevel(text: string): Level | undefined {
   return levels.find((level) => levelName(level) === text.toUpperCase());
 }
 
-/** The level of `-log-level`. Throws {@link OperatorError}. */
+/** Parses a `-log-level` value. Throws {@link OperatorError} if it is unknown. */
 export function parseLevel(text: string): Level {
   const level = findLevel(text);
   if (level !== undefined) return level;
@@ -32,34 +32,42 @@ export function parseLevel(text: string): Level {
   );
 }
 
-/** That of two level names which shows more. Throws {@link OperatorError} if one is no level. */
+/**
+ * Returns the more verbose of two level names. Throws {@link OperatorError} if either is unknown.
+ */
 export function moreVerbose(one: string, other: string): string {
   return severityOf(parseLevel(one)) <= severityOf(parseLevel(other)) ? one : other;
 }
 
-/** The facilities of RFC 3164 that Serf's `syslog_facility` knows; their places are their codes. */
+/** The RFC 3164 facilities that Serf's `syslog_facility` accepts, indexed by code. */
 const facilityNames: readonly (string | undefined)[] = [
   ...["kern", "user", "mail", "daemon", "auth", "syslog", "lpr", "news", "uucp", "cron"],
   ...["authpriv", "ftp", undefined, undefined, undefined, undefined],
   ...Array.from({ length: 8 }, (_, index) => `local${index}`),
 ];
 
-/** The severities of RFC 3164; their places are their codes. */
+/** The RFC 3164 severities, indexed by code. */
 const severityNames = ["emerg", "alert", "crit", "err", "warning", "notice", "info", "debug"];
 
-/** The number of a facility that an operator wrote, in any case. Throws {@link OperatorError}. */
+/**
+ * Returns the code of a case-insensitive facility name. Throws {@link OperatorError} if it is
+ * unknown.
+ */
 export function facilityCode(name: string): number {
   const code = facilityNames.indexOf(name.toLowerCase());
   if (code < 0) throw new OperatorError(`invalid syslog facility: ${name}`);
   return code;
 }
 
-/** Facility and severity in one number, as syslog writes them. As in Serf, trace is debug there, debug info, info notice. */
+/**
+ * Encodes a facility and level as a syslog priority. As in Serf, trace maps to debug, debug to
+ * info, and info to notice.
+ */
 export function priorityOf(facility: number, level: Level): number {
   return 8 * facility + severityNames.indexOf("debug") - severityOf(level);
 }
 
-/** A priority as command lines name it: `local0.notice`. */
+/** Formats a priority for the `logger` command line, for example `local0.notice`. */
 export function priorityName(priority: number): string {
   return `${facilityNames[priority >> 3]}.${severityNames[priority & 7]}`;
 }

@@ -1,92 +1,105 @@
 import { localTime } from "../../system/timers.js";
 
-// The build for browsers hands records over as they are. The one for Node.js makes JSON of them, and
-// loads worker threads to do so: a tenth of the start-up time and 2 MB that nothing here needs.
+// Use pino's browser build, which passes records through as objects. The Node.js build serializes
+// them to JSON and loads worker threads, which costs a tenth of the startup time and 2 MB.
 
 import { pino } from "pino/browser.js";
 import { OperatorError } from "../../base/errors.js";
 import type { Fields, Log } from "../../base/log.js";
 import { findLevel, type Level, levelName, levels, parseLevel, severityOf } from "./log-levels.js";
 
-/** How many records of any level are kept for `monitor`. */
+/** Number of recent records, of any level, that are replayed to a new `monitor` client. */
 const keptRecords = 512;
 
-/** How many lines wait at most until the start-up is complete; the oldest go first. */
+/** Maximum number of lines buffered during startup. The oldest are dropped first. */
 const maxGated = 4_096;
 
-/** Takes one line, without a newline. */
+/** Receives one formatted line without a trailing newline. */
 type LineSink = (line: string) => void;
 
-/** Takes what stdout gets as well, without time, level and newline. */
+/** Receives each record that goes to stdout, without the timestamp, level label and newline. */
 type TextSink = (level: Level, text: string) => void;
 
-/** One log record before it is text. */
+/** A log record before formatting. */
 interface LogRecord {
-  /** Milliseconds since 1970. */
+  /** Unix time in milliseconds. */
   readonly time: number;
   readonly level: Level;
-  /** The part that speaks: `agent`, `agent.ipc`, `serf`, `memberlist`. */
+  /** The logging component, such as `agent`, `agent.ipc`, `serf` or `memberlist`. */
   readonly component: string;
   readonly fields: Fields;
   readonly message: string;
 }
 
 /**
- * The agent's log: to stdout from the configured level on, to each client of `monitor` from its own level on.
+ * Routes log records to stdout and to `monitor` clients, each filtered by its own level.
  *
- * Lines for stdout wait until {@link open} is called, so that the start-up banner stands alone.
+ * Output to stdout is buffered until {@link open} is called, so that log lines do not interleave
+ * with the startup banner.
  */
 export class Logs {
   readonly #write: (text: string) => void;
   #severity: number;
-  /** At most {@link maxGated}; undefined once the gate is open. */
+  /**
+   * Lines buffered during startup, at most {@link maxBufferedLines}. Undefined after {@link open}.
+   */
   #gated: string[] | undefined = [];
-  /** The last {@link keptRecords}, the oldest first. */
+  /** The last {@link historySize} records, oldest first. */
   readonly #kept: LogRecord[] = [];
   readonly #followers = new Set<{ readonly severity: number; readonly sink: LineSink }>();
   #copy: TextSink | undefined;
 
-  /** `write` takes text for stdout, newlines included. Throws OperatorError on an unknown level. */
+  /**
+   * `write` receives the text for stdout, including newlines. Throws `OperatorError` if the level
+   * is unknown.
+   */
   constructor(level: string, write: (text: string) => void) {
     this.#write = write;
     this.#severity = severityOf(parseLevel(level));
   }
 
-  /** The log of one part of the program. */
+  /** Creates the logger for a component. */
   of(component: string): Log {
     const at = (level: Level) => (given: object) => {
       const { msg: message = "", ...fields } = given as { msg?: string };
       this.#take({ time: Date.now(), level, component, fields, message });
     };
     const write = Object.fromEntries(levels.map((level) => [level, at(level)]));
-    // All levels pass: which of them are shown is decided here, and can differ for each monitor.
+    // Let pino pass every level. Filtering happens in `#dispatch`, because each monitor has its own
+    // level.
     const formatters = { level: () => ({}) };
     return pino({ level: "trace", timestamp: false, browser: { write, formatters } });
   }
 
-  /** Throws OperatorError on an unknown level, and keeps the old one. */
+  /**
+   * Sets the level for stdout. Throws `OperatorError` and keeps the current level if `level` is
+   * unknown.
+   */
   setLevel(level: string): void {
     this.#severity = severityOf(parseLevel(level));
   }
 
-  /** Shows the lines that waited, and all others from now on. */
+  /** Flushes the buffered lines and stops buffering. */
   open(): void {
     const waiting = this.#gated ?? [];
     this.#gated = undefined;
     for (const line of waiting) this.#show(line);
   }
 
-  /** Gives `sink` all that is meant for stdout from now on, without waiting for {@link open}. */
+  /** Also sends all future stdout records to `sink`, without waiting for {@link open}. */
   copyTo(sink: TextSink): void {
     this.#copy = sink;
   }
 
-  /** Hands the kept lines of at least `level` to `sink`, then all that follow. */
+  /**
+   * Replays the recent lines at or above `level` to `sink` and then streams new ones. Returns an
+   * unsubscribe function.
+   */
   monitor(level: string, sink: LineSink): () => void {
     const least = findLevel(level);
     if (least === undefined) throw new OperatorError(`Unknown log level: ${level.toUpperCase()}`);
     const follower = { severity: severityOf(least), sink };
-    // A copy: the sink may write to the log.
+    // Iterate over a copy, because the sink may itself log.
     for (const record of [...this.#kept]) {
       if (severityOf(record.level) >= follower.severity) sink(formatLine(record));
     }
@@ -117,16 +130,16 @@ export class Logs {
 }
 
 /**
- * The line that Serf's users know, without indentation and newline:
- * `YYYY/MM/DD HH:MM:SS [LEVEL] component: text`, local time, then the fields as ` key=value`.
+ * Formats a record in Serf's log format, `YYYY/MM/DD HH:MM:SS [LEVEL] component: text` in local
+ * time, followed by ` key=value` fields. The result has no indentation or newline.
  *
- * A record is one line whatever a peer put into a name: control characters are escaped.
+ * Control characters are escaped, so that a name chosen by a peer cannot inject log lines.
  */
 export function formatLine(record: LogRecord): string {
   return `${formatTime(record.time)} [${levelName(record.level)}] ${formatText(record)}`;
 }
 
-/** The line without time and level, for syslog, which has its own. */
+/** Formats a record without the timestamp and level, which syslog adds itself. */
 function formatText({ component, fields, message }: LogRecord): string {
   let line = `${component}: ${escapeForLog(message)}`;
   for (const [key, value] of Object.entries(fields)) {
@@ -138,7 +151,7 @@ function formatText({ component, fields, message }: LogRecord): string {
 let lastSecond = -1;
 let lastText = "";
 
-/** Lines come in bursts, and a second has one text. */
+/** Formats a timestamp. The result is cached per second, because log lines come in bursts. */
 function formatTime(time: number): string {
   const second = Math.floor(time / 1_000);
   if (second !== lastSecond) {
@@ -159,7 +172,10 @@ function quoteIfNeeded(text: string): string {
   return /^[\w./:@+-]+$/.test(text) ? text : escapeForLog(JSON.stringify(text));
 }
 
-/** Also those that have the rest of a line shown backwards. */
+/**
+ * Matches control characters and line separators, including bidirectional overrides that would
+ * reverse the displayed text.
+ */
 const controls = /[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}]/gu;
 
 function escapeForLog(text: string): string {

@@ -1,4 +1,7 @@
-/** pino's build for browsers comes without types; what the agent uses of it is the same. */
+/**
+ * pino's browser build ships without types. The subset that the agent uses matches the Node.js
+ * build.
+ */
 declare module "pino/browser.js" {
   export { pino } from "pino";
 }

@@ -8,42 +8,48 @@ import { type Millis, seconds } from "../../base/units.js";
 import { tryConnecting } from "../../system/listeners.js";
 import { facilityCode, type Level, priorityName, priorityOf } from "./log-levels.js";
 
-/** Where systems have the socket of their syslog daemon; the first one that is there is taken, as in Go. */
+/** Well-known syslog socket paths. As in Go, the first usable one wins. */
 const socketPaths = ["/dev/log", "/var/run/syslog", "/var/run/log"];
 
-/** What users of Serf filter by. */
+/** The syslog tag. It is `serf` so that existing log filters keep working. */
 const identity = "serf";
 
-/** How long to wait before a stream that has ended is opened anew. */
+/** Delay before reopening a closed stream. */
 const retryAfter: Millis = seconds(1);
 
-/** The longest line that the program `logger` passes on in one piece. */
+/** The maximum message size passed to `logger --size`. */
 const maxLine = "64KiB";
 
-/** A way to a syslog daemon. `priority` is facility and severity in one number. */
+/** A transport to the syslog daemon. `priority` encodes the facility and severity. */
 interface Transport {
-  /** False if each priority needs a stream of its own. */
+  /** Whether one stream carries all priorities. If false, each priority needs its own stream. */
   readonly isShared: boolean;
-  /** What stands before the text of a line. */
+  /** Returns the header to prepend to a line. */
   headOf(priority: number): string;
-  /** A stream that does not keep the agent from ending; undefined if there is none. */
+  /** Opens an unref'd stream, or returns undefined if none can be opened. */
   open(priority: number, onEnd: () => void): Socket | undefined;
 }
 
-/** The syslog of this host, in addition to stdout. It never blocks and never throws; what it cannot hold is dropped. */
+/**
+ * Writes log lines to the local syslog daemon. Writing never blocks or throws. Lines are dropped if
+ * the buffer is full.
+ */
 export class Syslog {
   readonly #transport: Transport;
   readonly #facility: number;
   readonly #wait: Millis;
-  /** By priority; under 0 if one is enough for all. */
+  /** Streams by priority. A shared transport uses the single key 0. */
   readonly #streams = new Map<number, { socket?: Socket | undefined; retryAt: number }>();
   readonly #outlet = new RecordOutlet(
     (lost) => `${this.#head}agent: lines for syslog were dropped count=${lost}\n`,
   );
-  /** Of the last line. */
+  /** The header of the most recent line, reused for the notice about dropped lines. */
   #head = "";
 
-  /** Throws {@link OperatorError} if there is no such facility, no daemon, or no way to it. */
+  /**
+   * Connects to the syslog daemon. Throws {@link OperatorError} if the facility is unknown or the
+   * daemon is unreachable.
+   */
   static async open(facility: string, paths: readonly string[] = socketPaths): Promise<Syslog> {
     try {
       return new Syslog(facilityCode(facility), await findTransport(paths));
@@ -58,12 +64,12 @@ export class Syslog {
     this.#wait = wait;
   }
 
-  /** Lines that found no place since the last one that did. */
+  /** The number of lines dropped since the last successful write. */
   get dropped(): number {
     return this.#outlet.lost;
   }
 
-  /** `text` is one line without a newline. */
+  /** Writes one line. `text` must not contain a newline. */
   write(level: Level, text: string): void {
     const priority = priorityOf(this.#facility, level);
     const socket = this.#socketFor(this.#transport.isShared ? 0 : priority);
@@ -71,7 +77,7 @@ export class Syslog {
     this.#outlet.write(socket, `${this.#head}${text}\n`);
   }
 
-  /** Hands over what waits, and ends. */
+  /** Flushes and closes all streams. */
   close(): void {
     for (const { socket } of this.#streams.values()) socket?.end();
   }
@@ -90,8 +96,9 @@ export class Syslog {
 }
 
 /**
- * Most daemons take datagrams, which Node.js cannot send on such a socket: the system's own program
- * for that sends them. An addon could as well, but would have to be compiled at each install.
+ * Finds the syslog socket and picks a transport for it. Most daemons use a Unix datagram socket,
+ * which Node.js does not support, so the `logger` program sends for us. A native addon would have
+ * to be compiled on every install.
  */
 async function findTransport(paths: readonly string[]): Promise<Transport> {
   const tag = `${identity}[${process.pid}]`;
@@ -99,13 +106,14 @@ async function findTransport(paths: readonly string[]): Promise<Transport> {
     if (!statSync(path, { throwIfNoEntry: false })?.isSocket()) continue;
     const fault = await tryConnecting({ path });
     if (fault === undefined) return daemonStream(path, tag);
-    // The socket takes datagrams. Any other fault means that no daemon listens.
+    // EPROTOTYPE means that this is a datagram socket. Any other error means that no daemon is
+    // listening.
     if (systemCode(fault) === "EPROTOTYPE") return loggerProgram(path, tag);
   }
   throw new OperatorError(`Unix syslog delivery error: nobody listens at ${paths.join(", ")}`);
 }
 
-/** A daemon that takes connections, such as syslog-ng can be told to. */
+/** Creates a transport for a daemon on a stream socket, as syslog-ng can be configured to use. */
 function daemonStream(path: string, tag: string): Transport {
   return {
     isShared: true,
@@ -115,19 +123,19 @@ function daemonStream(path: string, tag: string): Transport {
   };
 }
 
-/** The time as RFC 3164 has it: `Jan  2 15:04:05`. */
+/** Formats an RFC 3164 timestamp, for example `Jan  2 15:04:05`. */
 function stamp(date: Date): string {
-  // ECMAScript fixes this form for all locales: `Mon Jan 02 2006 15:04:05 GMT-0700`.
+  // ECMAScript specifies this format regardless of locale: `Mon Jan 02 2006 15:04:05 GMT-0700`.
   const [, month, , , time] = date.toString().split(" ");
   return `${month} ${String(date.getDate()).padStart(2)} ${time}`;
 }
 
 /**
- * Sends to syslog with the system's program `logger`, which reads the lines from its stdin.
+ * Creates a transport that pipes lines to the system's `logger` program.
  *
- * That of util-linux takes the priority in front of each line, so that one process keeps all in
- * order. Others, as busybox's, take it on the command line: one process for each that occurs.
- * Throws {@link OperatorError} if the system does not have the program.
+ * The util-linux version reads a priority prefix from each line, so one process preserves the order
+ * of all lines. Other versions, such as BusyBox, take the priority as an argument and need one
+ * process per priority. Throws {@link OperatorError} if `logger` cannot be run.
  */
 export function loggerProgram(path: string, tag: string): Transport {
   const { error, stdout } = spawnSync("logger", ["--version"], { encoding: "utf8" });
@@ -145,10 +153,11 @@ export function loggerProgram(path: string, tag: string): Transport {
       const flags = isShared
         ? ["--prio-prefix", "--size", maxLine, "--socket", path, "--tag", tag]
         : ["-t", tag, "-p", priorityName(priority)];
-      // Detached: a ctrl-C is meant for the agent, which still has something to say then.
+      // Detach the process so that Ctrl-C does not kill it while the agent is still logging its
+      // shutdown.
       const child = spawn("logger", flags, { stdio: ["pipe", "ignore", "ignore"], detached: true });
       child.on("error", onEnd).on("exit", onEnd).unref();
-      // Without file descriptors left there is no pipe, whatever the types say.
+      // Despite its type, `stdin` is undefined if we ran out of file descriptors.
       return (child.stdin as Socket | undefined)?.on("error", onEnd).unref();
     },
   };

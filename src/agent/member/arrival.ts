@@ -2,13 +2,14 @@ import { type Instant, seconds } from "../../base/units.js";
 import type { Serf } from "../../serf/serf.js";
 import type { Settings } from "../config/settings.js";
 
-/** Ten rounds of gossip: after so long without a change, what was under way has arrived. */
+/** Membership is considered stable after this long without a change (ten gossip rounds). */
 const calm = seconds(2);
 
 /**
- * Whether the agent may already know all members. It does not while it has members to join, or remembers
- * some from before its start, and none of them has answered: a balancer that acted on such a list would take
- * all others for gone.
+ * Tracks whether the member list can be trusted to be complete.
+ *
+ * The list is incomplete while the agent has seeds, or members from a snapshot, and has not reached
+ * any of them. A balancer that acted on such a list would remove all other members.
  */
 export class Arrival {
   readonly #serf: Pick<Serf, "instances" | "local" | "members">;
@@ -17,7 +18,7 @@ export class Arrival {
   #awaitsOthers: boolean;
   #isMember = false;
 
-  /** `remembered`: the names that a snapshot has. */
+  /** `snapshotMembers` are the member names recovered from the snapshot. */
   constructor(
     serf: Pick<Serf, "instances" | "local" | "members">,
     settings: Pick<Settings, "discover" | "nodeName" | "retryJoin" | "startJoin">,
@@ -34,7 +35,10 @@ export class Arrival {
       [...remembered].some((name) => name !== nodeName);
   }
 
-  /** The agent is a member from now on; before, it does not even know itself. */
+  /**
+   * Called once the local node has started. Until then, the member list does not even contain the
+   * local member.
+   */
   begin(): void {
     this.#isMember = true;
   }
@@ -43,7 +47,10 @@ export class Arrival {
     this.#changedAt = this.#now();
   }
 
-  /** A member that the agent was to join has answered, even if that is the agent itself; true if that is news. */
+  /**
+   * Records that a seed responded, even if that seed is the local agent. Returns true if the agent
+   * was still waiting for one.
+   */
   noteContact(): boolean {
     const isNews = this.#awaitsOthers;
     this.#awaitsOthers = false;
@@ -56,7 +63,10 @@ export class Arrival {
     return !this.#awaitsOthers;
   }
 
-  /** Whether the list is worth acting on: it is complete, has not changed lately, and no member is suspected. */
+  /**
+   * Whether membership is stable: the agent has joined, nothing has changed recently, and no member
+   * is suspect.
+   */
   get isSettled(): boolean {
     const isCalm = this.#now() - this.#changedAt >= calm;
     return isCalm && this.isComplete && this.#serf.instances().suspect === 0;

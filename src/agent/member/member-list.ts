@@ -8,16 +8,16 @@ import { compilePattern } from "../../serf/pattern.js";
 import type { Serf } from "../../serf/serf.js";
 
 /**
- * Gives the members that pass a filter, or all, sorted by name.
+ * Creates a function that lists the members, optionally filtered, sorted by name.
  *
- * Scripts ask for them again and again, and seldom has anything changed: the names are sorted once.
+ * Scripts poll this frequently and membership rarely changes, so the sort order is cached.
  */
 export function memberList(serf: Pick<Serf, "member" | "memberCount" | "members">) {
-  /** The names of the members at the last request, sorted. */
+  /** The sorted member names from the previous call. */
   let names: readonly string[] = [];
   const sorted = (): readonly Member[] => {
     const known = names.map((name) => serf.member(name)).filter((member) => member !== undefined);
-    // If none of the names is gone and the count is the same, these are all members, in order.
+    // The cached order is valid if every name still exists and the member count is unchanged.
     if (known.length === names.length && known.length === serf.memberCount) return known;
     const members = serf.members();
     names = members.map(({ name }) => name);
@@ -26,27 +26,35 @@ export function memberList(serf: Pick<Serf, "member" | "memberCount" | "members"
   return (filter?: MemberFilter) => (filter ? sorted().filter(memberPredicate(filter)) : sorted());
 }
 
-/** The members as balancers and DNS take them. Those that did not change are the same objects. */
+/**
+ * Returns the members in the form used by the load balancer and DNS. Unchanged members keep their
+ * object identity.
+ */
 export function lbMembers(serf: Pick<Serf, "members" | "suspects">): readonly LbMember[] {
   const members = serf.members().map(lbMember);
   return members.map((one) => (serf.suspects(one.name) ? { ...one, suspected: true } : one));
 }
 
-/** As lb/model.ts has it, which an agent without a balancer does not load. */
+/**
+ * Duplicates the conversion in lb/model.ts, so that an agent without a balancer does not load that
+ * module.
+ */
 const lbMember = oncePer(({ address, name, status, tags }: Member): LbMember => {
   const { ip, port: gossipPort } = address;
   return { name, ip: formatIp(ip), gossipPort, tags, status, suspected: false };
 });
 
-/** Longer expressions are refused: what they compile to would outgrow their use. */
+/** Maximum length of a filter pattern, which bounds the size of the compiled regex. */
 const maxExpressionLength = 4_096;
 
 /**
- * The test whether a member passes the filter of `members`. Each pattern stands between `^` and
- * `$`; by plain concatenation as in Serf, so that in `a|b` each side is anchored at one end only. An
- * empty pattern lets all pass, a missing tag is matched as the empty text.
+ * Compiles the `members` filter into a predicate.
  *
- * Throws {@link OperatorError} on a pattern that does not compile.
+ * As in Serf, each pattern is wrapped in `^` and `$` by plain concatenation, so in `a|b` each
+ * alternative is anchored at one end only. An empty pattern matches everything, and a missing tag
+ * is matched as the empty string.
+ *
+ * Throws {@link OperatorError} if a pattern does not compile.
  */
 export function memberPredicate(filter: MemberFilter): (member: Member) => boolean {
   const name = anchored("name", filter.name);
@@ -69,7 +77,7 @@ function anchored(what: string, text: string): (value: string) => boolean {
     const pattern = compilePattern(`^${text}$`);
     return (value) => pattern.test(value);
   } catch (error) {
-    // The compiler throws nothing but its complaints about the pattern.
+    // `compilePattern` only throws for invalid patterns.
     const reason = reasonOf(error);
     throw new OperatorError(`Failed to compile regex for ${what}: ${reason}`, {
       cause: error,

@@ -6,32 +6,32 @@ import type { Driver } from "../net/driver.js";
 
 type Tags = ReadonlyMap<string, string>;
 
-/** What a member says of itself, by who wants it said; each covers those before it. */
+/** The local member's tags, grouped by source. Each layer overrides the ones before it. */
 export interface TagLayers {
-  /** What the agent finds out about its application; empty without one. */
+  /** Tags derived from the supervised application's state. Empty if there is no application. */
   readonly beneath: Tags;
-  /** What the operator, the configuration or the tags file wants. */
+  /** Tags set by the operator, the configuration or the tags file. */
   readonly kept: Tags;
-  /** What ends with this run of the agent. */
+  /** Tags that last only until the agent exits. */
   readonly passing: Tags;
 }
 
 export interface TagKeeperParts {
   readonly serf: Serf;
   readonly driver: Driver;
-  /** Serf's, which decides how tags are encoded. */
+  /** The Serf protocol version, which determines how tags are encoded. */
   readonly protocol: number;
-  /** Empty without a tags file. */
+  /** Path of the tags file, or an empty string if there is none. */
   readonly file: string;
-  /** The tags that the configuration has; none with a tags file. */
+  /** The tags from the configuration. Empty if a tags file is used. */
   readonly configured: Tags;
-  /** What the member says besides, where nothing else is said; see {@link TagKeeper.underlie}. */
+  /** The initial default tags. See {@link LocalTags.setDefaults}. */
   readonly beneath: Tags;
-  /** What it began with above that. */
+  /** The initial persistent tags. */
   readonly initial: Tags;
 }
 
-/** Changes the member's tags while the agent runs, and keeps the tags file in step. */
+/** Manages the local member's tags at runtime and keeps the tags file in sync. */
 export class TagKeeper {
   readonly #parts: TagKeeperParts;
   #configured: Tags;
@@ -44,7 +44,10 @@ export class TagKeeper {
     this.#layers = { beneath, kept: withoutFindings(initial, beneath), passing: new Map() };
   }
 
-  /** Deletes first, then sets. Rejects with OperatorError if the tags are too long. */
+  /**
+   * Removes the tags in `remove`, then applies those in `set`. Rejects with `OperatorError` if the
+   * encoded tags are too large.
+   */
   async change(set: Tags, remove: readonly string[]): Promise<void> {
     const { beneath } = this.#layers;
     const wanted = new Map(this.#layers.kept);
@@ -57,8 +60,8 @@ export class TagKeeper {
   }
 
   /**
-   * Sets tags that show where neither {@link change} nor the configuration nor {@link cover} says anything
-   * else; see {@link withoutFindings}.
+   * Sets default tags, which apply unless overridden by {@link update}, the configuration or {@link
+   * setTransient}. See also {@link omitManagedState}.
    */
   async underlie(set: Tags): Promise<void> {
     const beneath = new Map([...this.#layers.beneath, ...set]);
@@ -68,8 +71,8 @@ export class TagKeeper {
   }
 
   /**
-   * Sets tags that end with this run of the agent: no file keeps them. An empty value takes one back.
-   * A later {@link change} of such a tag replaces it.
+   * Sets tags that are not persisted. An empty value removes the tag. A later {@link update} of the
+   * same tag replaces it.
    */
   async cover(set: Tags): Promise<void> {
     const passing = new Map([...this.#layers.passing, ...set]);
@@ -79,9 +82,9 @@ export class TagKeeper {
   }
 
   /**
-   * Takes over what changed in the configuration. Tags that were set or deleted at run time stay as
-   * they are, unless the configuration now says something else about them than before: Serf loses
-   * them here.
+   * Applies the difference between the old and new configured tags. Tags changed at runtime are
+   * preserved unless their configured value also changed. Serf, in contrast, discards runtime
+   * changes on reload.
    */
   async reconfigure(configured: Tags): Promise<void> {
     const before = this.#configured;
@@ -92,7 +95,8 @@ export class TagKeeper {
     try {
       await this.change(set, remove);
     } catch (error) {
-      // The next reload has to begin where this one did, unless it came first.
+      // Roll back so that the next reload retries the same diff, unless a newer reload has already
+      // run.
       if (this.#configured === configured) this.#configured = before;
       throw error;
     }
@@ -102,21 +106,22 @@ export class TagKeeper {
     const { driver, protocol, serf } = this.#parts;
     const tags = toldTags(layers);
     encodeOwnTags(tags, protocol);
-    // The file first: if it cannot be written nothing changes.
+    // Write the file first, so that a write error leaves the tags unchanged.
     if (file !== "") writeTagsFile(file, layers.kept);
     this.#layers = layers;
     await driver.command((at, done) => serf.setTags(at, tags, done));
   }
 }
 
-/** What others are told. */
+/** Merges the layers into the tags that are gossiped to other members. */
 export function toldTags({ beneath, kept, passing }: TagLayers): Tags {
   return new Map([...beneath, ...withoutFindings(kept, beneath), ...passing]);
 }
 
 /**
- * Where the agent finds its state itself, an operator who sets `ready` or `starting` leaves it to the agent:
- * only orders count, such as `maint`.
+ * Drops an operator's `ready` or `starting` state tag when the agent derives the state from its
+ * application. Only states that take the member out of rotation, such as `maint`, override the
+ * derived state.
  */
 function withoutFindings(kept: Tags, beneath: Tags): Tags {
   if (!beneath.has(stateTag) || isTakenOut(kept)) return kept;

@@ -5,31 +5,37 @@ import type { LoopDelays } from "../../observe/member-info.js";
 import { schedule } from "../../system/timers.js";
 import { now } from "../net/driver.js";
 
-/** A timer that does nothing else comes so often. */
+/** Interval of the timer that samples event loop delay. */
 const period: Millis = 200;
 
-/** One minute of them. */
+/** Number of samples to keep, which covers one minute. */
 const maxDelays = 300;
 
-/** A timer that comes so late is a stall: all that takes a probe timeout, half a second, is seen. */
+/**
+ * A delay of at least this long counts as a stall. With the sample interval, this catches every
+ * stall as long as the 500 ms probe timeout.
+ */
 const stallDelay: Millis = 300;
 
-/** What the two clocks may differ by in one {@link period}; below that a clock is only adjusted. */
+/**
+ * Minimum drift between the wall clock and the monotonic clock within one {@link sampleInterval}
+ * that counts as a clock jump.
+ */
 const clockJump: Millis = 500;
 
-/** For so long after a stall, the agent tells only of longer ones. */
+/** For this long after reporting a stall, only longer stalls are reported. */
 const quietTime: Millis = 10_000;
 
 interface ClockTimes {
   readonly at: Instant;
   readonly wall: WallTime;
-  /** Time on processors so far, of all threads of the process. */
+  /** Total CPU time used by all threads of the process. */
   readonly processor: Millis;
 }
 
 type StallSink = (stall: Pick<Stalled, "how" | "took">) => void;
 
-/** The clocks and timers of this process; a test has others. */
+/** The real clocks and timers. Tests inject fakes. */
 const processClocks = {
   read(): ClockTimes {
     const { system, user } = process.cpuUsage();
@@ -39,14 +45,16 @@ const processClocks = {
 };
 
 /**
- * Watches how late timers come: acks that wait meanwhile make others look bad, and this agent dead. A long
- * delay in which the process took processor time was work of its own; one in which it took none was none
- * of its doing: it was stopped, waited for a disk, or its machine stood still or had no time for it.
+ * Measures event loop delay and reports stalls. During a stall acks go unprocessed, so peers look
+ * slow to this node and this node looks dead to its peers.
+ *
+ * A stall that consumed CPU time is reported as `busy`. Otherwise it is `paused`: the process was
+ * stopped, blocked on disk or starved of CPU, or the machine was suspended.
  */
 export class LoopWatch {
   readonly #onStall: StallSink;
   readonly #clocks: typeof processClocks;
-  /** The last {@link maxDelays}. */
+  /** The last {@link maxSamples} delay samples. */
   readonly #delays: Millis[] = [];
   #told: { readonly at: Instant; readonly took: Millis } | undefined;
   #cancel: () => void = () => {};
@@ -56,12 +64,12 @@ export class LoopWatch {
     this.#clocks = clocks;
   }
 
-  /** Watches from `before` on. */
+  /** Schedules the next sample, measured from the reading `previous`. */
   begin(before = this.#clocks.read()): void {
     this.#cancel = this.#clocks.schedule(period, () => this.#look(before));
   }
 
-  /** Of the last minute; zeros before the first timer came. */
+  /** Returns the delay percentiles of the last minute, or zeros before the first sample. */
   delays(): LoopDelays {
     const sorted = this.#delays.toSorted((one, other) => one - other);
     const at = (share: number): Millis => {

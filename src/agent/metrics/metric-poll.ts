@@ -6,13 +6,19 @@ import { unlessRefused } from "../../system/paths.js";
 import type { AgentPart } from "../part.js";
 import type { Metrics } from "./metrics.js";
 
-/** How often counters and the runtime are looked at if a server gets the metrics at once, as in go-metrics. */
+/** Poll interval when a metrics sink is configured, the same as in go-metrics. */
 const period = seconds(1);
 
-/** What says little, and everything without a server: an interval shows one value of it anyway. */
+/**
+ * Poll interval for member gauges, and for everything when there is no sink. It matches the
+ * aggregation interval.
+ */
 const rarely = seconds(10);
 
-/** A look comes this long before a period ends, so that what it finds counts for that one. */
+/**
+ * Polls run this many milliseconds before an interval ends, so that their values are attributed to
+ * that interval.
+ */
 const lead = 50;
 
 interface Polled {
@@ -24,7 +30,10 @@ interface Polled {
   readonly rpc: RpcCounters;
 }
 
-/** Reads what no part tells the metrics by itself: counters that grew, and how the process does. */
+/**
+ * Periodically collects the metrics that no component pushes: counter increments and runtime
+ * statistics.
+ */
 export class MetricPoll implements AgentPart {
   readonly #parts: Polled;
   readonly #last = new Map<string, number>();
@@ -39,12 +48,13 @@ export class MetricPoll implements AgentPart {
   }
 
   begin(): void {
-    // It takes more memory than all the rest, so only an agent with a server does it.
+    // Observing GC uses more memory than all other metrics together, so only do it if a sink is
+    // configured.
     if (this.#parts.metrics.sends) this.#collections = this.#observeCollections();
     this.#schedule();
   }
 
-  /** Looks a last time. */
+  /** Stops polling after a final poll of the counters. */
   stop(): void {
     clearTimeout(this.#timer);
     this.#collections?.disconnect();
@@ -54,7 +64,7 @@ export class MetricPoll implements AgentPart {
   #schedule(): void {
     const wait = this.#parts.metrics.sends ? period : rarely;
     const elapsed = (performance.timeOrigin + performance.now() + lead) % wait;
-    // A timer may fire a little early; the look that was due then has been taken.
+    // If the timer fired slightly early, skip the deadline that it has just served.
     const left = wait - elapsed;
     this.#timer = setTimeout(() => this.#poll(wait), left < lead ? left + wait : left);
   }
@@ -92,11 +102,11 @@ export class MetricPoll implements AgentPart {
     }
   }
 
-  /** Under the names that Go's runtime has for what comes closest. */
+  /** Reports runtime statistics under the names of the closest Go runtime metrics. */
   #pollRuntime(): void {
     const { metrics } = this.#parts;
     metrics.gauge("runtime.num_goroutines", process.getActiveResourcesInfo().length);
-    // It is read from a file, and there may be no descriptor left for one.
+    // `memoryUsage` reads from /proc and throws if we ran out of file descriptors.
     unlessRefused(() => {
       const { external, heapUsed, rss } = process.memoryUsage();
       metrics.gauge("runtime.alloc_bytes", heapUsed + external);
@@ -116,7 +126,7 @@ export class MetricPoll implements AgentPart {
   }
 }
 
-/** Counters under Serf's names. */
+/** Returns the current counter values under Serf's metric names. */
 function countersOf({ rpc, serf }: Polled): readonly (readonly [string, number])[] {
   const { coordinateCounters: coordinates, counters, swimCounters: swim } = serf;
   return [

@@ -19,8 +19,8 @@ export interface MetricServers {
 }
 
 /**
- * The servers that an operator named; to one that is refused nothing is sent. A name that is not known yet is no
- * error: it is looked up again later.
+ * Parses the statsd and statsite addresses. An invalid address is passed to `onError` and ignored.
+ * Host names are resolved later and retried, so an unknown name is not an error.
  */
 export function metricServers(
   settings: Pick<Settings, "statsdAddr" | "statsiteAddr">,
@@ -42,17 +42,17 @@ function parseServer(key: string, text: string): MetricServer | undefined {
   return withPrefix(`Invalid ${key}`, () => {
     const { host, port } = splitRpcAddress(text);
     if (port === 0) throw new OperatorError(`address ${text}: invalid port`);
-    // Go takes an empty host for this one.
+    // As in Go, an empty host means the local host.
     const name = host === "" ? "localhost" : host;
     const ip = parseIp(name);
     return { host: name, ip: ip && formatIp(ip), port };
   });
 }
 
-/** Where metrics are sent. */
+/** The address of a statsd or statsite server. */
 export interface MetricServer {
   readonly host: string;
-  /** Undefined if `host` is a name. */
+  /** The IP address, or undefined if `host` is a name. */
   readonly ip: string | undefined;
   readonly port: number;
 }
@@ -62,15 +62,17 @@ interface ServerLink {
   close(): void;
 }
 
-/** How long a line waits for others, as in go-metrics. */
+/** Maximum time for which lines are batched, the same as in go-metrics. */
 const patience: Millis = 100;
 
-/** Gathers lines for a server, so that many travel in one packet. While there is no link they are dropped. */
+/**
+ * Batches metric lines into packets for a server. Lines are dropped while there is no connection.
+ */
 class ServerSink implements MetricSink {
   isClosed = false;
   readonly #maxBytes: number;
   #link: ServerLink | undefined;
-  /** At most `maxBytes`, or one line that is longer. */
+  /** The current batch. It only exceeds `maxBytes` if a single line does. */
   #text = "";
   #bytes = 0;
   #flushTimer: NodeJS.Timeout | undefined;
@@ -98,7 +100,7 @@ class ServerSink implements MetricSink {
     else this.#link = link;
   }
 
-  /** The link is lost, or could not be made. */
+  /** Schedules a reconnect after the connection was lost or could not be established. */
   redial(dial: () => void, wait: Millis): void {
     this.#link = undefined;
     if (!this.isClosed) this.#retryTimer = setTimeout(dial, wait);
@@ -121,19 +123,20 @@ class ServerSink implements MetricSink {
   }
 }
 
-/** What go-metrics puts into a packet at most: it passes everywhere in one piece. */
+/** The maximum packet size of go-metrics, which avoids IP fragmentation. */
 const maxPacketBytes = 1_400;
 
-/** How long to wait before a name is looked up again that could not be. */
+/** Delay before retrying a failed DNS lookup or connect. */
 const retryAfter = seconds(10);
 
 /**
- * Trouble after so long without is news. A port without a listener refuses one packet and keeps
- * silent about the next, so that a packet that was sent means nothing.
+ * An error after this long without errors counts as a new outage and is logged as a warning. A
+ * successful send does not prove recovery, because sends to a closed UDP port only fail
+ * intermittently.
  */
 const outage = minutes(1);
 
-/** A statsd server: lines in UDP packets, which get lost while it is not there. */
+/** Opens a statsd sink, which sends lines over UDP. Metrics are lost while the server is down. */
 export function openStatsd({ host, ip, port }: MetricServer, log: Log): ServerSink {
   const sink = new ServerSink(maxPacketBytes);
   let lastTrouble = Number.NEGATIVE_INFINITY;
@@ -156,7 +159,7 @@ export function openStatsd({ host, ip, port }: MetricServer, log: Log): ServerSi
       fail(error);
     });
     socket.once("connect", () => {
-      // A port without a listener says so now and then, and may be served later.
+      // Keep the socket on later errors. The port may be closed now and get a listener later.
       socket.removeAllListeners("error").on("error", complain);
       sink.attach({ send: (text) => socket.send(text, complain), close: () => socket.close() });
     });
@@ -170,17 +173,17 @@ export function openStatsd({ host, ip, port }: MetricServer, log: Log): ServerSi
   return sink;
 }
 
-/** How many lines are written at once. */
+/** Maximum size of a batch written to statsite. */
 const chunkBytes = 4_096;
 
-/** What may wait for a server that reads too slowly. */
+/** Maximum amount of data buffered for a slow server. */
 const maxWaitingBytes = 65_536;
 
-/** How long to wait before connecting anew, doubled after each failure. */
+/** Initial reconnect delay, which doubles after each failure. */
 const firstRetry: Millis = seconds(1);
 const longestRetry: Millis = seconds(30);
 
-/** A statsite server: lines on a TCP connection that is made anew whenever it breaks. */
+/** Opens a statsite sink, which sends lines over TCP and reconnects with exponential backoff. */
 export function openStatsite(address: MetricServer, log: Log, wait = firstRetry): ServerSink {
   const { host, ip, port } = address;
   const server = formatHostPort(host, port);
@@ -200,7 +203,7 @@ export function openStatsite(address: MetricServer, log: Log, wait = firstRetry)
       if (failures > 0 && !sink.isClosed) log.info({ server }, "statsite server is reached again");
       failures = 0;
     });
-    // The server says nothing of interest, but only a reader sees its end.
+    // Discard incoming data. The socket only emits `close` if it is being read.
     socket.resume();
     socket.on("error", () => {});
     socket.on("close", () => {

@@ -3,48 +3,54 @@ import type { Meter } from "../../base/meter.js";
 import { type Millis, seconds } from "../../base/units.js";
 import { localTime } from "../../system/timers.js";
 
-/** Over how long values are put together, and for how long the result is kept. */
+/** Length of an aggregation interval. The last `retainedIntervals` intervals are kept. */
 const interval: Millis = seconds(10);
 const keptIntervals = 6;
 
-/** The first part of all names. */
+/** Prefix of all metric names. */
 const prefix = "serf-agent.";
 
-/** How many names of a kind are told apart in an interval; names come from scripts and events. */
+/**
+ * Maximum number of distinct names per metric type and interval. Names include scripts and event
+ * names, so they need a bound.
+ */
 const maxNames = 4_096;
 
-/** What was measured within one interval; at most {@link maxNames} names of each kind. */
+/** The metrics aggregated during one interval, with at most {@link maxNames} names per type. */
 interface MetricInterval {
-  /** Milliseconds since 1970. */
+  /** Unix time in milliseconds. */
   readonly start: number;
   readonly gauges: Map<string, number>;
   readonly counters: Map<string, Aggregate>;
   readonly samples: Map<string, Aggregate>;
 }
 
-/** A server elsewhere that puts metrics together. */
+/** A destination for metrics, such as a statsd server. */
 export interface MetricSink {
-  /** Takes one line, newline included; drops it if that is more than the server takes. */
+  /** Writes one newline-terminated line. The line is dropped if the server cannot keep up. */
   write(line: string): void;
   close(): void;
 }
 
 export interface MetricsOptions {
   readonly sinks?: readonly MetricSink[];
-  /** Stands in the names of gauges, which cannot be added up, when there are sinks. */
+  /**
+   * Included in gauge names when sinks are configured, because gauges cannot be summed across
+   * hosts.
+   */
   readonly hostName: string;
-  /** Milliseconds since 1970. */
+  /** Returns the Unix time in milliseconds. */
   readonly clock: () => number;
-  /** When the process began, on the same clock. */
+  /** The process start time according to `clock`. */
   readonly startedAt: number;
 }
 
-/** Puts the agent's numbers together as go-metrics does, and passes them on. */
+/** Aggregates metrics in memory as go-metrics does, and forwards them to the sinks. */
 export class Metrics implements Meter {
   readonly #options: MetricsOptions;
   readonly #sinks: readonly MetricSink[];
   readonly #gaugePrefix: string;
-  /** At most {@link keptIntervals}, the oldest first; the last one may still run. */
+  /** At most {@link retainedIntervals} intervals, oldest first. The last one may still be open. */
   readonly #intervals: MetricInterval[] = [];
 
   constructor(options: MetricsOptions) {
@@ -54,12 +60,12 @@ export class Metrics implements Meter {
     this.#gaugePrefix = sinks.length === 0 ? prefix : `${prefix}${hostName}.`;
   }
 
-  /** True if a server is told of everything at once. */
+  /** Whether any sink is configured. */
   get sends(): boolean {
     return this.#sinks.length > 0;
   }
 
-  /** `times`: so often since it was last told, each time by as much. */
+  /** Records `times` increments of the counter, each of size `by`. */
   count(name: string, by = 1, times = 1): void {
     const time = this.#options.clock();
     aggregateOf(this.#current(time).counters, keptName(prefix + name))?.add(by, time, times);
@@ -79,7 +85,7 @@ export class Metrics implements Meter {
     this.#send(this.#gaugePrefix + name, value, "g");
   }
 
-  /** What was measured in the intervals that are over, as text. */
+  /** Formats the metrics of all completed intervals. */
   dump(): string {
     const { clock, startedAt } = this.#options;
     const running = intervalStart(clock());
@@ -87,7 +93,7 @@ export class Metrics implements Meter {
     return over.map((one) => formatInterval(one, startedAt)).join("");
   }
 
-  /** Sends what waits, and nothing more. */
+  /** Flushes and closes the sinks. */
   close(): void {
     for (const sink of this.#sinks) sink.close();
   }
@@ -108,33 +114,39 @@ export class Metrics implements Meter {
   }
 }
 
-/** Intervals begin at whole multiples of their length. */
+/** Aligns a time to the start of its interval. */
 function intervalStart(time: number): number {
   return time - (time % interval);
 }
 
-/** Names hold scripts and events of others: one line stays one line. */
+/**
+ * Replaces spaces and control characters, because names can contain scripts and event names chosen
+ * by peers.
+ */
 function keptName(name: string): string {
-  // biome-ignore lint/suspicious/noControlCharactersInRegex: these are what has to go
+  // biome-ignore lint/suspicious/noControlCharactersInRegex: the pattern exists to remove control characters
   return name.replace(/[\u0000- \u007f]/g, "_");
 }
 
-/** What would end the name, too. Serf leaves the bar, and servers misread the line. */
+/**
+ * Also replaces the statsd delimiters `:` and `|`. Serf does not replace `|`, which makes servers
+ * misparse the line.
+ */
 function sentName(name: string): string {
   return keptName(name).replace(/[:|]/g, "_");
 }
 
-/** What became of one counter or sample within an interval. */
+/** Summary statistics of one counter or sample within an interval. */
 class Aggregate {
   count = 0;
   sum = 0;
   min = Number.POSITIVE_INFINITY;
   max = Number.NEGATIVE_INFINITY;
-  /** Milliseconds since 1970. */
+  /** Unix time in milliseconds. */
   lastUpdated = 0;
   #sumOfSquares = 0;
 
-  /** `times` values of the same size. */
+  /** Adds `value` to the aggregate `times` times. */
   add(value: number, time: number, times = 1): void {
     this.count += times;
     this.sum += value * times;
@@ -144,7 +156,7 @@ class Aggregate {
     this.lastUpdated = time;
   }
 
-  /** Of a sample, as go-metrics computes it. */
+  /** The sample standard deviation, computed as in go-metrics. */
   get deviation(): number {
     const divisor = this.count * (this.count - 1);
     if (divisor === 0) return 0;
@@ -162,10 +174,10 @@ function aggregateOf(table: Map<string, Aggregate>, name: string): Aggregate | u
 }
 
 /**
- * An interval as go-metrics writes it on a signal: kinds in its order, names
- * sorted where go-metrics takes them as they come.
+ * Formats an interval like the signal dump of go-metrics, except that names are sorted.
  *
- * `startedAt` is when the process began, in milliseconds since 1970: Go adds its monotonic clock.
+ * `startedAt` is the process start in Unix milliseconds. It is needed to reproduce Go's monotonic
+ * clock suffix.
  */
 function formatInterval({ counters, gauges, samples, start }: MetricInterval, startedAt: number) {
   const head = `[${goTime(start)}]`;
@@ -178,7 +190,7 @@ function formatInterval({ counters, gauges, samples, start }: MetricInterval, st
   ].join("");
 }
 
-/** Values that are all the same have no more to tell than their number and sum. */
+/** Formats an aggregate. If all values are equal, only the count and sum are shown. */
 function formatAggregate(aggregate: Aggregate, startedAt: number): string {
   const { count, deviation, lastUpdated, max, min, sum } = aggregate;
   const spread =
@@ -190,7 +202,7 @@ function formatAggregate(aggregate: Aggregate, startedAt: number): string {
   return `Count: ${count}${spread} Sum: ${sum.toFixed(3)} LastUpdated: ${when}`;
 }
 
-/** A time as Go prints it, `2006-01-02 15:04:05.999999999 -0700 MST`, in local time. */
+/** Formats a local time in Go's default layout, `2006-01-02 15:04:05.999999999 -0700 MST`. */
 function goTime(time: number): string {
   const date = new Date(time);
   const micros = Math.floor(time * 1_000) % 1_000_000;
@@ -198,9 +210,12 @@ function goTime(time: number): string {
   return `${localTime(date, "-")}${fraction} ${zone(date)}`;
 }
 
-/** Offset and name of the local zone; where the name is not known, Go repeats the offset. */
+/**
+ * Formats the local UTC offset and zone abbreviation. Like Go, it repeats the offset if the zone
+ * has no abbreviation.
+ */
 function zone(date: Date): string {
-  // ECMAScript fixes this form for all locales: `15:04:05 GMT-0700`.
+  // ECMAScript specifies this format regardless of locale: `15:04:05 GMT-0700`.
   const offset = date.toTimeString().slice(12, 17);
   const parts = new Intl.DateTimeFormat("en-GB", { timeZoneName: "short" }).formatToParts(date);
   const name = parts.find(({ type }) => type === "timeZoneName")?.value ?? "";

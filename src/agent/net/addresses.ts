@@ -15,10 +15,13 @@ import { addressToAdvertise, interfaceAddresses, usableAddress } from "./interfa
 import { isUnspecified } from "./ip-ranges.js";
 import { holdFor, lookupOne } from "./lookup.js";
 
-/** The port of Serf's gossip. */
+/** Serf's default gossip port. */
 export const usualPort = 7946;
 
-/** Takes `host`, `host:port`, `[v6]` and `[v6]:port` apart; the port may be a name. Throws {@link OperatorError}. */
+/**
+ * Splits `host`, `host:port`, `[v6]` or `[v6]:port`. The port may be a service name. Throws {@link
+ * OperatorError}.
+ */
 export function splitHostPort(text: string): { host: string; port: number | undefined } {
   const bracketed = /^\[([^\]]*)\](?::(.*))?$/.exec(text);
   if (bracketed !== null) return { host: bracketed[1] as string, port: parsePort(bracketed[2]) };
@@ -45,7 +48,10 @@ function parsePort(text: string | undefined): number | undefined {
   return port;
 }
 
-/** Takes an address apart that needs a port, as `-rpc-addr` does. Throws {@link OperatorError} in Go's words. */
+/**
+ * Splits an address that must include a port, such as `-rpc-addr`. Throws {@link OperatorError}
+ * with Go's wording.
+ */
 export function splitRpcAddress(text: string): { host: string; port: number } {
   const { host, port } = splitHostPort(text);
   if (port === undefined)
@@ -56,8 +62,8 @@ export function splitRpcAddress(text: string): { host: string; port: number } {
 }
 
 /**
- * Resolves `-bind` and `-iface`: where the agent listens and, if it chose the address of an interface, that
- * interface and a notice for the operator. Throws {@link OperatorError}.
+ * Resolves `-bind` and `-iface` to the listen address. If the address was taken from an interface,
+ * also returns the interface name and a notice for the operator. Throws {@link OperatorError}.
  */
 export async function resolveBind(settings: { readonly bind: string; readonly interface: string }) {
   const { ip, port = usualPort } = await resolveOne("bind", settings.bind);
@@ -74,17 +80,20 @@ export async function resolveBind(settings: { readonly bind: string; readonly in
   return { address: { ip, port }, notice: undefined };
 }
 
-/** What `-advertise` fixes; what it leaves open is decided by {@link advertisedAddress}. */
+/**
+ * The parts of the address that `-advertise` specifies. {@link resolveAdvertisedAddress} fills in
+ * the rest.
+ */
 export interface AdvertiseChoice {
   readonly ip: Bytes | undefined;
   readonly port: number | undefined;
 }
 
 /**
- * Resolves `-advertise`, which may be empty or a port alone. Throws {@link OperatorError}.
+ * Resolves `-advertise`, which may be empty or only a port. Throws {@link OperatorError}.
  *
- * The address of all interfaces and port 0 count as not given: Serf tells them to the others as they
- * are, and no member is reached there.
+ * A wildcard address and port 0 count as unset. Serf advertises them verbatim, which makes the
+ * member unreachable.
  */
 export async function resolveAdvertise(text: string): Promise<AdvertiseChoice> {
   if (text === "") return { ip: undefined, port: undefined };
@@ -93,8 +102,9 @@ export async function resolveAdvertise(text: string): Promise<AdvertiseChoice> {
 }
 
 /**
- * The address that others are told, given the one that is bound: its port by default, where Serf
- * takes 7946, and for the address of all interfaces one of them. Throws {@link OperatorError}.
+ * Returns the address to advertise. The port defaults to the bound port, whereas Serf uses 7946. If
+ * the agent is bound to a wildcard address, one of the host's addresses is chosen. Throws {@link
+ * OperatorError}.
  */
 export function advertisedAddress(choice: AdvertiseChoice, bound: Address): Address {
   const port = choice.port ?? bound.port;
@@ -107,7 +117,8 @@ export function advertisedAddress(choice: AdvertiseChoice, bound: Address): Addr
       `no address to advertise was found while bound to ${where}: give -advertise or -bind`,
     );
   }
-  // The reference announces a chosen IPv4 address in its long form, and forms are different addresses.
+  // Serf advertises an automatically chosen IPv4 address in its 16-byte form, and treats the two
+  // forms as different addresses.
   return { ip: mapped(ip), port };
 }
 
@@ -125,7 +136,10 @@ export interface ListenAddresses {
   readonly http: string[];
 }
 
-/** Where a client on this host reaches what listens at `host`, which may be empty, and `port`. */
+/**
+ * Returns the address at which a local client reaches a listener on `host` and `port`. `host` may
+ * be empty or a wildcard.
+ */
 export function localAddress(host: string, port: number): string {
   const ip = parseIp(host);
   const unspecified = ip !== undefined && isUnspecified(ip);
@@ -134,12 +148,15 @@ export function localAddress(host: string, port: number): string {
   return formatHostPort(host, port);
 }
 
-/** Where to listen unless a host is named: what an agent knows is for its machine. */
+/**
+ * Listeners default to loopback, so that the agent's data is not exposed to the network by
+ * accident.
+ */
 const defaultHost = "127.0.0.1";
 
 /**
- * Reads one `-http-addr`: `host:port`, `[v6]:port`, `:port` and `port` for 127.0.0.1, `unix:/path`.
- * Throws {@link OperatorError}.
+ * Parses an `-http-addr` value: `host:port`, `[v6]:port`, `unix:/path`, or `:port` or `port` for
+ * 127.0.0.1. Throws {@link OperatorError}.
  */
 export function parseHttpAddress(text: string): HttpAddress {
   if (text.startsWith("unix:")) return { kind: "unix", path: socketPath(text) };
@@ -147,7 +164,10 @@ export function parseHttpAddress(text: string): HttpAddress {
   return { kind: "tcp", ...parsePortAddress("-http-addr", text, forms) };
 }
 
-/** Reads `host:port`, `[v6]:port`, and `:port` or `port` for 127.0.0.1. Throws {@link OperatorError}. */
+/**
+ * Parses `host:port`, `[v6]:port`, or `:port` or `port` for 127.0.0.1. Throws {@link
+ * OperatorError}.
+ */
 export function parsePortAddress(flag: string, text: string, forms: string) {
   return withPrefix(`${flag} ${text}`, () => {
     const { host, port } = splitHostPort(/^\d+$/.test(text) ? `:${text}` : text);
@@ -156,7 +176,7 @@ export function parsePortAddress(flag: string, text: string, forms: string) {
   });
 }
 
-/** Longer paths do not fit into the address of a socket; libuv would cut them off. */
+/** Maximum length of a Unix socket path. libuv would silently truncate a longer one. */
 const maxPathBytes = 107;
 
 function socketPath(text: string): string {

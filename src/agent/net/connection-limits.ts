@@ -1,24 +1,24 @@
 import { rpcLimits } from "../../rpc/host.js";
 
-/** How many connections of each kind may be open at once. */
+/** The maximum number of concurrent connections of each kind. */
 export type ConnectionLimits = Readonly<typeof usual>;
 
 const usual = {
-  /** Those of other members, or of strangers, to the gossip's port; those included that are about to close. */
+  /** Inbound connections to the gossip port, including those that are closing. */
   gossip: 2_048,
-  /** The agent's own to other members. */
+  /** Outbound gossip connections. */
   dialled: 512,
   rpc: rpcLimits.connections,
-  /** At each HTTP address. */
+  /** Connections per HTTP listen address. */
   http: 1_200,
 };
 
-/** File descriptors for the agent itself: its files, handlers, the proxies that it keeps in step. */
+/** File descriptors reserved for the agent's files, handlers and proxy connections. */
 const ownDescriptors = 256;
 
 /**
- * What the process may have open, less what the agent itself needs, is shared among the connections if it is
- * not enough for all.
+ * Returns the default connection limits, scaled down proportionally if the file descriptor limit
+ * minus the reserve cannot cover them.
  */
 export function connectionLimits(descriptors: number, httpAddresses: number): ConnectionLimits {
   const { dialled, gossip, http, rpc } = usual;

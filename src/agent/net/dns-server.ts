@@ -14,44 +14,52 @@ import { isLoopback } from "./ip-ranges.js";
 import { IpTexts } from "./ip-text.js";
 import { bindUdp } from "./sockets.js";
 
-/** Answers of an agent; what is asked beyond gets none, or the members' gossip would have to wait. */
+/** Rate limit for DNS queries. Excess queries are dropped so that they cannot delay gossip. */
 const maxPerSecond = 10_000;
 
-/** So long a question may wait for the members to be known: clients ask again after 5 s. */
+/**
+ * Maximum time for which a query is held while the agent is still joining. Clients retry after 5 s.
+ */
 const patience: Millis = seconds(3);
 
-/** Questions that wait; further ones are told at once that there is no answer. */
+/** Maximum number of held queries. Further queries get an immediate failure response. */
 const maxWaiting = 256;
 
 const maxConnections = 64;
 const idleLimit: Millis = seconds(10);
 const maxQuestionBytes = 4_096;
 
-/** What a client by TCP may leave unread before its next question is looked at. */
+/**
+ * Backpressure threshold. Reading from a TCP client pauses while more response data than this is
+ * buffered.
+ */
 const maxUnreadBytes = 262_144;
 
 export interface DnsHost {
   readonly log: Log;
   readonly now: () => Instant;
   readonly schedule: Schedule;
-  /** What is answered from just now. */
+  /** Returns the current zone. */
   readonly zone: () => Zone;
   readonly allows: (ip: Bytes) => boolean;
 }
 
 export type DnsFigures = Readonly<DnsServer["figures"]>;
 
-/** Takes an answer to where the question came from. */
+/** Sends a response to the client. */
 type Tell = (bytes: Buffer) => void;
 
-/** Answers DNS by UDP and TCP. */
+/** A DNS server that listens on UDP and TCP. */
 export class DnsServer {
-  /** What was answered, for metrics. */
+  /** Counters for the metrics endpoint. */
   readonly figures = {
-    /** By protocol and rcode, with a blank between. */
+    /** Response counts, keyed by protocol and rcode separated by a space. */
     answers: new Map<string, number>(),
     truncated: 0,
-    /** Questions without an answer: there were too many, or the asker may not ask. */
+    /**
+     * Queries dropped by the rate limit (`limit`) or because the client is not allowed
+     * (`stranger`).
+     */
     dropped: { limit: 0, stranger: 0 },
   };
   readonly #host: DnsHost;
@@ -59,7 +67,10 @@ export class DnsServer {
   readonly #connections: Places<Socket>;
   readonly #texts = new IpTexts(false);
   readonly #clients = new Set<Socket>();
-  /** What asks again, and what ends the timer, for each question that waits. At most {@link maxWaiting}. */
+  /**
+   * Maps the retry function of each held query to the function that cancels its timeout. At most
+   * {@link maxPendingQueries} entries.
+   */
   readonly #waiting = new Map<() => void, () => void>();
   #second = 0;
   #inSecond = 0;
@@ -75,7 +86,7 @@ export class DnsServer {
     });
   }
 
-  /** Resolves with where it can be asked. Rejects with {@link OperatorError}. */
+  /** Starts listening and resolves with the bound address. Rejects with {@link OperatorError}. */
   async listen({ host, port }: { readonly host: string; readonly port: number }): Promise<string> {
     try {
       const server = createServer({ noDelay: true }, (socket) => this.#serve(socket));
@@ -86,7 +97,7 @@ export class DnsServer {
       this.#listeners.push(udp);
       udp.on("message", (packet, from) => {
         const ip = this.#texts.parse(from.address, from.port)?.ip;
-        // To port 0, which a datagram may come from, Node.js refuses to send.
+        // A datagram can have source port 0, and Node.js throws when sending to it.
         if (ip === undefined || from.port === 0) return;
         this.#take(packet, ip, from.address, "udp", (bytes) => {
           udp.send(bytes, from.port, from.address, ignore);
@@ -106,7 +117,7 @@ export class DnsServer {
     }
   }
 
-  /** The members may be known by now. */
+  /** Retries the held queries, because the member list may now be complete. */
   noteChange(): void {
     for (const askAgain of this.#waiting.keys()) askAgain();
   }
@@ -115,7 +126,7 @@ export class DnsServer {
     for (const cancel of this.#waiting.values()) cancel();
     this.#waiting.clear();
     for (const client of this.#clients) client.destroy();
-    // One that was never open may throw.
+    // Closing a listener that never opened may throw.
     await Promise.allSettled(
       this.#listeners.map((one) => new Promise<void>((done) => one.close(() => done()))),
     );
@@ -156,7 +167,10 @@ export class DnsServer {
     this.#waiting.set(askAgain, cancel);
   }
 
-  /** Told once for each flood, which ends with a second that has room left. */
+  /**
+   * Applies the per-second rate limit. It warns once per flood, and a flood ends after a second
+   * within the limit.
+   */
   #isTooMuch(): boolean {
     const second = Math.floor(this.#host.now() / 1_000);
     if (second !== this.#second) {
@@ -175,7 +189,9 @@ export class DnsServer {
     return true;
   }
 
-  /** Each message has its length in two bytes before it; several may be under way. */
+  /**
+   * Serves a TCP client. Each message has a two-byte length prefix, and queries may be pipelined.
+   */
   #serve(socket: Socket): void {
     const from = socket.remoteAddress ?? "";
     const ip = this.#texts.parse(from, 0)?.ip;
@@ -222,5 +238,5 @@ export class DnsServer {
   }
 }
 
-/** The client may be gone. */
+/** Ignores socket errors, which occur when the client has gone away. */
 function ignore(): void {}

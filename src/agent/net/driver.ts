@@ -7,38 +7,44 @@ import type { Serf } from "../../serf/serf.js";
 import type { SnapshotRecord } from "../../serf/snapshot.js";
 import { closeSockets, type Sockets } from "./sockets.js";
 
-/** The agent's only clock. */
+/** Returns the current time on the agent's monotonic clock. */
 export function now(): Instant {
   return performance.now();
 }
 
 export interface DriverParts extends Sockets {
-  /** Must return at once; it may feed the driver again. */
+  /** Called for each Serf event. It must not block, and may call back into the driver. */
   readonly onEvent: (event: SerfEvent) => void;
-  /** Called only with a snapshot. */
+  /** Called for each snapshot record, if a snapshot is configured. */
   readonly onRecord?: (record: SnapshotRecord) => void;
-  /** Another member has the better right to this member's name. */
+  /** Called when this node has lost a name conflict and must shut down. */
   readonly onStop: (reason: string) => void;
 }
 
-/** What Node.js reads of a socket in one turn of its loop, however much waits (libuv, uv__udp_recvmsg). */
+/**
+ * Maximum number of datagrams that Node.js reads from a socket per event loop iteration (libuv,
+ * `uv__udp_recvmsg`).
+ */
 const datagramsPerTurn = 32;
 
-/** More turns than a full socket buffer takes: what goes on for longer is a flood, and timers have to run. */
+/**
+ * Maximum number of event loop iterations spent draining the socket before timers run. This covers
+ * a full receive buffer, and anything longer is a flood.
+ */
 const maxReadTurns = 64;
 
 /**
- * Runs one {@link Serf} on real sockets and the real clock: feeds one input, carries out what was
- * drained, arms one timer.
+ * Runs the sans-IO {@link Serf} state machine on real sockets and the real clock. After each input
+ * it executes the resulting outputs and re-arms a single timer.
  */
 export class Driver {
   readonly #serf: Serf;
   readonly #parts: DriverParts;
   #sockets: Sockets;
   #timer: NodeJS.Timeout | undefined;
-  /** When the timer fires; infinite if none is armed. */
+  /** The deadline of the armed timer, or infinity if none is armed. */
   #armedFor: Instant = Number.POSITIVE_INFINITY;
-  /** Datagrams that were read. */
+  /** Total number of datagrams received. */
   #datagrams = 0;
   #settling = false;
   #stopped: Promise<unknown> | undefined;
@@ -54,7 +60,10 @@ export class Driver {
     this.feed((at) => this.#serf.start(at));
   }
 
-  /** Goes on with other sockets; exchanges that are under way on the old ones end at their deadlines. */
+  /**
+   * Switches to new sockets and closes the old ones. Streams in flight on the old sockets run into
+   * their timeouts.
+   */
   async replaceSockets(sockets: Sockets): Promise<void> {
     const old = this.#stopped === undefined ? this.#sockets : sockets;
     if (old !== sockets) {
@@ -64,7 +73,7 @@ export class Driver {
     await closeSockets(old);
   }
 
-  /** Datagrams that the system did not take. */
+  /** The number of datagrams that could not be sent. */
   get sendErrors(): number {
     return this.#sockets.udp.sendErrors;
   }
@@ -86,8 +95,9 @@ export class Driver {
   }
 
   /**
-   * Gives the machine one input, and does what it wants done. What `input` throws, an
-   * {@link OperatorError} of a command, is thrown on after that.
+   * Applies one input to the state machine and executes the resulting outputs. If `input` throws,
+   * for example an {@link OperatorError} from a command, the outputs are still executed before the
+   * error propagates.
    */
   feed<Result>(input: (now: Instant) => Result): Result {
     try {
@@ -97,7 +107,10 @@ export class Driver {
     }
   }
 
-  /** Feeds a command that ends later. Rejects with {@link OperatorError} if it ends with a fault. */
+  /**
+   * Dispatches a command that completes asynchronously. Rejects with {@link OperatorError} if it
+   * reports an error.
+   */
   command(input: (now: Instant, done: (fault?: string) => void) => void): Promise<void> {
     return new Promise((resolve, reject) => {
       const done = (fault?: string) =>
@@ -106,7 +119,7 @@ export class Driver {
     });
   }
 
-  /** Ends without telling other members. */
+  /** Closes the sockets without notifying other members. */
   async stop(): Promise<void> {
     clearTimeout(this.#timer);
     this.#stopped ??= closeSockets(this.#sockets);
@@ -114,7 +127,8 @@ export class Driver {
   }
 
   #settle(): void {
-    // An event may lead to another input: what that gives is carried out after what is under way.
+    // Guard against reentrancy. If an event triggers another input, the outer loop executes its
+    // outputs after the current ones.
     if (this.#settling || this.#stopped !== undefined) return;
     this.#settling = true;
     try {
@@ -153,7 +167,10 @@ export class Driver {
     }
   }
 
-  /** What the member sends to itself needs no network: its address may not be there any more. */
+  /**
+   * Sends a packet. Packets to the local node bypass the network, because the host may have lost
+   * that address.
+   */
   #send(to: Address, payload: Bytes): void {
     const { address } = this.#serf.local;
     if (!sameAddress(to, address)) {
@@ -165,7 +182,10 @@ export class Driver {
     });
   }
 
-  /** A timer that fires too early does no harm, so it is only replaced by an earlier one. */
+  /**
+   * Arms the timer for the next deadline. An early wakeup is harmless, so the timer is only reset
+   * for an earlier deadline.
+   */
   #arm(): void {
     const deadline = this.#serf.deadline();
     if (deadline === undefined || deadline >= this.#armedFor) return;
@@ -176,8 +196,9 @@ export class Driver {
   }
 
   /**
-   * Node.js runs timers before it reads sockets: after a stall, acks that came long ago would count
-   * as missing, and members that answered as failed. So what waits is read first, all of it.
+   * Drains the UDP socket and then handles expired deadlines. Node.js runs timers before it polls
+   * sockets, so after a stall, acks that are already in the receive buffer would otherwise count as
+   * missing.
    */
   #fire(turns: number): void {
     const before = this.#datagrams;

@@ -4,11 +4,11 @@ import type { Bytes } from "../../base/units.js";
 const nonceBytes = 12;
 const poolBytes = 256 * nonceBytes;
 
-/** Drawn many at a time, because each draw costs more than the bytes. */
+/** Random bytes are generated in batches, because the per-call overhead dominates the cost. */
 const pool = new Uint8Array(poolBytes);
 let used = poolBytes;
 
-/** A nonce for encryption, which is the caller's: unpredictable, and with 96 random bits never the same twice. */
+/** Returns a fresh 96-bit random nonce for encryption. The caller owns the returned buffer. */
 export function nonce(): Bytes {
   if (used === poolBytes) {
     randomFillSync(pool);

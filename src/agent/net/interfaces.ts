@@ -4,7 +4,9 @@ import { OperatorError, reasonOf } from "../../base/errors.js";
 import type { Bytes } from "../../base/units.js";
 import { isLinkLocal, isPrivate, isRouted } from "./ip-ranges.js";
 
-/** The addresses of one network interface. Throws {@link OperatorError} if there is none of that name. */
+/**
+ * Returns the addresses of a network interface. Throws {@link OperatorError} if it does not exist.
+ */
 export function interfaceAddresses(name: string): readonly Bytes[] {
   const addresses = ipsOf(new Map(Object.entries(readInterfaces())).get(name));
   if (addresses.length === 0) {
@@ -15,14 +17,20 @@ export function interfaceAddresses(name: string): readonly Bytes[] {
   return addresses;
 }
 
-/** The address of the interface to bind to if none is given. Throws {@link OperatorError}. */
+/**
+ * Returns the interface's first address that is not link-local. Throws {@link OperatorError} if
+ * there is none.
+ */
 export function usableAddress(name: string): Bytes {
   const ip = interfaceAddresses(name).find((one) => !isLinkLocal(one));
   if (ip !== undefined) return ip;
   throw new OperatorError(`Failed to find usable address for interface '${name}'`);
 }
 
-/** All addresses of interfaces that are up, loopback included, in the system's order. Throws {@link OperatorError}. */
+/**
+ * Returns the addresses of all interfaces that are up, including loopback, in system order. Throws
+ * {@link OperatorError}.
+ */
 export function ownAddresses(): readonly Bytes[] {
   return Object.values(readInterfaces()).flatMap((listed) => ipsOf(listed));
 }
@@ -35,17 +43,18 @@ function readInterfaces(): ReturnType<typeof networkInterfaces> {
   try {
     return networkInterfaces();
   } catch (error) {
-    // The system tells them over a socket, for which there may be no file descriptor left.
+    // Listing interfaces needs a socket, so it fails if we ran out of file descriptors.
     const reason = `the addresses of this host cannot be read: ${reasonOf(error)}`;
     throw new OperatorError(reason, { cause: error });
   }
 }
 
 /**
- * The address to advertise when all are listened on: a private one, IPv4 before IPv6, else any other
- * that is not confined to this host or link. Undefined if there is none.
+ * Chooses the address to advertise when bound to a wildcard address. Prefers private addresses,
+ * then IPv4 over IPv6, and never picks a loopback or link-local one. Returns undefined if there is
+ * no candidate.
  *
- * Serf insists on a private one and gives up without (and may prefer IPv6).
+ * Serf fails if there is no private address, and may prefer IPv6.
  */
 export function addressToAdvertise(candidates = ownAddresses()): Bytes | undefined {
   const usable = candidates.filter(isRouted);

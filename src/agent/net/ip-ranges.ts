@@ -9,30 +9,33 @@ export interface IpRange {
 
 export const isLoopback = among("127.0.0.0/8 ::1/128");
 export const isLinkLocal = among("169.254.0.0/16 fe80::/10");
-/** RFC 1918, RFC 6598 and RFC 4193. */
+/** Matches the private ranges of RFC 1918, RFC 6598 and RFC 4193. */
 export const isPrivate = among("10.0.0.0/8 172.16.0.0/12 192.168.0.0/16 100.64.0.0/10 fc00::/7");
-/** Never routed in the Internet: documentation and benchmarks (RFC 5737, RFC 3849, RFC 2544). */
+/**
+ * Matches the documentation and benchmarking ranges (RFC 5737, RFC 3849, RFC 2544), which are not
+ * routed on the Internet.
+ */
 const isReserved = among("192.0.2.0/24 198.51.100.0/24 203.0.113.0/24 198.18.0.0/15 2001:db8::/32");
-/** Not confined to this host or its link. */
+/** Whether the address is neither loopback nor link-local. */
 export const isRouted = (ip: Bytes): boolean => !isLoopback(ip) && !isLinkLocal(ip);
 
-/** True if the address can be reached from the Internet. */
+/** Whether the address is routable on the Internet. */
 export function isPublic(ip: Bytes): boolean {
   return isRouted(ip) && !isPrivate(ip) && !isReserved(ip);
 }
 
-/** `0.0.0.0` or `::`: all addresses of the host. */
+/** Whether the address is the wildcard `0.0.0.0` or `::`. */
 export function isUnspecified(ip: Bytes): boolean {
   return unmapped(ip).every((byte) => byte === 0);
 }
 
-/** Tells whether an address is in one of the networks, which have blanks between them. */
+/** Creates a predicate that matches a space-separated list of CIDR ranges. */
 function among(networks: string): (ip: Bytes) => boolean {
   const ranges = networks.split(" ").map(parseRange);
   return (ip) => isIn(ranges, ip);
 }
 
-/** Reads `10.0.0.0/8`, or one address. Throws {@link OperatorError}. */
+/** Parses a CIDR range such as `10.0.0.0/8`, or a single address. Throws {@link OperatorError}. */
 export function parseRange(text: string): IpRange {
   const [, address = "", length] = /^([^/]*)(?:\/(\d{1,3}))?$/.exec(text) ?? [];
   const ip = parseIp(address);

@@ -1,17 +1,20 @@
 import { type Address, formatIp, parseIp, unmapped } from "../../base/address.js";
 import type { Bytes } from "../../base/units.js";
 
-/** Addresses that are remembered in each direction; all are forgotten when there are more. */
+/** Maximum number of cached parse results. The cache is cleared when it is full. */
 const maxRemembered = 8_192;
 
 /**
- * Translates between addresses and what Node's sockets take and give, which is text. Every packet
- * needs it, and the same few addresses come again and again.
+ * Converts between binary IP addresses and the strings that Node.js sockets use. Results are
+ * cached, because every packet needs a conversion and the same addresses recur.
  */
 export class IpTexts {
-  /** The socket is an IPv6 one that serves IPv4 as well: there IPv4 is written in its long form. */
+  /**
+   * Whether the socket is dual-stack, in which case IPv4 addresses are formatted as IPv4-mapped
+   * IPv6.
+   */
   readonly #dual: boolean;
-  /** At most {@link maxRemembered}. */
+  /** Holds at most {@link maxCacheSize} entries. */
   readonly #parsed = new Map<string, Bytes>();
   readonly #formatted = new WeakMap<Bytes, string>();
 
@@ -19,7 +22,10 @@ export class IpTexts {
     this.#dual = dual;
   }
 
-  /** The address of a peer; IPv4 always in its short form. Undefined if `text` is none. */
+  /**
+   * Parses a peer's address, with IPv4 in its 4-byte form. Returns undefined if `text` is not an IP
+   * address.
+   */
   parse(text: string, port: number): Address | undefined {
     let ip = this.#parsed.get(text);
     if (ip === undefined) {
@@ -32,7 +38,7 @@ export class IpTexts {
     return { ip, port };
   }
 
-  /** The text of an address of 4 or 16 bytes. */
+  /** Formats a 4-byte or 16-byte address for the socket. */
   format(ip: Bytes): string {
     let text = this.#formatted.get(ip);
     if (text === undefined) {

@@ -14,29 +14,34 @@ import { splitHostPort, usualPort } from "./addresses.js";
 import { isLoopback } from "./ip-ranges.js";
 import { lookupHost, lookupService } from "./lookup.js";
 
-/** How a join went: it failed if no address was contacted. */
+/** The result of a join. The join failed if `contacted` is 0. */
 export interface JoinOutcome {
-  /** Addresses that answered, the agent's own included. */
+  /** The number of addresses that responded, including the agent's own. */
   readonly contacted: number;
-  /** One line for each address that could not be resolved, or that did not answer. */
+  /** One message for each address that could not be resolved or did not respond. */
   readonly failures: readonly string[];
 }
 
-/** Finds the members that are there now. Rejects with {@link OperatorError} if that is not known. */
+/**
+ * Discovers the current member addresses. Rejects with {@link OperatorError} if discovery fails.
+ */
 export type FindMembers = () => Promise<readonly Address[]>;
 
 export interface JoinerParts {
-  /** Of the component `agent`. */
+  /** Logger for the `agent` component. */
   readonly log: Log;
-  /** Stands in for a port that is not given. */
+  /** The default port for addresses without one. */
   readonly bindPort: number;
-  /** Exchanges all with the targets. Rejects with OperatorError while leaving. */
+  /**
+   * Performs a push/pull with each target. Rejects with `OperatorError` if the agent is leaving.
+   */
   readonly contact: (targets: readonly Address[], replay: boolean) => Promise<JoinResult>;
 }
 
 /**
- * Joins addresses as operators write them, looked up anew each time. Each is contacted as soon as it is found: none
- * waits for another one's name server. A join rejects with OperatorError while the agent leaves.
+ * Creates a function that joins user-supplied addresses. Names are resolved on every call, and each
+ * address is contacted as soon as it resolves, so that a slow DNS lookup does not delay the others.
+ * The function rejects with `OperatorError` if the agent is leaving.
  */
 export function joiner({ bindPort, contact, log }: JoinerParts) {
   return async (addresses: readonly string[], replay: boolean): Promise<JoinOutcome> => {
@@ -61,16 +66,16 @@ export function joiner({ bindPort, contact, log }: JoinerParts) {
   };
 }
 
-/** Failures as Serf's agent and client print them: a count, then a list. */
+/** Formats errors as Serf's agent and CLI print them: a count followed by a bulleted list. */
 export function failureList(failures: readonly string[]): string {
   const count = failures.length === 1 ? "1 error occurred:" : `${failures.length} errors occurred:`;
   return `${count}\n${failures.map((line) => `\t* ${line}\n`).join("")}\n`;
 }
 
 /**
- * Resolves addresses of the form `[name/]host[:port]`, all IP addresses of each host in turn. DNS is
- * asked anew each time; the port is `defaultPort` (the agent's bind port) if not given. Gives each target once, in
- * the order in which it is to be tried, and a line for each address that could not be resolved.
+ * Resolves addresses of the form `[name/]host[:port]` to all IPs of each host, without caching. The
+ * port defaults to `defaultPort`, the agent's bind port. Returns the distinct targets in order and
+ * one message per address that failed to resolve.
  */
 export async function resolveTargets(addresses: readonly string[], defaultPort: number) {
   const failures: string[] = [];
@@ -86,8 +91,8 @@ export async function resolveTargets(addresses: readonly string[], defaultPort: 
 }
 
 /**
- * The targets behind one address; a name that begins with `_` or `dnssrv+` stands for the hosts and ports of its
- * SRV records. Throws {@link OperatorError} if there are none.
+ * Resolves one address to its targets. A name that starts with `_` or `dnssrv+` is resolved through
+ * SRV records. Throws {@link OperatorError} if resolution fails.
  */
 export function resolveTarget(text: string, defaultPort: number): Promise<Address[]> {
   return introduce(`Failed to resolve ${text}`, async () => {
@@ -100,13 +105,16 @@ export function resolveTarget(text: string, defaultPort: number): Promise<Addres
   });
 }
 
-/** The name of which an address means the SRV records; undefined if it means a host. */
+/** Returns the SRV name in an address, or undefined if the address is a plain host. */
 function serviceIn(text: string): string | undefined {
   const [, marked, bare] = /^(?:dnssrv\+(.+)|(_[^/:]+))$/.exec(text) ?? [];
   return marked ?? bare;
 }
 
-/** Those of the first priority first; one that cannot be found does not hide the others. */
+/**
+ * Resolves an SRV name to targets in priority order. Hosts that fail to resolve are skipped unless
+ * all of them fail.
+ */
 async function resolveService(service: string): Promise<Address[]> {
   const records = await lookupService(service);
   const found = await Promise.allSettled(
@@ -121,7 +129,10 @@ async function resolveService(service: string): Promise<Address[]> {
   return targets;
 }
 
-/** Takes `[name/]host[:port]` apart. The name is not needed; unlike in `-bind`, an IPv6 address needs no brackets. */
+/**
+ * Parses `[name/]host[:port]` and discards the name. Unlike in `-bind`, an IPv6 address does not
+ * need brackets.
+ */
 export function parseTarget(text: string, defaultPort: number) {
   if (seedCommand(text) !== undefined) {
     throw new OperatorError("only the agent's own -retry-join may be a command");
@@ -129,7 +140,7 @@ export function parseTarget(text: string, defaultPort: number) {
   const slash = text.indexOf("/");
   if (slash === 0) throw new OperatorError("empty node name provided");
   const rest = text.slice(slash + 1);
-  // Node.js needs 5 ms to get its pattern for IPv6 ready, which `host:port` is not worth.
+  // Count the colons first, because the first IPv6 check costs Node.js 5 ms to compile its regex.
   const isIpv6 = rest.split(":").length > 2 && isIP(rest) === 6;
   const { host, port = defaultPort } = splitHostPort(isIpv6 ? `[${rest}]` : rest);
   if (host === "") throw new OperatorError("empty host name provided");
@@ -137,14 +148,14 @@ export function parseTarget(text: string, defaultPort: number) {
 }
 
 /**
- * A line for each of `seeds` that can only be this agent itself: several run on one machine, and the port of
- * the other one was left out.
+ * Returns a warning for each seed that can only be this agent itself. This happens when several
+ * agents share a host and the seed's port was omitted.
  */
 export function ownSeeds(seeds: readonly string[], { ip, port }: Address): string[] {
   if (port === usualPort || port === 0) return [];
   return seeds.flatMap((text) => {
     const host = text.slice(text.indexOf("/") + 1);
-    // Undefined also of what has a port.
+    // Parsing also fails for a seed with an explicit port, which needs no warning.
     const found = parseIp(host === "localhost" ? "127.0.0.1" : host);
     if (found === undefined || !(isLoopback(found) || sameIp(found, ip))) return [];
     const meant = formatHostPort(host, usualPort);
@@ -154,7 +165,9 @@ export function ownSeeds(seeds: readonly string[], { ip, port }: Address): strin
   });
 }
 
-/** The shell command of an entry of `-retry-join` that is one; it prints addresses. */
+/**
+ * Returns the shell command of an `exec=` entry in `-retry-join`, or undefined for other entries.
+ */
 export function seedCommand(entry: string): string | undefined {
   return /^exec=(.*)$/s.exec(entry)?.[1];
 }

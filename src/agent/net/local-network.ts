@@ -23,8 +23,8 @@ export interface LocalNetworkParts {
 }
 
 /**
- * With `discover` the agent finds other members by multicast, and they find it. Nothing of that is loaded without
- * the setting.
+ * Discovers other members and announces this one over mDNS. The mDNS code is loaded only if
+ * `discover` is set.
  */
 export class LocalNetwork implements AgentPart {
   readonly #parts: LocalNetworkParts;
@@ -35,7 +35,10 @@ export class LocalNetwork implements AgentPart {
     this.#parts = parts;
   }
 
-  /** Asks the network in which the agent is by then; undefined without `discover`. */
+  /**
+   * A function that queries the agent's current network for members, or undefined if discovery is
+   * not running.
+   */
   get find(): FindMembers | undefined {
     return this.#discovery && (async () => (await this.#discovery?.find()) ?? []);
   }
@@ -61,7 +64,10 @@ export class LocalNetwork implements AgentPart {
     else this.#discovery = discovery;
   }
 
-  /** The agent has another address: it announces that one from now on, in the network of that address. */
+  /**
+   * Restarts discovery after the agent's address has changed, so that the new address is announced
+   * on its network.
+   */
   move(): void {
     if (this.#discovery === undefined) return;
     this.#discovery.close();
@@ -74,7 +80,8 @@ export class LocalNetwork implements AgentPart {
   leaving(): void {
     this.#hasLeft = true;
     this.#discovery?.close();
-    // The member looks for seeds until its application has ended, and a question opens sockets.
+    // Seed discovery continues until the application has exited, and another query would open new
+    // sockets.
     this.#discovery = undefined;
   }
 }

@@ -9,14 +9,17 @@ import { OperatorError, reasonOf } from "../../base/errors.js";
 import { systemCode } from "../../base/system-texts.js";
 import { type Bytes, longestTimer, type Millis } from "../../base/units.js";
 
-/** Name servers that are silent for longer may be so for very long. */
+/**
+ * A name server that does not respond within this time may block the system resolver for much
+ * longer.
+ */
 const answerTime: Millis = 300;
 
 /**
- * Every address of a host name, in the order of the system's resolver, which also reads
- * `/etc/hosts` and asks again over TCP when a list is long. Throws {@link OperatorError}.
+ * Resolves a host name to all its addresses with the system resolver, which also reads `/etc/hosts`
+ * and falls back to TCP for long responses. Throws {@link OperatorError}.
  *
- * It does not keep the process from ending; see {@link holdFor}.
+ * A pending lookup does not keep the process alive. See {@link keepAliveUntil}.
  */
 export async function lookupHost(host: string): Promise<readonly Bytes[]> {
   const isHere = !isNode(process.execPath) || (await isAnswered(host));
@@ -31,17 +34,17 @@ export async function lookupHost(host: string): Promise<readonly Bytes[]> {
   return ips;
 }
 
-/** One address of a host name: IPv4 if there is one, as Go chooses. */
+/** Resolves a host name to one address, preferring IPv4 as Go does. */
 export async function lookupOne(host: string): Promise<Bytes> {
   const ips = await lookupHost(host);
   return ips.find((ip) => ip.length === 4) ?? (ips[0] as Bytes);
 }
 
-/** How long name servers may take for SRV records, each of them, and how often they are asked. */
+/** Timeout per name server for SRV lookups. */
 const serviceTime: Millis = 2_000;
 const serviceTries = 2;
 
-/** Hosts and ports of a service by its SRV records, the first priority first. Throws {@link OperatorError}. */
+/** Returns a service's SRV records in priority order. Throws {@link OperatorError}. */
 export async function lookupService(service: string): Promise<readonly SrvRecord[]> {
   const resolver = new Resolver({ timeout: serviceTime, tries: serviceTries });
   try {
@@ -53,13 +56,16 @@ export async function lookupService(service: string): Promise<readonly SrvRecord
   }
 }
 
-/** Resolves as `work`, until when the process goes on: before an agent listens nothing else may hold it. */
+/**
+ * Keeps the event loop alive until `promise` settles. Before the agent listens, there may be no
+ * other active handle.
+ */
 export async function holdFor<Result>(work: Promise<Result>): Promise<Result> {
   const hold = setInterval(() => {}, longestTimer);
   return await work.finally(() => clearInterval(hold));
 }
 
-/** Whether a name server says anything, be it that there is no such host. */
+/** Whether a name server responds in time. An NXDOMAIN response also counts. */
 async function isAnswered(host: string): Promise<boolean> {
   const resolver = new Resolver({ timeout: answerTime, tries: 1 });
   const timer = setTimeout(() => resolver.cancel(), answerTime);
@@ -87,7 +93,7 @@ function lookupReason(code: string): string {
   return code === "EAI_AGAIN" ? "temporary failure in name resolution" : code;
 }
 
-/** {@link lookupHost} as the sockets of TCP take it. */
+/** Adapts {@link lookupHost} to the `lookup` option of `net.connect`. */
 export const socketLookup: LookupFunction = (host, { all }, done) => {
   lookupHost(host).then(
     (ips) => {
@@ -101,12 +107,15 @@ export const socketLookup: LookupFunction = (host, { all }, done) => {
 };
 
 interface FoundHost {
-  /** Of the resolver's error; undefined if there is none. */
+  /** The resolver's error code, or undefined on success. */
   readonly code: string | undefined;
   readonly addresses: readonly { readonly address: string }[];
 }
 
-/** What the process runs: it ends with the agent, whatever it waits for. */
+/**
+ * Source of the lookup child process. It kills itself when the agent disconnects, even during a
+ * lookup.
+ */
 const program = `const { lookup } = require("node:dns");
 process.on("disconnect", () => process.kill(process.pid, "SIGKILL"));
 process.on("message", (host) =>
@@ -114,22 +123,22 @@ process.on("message", (host) =>
     process.send({ host, code: error?.code, addresses })));`;
 
 /**
- * Whether `path` is Node.js, which runs what it is told to. A program that was made one file with Node.js, as
- * others make theirs with gossipd in it, would only start itself again.
+ * Whether `path` is a plain Node.js binary that can run `-e` scripts. A single executable
+ * application that embeds gossipd would start itself again instead.
  */
 export function isNode(path: string): boolean {
   return /^node(js)?[-\d.]*$/.test(basename(path));
 }
 
 /**
- * Asks the system's resolver in a process of its own.
+ * Runs `getaddrinfo` in a child process.
  *
- * It cannot be interrupted, and waits for silent name servers for up to a minute. In the agent's process it
- * would keep one of Node's few threads from others' files, and the agent from ending, for that long.
+ * The call cannot be cancelled and can block for up to a minute on an unresponsive name server. In
+ * the agent's process it would occupy a libuv threadpool thread and delay exit for that long.
  */
 export class LookupProcess {
   #process: ChildProcess | undefined;
-  /** By host: all that ask for one meanwhile get the same answer. */
+  /** Pending lookups by host name. Concurrent lookups of the same host share one request. */
   readonly #waiting = new Map<string, ReturnType<typeof deferred<FoundHost>>>();
 
   async lookUp(host: string): Promise<FoundHost> {
@@ -138,14 +147,15 @@ export class LookupProcess {
     const answer = deferred<FoundHost>();
     this.#waiting.set(host, answer);
     this.#process ??= this.#start();
-    // One that could not be started, for want of file descriptors, has no channel, and ends at once.
+    // If the spawn failed for lack of file descriptors, there is no IPC channel and the error
+    // handler settles the lookup.
     if (this.#process.connected) this.#process.send(host, () => {});
     return await answer.promise;
   }
 
   #start(): ChildProcess {
     const child = spawn(process.execPath, ["-e", program], {
-      // They may name modules that belong to the whole program.
+      // Clear NODE_OPTIONS, which may preload modules meant for the main program.
       env: { ...process.env, NODE_OPTIONS: "" },
       stdio: ["ignore", "ignore", "ignore", "ipc"],
     });
@@ -164,7 +174,7 @@ export class LookupProcess {
       this.#process = undefined;
       child.disconnect();
     });
-    // Neither it nor its answer is a reason to live on.
+    // Neither the child nor its IPC channel should keep the agent alive.
     child.unref();
     child.channel?.unref();
     return child;

@@ -4,23 +4,26 @@ import type { Bytes } from "../../base/units.js";
 import type { DnsQuestion } from "../../dns/read-message.js";
 import type { DnsRecord } from "../../dns/records.js";
 
-/** What one packet may say at most of members: a thousand do not fit. */
+/** Maximum number of peers accepted from one packet. */
 const maxPeersPerPacket = 64;
 
-/** How long others may remember an answer, in seconds, as with Serf. */
+/** Record TTL in seconds, the same as in Serf. */
 const ttl = 120;
 
-/** A label of a name has no more. */
+/** Maximum length of a DNS label. */
 const maxLabelBytes = 63;
 
-/** A name has no more, and what a node name may take of it. */
+/** Maximum length of a DNS name, of which the node name may use `maxInstanceBytes`. */
 const maxNameBytes = 253;
 const maxInstanceBytes = 128;
 
-/** Where all services of a link are listed (RFC 6763 section 9). */
+/** The DNS-SD service enumeration name (RFC 6763 section 9). */
 const catalogue = "_services._dns-sd._udp.local";
 
-/** Under what name the members of a cluster look for each other. Throws {@link OperatorError}. */
+/**
+ * Returns the mDNS service name for a cluster. Throws {@link OperatorError} if it is not a valid
+ * DNS name.
+ */
 export function serviceName(cluster: string): string {
   const name = `_serf_${cluster}._tcp.local`;
   const fits = (label: string): boolean =>
@@ -39,7 +42,10 @@ export interface Announcement {
   readonly advertised: Address;
 }
 
-/** What a member says of itself when it is asked: the records of Serf; none if the question is not for it. */
+/**
+ * Creates a function that returns this member's records for an mDNS question, or none if the
+ * question is unrelated. The records are the same as Serf's.
+ */
 export function answersOf({ advertised, cluster, hostName, nodeName }: Announcement) {
   const service = serviceName(cluster);
   const name = `${instanceLabels(nodeName)}.${service}`;
@@ -67,7 +73,7 @@ export function answersOf({ advertised, cluster, hostName, nodeName }: Announcem
   };
 }
 
-/** Where the members of a service are, as one packet says. */
+/** Extracts the peer addresses for a service from the records of one packet. */
 export function peersIn(records: readonly DnsRecord[], service: string): Address[] {
   const suffix = `.${comparable(service)}`;
   const hosts = new Map<string, Bytes>();
@@ -84,8 +90,9 @@ export function peersIn(records: readonly DnsRecord[], service: string): Address
 }
 
 /**
- * A node name in front of the service, a label for each part between dots, as Serf has it: RFC 6763
- * wants one label, but members look at neither. What is no label or too much is left out.
+ * Converts a node name to the instance part of the DNS name, with one label per dot-separated part
+ * as in Serf. RFC 6763 requires a single label, but peers ignore this name. Empty labels are
+ * dropped and long names are truncated.
  */
 function instanceLabels(nodeName: string): string {
   let left = maxInstanceBytes;
@@ -97,13 +104,13 @@ function instanceLabels(nodeName: string): string {
   return labels.length === 0 ? "_" : labels.join(".");
 }
 
-/** The beginning of a text, whole characters only. */
+/** Truncates a string to `maxBytes` of UTF-8 at a character boundary. */
 function leadingBytes(text: string, maxBytes: number): string {
   const room = new Uint8Array(Math.max(0, maxBytes));
   return text.slice(0, new TextEncoder().encodeInto(text, room).read);
 }
 
-/** Names do not differ by case. */
+/** Normalizes a DNS name for case-insensitive comparison. */
 function comparable(name: string): string {
   return name.toLowerCase().replace(/\.$/, "");
 }

@@ -15,34 +15,40 @@ import { systemReason } from "../../system/system-errors.js";
 import type { FindMembers } from "./join-targets.js";
 import { type Announcement, answersOf, peersIn, serviceName } from "./mdns-records.js";
 
-/** How long answers are waited for; those that come later count the next time. */
+/** How long to wait for responses. Later responses are included in the next poll. */
 const answerTime: Millis = 200;
 
-/** Members that are found at once at most: gossip brings the others. */
+/** Maximum number of peers collected per poll. The rest are learned through gossip. */
 const maxFound = 1_024;
 
 const port = 5_353;
 
-/** Longer ones are not allowed (RFC 6762 section 17). */
+/** Maximum mDNS packet size (RFC 6762 section 17). */
 const maxPacketBytes = 9_000;
 
-/** How often interfaces are looked for that came after the start. */
+/** Interval for checking for network interfaces that appeared after startup. */
 const interfacesInterval: Millis = seconds(5);
 
-/** One way into the local network: all interfaces for IPv4, or one for either. */
+/** A multicast group and the interface to use for it: one interface, or all interfaces for IPv4. */
 interface Way {
   readonly type: "udp4" | "udp6";
   readonly group: string;
-  /** As Node's multicast functions take it; undefined if the system is to choose. */
+  /**
+   * The interface in the form that the `dgram` multicast methods take, or undefined to let the OS
+   * choose.
+   */
   readonly interface: string | undefined;
 }
 
 interface DiscoveryOptions extends Announcement {
-  /** Of the component `agent.mdns`. */
+  /** Logger for the `agent.mdns` component. */
   readonly log: Log;
-  /** Empty for all interfaces. */
+  /** The interface name, or an empty string for all interfaces. */
   readonly interface: string;
-  /** Whether others are asked over it; their own questions are answered over both. */
+  /**
+   * Whether to send queries over IPv4. Incoming queries are always answered over both IPv4 and
+   * IPv6.
+   */
   readonly ipv4: boolean;
   readonly ipv6: boolean;
 }
@@ -51,12 +57,18 @@ type MdnsAnswers = ReturnType<typeof answersOf>;
 
 type TakeRecords = (records: readonly DnsRecord[]) => void;
 
-/** Asks for `service`, and hands over what is answered until the next question. Rejects if it could ask nowhere. */
+/**
+ * Queries for `service` and passes responses to `onRecords` until the next query. Rejects if the
+ * query could not be sent on any interface.
+ */
 type Ask = (service: string, take: TakeRecords) => Promise<void>;
 
 export type Discovery = Awaited<ReturnType<typeof discover>>;
 
-/** Finds the members of a cluster by multicast DNS, and is found by them. Throws {@link OperatorError}. */
+/**
+ * Starts answering mDNS queries and returns a function that discovers the cluster's members. Throws
+ * {@link OperatorError}.
+ */
 export async function discover(options: DiscoveryOptions) {
   const { ipv4, ipv6, log } = options;
   const responders = await openResponders(options);
@@ -65,7 +77,8 @@ export async function discover(options: DiscoveryOptions) {
     for (const socket of askers.splice(0)) socket.close();
     if (!ipv4 && !ipv6) throw new OperatorError("both IPv4 and IPv6 are disabled for mDNS");
     const asked = waysOf(options).map(async (way) => {
-      // A port of its own, as in Serf: answers come to the agent, and not to other programs that share mDNS's port.
+      // Query from an ephemeral port, as Serf does, so that responses go to the agent and not to
+      // other programs that share port 5353.
       const socket = createSocket(way.type);
       askers.push(socket);
       socket.on("message", (packet) => {
@@ -87,13 +100,16 @@ export async function discover(options: DiscoveryOptions) {
   return { find: finder(options, ask), close };
 }
 
-/** Serf tries an address that it found once and never again. Here it is a seed as any other. */
+/**
+ * Creates the function that polls for members. Serf tries each discovered address only once,
+ * whereas gossipd treats it like any other seed.
+ */
 export function finder({ advertised, cluster }: Announcement, ask: Ask): FindMembers {
   const service = serviceName(cluster);
   const found = new Map<string, Address>();
   const take: TakeRecords = (records) => {
     for (const address of peersIn(records, service)) {
-      // The agent hears itself as well, which tells nothing of the others.
+      // Ignore the agent's own response.
       if (sameAddress(address, advertised) || found.size >= maxFound) continue;
       found.set(formatAddress(address), address);
     }
@@ -121,7 +137,10 @@ async function askOn(socket: Socket, way: Way, service: string, log: Log): Promi
   });
 }
 
-/** One for each way that there is now. Throws {@link OperatorError} if there is none. */
+/**
+ * Opens a responder socket for each available link. Throws {@link OperatorError} if none can be
+ * opened.
+ */
 async function openResponders(options: DiscoveryOptions): Promise<Socket[]> {
   const answers = answersOf(options);
   const responders: Socket[] = [];
@@ -142,7 +161,8 @@ async function openResponders(options: DiscoveryOptions): Promise<Socket[]> {
 
 async function respond(way: Way, answers: MdnsAnswers, log: Log): Promise<Socket> {
   const socket = createSocket({ type: way.type, reuseAddr: true });
-  // Bound to the group alone, no host outside the link can ask; Windows cannot do that.
+  // Bind to the group address so that hosts outside the link cannot query us. Windows does not
+  // support this.
   socket.bind(port, platform() === "win32" ? way.interface : boundGroup(way));
   try {
     await once(socket, "listening");
@@ -160,7 +180,7 @@ async function respond(way: Way, answers: MdnsAnswers, log: Log): Promise<Socket
   return socket;
 }
 
-/** Joins the group on all interfaces that are meant, also those that come later. */
+/** Joins the multicast group on all selected interfaces, including those that appear later. */
 function joinGroup(socket: Socket, way: Way, log: Log): void {
   const joined = new Set<string>();
   const join = (): void => {
@@ -181,7 +201,7 @@ function joinGroup(socket: Socket, way: Way, log: Log): void {
   prepareToSend(socket, way, log);
 }
 
-/** For a socket that is bound, and is to send to the group. */
+/** Configures a bound socket for sending to the multicast group. */
 function prepareToSend(socket: Socket, way: Way, log: Log): void {
   socket.on("error", (error) => noteTrouble(log, error));
   socket.setMulticastTTL(255);
@@ -192,14 +212,18 @@ function noteTrouble(log: Log, error: unknown): void {
   log.debug({ reason: systemReason(error) }, "mdns socket has trouble");
 }
 
-/** undefined: it asks nothing that the agent knows, or from port 0, to which Node.js refuses to send. */
+/**
+ * Builds the response to a query. Returns undefined if no record matches or the source port is 0,
+ * to which Node.js cannot send.
+ */
 function answerTo(packet: Buffer, from: RemoteInfo, answers: MdnsAnswers): Buffer | undefined {
   const header = from.port === 0 ? undefined : readHeader(packet);
   if (header === undefined || header.isResponse || header.opcode !== 0) return undefined;
   const message = readMessage(packet);
   const records = new Set(message?.questions.flatMap(answers));
   if (message === undefined || records.size === 0) return undefined;
-  // A client that asks from another port does not know of multicast: it wants its question back (RFC 6762, 6.7).
+  // A query from another port is a legacy unicast query, whose response must repeat the ID and
+  // question (RFC 6762 section 6.7).
   const isPlain = from.port !== port;
   return writeMessage({
     id: isPlain ? header.id : 0,
@@ -229,7 +253,7 @@ function waysOf({ interface: name, ipv4, ipv6 }: DiscoveryOptions): Way[] {
   return ways;
 }
 
-/** One address of each interface: it can join a group only once. */
+/** Returns one IPv4 address per interface, because an interface can join a group only once. */
 function firstIpv4s(): string[] {
   return Object.values(networkInterfaces()).flatMap((all) => all?.find(isIpv4)?.address ?? []);
 }
@@ -238,7 +262,7 @@ function isIpv4({ family }: { readonly family: string }): boolean {
   return family === "IPv4";
 }
 
-/** The group with its interface, as bind takes it. */
+/** Returns the group address to bind to, with the zone ID for IPv6. */
 function boundGroup({ group, interface: address, type }: Way): string {
   return type === "udp4" ? group : `${group}${address?.slice(2) ?? ""}`;
 }

@@ -9,13 +9,19 @@ import { schedule } from "../../system/timers.js";
 import { addressToAdvertise, usableAddress } from "./interfaces.js";
 import { type RouteFinder, sourceTowards, systemRoutes } from "./route.js";
 
-/** How often the host's addresses are read: soon enough that no member has given this one up before. */
+/**
+ * Interval for polling the host's addresses. It is short enough to notice a change before peers
+ * declare this member dead.
+ */
 const interval: Millis = seconds(1);
 
-/** Every so many looks an address that the host still has is chosen anew, while no other member is there. */
+/**
+ * While no peer is alive, the advertise address is re-evaluated after this many polls even if the
+ * host still has it.
+ */
 const looksAlone = 10;
 
-/** How long the names of seeds may take. */
+/** Timeout for resolving seed names. */
 const lookUpTime: Millis = seconds(1);
 
 /** Determines whether the agent follows a change of the host's address. */
@@ -29,31 +35,32 @@ interface AddressPolicy {
 export interface OwnAddressParts {
   readonly log: Log;
   readonly plan: AddressPolicy;
-  /** Where the agent listens at first. */
+  /** The initial bind address. */
   readonly bound: Address;
   readonly serf: Pick<Serf, "local" | "members">;
   readonly chronicle: Pick<Chronicle, "note">;
   readonly seeds: readonly string[];
-  /** Tells the cluster that the agent is reached there. */
+  /** Advertises a new address to the cluster. */
   readonly move: (address: Address) => void;
-  /** Listens there and nowhere else. Rejects with {@link OperatorError} if that is not possible. */
+  /** Rebinds the gossip sockets to `address`. Rejects with {@link OperatorError} on failure. */
   readonly listen: (address: Address) => Promise<void>;
   readonly routes?: RouteFinder;
   readonly schedule?: typeof schedule;
 }
 
 /**
- * Where the agent is reached. An address that it chose itself follows that of the host, which changes by DHCP
- * or when a container changes its network; one that the operator gave stays, and its loss is told.
+ * Tracks the agent's bind and advertise addresses when the host's address changes, for example
+ * through DHCP or a container network change. An automatically chosen address follows the host. An
+ * explicitly configured address is kept, and its loss is logged.
  */
 export class OwnAddress {
   readonly #parts: Required<OwnAddressParts>;
   #bound: Address;
   #looks = 0;
-  /** Whether the host had the address at the last look; behind address translation it never has. */
+  /** Whether the host had the advertised address at the last poll. Behind NAT it never does. */
   #wasThere = false;
   #successor: Address | undefined;
-  /** Ends the wait for the next look; undefined unless the host is looked at. */
+  /** Cancels the next poll. Undefined while the monitor is stopped. */
   #cancel: (() => void) | undefined;
 
   constructor(parts: OwnAddressParts) {
@@ -61,22 +68,25 @@ export class OwnAddress {
     this.#bound = parts.bound;
   }
 
-  /** Where the agent listens. */
+  /** The current bind address. */
   get bound(): Address {
     return this.#bound;
   }
 
-  /** Where others are told to reach the agent. */
+  /** The address currently advertised to peers. */
   get advertised(): Address {
     return this.#parts.serf.local.address;
   }
 
-  /** What the host has in place of an address that the operator gave; undefined while it has that. */
+  /**
+   * The host's new address after it lost an explicitly configured one. Undefined while the host has
+   * the configured address.
+   */
   get successor(): Address | undefined {
     return this.#successor;
   }
 
-  /** Begins to look whether the host has the address. */
+  /** Starts polling the host's addresses. */
   begin(): void {
     this.#wasThere = this.#has(this.advertised.ip);
     this.#wait();
@@ -99,7 +109,7 @@ export class OwnAddress {
       else if (plan.choosesAddress) await this.#followHost();
       else await this.#tellOfLoss();
     } catch (thrown) {
-      // As between the loss of one address and the other.
+      // This is expected between losing the old address and getting a new one.
       log.debug({ reason: asFault(thrown).message }, "this host has no other address yet");
     }
     if (this.#cancel !== undefined) this.#wait();
@@ -121,7 +131,7 @@ export class OwnAddress {
     const isDue = this.#looks % looksAlone === 0 && isAlone();
     if (this.#has(ip) && !isDue) return;
     const chosen = await this.#choose();
-    // As every address that is chosen, see advertisedAddress.
+    // Automatically chosen addresses use the 16-byte form. See `resolveAdvertisedAddress`.
     if (chosen !== undefined && !sameIp(chosen, ip)) this.#move(mapped(chosen));
   }
 
@@ -132,7 +142,7 @@ export class OwnAddress {
     const isLost = this.#wasThere && !isThere;
     if (isThere) this.#successor = undefined;
     const other = isLost ? await this.#choose() : undefined;
-    // An address whose link is down is none that the system lists, but still the way to the others.
+    // An address on a link that is down is not listed, but the route to the peers may still use it.
     if (isLost && (other === undefined || sameIp(other, ip))) return;
     this.#wasThere = isThere;
     if (other === undefined) return;
@@ -145,7 +155,10 @@ export class OwnAddress {
     chronicle.note({ kind: "strayed", node: serf.local.name, held, seen });
   }
 
-  /** On the way to the others; without members and seeds, any that others may reach. */
+  /**
+   * Chooses the source address of the route to the peers or seeds. If there are neither, chooses
+   * any routable address.
+   */
   async #choose(): Promise<Bytes | undefined> {
     const { routes, seeds } = this.#parts;
     const others = this.#others().map(({ address }) => address);
@@ -155,7 +168,7 @@ export class OwnAddress {
   }
 
   #move(ip: Bytes): void {
-    // It was stopped meanwhile.
+    // The monitor was stopped while the poll was in progress.
     if (this.#cancel === undefined) return;
     const { log, move } = this.#parts;
     const address = { ip, port: this.advertised.port };

@@ -10,13 +10,19 @@ import type { AgentPart } from "../part.js";
 import { ownAddresses } from "./interfaces.js";
 import type { ProbedPath } from "./reach-probe.js";
 
-/** The agent looks closer after so many probes in a row that TCP alone answered: one may be a lost datagram. */
+/**
+ * Number of consecutive TCP-only probe successes that triggers a diagnosis. A single one may just
+ * be packet loss.
+ */
 const enough = 2;
 
-/** Members in trouble that are counted at a time. */
+/** Maximum number of members whose TCP-only probes are tracked at a time. */
 const maxCounted = 64;
 
-/** The agent gives up after so many members: a look at one may show nothing, and the next one the fault. */
+/**
+ * Maximum number of diagnoses. Several are allowed because one member may be inconclusive while the
+ * next reveals the problem.
+ */
 const maxLooks = 8;
 
 interface PathContext {
@@ -26,24 +32,25 @@ interface PathContext {
   readonly files: { readonly keyring: Keyring | undefined };
 }
 
-/** Probes of a member that TCP alone has answered, with no other answer since the first of them. */
+/** A run of consecutive probes of one member that succeeded only through the TCP fallback. */
 interface Trouble {
   readonly since: WallTime;
   count: number;
-  /** Its own datagrams came meanwhile. */
+  /** Whether any UDP packet from the member arrived during the streak. */
   heard: boolean;
 }
 
 /**
- * Says once, in clear words, that the others do not reach the agent at its advertised address: behind address
- * translation, in another network than theirs, or where UDP is let through in one direction or in none.
+ * Creates a component that logs one warning if peers cannot reach the agent at its advertised
+ * address. Typical causes are NAT, advertising an address on the wrong network, and a firewall that
+ * blocks UDP in one or both directions.
  *
- * The failure detector finds that out by itself: its pings say where the answer is to go, and a member that
- * then answers over TCP alone is looked at closer. So an agent that is well sends nothing for this.
+ * Pings carry the advertised address as the reply address, so these problems show up as probes that
+ * succeed only over TCP. Only then is the path probed, so a healthy agent sends no extra traffic.
  */
 export function pathCheck(context: PathContext, probe = probeLate): AgentPart {
   const { chronicle, files, log, serf } = context;
-  /** By the member; at most {@link maxCounted}. */
+  /** Streaks by member name. Holds at most {@link maxTrackedMembers} entries. */
   const troubles = new Map<string, Trouble>();
   let looks = 0;
   let isLooking = false;
@@ -84,7 +91,7 @@ export function pathCheck(context: PathContext, probe = probeLate): AgentPart {
       stop();
       log.warn(fault.fields, fault.message);
     } catch (thrown) {
-      // An upgrade may have replaced the file that has the probe.
+      // The lazy import can fail if an upgrade has replaced the program's files.
       log.debug({ reason: reasonOf(thrown) }, "the way to a member was not looked at");
     } finally {
       isLooking = false;
@@ -92,24 +99,27 @@ export function pathCheck(context: PathContext, probe = probeLate): AgentPart {
   }
 }
 
-/** Loads the code for a probe with the first one. */
+/** Probes the network path to `address`, loading the probe module on first use. */
 export async function probeLate(address: Address, keyring: Keyring | undefined) {
   const { probePath, probeTimeout } = await lateModule(() => import("./reach-probe.js"));
   return await probePath({ address, keyring, timeout: probeTimeout });
 }
 
-/** What was found out about the way between the agent and a member that answers over TCP alone. */
+/** The results of probing the path to a member that only acks over TCP. */
 export interface PathFindings extends ProbedPath {
   readonly member: string;
-  /** What the others are told. */
+  /** The local node's advertised address. */
   readonly advertised: Address;
-  /** All addresses of this host. */
+  /** All IP addresses of this host. */
   readonly own: readonly Bytes[];
-  /** Its own datagrams arrive here. */
+  /** Whether UDP packets from the member arrive at this node. */
   readonly heard: boolean;
 }
 
-/** The likely fault and its remedy as a record for the log; undefined if the findings show none. */
+/**
+ * Returns a log record with the likely cause and its fix, or undefined if the findings show no
+ * problem.
+ */
 export function pathFault(findings: PathFindings): { message: string; fields: Fields } | undefined {
   const { heard, member, reach } = findings;
   const advertised = formatAddress(findings.advertised);
@@ -121,7 +131,8 @@ export function pathFault(findings: PathFindings): { message: string; fields: Fi
     return { fields, message: isOwn ? otherAddress : translated };
   }
   if (reach.udp === "answers") {
-    // Its answers to another port arrive: what is sent to the advertised address does not.
+    // UDP replies reach the probe's ephemeral port, so the problem is specific to the advertised
+    // address.
     return heard ? undefined : { fields: { member, advertised }, message: notReached };
   }
   const port = String(findings.advertised.port);

@@ -13,36 +13,39 @@ import { nonce } from "./entropy.js";
 
 export interface ReachProbe {
   readonly address: Address;
-  /** undefined: without encryption. */
+  /** The keyring, or undefined if encryption is disabled. */
   readonly keyring: Keyring | undefined;
-  /** For each of both ways, which are tried at the same time. */
+  /** Timeout for each of the TCP and UDP pings, which run concurrently. */
   readonly timeout: Millis;
 }
 
-/** How long a ping may take while an operator waits for the result. */
+/** Ping timeout, kept short because an operator is waiting for the result. */
 export const probeTimeout: Millis = 900;
 
-/** Datagrams are lost now and then: so many are sent, evenly over the time. */
+/** Number of UDP pings, spread evenly over the timeout to tolerate packet loss. */
 const datagrams = 3;
 
 const label = "";
 
-/** What a probe found. */
+/** The result of probing the path to a member. */
 export interface ProbedPath {
   readonly reach: Reach;
-  /** The address that the member which answered sees this agent at; undefined: it did not say, like Serf's agents. */
+  /**
+   * Our IP address as seen by the member. Undefined if the member did not report it, as Serf agents
+   * do not.
+   */
   readonly seenAs: Bytes | undefined;
 }
 
 /**
- * Pings the member that listens for gossip at an address, over TCP and over UDP, from sockets of their own: so it
- * tells what another host finds there. Any agent of Serf's answers as well.
+ * Pings a gossip address over TCP and UDP from fresh sockets, to test whether it is reachable from
+ * this host. Serf agents also respond to these pings.
  */
 export async function probeReach(probe: ReachProbe): Promise<Reach> {
   return (await probePath(probe)).reach;
 }
 
-/** As {@link probeReach}, and where that member sees the agent. */
+/** Like {@link probeReach}, but also returns our IP address as seen by the member. */
 export async function probePath(probe: ReachProbe): Promise<ProbedPath> {
   const [{ tcp, seenAs }, udp] = await Promise.all([pingOverTcp(probe), pingOverUdp(probe)]);
   return { reach: { address: formatAddress(probe.address), tcp, udp }, seenAs };
@@ -81,13 +84,13 @@ function pingOverTcp({ address, keyring, timeout }: ReachProbe): Promise<TcpAnsw
   });
 }
 
-/** The answer may come from any process. */
+/** Parses the IP address in an ack payload. The payload is untrusted, so its length is checked. */
 function addressIn(payload: Bytes | undefined): Bytes | undefined {
   if (payload?.length !== 4 && payload?.length !== 16) return undefined;
   return unmapped(Uint8Array.from(payload));
 }
 
-/** By a socket that is connected, so that the system tells when the host refuses. */
+/** Pings over a connected UDP socket, so that the OS reports ICMP port unreachable as an error. */
 function pingOverUdp({ address, keyring, timeout }: ReachProbe): Promise<Reached> {
   return new Promise((resolve) => {
     const ip = unmapped(address.ip);
@@ -114,7 +117,7 @@ function pingOverUdp({ address, keyring, timeout }: ReachProbe): Promise<Reached
     });
     socket.connect(address.port, formatIp(ip), (error?: Error) => {
       if (error !== undefined) {
-        // Nothing can be sent by a socket that is not connected.
+        // The socket cannot send if `connect` failed.
         end(reachedBy(error));
         return;
       }
@@ -135,7 +138,10 @@ function confirms(packet: Bytes, seq: number, keyring: Keyring | undefined): boo
   }
 }
 
-/** To the member that listens there: the ping names none, and the answer goes to where it came from. */
+/**
+ * Creates a ping that any node accepts. It has no target name and no source address, so the ack
+ * goes to the sending socket.
+ */
 function ping(): Ping {
   const nowhere = { sourceIp: new Uint8Array(0), sourcePort: 0, sourceNode: "" };
   return { kind: "ping", seq: Math.floor(Math.random() * 2 ** 31), node: "", ...nowhere };

@@ -8,27 +8,31 @@ import { ownAddresses } from "./interfaces.js";
 import { isRouted } from "./ip-ranges.js";
 import { resolveTargets } from "./join-targets.js";
 
-/** How long names are looked up again that are not known yet, as those of containers that start with the agent's. */
+/**
+ * How long to retry seed names that do not resolve yet, such as those of containers that start
+ * together with the agent.
+ */
 const patience: Millis = seconds(3);
 
-/** Between two lookups. */
+/** Delay between lookup attempts. */
 const pause: Millis = 200;
 
-/** How long a seed may take to accept a connection. */
+/** Timeout for connecting to a seed. */
 const answerTime: Millis = seconds(1);
 
-/** So many addresses of seeds are looked at. */
+/** Maximum number of seed addresses to consider. */
 const maxTargets = 16;
 
-/** What is asked of the network; tests have one of their own. */
+/** The network operations needed to choose a source address. Tests inject a fake. */
 export type RouteFinder = typeof systemRoutes;
 
 /**
- * Of several addresses of this host the one that the seeds see: it belongs to the network in which they
- * are, and so the others reach the agent there. Undefined if there is nothing to choose, or nothing to go by.
+ * On a multi-homed host, returns the source address of the route to the seeds, which is where peers
+ * can reach the agent. Returns undefined if the host has only one routable address or there is no
+ * route.
  *
- * The system's routes tell, without a packet. Only if the ways to the seeds begin at different addresses it
- * counts which seed answers.
+ * This only consults the routing table. Seeds are contacted only if their routes have different
+ * source addresses.
  */
 export async function addressTowards(
   seeds: readonly string[],
@@ -39,7 +43,10 @@ export async function addressTowards(
   return await sourceTowards(await lookUpPatiently(seeds, finder, hasTwoOfAKind(usable)), finder);
 }
 
-/** The address of this host at which the ways to `targets` begin; undefined if there is none. */
+/**
+ * Returns the local source address of the routes to `targets`, or undefined if there is no route.
+ * If the routes differ, the first reachable target decides.
+ */
 export async function sourceTowards(
   targets: readonly Address[],
   finder: RouteFinder,
@@ -58,7 +65,10 @@ export async function sourceTowards(
   return first.source;
 }
 
-/** One of IPv4 and one of IPv6 usually belong to the same network: no start is delayed for their choice. */
+/**
+ * Whether the host has several addresses of one family. A single IPv4 and IPv6 pair usually belongs
+ * to one network, so startup is not delayed to choose between them.
+ */
 function hasTwoOfAKind(ips: readonly Bytes[]): boolean {
   const ipv4s = ips.filter(isIpv4).length;
   return ipv4s > 1 || ips.length - ipv4s > 1;
@@ -68,7 +78,10 @@ function isIpv4(ip: Bytes): boolean {
   return unmapped(ip).length === 4;
 }
 
-/** IPv4 first, as an address is chosen without seeds. With `again` until a name is known. */
+/**
+ * Resolves the seeds, with IPv4 addresses first. If `shouldRetry` is set, retries until a name
+ * resolves or the timeout expires.
+ */
 async function lookUpPatiently(
   seeds: readonly string[],
   { lookUp, now, wait }: RouteFinder,
@@ -88,12 +101,12 @@ export const systemRoutes = {
   now: (): Instant => performance.now(),
   wait: (time: Millis): Promise<void> => new Promise((resolve) => setTimeout(resolve, time)),
   own: ownAddresses,
-  /** The addresses behind the seeds as they are known now. */
+  /** Resolves the seeds once. Returns an empty list on timeout. */
   lookUp: async (seeds: readonly string[], time: Millis): Promise<readonly Address[]> => {
     const found = await inTime(time, resolveTargets(seeds, usualPort));
     return found?.targets ?? [];
   },
-  /** This host's address on the way there; undefined if there is no way. */
+  /** Returns the local source address of the route to `to`, or undefined if there is no route. */
   sourceFor: (to: Address): Promise<Bytes | undefined> =>
     new Promise((resolve) => {
       const socket = createSocket(isIpv4(to.ip) ? "udp4" : "udp6");
@@ -102,12 +115,12 @@ export const systemRoutes = {
         resolve(source);
       };
       socket.once("error", () => end(undefined));
-      // This sends nothing: the system only looks up the way.
+      // Connecting a UDP socket sends nothing. It only performs a route lookup.
       socket.connect(to.port || usualPort, formatIp(to.ip), (error?: Error) => {
         end(error === undefined ? parseIp(socket.address().address) : undefined);
       });
     }),
-  /** Whether a connection to that address is accepted. */
+  /** Whether the address accepts a TCP connection. */
   answers: async ({ ip, port }: Address, time: Millis): Promise<boolean> =>
     (await tryConnecting({ host: formatIp(ip), port }, time)) === undefined,
 };

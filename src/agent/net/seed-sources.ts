@@ -40,13 +40,13 @@ export interface SeedDeps {
 
 const commandTimeout: Millis = seconds(10);
 
-/** More than a thousand addresses; of a longer output the end counts. */
+/** Enough output for more than a thousand addresses. Only the tail of longer output is used. */
 const outputBytes = 64 * 1_024;
 const errorBytes = 1_024;
 
 /**
- * Has the member look for those that `retry_join`, `start_join` and `discover` lead to, and stay with them. It asks
- * all sources in the same way, first in quick succession and then ever more rarely ({@link SeedSource}).
+ * Starts joining, and later rejoining, the seeds from `retry_join`, `start_join` and `discover`.
+ * All sources are polled with the same backoff (see {@link SeedSource}).
  */
 export function seekSeeds(context: SeedDeps): void {
   const { address, driver, exit, live, log, network, noteContact, serf } = context;
@@ -69,7 +69,10 @@ export function seekSeeds(context: SeedDeps): void {
   driver.feed((at) => serf.joinSeeds(at, { ...plan, onContact: noteContact, onGiveUp }));
 }
 
-/** One entry of `-retry-join`, which may also be a command: clients that name addresses cannot have one run. */
+/**
+ * Resolves one `-retry-join` entry, which may be an `exec=` command. Commands are only accepted
+ * here, so that RPC clients cannot run them through `join`.
+ */
 export async function resolveRetry(text: string, defaultPort: number): Promise<Address[]> {
   const command = seedCommand(text);
   if (command === undefined) return await resolveTarget(text, defaultPort);
@@ -79,8 +82,9 @@ export async function resolveRetry(text: string, defaultPort: number): Promise<A
 }
 
 /**
- * The addresses that a shell command prints, with blanks between them, as programs for go-netaddrs do. It is ended
- * after ten seconds, with all that it started. Rejects with {@link OperatorError} if it fails.
+ * Runs a shell command that prints whitespace-separated addresses, as go-netaddrs executables do.
+ * Its process group is killed after ten seconds. Rejects with {@link OperatorError} if the command
+ * fails.
  */
 async function runSeedCommand(command: string): Promise<string[]> {
   const [output, errors] = [new OutputTail(outputBytes), new OutputTail(errorBytes)];

@@ -8,7 +8,7 @@ import { systemReason } from "../../system/system-errors.js";
 import { IpTexts } from "./ip-text.js";
 import { type BoundTo, listenFailure, type TcpLimits, TcpStreams } from "./tcp.js";
 
-/** How many free TCP ports are tried until one is free for UDP too. */
+/** Number of ephemeral TCP ports to try until one is also free for UDP. */
 const maxTries = 10;
 
 export interface Sockets {
@@ -17,8 +17,8 @@ export interface Sockets {
 }
 
 /**
- * Opens both gossip sockets on one port; port 0 means any that is free for both. Throws
- * {@link OperatorError}.
+ * Opens the TCP and UDP gossip sockets on the same port. Port 0 picks a port that is free for both.
+ * Throws {@link OperatorError}.
  */
 export async function openSockets(bind: Address, limits: TcpLimits, log: Log): Promise<Sockets> {
   for (let tries = 1; ; tries += 1) {
@@ -37,7 +37,10 @@ export async function closeSockets({ tcp, udp }: Sockets): Promise<void> {
   await Promise.all([udp.close(), tcp.stop()]);
 }
 
-/** A socket at the address `host`, which is only ever given addresses to send to. Rejects with the system's error. */
+/**
+ * Binds a UDP socket to the IP address `host`. DNS lookups are bypassed, so it can only send to IP
+ * addresses. Rejects with the system error.
+ */
 export async function bindUdp(host: string, port: number, options: Partial<SocketOptions> = {}) {
   const family = host.includes(":") ? 6 : 4;
   const socket = createSocket({
@@ -46,7 +49,8 @@ export async function bindUdp(host: string, port: number, options: Partial<Socke
     lookup: (address, _options, done) => done(null, address, family),
   });
   try {
-    // Without a lookup to wait for, `bind` tells at once how it went.
+    // Attach the listener first, because `bind` emits its result synchronously when the lookup is
+    // synchronous.
     const listening = once(socket, "listening");
     socket.bind({ address: host, port, exclusive: true });
     await listening;
@@ -57,10 +61,13 @@ export async function bindUdp(host: string, port: number, options: Partial<Socke
   }
 }
 
-/** What a burst of gossip may take before the agent gets to read it; the system may grant less. */
+/** Requested receive buffer size, large enough to absorb gossip bursts. The OS may grant less. */
 const receiveBufferBytes = 2 * 1_048_576;
 
-/** The gossip socket: all datagrams come and go here, for peers answer to where one came from. */
+/**
+ * The UDP gossip socket. One socket both sends and receives, because peers reply to the source
+ * address.
+ */
 export class UdpSocket {
   sendErrors = 0;
   readonly #socket: Socket;
@@ -74,13 +81,13 @@ export class UdpSocket {
     socket.on("error", (error) => this.#note(error, "udp socket failed"));
   }
 
-  /** Binds to what the listener got. Rejects with the system's error. */
+  /** Binds to the same address as the TCP listener. Rejects with the system error. */
   static async bind({ dual, host, port }: BoundTo, log: Log): Promise<UdpSocket> {
     const options = { ipv6Only: host.includes(":") && !dual, recvBufferSize: receiveBufferBytes };
     return new UdpSocket(await bindUdp(host, port, options), new IpTexts(dual), log);
   }
 
-  /** Begins to hand over what comes; empty datagrams are dropped. */
+  /** Starts passing datagrams to `receive`. Empty datagrams are dropped. */
   start(receive: (from: Address, payload: Bytes) => void): void {
     this.#socket.on("message", (payload, { address, port }) => {
       const from = this.#texts.parse(address, port);
@@ -92,7 +99,7 @@ export class UdpSocket {
     try {
       this.#socket.send(payload, to.port, this.#texts.format(to.ip), this.#sent);
     } catch (error) {
-      // A peer may announce a port or an address that no datagram can be sent to.
+      // `send` throws synchronously if a peer advertised an invalid port or address.
       this.#note(error, "packet could not be sent");
     }
   }

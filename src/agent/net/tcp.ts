@@ -12,42 +12,50 @@ import type { ConnectionLimits } from "./connection-limits.js";
 import { isUnspecified } from "./ip-ranges.js";
 import { IpTexts } from "./ip-text.js";
 
-/** How long a closed stream may take to send what was written. */
+/** Maximum time for a closed stream to flush its pending writes. */
 const flushTimeout = 10_000;
 
-/** Where a listener came to be. */
+/** The address that a listener is bound to. */
 export interface BoundTo {
-  /** As Node's sockets take it. */
+  /** The host in the form that Node.js sockets accept. */
   readonly host: string;
   readonly port: number;
-  /** IPv4 and IPv6 in one socket. */
+  /** Whether the socket is dual-stack. */
   readonly dual: boolean;
 }
 
-/** What happens on streams, for the core. */
+/** Callbacks that deliver stream events to the protocol core. */
 export interface StreamHandler {
-  /** Undefined refuses the stream. */
+  /** Called for an inbound connection. Returning undefined rejects it. */
   accept(from: Address): StreamId | undefined;
-  /** A connection that was dialled stands. */
+  /** Called when an outbound connection is established. */
   stands(stream: StreamId): void;
   receive(stream: StreamId, chunk: Bytes): void;
-  /** No `reason`: the peer has sent all it wanted. `refused` as in {@link Swim.streamClosed}. */
+  /**
+   * Called when a stream ends. An undefined `reason` means a clean EOF from the peer. See {@link
+   * Swim.streamClosed} for `refused`.
+   */
   closed(stream: StreamId, reason: string | undefined, refused?: boolean): void;
 }
 
-/** How many connections there may be, those included that are about to close. */
+/** Connection limits, which include connections that are closing. */
 export type TcpLimits = Pick<ConnectionLimits, "gossip" | "dialled">;
 
-/** The gossip's TCP side: every stream of the core is one connection. */
+/**
+ * The TCP side of the gossip transport. Each stream of the protocol core maps to one connection.
+ */
 export class TcpStreams {
-  /** Open for the core. */
+  /** The streams that the protocol core considers open. */
   readonly #open = new Map<StreamId, Socket>();
-  /** All connections, also those that only flush. */
+  /** All sockets, including closed streams that are still flushing. */
   readonly #sockets = new Set<Socket>();
   readonly #server: Server;
   readonly #texts: IpTexts;
   readonly #limits: TcpLimits;
-  /** The peers that dialled the agent. One that has said all, and was told all, or has not said anything whole yet, may be a stranger. */
+  /**
+   * Limits inbound connections. Any connection without pending writes can be evicted, because it
+   * may be an unauthenticated client.
+   */
   readonly #places: Places<Socket>;
   readonly bound: BoundTo;
   #handler: StreamHandler | undefined;
@@ -74,7 +82,7 @@ export class TcpStreams {
   }
 
   /**
-   * Listens at `address`; on all addresses means IPv4 and IPv6, as in Go, where the host has both.
+   * Listens on `address`. As in Go, a wildcard address is dual-stack if the host supports it.
    * Throws {@link OperatorError}.
    */
   static async listen(address: Address, limits: TcpLimits, log: Log): Promise<TcpStreams> {
@@ -97,7 +105,7 @@ export class TcpStreams {
     throw listenFailure("TCP", address, failure);
   }
 
-  /** Begins to serve; connections that come before are cut. */
+  /** Starts accepting streams. Connections that arrive earlier are destroyed. */
   start(handler: StreamHandler): void {
     this.#handler = handler;
   }
@@ -109,7 +117,7 @@ export class TcpStreams {
       const host = this.#texts.format(to.ip);
       socket = connect({ host, port: to.port, allowHalfOpen: true, noDelay: true });
     } catch (error) {
-      // A peer may also announce a port or an address that cannot be dialled.
+      // `connect` also throws synchronously if a peer advertised an invalid port or address.
       const reason = `dial tcp ${formatAddress(to)}: ${systemReason(error)}`;
       queueMicrotask(() => this.#handler?.closed(stream, reason));
       return;
@@ -128,12 +136,13 @@ export class TcpStreams {
     this.#open.get(stream)?.write(bytes);
   }
 
-  /** Closes after what was written has left; what still comes is thrown away. */
+  /** Closes a stream after flushing its pending writes. Further incoming data is discarded. */
   close(stream: StreamId): void {
     const socket = this.#open.get(stream);
     if (socket === undefined) return;
     this.#open.delete(stream);
-    // An unread rest would turn the close into a reset, and the peer might lose the last bytes.
+    // Half-close and keep reading. Closing with unread data would send a RST, and the peer could
+    // lose our last bytes.
     socket.end();
     const timer = setTimeout(() => socket.destroy(), flushTimeout);
     socket.on("end", () => socket.destroySoon());
@@ -141,7 +150,7 @@ export class TcpStreams {
     socket.on("close", () => clearTimeout(timer));
   }
 
-  /** Cuts everything. */
+  /** Closes the listener and destroys all connections. */
   async stop(): Promise<void> {
     this.#handler = undefined;
     this.#open.clear();
@@ -199,7 +208,7 @@ export function listenFailure(kind: "TCP" | "UDP", at: Address, cause: unknown):
   });
 }
 
-/** What Go says: users search for these words. */
+/** Formats a socket error in Go's wording, which is what Serf users search for. */
 function failureText(socket: Socket, peer: Address, error: Error): string {
   const { syscall } = error as NodeJS.ErrnoException;
   if (syscall === "connect" || syscall === undefined) {

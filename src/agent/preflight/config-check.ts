@@ -30,11 +30,11 @@ import {
 import { parseTarget, seedCommand } from "../net/join-targets.js";
 import { checkNodeName, checkProtocol, timingOf } from "./plan.js";
 
-/** One thing that an agent's start asks of its settings. */
+/** A validation that the agent performs on its settings at startup. */
 interface SettingCheck {
-  /** The settings that are at fault if it fails. */
+  /** The settings to blame if the check fails. */
   readonly fields: readonly (keyof Settings)[];
-  /** Throws {@link OperatorError}. */
+  /** Throws {@link OperatorError} if the settings are invalid. */
   readonly run: (settings: Settings, warn: Warn) => unknown;
 }
 
@@ -71,11 +71,12 @@ const checks: readonly SettingCheck[] = [
 ];
 
 /**
- * Checks all that a start would refuse, but what has to be opened or joined for that. Where a fault
- * came from is in its line. Host names of `bind` and `advertise` are looked up, those to join are not:
- * they may be absent until the agent needs them.
+ * Runs all startup validations that do not require opening sockets or joining. The host names in
+ * `bind` and `advertise` are resolved. Seed names are not, because they may not exist until the
+ * agent needs them.
  *
- * The faults are a line each, without repeats. If there is none, the agent would start and do all that it is to do.
+ * Returns deduplicated one-line errors, each with the source of the offending value. No errors
+ * means that the agent would start with all configured features.
  */
 export async function checkConfig(given: Given) {
   const faults = new Map<string, { line: string; file: string | undefined; isKeyError: boolean }>();
@@ -107,7 +108,7 @@ export async function checkConfig(given: Given) {
   try {
     await lbConfigOf(config, warn);
   } catch (error) {
-    // Its lines say where they come from.
+    // These messages already name their source.
     for (const line of asFault(error).message.split("\n")) {
       faults.set(line, { line, file: lbConfigFile(config), isKeyError: false });
     }
@@ -155,7 +156,10 @@ function checkFacility({ enableSyslog, syslogFacility }: Settings): void {
   if (enableSyslog) facilityCode(syslogFacility);
 }
 
-/** A snapshot need not be there, but its folder does, and the agent must be able to write both. */
+/**
+ * Checks that the snapshot's directory exists and is writable, and that the snapshot is writable if
+ * it exists.
+ */
 function checkSnapshotPath(path: string): void {
   if (path === "") return;
   askingSystem(`failed to open snapshot: open ${path}`, () => {

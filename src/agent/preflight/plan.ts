@@ -24,15 +24,21 @@ import { isUnspecified } from "../net/ip-ranges.js";
 import { ownSeeds } from "../net/join-targets.js";
 import { addressTowards } from "../net/route.js";
 
-/** What has to be known before anything is opened. */
+/** The resolved configuration that the agent needs before it opens any socket or file. */
 export interface AgentPlan {
   readonly config: Config;
   /** The address that the gossip sockets bind to. Port 0 lets the system choose. */
   readonly bind: Address;
   readonly advertise: AdvertiseChoice;
-  /** The interface whose address is bound, whatever that is; undefined: the operator gave one, or all. */
+  /**
+   * The interface whose current address is bound. Undefined if the operator set an explicit or
+   * wildcard bind address.
+   */
   readonly boundTo: string | undefined;
-  /** True if the operator gave no address to advertise, neither by itself nor as the one that is bound. */
+  /**
+   * Whether the agent picks its advertise address because the operator set neither an advertise nor
+   * a bind address.
+   */
   readonly choosesAddress: boolean;
   /** The protocol timing of the configured profile. */
   readonly timing: Timing;
@@ -45,25 +51,26 @@ export interface AgentPlan {
   readonly connections: ConnectionLimits;
   /** Undefined if no load balancer is configured. */
   readonly lb: LbConfig | undefined;
-  /** For the operator, in order. */
+  /** Messages to print for the operator, in order. */
   readonly notices: readonly string[];
 }
 
-/** Looks addresses up and checks what Serf checks before it starts. Throws {@link OperatorError}. */
+/** Resolves addresses and runs Serf's startup validations. Throws {@link OperatorError}. */
 export async function planAgent(config: Config, warn?: Warn): Promise<AgentPlan> {
   const { settings } = config;
   const { address: bind, chosenOf: boundTo, notice } = await resolveBind(settings);
   const advertise = await resolveAdvertise(settings.advertise);
   const seeds = [...settings.startJoin, ...settings.retryJoin];
-  // Where nothing else says which of this host's addresses the others are told: that on the way to them.
+  // If neither the bind nor the advertise address is set, advertise the source address of the route
+  // to the seeds.
   const isOpen = advertise.ip === undefined && isUnspecified(bind.ip);
   const source = isOpen ? await addressTowards(seeds) : undefined;
   const route = source && `Advertising '${formatIp(source)}', the address on the way to the seeds`;
-  // An `-encrypt` that is no key is refused before anything else happens.
+  // Validate `-encrypt` early. The keyring itself is loaded later.
   keyringOfKey(settings.encryptKey);
   const timing = timingOf(settings);
   const faults: string[] = [];
-  // As Serf, which never sends anything there, but does not say so.
+  // Serf silently ignores an invalid metrics address. We also start, but print a warning.
   const servers = metricServers(settings, ({ message }) => faults.push(`Warning: ${message}`));
   const http = settings.httpAddr.map(parseHttpAddress);
   const dns = await dnsPlanOf(settings);
@@ -73,7 +80,7 @@ export async function planAgent(config: Config, warn?: Warn): Promise<AgentPlan>
   return {
     config,
     bind,
-    // In its long form, as every address that is chosen; see advertisedAddress.
+    // Automatically chosen addresses use the 16-byte form. See `resolveAdvertisedAddress`.
     advertise: source === undefined ? advertise : { ...advertise, ip: mapped(source) },
     boundTo,
     choosesAddress: isOpen || (advertise.ip === undefined && boundTo !== undefined),
@@ -87,16 +94,22 @@ export async function planAgent(config: Config, warn?: Warn): Promise<AgentPlan>
   };
 }
 
-/** The timing of the profile. Throws {@link OperatorError} if there is none of that name. */
+/**
+ * Returns the timing of the configured profile. Throws {@link OperatorError} if the profile is
+ * unknown.
+ */
 export function timingOf({ profile }: Pick<Settings, "profile">): Timing {
   if (Object.hasOwn(profiles, profile)) return profiles[profile as keyof typeof profiles];
   throw new OperatorError(`Unknown profile: ${profile}`);
 }
 
-/** Serf's protocol versions that the agent speaks. */
+/** The range of supported Serf protocol versions. */
 const protocols = { min: 2, max: 5 };
 
-/** What the member is built from. Throws {@link OperatorError} if that cannot be a member. */
+/**
+ * Builds the configuration of the Serf state machine. Throws {@link OperatorError} if the protocol
+ * version or node name is invalid.
+ */
 export function serfConfig(
   plan: AgentPlan,
   own: Pick<SerfConfig, "advertise" | "bindPort" | "keyring" | "snapshot" | "tags">,
@@ -126,7 +139,7 @@ export function serfConfig(
   };
 }
 
-/** Refuses a version that the agent does not speak. Throws {@link OperatorError}. */
+/** Throws {@link OperatorError} if the protocol version is not supported. */
 export function checkProtocol({ protocol }: Pick<Settings, "protocol">): void {
   const { min, max } = protocols;
   if (protocol >= min && protocol <= max) return;
@@ -136,7 +149,7 @@ export function checkProtocol({ protocol }: Pick<Settings, "protocol">): void {
   });
 }
 
-/** Refuses a name that is to be checked and is not valid. Throws {@link OperatorError}. */
+/** Throws {@link OperatorError} if name validation is enabled and the node name is invalid. */
 export function checkNodeName(settings: Pick<Settings, "nodeName" | "validateNodeNames">): void {
   const fault = settings.validateNodeNames ? nodeNameFault(settings.nodeName) : undefined;
   if (fault !== undefined) throw new OperatorError(fault);

@@ -5,8 +5,8 @@ import { packageVersion } from "../status/package-version.js";
 import { type Families, type Family, fieldFamilies } from "./family.js";
 
 /**
- * The process itself, under the names that all clients of Prometheus use. prom-client's own figures would
- * cost more memory than all else here.
+ * Process metrics under the standard Prometheus names. prom-client's default collectors would use
+ * more memory than all other metrics together.
  */
 export const processFamilies: Families = {
   "gossipd_build_info{version,node_version}": {
@@ -45,13 +45,13 @@ export const processFamilies: Families = {
   },
 };
 
-/** Scripts that have labels of their own; they come from the configuration. */
+/** Maximum number of distinct `script` label values. Scripts come from the configuration. */
 export const maxScripts = 64;
 
-/** Of a program's path. */
+/** Maximum length of the `script` label. */
 const maxScriptLength = 120;
 
-/** Scripts that are run for events; how long they ran is told by the chronicle. */
+/** Event handler metrics. Run durations are recorded separately from the event history. */
 export const handlerFamilies: Families = {
   "gossipd_handler_runs_total{script}": {
     help: "Runs of event handlers that have ended",
@@ -95,13 +95,16 @@ export const handlerFamilies: Families = {
   },
 };
 
-/** A program as a label. */
+/** Converts a program path to a label value by truncating it and replacing control characters. */
 export function scriptLabel(program: string): string {
-  // biome-ignore lint/suspicious/noControlCharactersInRegex: these are what has to go
+  // biome-ignore lint/suspicious/noControlCharactersInRegex: the pattern exists to remove control characters
   return program.slice(0, maxScriptLength).replace(/[\u0000-\u001f\u007f]/g, " ");
 }
 
-/** `together`: of two handlers with one label, such as an event and a state handler of the same script. */
+/**
+ * Creates a reader with one value per script. `combine` merges handlers that share a label, such as
+ * the event and state handlers of one script.
+ */
 function perScript(
   numberOf: (handler: HandlerState) => number,
   together = (one: number, other: number): number => one + other,
@@ -116,7 +119,7 @@ function perScript(
   };
 }
 
-/** Clients over Serf's RPC, over HTTP and of DNS. */
+/** Metrics for RPC, HTTP and DNS clients. */
 export const clientFamilies: Families = {
   gossipd_rpc_clients: {
     help: "RPC clients that are connected",

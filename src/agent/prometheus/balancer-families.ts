@@ -8,10 +8,15 @@ import {
 } from "../../lb/report/status.js";
 import { countsOf, each, type Families, fieldFamilies, type MetricSource } from "./family.js";
 
-/** Pools of one balancer that are told; they come from the configurations of gossipd and of its proxy. */
+/**
+ * Maximum number of pools exported per balancer. Pools come from the gossipd and proxy
+ * configurations.
+ */
 const maxPools = 100;
 
-/** What a server gets from the proxy; `down`: nothing, because the proxy's own check says so. */
+/**
+ * The states of a server in the proxy. `down` means that the proxy's own health check is failing.
+ */
 const servedStates = ["ready", "drain", "maint", "down"] as const;
 
 const ofPool: Families<PoolStatus> = {
@@ -91,7 +96,7 @@ const ofBalancer: Families<BalancerStatus> = {
   },
 };
 
-/** The address that moves between balancers: who has it, and how often it moved. */
+/** Virtual IP metrics: which node holds the address and how often it has moved. */
 const ofVirtualIp: Families<VirtualIpStatus> = {
   gossipd_virtual_ip_held: {
     help: "1 if the address is on an interface of this node",
@@ -111,7 +116,7 @@ const ofVirtualIp: Families<VirtualIpStatus> = {
   },
 };
 
-/** The load balancers: what is wanted, what is served, and what it took to make these the same. */
+/** Load balancer metrics: desired state, live state and reconciliation activity. */
 export const balancerFamilies: Families = {
   ...each(
     "balancer",

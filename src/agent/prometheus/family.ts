@@ -10,8 +10,8 @@ import type { Serf } from "../../serf/serf.js";
 import type { DnsFigures } from "../net/dns-server.js";
 
 /**
- * A number, or readings by the values of the next label. A boolean counts as 1 or 0. `undefined` is not told at
- * all: it is not known, or there is nothing of the kind here.
+ * A sample value, or nested values keyed by the next label. Booleans are exported as 1 or 0.
+ * `undefined` omits the sample because it is unknown or not applicable.
  */
 export type MetricValue =
   | number
@@ -20,16 +20,17 @@ export type MetricValue =
   | { readonly [value: string]: MetricValue }
   | (readonly [value: string, MetricValue])[];
 
-/** All numbers of one name, read at each scrape. */
+/** A metric family, whose samples are read on each scrape. */
 export interface Family<Of = MetricSource> {
-  /** One sentence without a full stop. */
+  /** The HELP text: one sentence without a trailing period. */
   readonly help: string;
   readonly read: (of: Of) => MetricValue;
 }
 
 /**
- * By `name` or `name{label,label}`. Names follow Prometheus: base units, and `_total` for a counter; all others
- * are gauges. No label takes its values from what other members say, so that they cannot grow the answer.
+ * Metric families keyed by `name` or `name{label,label}`. Names follow the Prometheus conventions:
+ * base units, and a `_total` suffix for counters. All others are gauges. Label values never come
+ * from other members, which keeps cardinality bounded.
  */
 export type Families<Of = MetricSource> = Readonly<Record<string, Family<Of>>>;
 
@@ -38,7 +39,10 @@ export function parseKey(key: string): { name: string; labels: string[] } {
   return { name, labels };
 }
 
-/** Families that tell one field each of what `partOf` gives: by the field a key, a blank and the help. */
+/**
+ * Creates one family per field of the object that `select` returns. `rows` maps each field to its
+ * metric key and help text, separated by a space.
+ */
 export function fieldFamilies<Field extends string, Of = MetricSource>(
   partOf: (of: Of) => NoInfer<Readonly<Record<Field, MetricValue>>> | undefined,
   rows: Readonly<Record<Field, string>>,
@@ -50,7 +54,7 @@ export function fieldFamilies<Field extends string, Of = MetricSource>(
   return Object.fromEntries(families);
 }
 
-/** How many of `things` have each of a label's `values`. */
+/** Counts `items` by label value, with an entry for each of `values`. */
 export function countsOf<Thing, Value extends string>(
   values: readonly Value[],
   things: readonly Thing[],
@@ -59,7 +63,7 @@ export function countsOf<Thing, Value extends string>(
   return values.map((value) => [value, things.filter((one) => readOf(one) === value).length]);
 }
 
-/** The same families for each of several things, whose names are the values of one more label, the first. */
+/** Repeats `itemFamilies` for each item, with the item's name as an additional first label. */
 export function each<Of, Thing extends { readonly name: string }>(
   label: string,
   thingsOf: (of: Of) => readonly Thing[],
@@ -73,7 +77,7 @@ export function each<Of, Thing extends { readonly name: string }>(
   return Object.fromEntries(families);
 }
 
-/** The parts of the agent whose counters and states each scrape reads. */
+/** The agent components that a scrape reads from. */
 export interface MetricSource {
   readonly now: () => Instant;
   readonly serf: Serf;
@@ -81,7 +85,7 @@ export interface MetricSource {
   readonly chronicle: Pick<Chronicle, "follow" | "followRoundTrips" | "since">;
   readonly driver: { readonly sendErrors: number };
   readonly hub: { readonly counters: QueueCounts };
-  /** In the order of the configuration. */
+  /** Returns the handler states in configuration order. */
   readonly handlerStates: () => readonly HandlerState[];
   readonly rpc: { readonly counters: Readonly<RpcCounters>; readonly connections: number };
   readonly balancing: { readonly status: LbStatus | undefined };

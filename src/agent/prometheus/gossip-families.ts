@@ -4,7 +4,7 @@ import { countsOf, type Families, fieldFamilies, type MetricValue } from "./fami
 const statuses = ["alive", "leaving", "left", "failed"] as const;
 
 export const gossipFamilies: Families = {
-  // The members, and what the agent thinks of itself.
+  // Membership and local health.
   "gossipd_members{status}": {
     help: "Members that are remembered, ourselves included, by status",
     read: ({ serf }) => countsOf(statuses, serf.members(), ({ status }) => status),
@@ -42,7 +42,7 @@ export const gossipFamilies: Families = {
       "gossipd_members_refused_total Names that the full table of members had no place for",
   }),
 
-  // What the failure detector does; how its probes ended is told by the chronicle.
+  // Failure detector. Probe outcomes are counted separately from the event history.
   "gossipd_claims_total{claim}": {
     help: "Claims of others that were believed",
     read: ({ serf: { swimCounters: of } }) => ({
@@ -67,7 +67,7 @@ export const gossipFamilies: Families = {
     pingsRelayed: "gossipd_pings_relayed_total Pings that we sent for other members",
   }),
 
-  // What goes over the network, and what waits to go.
+  // Network traffic and broadcast queues.
   "gossipd_packets_total{direction,kind}": {
     help: "Gossip packets over UDP, by what their first message is for",
     read: ({ serf }) => byKind(packetsOf(serf.swimCounters.traffic), "count"),
@@ -128,7 +128,7 @@ export const gossipFamilies: Families = {
       "gossipd_push_pulls_failed_total Exchanges of the whole state that we began and that failed",
   }),
 
-  // User events, queries and their answers.
+  // User events, queries and responses.
   "gossipd_messages_ignored_total{reason}": {
     help: "User events and queries that were heard before, came too late or found no room",
     read: ({ serf: { counters: of } }) => ({

@@ -17,8 +17,8 @@ const families: Families = {
 };
 
 /**
- * The agent's numbers for Prometheus, in a registry of their own. Nearly all are plain counters that are
- * read at a scrape; only what the chronicle tells is counted as it happens.
+ * Creates the Prometheus scrape handler with its own registry. Most metrics are read from plain
+ * counters at scrape time. Only those derived from the event history are updated as events occur.
  */
 export function openMetrics(source: MetricSource): HttpHost["metrics"] {
   const registry = new Registry();
@@ -30,21 +30,22 @@ export function openMetrics(source: MetricSource): HttpHost["metrics"] {
   });
   countSightings(source, registry);
   return async () => {
-    // Many families read these two, which are much work to put together.
+    // Compute these once per scrape, because they are expensive and many families read them.
     const [status, states] = [source.balancing.status, source.handlerStates()];
     const asked = { ...source, balancing: { status }, handlerStates: () => states };
     for (const { labels, metric, read } of metrics) {
       metric.reset();
-      // What has no labels is 0 after a reset; what the agent does not know is not told.
+      // A metric without labels reports 0 after a reset. Remove it, so that unknown values are
+      // omitted.
       if (labels.length === 0) metric.remove();
       put(metric, [], read(asked));
     }
-    // All families are read before the first wait, so that no two scrapes get into each other's way.
+    // All families are read before the first `await`, so concurrent scrapes cannot interleave.
     return { contentType: registry.contentType, text: await registry.metrics() };
   };
 }
 
-/** `values`: of the labels that lead to `reading`. */
+/** Recursively records `reading`. `labelValues` holds the values of the enclosing labels. */
 function put(metric: Counter | Gauge, values: readonly string[], reading: MetricValue): void {
   if (reading === undefined) return;
   if (typeof reading === "object") {

@@ -1,7 +1,7 @@
-// biome-ignore-all lint/style/noDefaultExport: these are CommonJS, as they are
+// biome-ignore-all lint/style/noDefaultExport: these CommonJS modules only have a default export
 /**
- * The parts of prom-client that the agent uses. Its entry also loads its figures of whole processes, Node's
- * cluster module and OpenTelemetry: that costs an agent 5 MB and is of no use here.
+ * Types for the prom-client modules that the agent imports directly. The package's entry point also
+ * loads the default collectors, `node:cluster` and OpenTelemetry, which would add 5 MB.
  */
 declare module "prom-client/lib/registry.js" {
   export { Registry as default } from "prom-client";

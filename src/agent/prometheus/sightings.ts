@@ -8,12 +8,18 @@ import { type MetricSource, parseKey } from "./family.js";
 const roundTripBuckets = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1];
 const handlerBuckets = [0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60];
 
-/** A counter of deeds. */
+/** A counter that is derived from agent events. */
 interface Sighting {
   readonly help: string;
-  /** Of its label, if it has one. Each says 0 from the beginning, so that the first deed is a rise. */
+  /**
+   * The values of the counter's label, if it has one. Each is initialized to 0, so that the first
+   * event shows as an increase.
+   */
   readonly values?: readonly string[];
-  /** False if the deed does not count; otherwise the value of the label, or true. `self` is our own name. */
+  /**
+   * Returns false to ignore the event, true to count it, or the label value to count it under.
+   * `self` is the local member's name.
+   */
   readonly read: (deed: Deed, self: string) => string | boolean;
 }
 
@@ -49,7 +55,10 @@ const sightings: Readonly<Record<string, Sighting>> = {
   },
 };
 
-/** Counts what the chronicle has and will be told; round trips only from now on. */
+/**
+ * Registers the event-based metrics. Counters include the events already in the history, but
+ * round-trip times are only recorded from now on.
+ */
 export function countSightings({ chronicle, serf }: MetricSource, registry: Registry): void {
   const registers = [registry];
   const roundTrips = new Histogram({
@@ -71,7 +80,9 @@ export function countSightings({ chronicle, serf }: MetricSource, registry: Regi
     buckets: handlerBuckets,
     registers,
   });
-  /** At most {@link maxScripts}: a reload may bring others. */
+  /**
+   * The script labels in use. Capped at {@link maxScriptLabels}, because reloads can add scripts.
+   */
   const scripts = new Set<string>();
 
   const count = (deed: Deed): void => {

@@ -6,20 +6,24 @@ import type { ApplicationFault, ApplicationState } from "../../observe/setup.js"
 import { defaultPath } from "../../system/paths.js";
 import { encodeText } from "../../wire/text.js";
 
-/** Longer texts are cut: a path of the usual length has room. */
+/** Longer strings are truncated. The limit fits a typical path. */
 const maxText = 200;
 
-/** No operator types more lines of remedy. */
+/** Maximum number of suggested fixes per finding. */
 const maxRemedies = 4;
 
-/** What the doctor finds of the agent's application. `portTag` is the member's tag `port`. */
+/**
+ * Runs the doctor's checks on the supervised application. `portTag` is the value of the member's
+ * `port` tag.
+ */
 export function findingsAbout(state: ApplicationState, portTag: string | undefined) {
   return examineApplication(state, process.env.PATH ?? defaultPath, portTag);
 }
 
 /**
- * The answer with as many faults from `skip` on as fit into `room` bytes: the member that asks comes back for the
- * rest. A fault that is too long even alone loses its cause first, then its remedies.
+ * Encodes the response with as many failed findings, starting at index `skip`, as fit into
+ * `maxBytes`. The requester pages through the rest. A finding that does not fit on its own is
+ * shortened by dropping its cause, then its remedies.
  */
 export function packReport(
   answer: ReachAnswer,
@@ -47,7 +51,7 @@ function briefFault({ about, cause, found, remedy }: Finding): ApplicationFault 
     about: briefText(about),
     found: briefText(found),
     cause: cause === null ? null : briefText(cause),
-    // Half a command is worse than none.
+    // Drop long commands instead of truncating them, because a partial command is worse than none.
     remedy: remedy.filter((line) => line.length <= maxText).slice(0, maxRemedies),
   };
 }
@@ -56,7 +60,7 @@ function briefText(text: string): string {
   return text.length <= maxText ? text : `${text.slice(0, maxText - 1)}…`;
 }
 
-/** The same fault, each time told in fewer words. */
+/** Returns progressively shorter variants of a finding. */
 function formsOf(fault: ApplicationFault): readonly ApplicationFault[] {
   const bare = { ...fault, cause: null };
   return [fault, bare, { ...bare, remedy: fault.remedy.slice(0, 1) }, { ...bare, remedy: [] }];

@@ -11,30 +11,30 @@ import { decodeText, encodeText } from "../../wire/text.js";
 import { probeLate } from "../net/path-check.js";
 import { type Insight, type Responder, roomFor } from "./insight.js";
 
-/** What an agent knows that asks and is asked how members are reached. */
+/** Dependencies for answering the doctor's reachability and application queries. */
 export interface DoctorParts extends Responder {
   readonly members: () => readonly Member[];
   readonly keyring: Keyring | undefined;
   readonly setup: () => Setup;
-  /** How the application of the agent fares, if it has one. */
+  /** Returns the state of the supervised application, if there is one. */
   readonly application: () => ApplicationState | undefined;
 }
 
-/** The agent answers at most so many questions at a time, since every member of the cluster may ask. */
+/** Maximum number of queries handled concurrently. Any cluster member can send them. */
 const maxAnswering = 4;
 
-/** A report has at most so many faults; one answer has room for a few of them. */
+/** Maximum number of findings in a report. A single response only fits a few. */
 const maxFaults = 64;
 
-/** An agent that asks for the rest of a report gets the rest of the same report. */
+/** How long a report is cached, so that a requester paging through it sees consistent results. */
 const reportAge = 2_000;
 
-/** A question is small; what is longer is none. */
+/** Valid requests are small. Larger payloads are ignored. */
 const maxQuestionBytes = 1_024;
 
 /**
- * What `gossipd doctor` asks of its agent, and that of others: pings to the addresses of members, and
- * whether ports of this machine are open. The code for it is loaded with the first question.
+ * Registers the topics and the peer query behind `gossipd doctor`, which ping members and check
+ * local ports. The probing code is loaded on first use.
  */
 export function answerDoctor({ peers, topics }: Insight, parts: DoctorParts): void {
   const { application, keyring, members, self, setup } = parts;
@@ -91,7 +91,10 @@ async function portState(port: number): Promise<PortState> {
   return portStateOf(await readListeners(), port);
 }
 
-/** Reads a `ReachQuestion`; undefined if it is none. `skip`: how many faults of the application the asker has. */
+/**
+ * Parses a `ReachQuestion`, or returns undefined if the payload is invalid. `skip` is the number of
+ * application findings that the requester already has.
+ */
 function readQuestion(payload: Bytes) {
   if (payload.length > maxQuestionBytes) return undefined;
   const value = parseObject(decodeText(payload));

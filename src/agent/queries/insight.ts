@@ -5,15 +5,24 @@ import type { TopicName, Topics } from "../../observe/topics.js";
 import { unsupportedTopicError } from "../../rpc/errors.js";
 import { encodeText } from "../../wire/text.js";
 
-/** What an agent knows of the past, and whom it tells: its own commands, HTTP clients and other agents. */
+/**
+ * The agent's event history and the request handlers that expose its state to the CLI, HTTP clients
+ * and other agents.
+ */
 export interface Insight {
   readonly chronicle: Chronicle;
   readonly topics: TopicAnswers;
-  /** The queries that agents answer themselves, by name. All begin with `gossipd-`; Serf leaves them to handlers. */
+  /**
+   * Handlers for built-in queries, by query name. All names start with `gossipd-`. A Serf agent
+   * passes such queries to its event handlers.
+   */
   readonly peers: Map<string, PeerAnswer>;
 }
 
-/** What an agent says to another; undefined: nothing. Any member of the cluster may have sent the payload. */
+/**
+ * Handles a query from another agent and returns the response, or undefined to send none. The
+ * payload is untrusted.
+ */
 export type PeerAnswer = (
   payload: Bytes,
   from: string,
@@ -23,16 +32,22 @@ type TopicAnswer<Name extends TopicName> = (
   ask: Partial<Topics[Name]["ask"]>,
 ) => Topics[Name]["answer"] | Promise<Topics[Name]["answer"]>;
 
-/** What the parts of an agent answer to its own commands and over HTTP, by topic. */
+/** Routes CLI and HTTP requests to the handler registered for their topic. */
 export class TopicAnswers {
   readonly #answers = new Map<string, (ask: object) => unknown>();
 
-  /** `answer` checks what it is asked: that comes from a client. It throws {@link OperatorError} then. */
+  /**
+   * Registers the handler for a topic. Its parameters come from a client, so it must validate them
+   * and throw {@link OperatorError} if they are invalid.
+   */
   on<Name extends TopicName>(topic: Name, answer: TopicAnswer<Name>): void {
     this.#answers.set(topic, answer);
   }
 
-  /** Rejects with {@link OperatorError}. */
+  /**
+   * Dispatches a request. Rejects with {@link OperatorError} if the topic is unknown or the
+   * parameters are invalid.
+   */
   async answer(topic: string, ask: object): Promise<unknown> {
     const answer = this.#answers.get(topic);
     if (answer === undefined) throw unsupportedTopicError(topic);
@@ -52,18 +67,21 @@ export function newInsight(): Insight {
   return { chronicle, topics, peers: new Map() };
 }
 
-/** An agent that answers the queries of others. */
+/** The properties of the responding agent that determine how large a query response can be. */
 export interface Responder {
-  /** Its name. */
+  /** The local member's name. */
   readonly self: string;
-  /** Bytes of a whole response, see `query_response_size_limit`. */
+  /** Maximum size of an encoded response in bytes (`query_response_size_limit`). */
   readonly responseLimit: number;
 }
 
-/** Of a response beside its payload and two names: fields, and the envelope if it is relayed. */
+/**
+ * Size of a response excluding its payload and the two node names: the other fields plus the relay
+ * envelope.
+ */
 const overheadBytes = 160;
 
-/** How many bytes of payload fit into a response to `asker`. */
+/** Returns the maximum payload size of a response to `requester`. */
 export function roomFor(asker: string, { responseLimit, self }: Responder): number {
   return responseLimit - overheadBytes - encodeText(self).length - encodeText(asker).length;
 }

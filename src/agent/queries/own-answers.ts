@@ -11,20 +11,24 @@ import type { PeerAnswer } from "./insight.js";
 const states = ["ready", "draining", "maint", "starting"];
 
 export interface OwnAnswersParts {
-  /** Of the component `agent`. */
+  /** Logger for the `agent` component. */
   readonly log: Log;
-  /** The member's name. */
+  /** The local member's name. */
   readonly self: string;
   readonly tags: Pick<TagKeeper, "change">;
-  /** Answers a query. Throws OperatorError if that is not possible (any more). */
+  /**
+   * Responds to a query. Throws `OperatorError` if the response cannot be sent, for example after
+   * the deadline.
+   */
   readonly respond: (id: number, payload: Bytes) => void;
   readonly peers: ReadonlyMap<string, PeerAnswer>;
   readonly balancing: Pick<Balancing, "answer">;
 }
 
 /**
- * Takes the queries that the agent answers itself, which members and balancers ask each other; true for such a one.
- * Handlers and streams are not told of them, since a member can answer only once.
+ * Creates the handler for the queries that the agent answers itself. The handler returns true if it
+ * consumed the query. Consumed queries are hidden from event handlers and streams, because a member
+ * can respond only once.
  */
 export function ownAnswers(parts: OwnAnswersParts): (query: QueryEvent) => boolean {
   const { balancing, log, peers, self, tags } = parts;
@@ -52,12 +56,15 @@ export function ownAnswers(parts: OwnAnswersParts): (query: QueryEvent) => boole
       respond(query, payload);
     } catch (thrown) {
       if (thrown instanceof OperatorError) respond(query, `error: ${thrown.message}\n`);
-      // Any member of the cluster may ask: no question may end the agent.
+      // Any cluster member can send a query, so an error must not crash the agent.
       else log.error({ ...fields, reason: reasonOf(thrown) }, "query could not be answered");
     }
   }
 
-  /** By `NODE STATE` an operator tells a member to leave the balancers, or to come back. A name may have blanks. */
+  /**
+   * Handles `lb-state`, which takes a member out of rotation or puts it back. The payload is `NODE
+   * STATE`, where NODE may contain spaces.
+   */
   function takeState(query: QueryEvent): boolean {
     const [, node, state] = /^(.*) (\S+)\n?$/s.exec(new TextDecoder().decode(query.payload)) ?? [];
     if (node !== self || state === undefined) return false;
@@ -72,7 +79,7 @@ export function ownAnswers(parts: OwnAnswersParts): (query: QueryEvent) => boole
         throw new OperatorError(`there is no state ${shown}, but ${states.join(", ")}`);
       }
       log.info({ state, from: query.from }, "state set by another member");
-      // A member without the tag is ready.
+      // A member without a state tag counts as ready.
       if (state === "ready") await tags.change(new Map(), [stateTag]);
       else await tags.change(new Map([[stateTag, state]]), []);
       respond(query, `${state}\n`);

@@ -7,10 +7,15 @@ import type { Serf } from "../../serf/serf.js";
 import { encodeText } from "../../wire/text.js";
 import type { Insight } from "./insight.js";
 
-/** What an answer to a query needs beside the agent's name and the payload: numbers, and the names of fields. */
+/**
+ * Size of a query response excluding the node name and the payload: numeric fields and field names.
+ */
 const answerOverheadBytes = 80;
 
-/** Has the agent tell others what members it sees, so that they find out whether all see the same. */
+/**
+ * Registers the topic and peer query that report this agent's view of the membership, so that views
+ * can be compared across the cluster.
+ */
 export function answerViews(
   insight: Insight,
   serf: Pick<Serf, "local" | "members">,

@@ -15,12 +15,15 @@ export interface WhyAnswersParts extends Responder {
 
 const dictionary = encodeText(whyDictionary);
 
-/** Items that are tried for one page: more than have room in one of 1,024 bytes. */
+/**
+ * Maximum number of items considered for one page. This is more than fit into a 1,024-byte
+ * response.
+ */
 const maxItems = 128;
 
 /**
- * Answers the query `gossipd-why`: what the agent saw of a member. Undefined if the question is none, or nothing
- * fits into an answer.
+ * Answers the `gossipd-why` query with this agent's observations of a member. Returns undefined if
+ * the request is invalid or not even an empty response fits.
  */
 export function answerWhy(parts: WhyAnswersParts, payload: Bytes, from: string): Bytes | undefined {
   const question = readWhyQuestion(parseJson(decodeText(payload)));
@@ -41,7 +44,10 @@ export function answerWhy(parts: WhyAnswersParts, payload: Bytes, from: string):
   return pack(own, taken < rest.length);
 }
 
-/** How many of `items` one page has; those that do not fit even alone go with the page before. */
+/**
+ * Returns the number of items that belong on the next page. This is at least one, so that an
+ * oversized item is skipped instead of blocking later pages.
+ */
 function takenOf(items: readonly Item[], fits: (some: readonly Item[]) => boolean): number {
   const most = Math.min(items.length, maxItems);
   const leftOut = firstIndex(0, most, (count) => fits(items.slice(0, most - count)));

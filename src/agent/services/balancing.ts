@@ -12,24 +12,32 @@ import { type schedule, within } from "../../system/timers.js";
 import { lbMembers } from "../member/member-list.js";
 import type { TagKeeper } from "../member/tag-keeper.js";
 
-/** How often the agent looks at its own health, which changes without a word. */
+/** Interval for polling local health, which changes without notification. */
 const healthInterval: Millis = seconds(1);
 
-/** How long a start waits for another process that has the state folder, a pass that is just ending. */
+/**
+ * How long to wait at startup for another process, such as one finishing a reconciliation, to
+ * release the state directory.
+ */
 const openLimit: Millis = seconds(3);
 
-/** How long the agent's end waits for a round that is under way; what is cut off is repaired at the next start. */
+/**
+ * How long shutdown waits for a running reconciliation. An interrupted one is repaired at the next
+ * start.
+ */
 const stopLimit: Millis = seconds(5);
 
 export interface BalancingParts extends Pick<LbHost, "log" | "now" | "noteRound" | "proxies"> {
   readonly schedule: typeof schedule;
   readonly serf: Pick<Serf, "health" | "local" | "members" | "suspects">;
-  /** False while the agent may not know all members. */
+  /** Returns false while the member list may be incomplete. */
   readonly isJoined: () => boolean;
   readonly tags: Pick<TagKeeper, "cover">;
 }
 
-/** What is loaded and open while there is something to balance. */
+/**
+ * The load balancer and its lazily loaded modules. Exists only while load balancing is configured.
+ */
 interface Open {
   readonly config: LbConfig;
   readonly loadBalancer: LoadBalancer;
@@ -37,15 +45,15 @@ interface Open {
 }
 
 /**
- * The load balancer's part inside the agent: it is shown the members whenever anything about them has
- * changed, suspicions included, and answers for itself when members ask.
+ * Runs the load balancer inside the agent. It passes every membership change, including suspicions,
+ * to the load balancer and answers load balancing queries from other members.
  *
- * Nothing of src/lb is loaded before there is a configuration for it.
+ * The modules in src/lb are loaded only if load balancing is configured.
  */
 export class Balancing {
   readonly #parts: BalancingParts;
   #open: Open | undefined;
-  /** Changes of the configuration, one after the other. */
+  /** Promise chain that serializes configuration reloads. */
   #changing: Promise<void> = Promise.resolve();
   #isDirty = false;
   #isRunning = false;
@@ -57,19 +65,21 @@ export class Balancing {
     this.#parts = parts;
   }
 
-  /** Opens what `config` says, if there is any. Rejects with {@link OperatorError}. */
+  /** Opens the load balancer if `config` is defined. Rejects with {@link OperatorError}. */
   async open(config: LbConfig | undefined): Promise<void> {
     this.#open = config && (await this.#opened(config));
   }
 
-  /** Begins to show the members: the agent is one of them from now on. */
+  /**
+   * Starts passing membership updates to the load balancer. Called once the local node has started.
+   */
   start(): void {
     this.#isRunning = true;
     this.#announce();
     this.#tick();
   }
 
-  /** What can be read of the members has changed. Returns at once. */
+  /** Schedules an asynchronous update after a membership change. */
   noteChange(): void {
     if (this.#open === undefined || this.#isDirty) return;
     this.#isDirty = true;
@@ -77,8 +87,8 @@ export class Balancing {
   }
 
   /**
-   * Takes over another configuration, or refuses it, as the log says: then the one from before stays.
-   * `read` rejects with {@link OperatorError}.
+   * Applies the configuration that `read` returns. If reading or applying it fails with an {@link
+   * OperatorError}, logs the error and keeps the previous configuration.
    */
   reload(read: () => Promise<LbConfig | undefined>): Promise<void> {
     const { log } = this.#parts;
@@ -97,20 +107,23 @@ export class Balancing {
     return this.#changing;
   }
 
-  /** The answer to a query about load balancing; undefined if it is for others. */
+  /**
+   * Returns the response to a load balancing query, or undefined if this agent does not handle the
+   * query.
+   */
   answer(name: string, payload: Bytes): string | undefined {
     const open = this.#upToDate();
     return open?.questions.answerQuestion(open.loadBalancer, name, payload, this.#parts.now());
   }
 
-  /** Carries out an order, which is a text of JSON; says in one line what was done. Throws OperatorError. */
+  /** Executes a JSON-encoded command and returns a one-line summary. Throws `OperatorError`. */
   order(text: string): string {
     const open = this.#upToDate();
     if (open === undefined) throw new OperatorError("no load balancer is kept here");
     return open.loadBalancer.order(open.questions.parseOrder(text, this.#parts.now()));
   }
 
-  /** Whether a balancer of this agent sends requests to its own member. */
+  /** Whether one of this agent's balancers routes requests to the local member. */
   get servesItself(): boolean {
     if (this.#open === undefined || this.#stopped !== undefined) return false;
     const { loadBalancer } = this.#open;
@@ -118,31 +131,36 @@ export class Balancing {
     return loadBalancer.drained(this.#parts.serf.local.name).some(({ state }) => state !== "out");
   }
 
-  /** Of the balancers that are kept; not of those that only say what they would do. */
+  /** Names of the managed balancers, excluding those in dry-run mode. */
   get names(): readonly string[] {
     return this.#open?.loadBalancer.names ?? [];
   }
 
-  /** How it does; undefined if nothing is balanced. */
+  /** The load balancer's status, or undefined if load balancing is not configured. */
   get status(): LbStatus | undefined {
     return this.#open?.loadBalancer.status();
   }
 
-  /** The file with all that is to be said, for `info`; undefined if nothing is balanced. */
+  /**
+   * Path of the status file that `info` reports, or undefined if load balancing is not configured.
+   */
   get statusFile(): string | undefined {
     return this.#open && join(this.#open.config.stateDir, "status.json");
   }
 
   /**
-   * Shows nothing more, and ends what is under way: the proxies stay as they are. So it comes before
-   * the leave, after which what the agent sees of others would be worth nothing. Later calls wait for the first.
+   * Stops reconciling and leaves the proxies unchanged. Must be called before the leave, because
+   * the member list is no longer reliable afterwards. Idempotent.
    */
   stop(): Promise<void> {
     this.#stopped ??= this.#close();
     return this.#stopped;
   }
 
-  /** A member that asks has often just changed something. undefined: nothing is balanced. */
+  /**
+   * Flushes pending membership changes and returns the instance, if one is running. A querying
+   * member has often just changed its own state.
+   */
   #upToDate(): Open | undefined {
     if (this.#open === undefined || this.#stopped !== undefined) return undefined;
     if (this.#isDirty) this.#show();
@@ -151,7 +169,7 @@ export class Balancing {
 
   async #close(): Promise<void> {
     this.#cancelTick();
-    // A change of the configuration that is under way may open another load balancer.
+    // Wait for a pending reload, which may open a new load balancer.
     const ended = this.#changing.then(() => this.#open?.loadBalancer.stop());
     if (!(await within(stopLimit, ended))) {
       this.#parts.log.warn({}, "load balancer is cut off in the middle of a round");
@@ -174,10 +192,12 @@ export class Balancing {
   async #replace(config: LbConfig | undefined): Promise<void> {
     const before = this.#open;
     if (this.#stopped !== undefined) return;
-    // Selectors and all else that is no JSON are made of texts that are.
+    // Comparing JSON is enough, because selectors and other non-JSON values are derived from
+    // strings in the config.
     if (JSON.stringify(config) === JSON.stringify(before?.config)) return;
     const { log } = this.#parts;
-    // Both have the same state folder, and may have the same files.
+    // Stop the old instance first, because both use the same state directory and possibly the same
+    // files.
     this.#open = undefined;
     await before?.loadBalancer.stop();
     if (this.#stopped !== undefined) return;
@@ -188,14 +208,18 @@ export class Balancing {
       this.#open = before && (await this.#openedAgain(before.config));
       throw thrown;
     } finally {
-      // Other balancers would go on counting on a member that takes no part in the election any more.
+      // Withdraw from the virtual IP election, or the other balancers would keep counting on this
+      // member.
       if (before?.config.virtualIp && !this.#open?.config.virtualIp) this.#claim("");
       this.#announce();
       this.noteChange();
     }
   }
 
-  /** undefined if that fails: the next configuration that is read is opened then, also the same one. */
+  /**
+   * Reopens the previous configuration after a failed reload. Returns undefined on failure, so that
+   * the next reload is applied even if the configuration is unchanged.
+   */
   async #openedAgain(config: LbConfig): Promise<Open | undefined> {
     try {
       return await this.#opened(config);
@@ -209,7 +233,7 @@ export class Balancing {
   #announce(): void {
     const { log, tags } = this.#parts;
     if (!this.#isRunning || this.#stopped !== undefined) return;
-    // No member has to wait for one that only says what it would do.
+    // Dry-run balancers are not advertised, so that draining members do not wait for them.
     tags.cover(new Map([[balancerTag, this.names.join(",")]])).catch((thrown: unknown) => {
       const reason = reasonOf(thrown);
       log.warn({ reason }, "tag balancer cannot be set, drains do not wait for us");
@@ -242,8 +266,8 @@ export class Balancing {
     const { loadBalancer } = this.#open;
     const { isJoined, now, serf } = this.#parts;
     const members = lbMembers(serf);
-    // A member that is alone may be told later which to join: what was served before its start stays till then,
-    // unless it serves itself.
+    // A lone member may be joined to a cluster later, so keep the existing servers until then. The
+    // exception is a member that balances to itself.
     const joined = (members.length > 1 || loadBalancer.mayServeItself) && isJoined();
     loadBalancer.update({ self: serf.local.name, members, health: serf.health(now()), joined });
   }

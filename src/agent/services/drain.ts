@@ -26,28 +26,34 @@ export interface DrainDeps {
 }
 
 /**
- * Has the load balancers of the cluster take the member out before it leaves: a tag says that it wants to go, and
- * a query asks each balancer whether it may. Both are Serf's own, so that scripts can take part on either side.
+ * Drains the local member from the cluster's load balancers before it leaves.
+ *
+ * The member sets its state tag to `draining`, then queries the balancers until all have removed it
+ * or `drain_timeout` expires. Both steps use standard Serf tags and queries, so scripts can
+ * implement either side.
  */
 export class Drain {
   readonly #context: DrainDeps;
   readonly #api: RpcApi;
-  /** Loaded before an upgrade replaces the program's files: after that, the old agent is told to leave. */
+  /**
+   * Imported eagerly, because an upgrade replaces the program's files before it asks the old agent
+   * to leave.
+   */
   readonly #acknowledgement = lateModule(() => import("../../lb/acknowledgement.js"));
   #cancelWait: () => void = () => {};
 
   constructor(context: DrainDeps, api: RpcApi) {
     this.#context = context;
     this.#api = api;
-    // A drain that needs the module logs its failure.
+    // Avoid an unhandled rejection. A drain that needs the module logs the error.
     this.#acknowledgement.catch(() => {});
   }
 
-  /** Resolves when all balancers have taken the member out, or after `drain_timeout`. */
+  /** Resolves when all balancers have removed the member, or after `drain_timeout`. */
   async begin(): Promise<void> {
     const { companion, live, log } = this.#context;
     const limit = live.settings.drainTimeout;
-    // A member with an application tells its state even if there is no balancer to ask.
+    // A member with a supervised application advertises `draining` even if there are no balancers.
     if (companion !== undefined) this.#sayDraining();
     const balancers = limit > 0 ? this.#balancers().map(({ name }) => name) : [];
     if (balancers.length === 0) return;
@@ -64,12 +70,13 @@ export class Drain {
           log.warn({ balancer, member, state, inUse, took }, "load balancer did not take us out");
       }
     } catch (thrown) {
-      // A leave that cannot ask is still a leave: query_size_limit may be too small.
+      // Continue the leave even if the query cannot be sent, for example because query_size_limit
+      // is too small.
       log.warn({ reason: asFault(thrown).message }, "load balancers cannot be asked");
     }
   }
 
-  /** Ends the wait, which does not resolve then: nothing is left to be done after it. */
+  /** Cancels the wait during shutdown. The promise returned by `start` then never resolves. */
   stop(): void {
     this.#cancelWait();
   }

@@ -9,35 +9,40 @@ import type { AgentPart } from "../part.js";
 
 const renewal: Millis = seconds(2);
 
-/** A text holds for so many seconds. Then a check asks the agent, and finds out if it hangs. */
+/**
+ * Number of seconds for which the file is valid. After that, health checks query the agent and so
+ * detect if it hangs.
+ */
 const validity = 5;
 
-/** However many members come at once. */
+/** Minimum interval between writes, which throttles bursts of membership changes. */
 const leastRest: Millis = 100;
 
-/** Where clients on this host reach the agent. */
+/** The local address of the agent's RPC listener. */
 type Served = { readonly rpc: string };
 
 /**
- * What `health` and `health -ready` would say, in a file, so that a shell can answer: Docker asks every few seconds,
- * and each start of Node.js takes a hundred times what a shell takes.
+ * Creates a component that writes the results of `health` and `health -ready` to a file, so that a
+ * shell script can serve health checks. Docker checks every few seconds, and starting Node.js costs
+ * about a hundred times as much as starting a shell.
  *
- * The lines are `UNTIL PID START STACK`, then a `CODE TEXT` for each of the two. UNTIL is in seconds of /proc/uptime;
- * START and STACK are what /proc/PID/stat says, and no process of another container has the same, also where several
- * share the folder. Only the agent's user can read the file.
+ * The first line is `UNTIL PID START STACK`, followed by one `CODE TEXT` line per check. UNTIL is
+ * in seconds of /proc/uptime. START and STACK come from /proc/PID/stat and identify the process
+ * even if several containers share the directory. Only the agent's user can read the file.
  *
- * undefined if `env` names no file.
+ * Returns undefined if `env` does not name a file.
  */
 export function healthFile(env: NodeJS.ProcessEnv, served: Served, standing: () => HealthFacts) {
   const path = env[healthFileVariable];
-  // Neither handlers nor applications are to write there.
+  // Keep handlers and the supervised application from inheriting the variable and overwriting the
+  // file.
   delete env[healthFileVariable];
   if (path === undefined || path === "") return undefined;
-  /** Whole before it takes the place of the last one. */
+  /** The file is written here first and then renamed atomically. */
   const temporary = `${path}.${process.pid}`;
   const stat = readFileSync("/proc/self/stat", "utf8").split(" ");
   let writtenAt = Number.NEGATIVE_INFINITY;
-  /** Of the next write; undefined while no clients are served, and there is nothing to say. */
+  /** Cancels the next scheduled write. Undefined while the component is inactive. */
   let cancel: (() => void) | undefined;
 
   const writeIn = (delay: Millis): void => {
@@ -52,7 +57,8 @@ export function healthFile(env: NodeJS.ProcessEnv, served: Served, standing: () 
     const verdicts = [false, true].map((mustBeReady) => verdictOn(facts, mustBeReady));
     const head = `${Math.floor(uptime()) + validity} ${process.pid} ${stat[21]} ${stat[27]}`;
     const lines = [head, ...verdicts.map(({ code, text }) => `${code} ${text}`)];
-    // Where nothing can be written, or the file is another user's, checks ask the agent.
+    // Ignore write errors, such as a file owned by another user. Health checks then fall back to
+    // querying the agent.
     unlessRefused(() => {
       rmSync(temporary, { force: true });
       writeFileSync(temporary, `${lines.join("\n")}\n`, { flag: "wx", mode: 0o600 });
@@ -82,7 +88,10 @@ export function healthFile(env: NodeJS.ProcessEnv, served: Served, standing: () 
   } satisfies AgentPart;
 }
 
-/** Where a client without flags looks for an agent, in the agent's own words. */
+/**
+ * Returns the RPC address that a client without flags connects to, normalized to the form that the
+ * agent reports.
+ */
 function askedAddress({ GOSSIPD_RPC_ADDR, SERF_RPC_ADDR }: NodeJS.ProcessEnv): string {
   const address = SERF_RPC_ADDR || GOSSIPD_RPC_ADDR || "127.0.0.1:7373";
   return address.replace(/^(0\.0\.0\.0)?:(?=\d+$)/, "127.0.0.1:").replace(/^\[::\]:/, "[::1]:");

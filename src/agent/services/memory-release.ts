@@ -4,36 +4,44 @@ import { type Instant, type Millis, minutes, seconds } from "../../base/units.js
 import type { Schedule } from "../../system/timers.js";
 import type { AgentPart } from "../part.js";
 
-/** After the last change of the members: the start is over, or a crowd has joined. */
+/** Time without membership changes after which startup or a mass join is considered finished. */
 const calm: Millis = seconds(3);
 
-/** An agent at rest makes so little garbage that Node.js would not look for it in an hour. */
+/**
+ * Interval between heap checks. An idle agent allocates so little that V8 may not collect for an
+ * hour.
+ */
 const period: Millis = minutes(5);
 
-/** What is worth a collection. */
+/** Minimum heap growth that justifies a collection. */
 const worthBytes = 0.75 * 2 ** 20;
 
-/** For an ack, after which no probe waits for a second; a member that is alone gets none. */
+/**
+ * Maximum time to wait for a probe ack before collecting. No probe is in flight right after an ack,
+ * but a lone member never receives one.
+ */
 const patience: Millis = seconds(3);
 
 export interface MemoryReleaseParts {
   readonly now: () => Instant;
   readonly schedule: Schedule;
-  /** What the process holds for its objects. */
+  /** Returns the amount of memory currently committed for the heap. */
   readonly heldBytes: () => number;
-  /** Collects garbage and gives back what is free. */
+  /** Runs a garbage collection and returns free pages to the OS. */
   readonly collect: () => void;
 }
 
 /**
- * Gives memory back to the system. Node.js collects garbage when a process needs memory, so one that rests keeps all
- * that its start took, and an agent rests all its life. A collection stops it for some 40 ms.
+ * Forces a garbage collection when the agent is idle, to return memory to the OS.
+ *
+ * V8 only collects under allocation pressure, so a mostly idle agent would keep its startup garbage
+ * indefinitely. A collection pauses the process for about 40 ms.
  */
 export class MemoryRelease implements AgentPart {
   readonly #parts: MemoryReleaseParts;
   #keptBytes = 0;
   #changedAt: Instant = 0;
-  /** Of the next look, or of the end of the wait for an ack. */
+  /** Time at which the pending timer (the next heap check or the ack timeout) fires. */
   #dueAt: Instant = 0;
   #awaitsAck = false;
   #cancel: () => void = () => {};
@@ -52,9 +60,12 @@ export class MemoryRelease implements AgentPart {
     this.#awaitsAck = false;
   }
 
-  /** A probe was answered, and the next one is some time off. */
+  /**
+   * Called when a probe is acked. This is the safest time to pause, because the next probe is not
+   * due yet.
+   */
   noteAck(): void {
-    // What came with the ack is done first.
+    // Finish processing the packet that carried the ack first.
     if (this.#awaitsAck) this.#after(0, () => this.#release());
   }
 
@@ -101,7 +112,7 @@ const major = Number.parseInt(process.versions.node, 10);
 const tunable: ReadonlySet<number> = new Set([24, 26]);
 let isTuned = false;
 
-/** How this process measures and collects its memory. */
+/** Heap measurement and garbage collection for the current process. */
 export const processMemory: Pick<MemoryReleaseParts, "collect" | "heldBytes"> = {
   heldBytes: () => {
     const { malloced_memory, total_physical_size } = getHeapStatistics();

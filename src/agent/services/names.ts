@@ -17,39 +17,41 @@ import { isIn, isLinkLocal, isPrivate, isPublic, isUnspecified } from "../net/ip
 import type { AgentPart } from "../part.js";
 
 export interface NamesParts {
-  /** Of the component `agent.dns`. */
+  /** Logger for the `agent.dns` component. */
   readonly log: Log;
   readonly now: () => Instant;
   readonly schedule: Schedule;
   readonly serf: Pick<Serf, "health" | "local" | "members" | "suspects">;
-  /** False while the agent may not know all members. */
+  /** Returns false while the member list may be incomplete. */
   readonly isJoined: () => boolean;
-  /** undefined: DNS is not answered. */
+  /** The DNS configuration, or undefined if DNS is disabled. */
   readonly plan: DnsPlan | undefined;
 }
 
 /**
- * The names of the members in DNS. Nothing of src/dns is loaded before there is an address to answer at, or
- * a client asks what would be answered.
+ * Serves member names over DNS. The modules in src/dns are loaded only if a DNS address is
+ * configured or a client calls `resolve`.
  */
 export class Names implements AgentPart {
-  /** Where DNS is answered, as `host:port`. */
+  /** The addresses that the DNS server listens on, as `host:port`. */
   readonly addresses: string[] = [];
   readonly #parts: NamesParts;
-  /** undefined unless DNS is answered. */
+  /** The running server and its configuration. Undefined if DNS is disabled. */
   #open: { readonly server: DnsServer; plan: DnsPlan } | undefined;
-  /** Of the members as they are now; undefined: they have changed since, or no client has asked yet. */
+  /**
+   * Cached DNS directory. It is built on the first query and invalidated when membership changes.
+   */
   #directory: Directory | undefined;
-  /** The members that were alive when the directory was last made, by name. */
+  /** The members that were alive when the directory was last built, by name. */
   #alive: ReadonlyMap<string, LbMember> = new Map();
-  /** The directory was made while the agent heard no other member. */
+  /** Whether the directory was built while the local node was isolated. */
   #isFromAlone = false;
 
   constructor(parts: NamesParts) {
     this.#parts = parts;
   }
 
-  /** Begins to answer, if the agent is to. Rejects with {@link OperatorError}. */
+  /** Starts the DNS server if one is configured. Rejects with {@link OperatorError}. */
   async serve(): Promise<void> {
     const { log, now, plan, schedule } = this.#parts;
     if (plan === undefined) return;
@@ -69,7 +71,7 @@ export class Names implements AgentPart {
     log.info({ addresses: this.addresses.join(" "), domain: plan.domain }, "answering dns");
   }
 
-  /** undefined: DNS is not answered. */
+  /** The DNS server's counters, or undefined if DNS is disabled. */
   get figures(): DnsFigures | undefined {
     return this.#open?.server.figures;
   }
@@ -79,7 +81,10 @@ export class Names implements AgentPart {
     this.#open?.server.noteChange();
   }
 
-  /** Takes over all but the addresses; what cannot be read is refused, and what was there stays. */
+  /**
+   * Applies all DNS settings except the listen addresses. Invalid settings are logged and the
+   * previous ones are kept.
+   */
   async reload(settings: Settings): Promise<void> {
     if (this.#open === undefined) return;
     try {
@@ -92,7 +97,10 @@ export class Names implements AgentPart {
     }
   }
 
-  /** What is answered of `name`, or would be if the agent answered DNS. Rejects with {@link OperatorError}. */
+  /**
+   * Returns the DNS answer for `name`, even if the DNS server is disabled. Rejects with {@link
+   * OperatorError}.
+   */
   async resolve(name: string, settings: Settings): Promise<Resolution> {
     const { resolutionOf } = await lateModule(() => import("../../dns/explain.js"));
     const naming = this.#open?.plan ?? (await namingOf(settings));
@@ -112,8 +120,8 @@ export class Names implements AgentPart {
   }
 
   /**
-   * While the agent hears no other member, it may be the agent that is cut off: members that it finds dead meanwhile
-   * stay as they were.
+   * Returns the members to serve. While the local node is isolated, the failures it detects may be
+   * caused by its own partition, so those members keep their last alive state.
    */
   #view(): DnsView {
     const { now, serf } = this.#parts;

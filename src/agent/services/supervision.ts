@@ -11,16 +11,19 @@ import type { Settings } from "../config/settings.js";
 import { now } from "../net/driver.js";
 import type { Companion } from "../part.js";
 
-/** Throws OperatorError if the settings do not fit. */
+/** Creates the supervised application. Throws `OperatorError` if the settings are invalid. */
 export type CompanionMaker = (settings: Settings) => Companion;
 
-/** Docker kills after 10 s. A drain takes 6 s at most by default, and the leave after all 2 s as a rule. */
+/**
+ * Time budget for draining and stopping the application. Docker sends SIGKILL after 10 s. The drain
+ * takes at most 6 s by default, and the final leave usually takes 2 s.
+ */
 const timeToEnd: Millis = seconds(7);
 
-/** However long the drain took. */
+/** Minimum time that the application gets to stop, regardless of how long the drain took. */
 const leastStopTime: Millis = seconds(1);
 
-/** Has an agent run `program` with `args` as long as it runs itself. */
+/** Returns a factory that runs `program` with `args` for the lifetime of the agent. */
 export function supervision(program: string, args: readonly string[]): CompanionMaker {
   return (settings) => supervised(settings, program, args);
 }
@@ -55,7 +58,7 @@ function supervised(settings: Settings, program: string, args: readonly string[]
 
     begin({ ended, environment, log, tell }) {
       const guard = new Guard();
-      // Whatever ends the agent, a bug included.
+      // Kill the application however the agent exits, including on an uncaught exception.
       process.once("exit", kill);
       supervisor = new Supervisor(rule, {
         log,
@@ -84,7 +87,10 @@ function supervised(settings: Settings, program: string, args: readonly string[]
   };
 }
 
-/** How long the application gets to end by itself, `spent` after the agent was told to end. */
+/**
+ * Returns the application's grace period before SIGKILL, given the time elapsed since shutdown
+ * began.
+ */
 export function stopTime({ stopTimeout }: Pick<Settings, "stopTimeout">, spent: Millis): Millis {
   return stopTimeout > 0 ? stopTimeout : Math.max(leastStopTime, timeToEnd - spent);
 }

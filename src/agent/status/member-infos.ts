@@ -16,15 +16,21 @@ interface MemberInfosParts {
   readonly chronicle: Pick<Chronicle, "lastRoundTrip" | "since">;
   readonly now: () => Instant;
   readonly wallClock: () => WallTime;
-  /** False: the estimates of {@link Serf.rtt} mean nothing. */
+  /**
+   * Whether network coordinates are enabled. If not, the estimates from {@link Serf.rtt} are
+   * meaningless.
+   */
   readonly coordinates: boolean;
 }
 
-/** What the agent knows of the members, with what it measured and heard of them. */
+/** Creates a provider of member details, including round-trip times, lost probes and suspicions. */
 export function memberInfos({ chronicle, coordinates, now, serf, wallClock }: MemberInfosParts) {
   return { matching, describe, counts };
 
-  /** Sorted by name. Throws {@link OperatorError} if `ask` is not what it has to be. */
+  /**
+   * Returns the members that match the filter, sorted by name. Throws {@link OperatorError} if the
+   * filter is invalid.
+   */
   function matching(ask: Partial<Topics["members"]["ask"]>): readonly MemberInfo[] {
     const isWanted = memberPredicate({
       name: patternOf("name", ask.name),
@@ -34,7 +40,10 @@ export function memberInfos({ chronicle, coordinates, now, serf, wallClock }: Me
     return describe(serf.members().filter(isWanted));
   }
 
-  /** The members as they are now; one that the agent has forgotten since an event as that event has it. */
+  /**
+   * Returns current details for the given members. A member that has been reaped since is described
+   * from the given record.
+   */
   function describe(members: readonly Member[]): readonly MemberInfo[] {
     const self = serf.local.name;
     const suspicions = new Map(Array.from(serf.suspicions(), (one) => [one.node, one]));
@@ -68,7 +77,7 @@ export function memberInfos({ chronicle, coordinates, now, serf, wallClock }: Me
   }
 }
 
-/** What an event says of a member, and nothing else. */
+/** Converts a member to a `MemberInfo` without any probe or suspicion data. */
 export function bareInfo(member: Member): MemberInfo {
   const { address, delegate, name, protocol, status, tags } = member;
   return {
@@ -89,7 +98,7 @@ export function bareInfo(member: Member): MemberInfo {
   };
 }
 
-/** To a microsecond: what is below says nothing. */
+/** Rounds to microseconds. Finer digits are noise. */
 function rounded(rtt: Millis | undefined): Millis | null {
   return rtt === undefined ? null : Math.round(rtt * 1_000) / 1_000;
 }

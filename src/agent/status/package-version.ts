@@ -1,15 +1,18 @@
 import { readFileSync } from "node:fs";
 
-/** The version of this program: of what runs, though an upgrade may have replaced its files since. */
+/**
+ * The version of the running program. It is read at startup, because an upgrade may replace the
+ * files later.
+ */
 export const packageVersion: string = readVersion();
 
 function readVersion(): string {
   try {
-    // As deep as this in the sources and in what is built of them, bundled or not.
+    // This relative path holds for the sources and for both the bundled and unbundled builds.
     const file = new URL("../../../package.json", import.meta.url);
     return (JSON.parse(readFileSync(file, "utf8")) as { version: string }).version;
   } catch {
-    // In a program that was made one file with gossipd.
+    // package.json is missing when gossipd is bundled into another program.
     return "unknown";
   }
 }

@@ -36,7 +36,10 @@ export interface SelfStatusDeps {
   readonly balancing: Pick<Balancing, "names">;
 }
 
-/** How the agent's member and its process do, how they are set up, and what the agent knows of the others. */
+/**
+ * Reports the status and configuration of the local member and its process, and details of the
+ * other members.
+ */
 export class Standing implements AgentPart {
   readonly infos: ReturnType<typeof memberInfos>;
   readonly loop: LoopWatch;
