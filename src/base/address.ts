@@ -1,23 +1,23 @@
 import type { Bytes } from "./units.js";
 
 /**
- * Where a member is reached.
+ * A member's IP address and port.
  *
- * `ip` has 4 or 16 bytes, as they were announced. An IPv4 address has a form of either length; both are one
- * address to us ({@link sameIp}) and two to Serf's agents, which compare the bytes.
- * So an address that is passed on keeps its form, and only this file looks at the form.
+ * `ip` is 4 or 16 bytes long, exactly as advertised. An IPv4 address can be encoded in either
+ * length. We treat the two encodings as equal ({@link sameIp}), but Serf agents compare the raw
+ * bytes, so a forwarded address must keep its encoding. Only this file inspects the encoding.
  */
 export interface Address {
   readonly ip: Bytes;
   readonly port: number;
 }
 
-/** True if both lead to one place. */
+/** Returns true if both addresses have the same IP and port. */
 export function sameAddress(one: Address, other: Address): boolean {
   return one.port === other.port && sameIp(one.ip, other.ip);
 }
 
-/** True for one IP address, in whichever form either is. */
+/** Compares two IP addresses, treating an IPv4 address and its IPv4-mapped form as equal. */
 export function sameIp(one: Bytes, other: Bytes): boolean {
   if (one.length === other.length) return sameBytes(one, other);
   return sameBytes(unmapped(one), unmapped(other));
@@ -32,17 +32,23 @@ export function sameBytes(one: Bytes, other: Bytes): boolean {
   return true;
 }
 
-/** `ip:port`, or `[ip]:port` for IPv6. An IPv4-mapped address prints as IPv4, as Go does. */
+/**
+ * Formats an address as `ip:port`, or `[ip]:port` for IPv6. IPv4-mapped addresses print as IPv4, as
+ * in Go.
+ */
 export function formatAddress({ ip, port }: Address): string {
   return formatHostPort(formatIp(ip), port);
 }
 
-/** `host:port`, or `[host]:port` if the host is an IPv6 address. */
+/** Formats `host:port`, or `[host]:port` if the host is an IPv6 address. */
 export function formatHostPort(host: string, port: number): string {
   return host.includes(":") ? `[${host}]:${port}` : `${host}:${port}`;
 }
 
-/** The text of an IP address; of anything but 4 or 16 bytes `?` and the bytes in hex, as Go does. */
+/**
+ * Formats an IP address like Go's `net.IP.String`. An invalid length yields `?` followed by the
+ * bytes in hex.
+ */
 export function formatIp(ip: Bytes): string {
   if (ip.length === 4) return ip.join(".");
   if (ip.length === 0) return "<nil>";
@@ -52,7 +58,10 @@ export function formatIp(ip: Bytes): string {
   return short.length === 4 ? short.join(".") : formatIpv6(ip);
 }
 
-/** The 16-byte form of an IPv4 address (::ffff:a.b.c.d); IPv6 stays as it is. */
+/**
+ * Converts an IPv4 address to its IPv4-mapped IPv6 form (::ffff:a.b.c.d). IPv6 addresses are
+ * returned unchanged.
+ */
 export function mapped(ip: Bytes): Bytes {
   if (ip.length !== 4) return ip;
   const long = new Uint8Array(16);
@@ -61,7 +70,10 @@ export function mapped(ip: Bytes): Bytes {
   return long;
 }
 
-/** The 4-byte form if there is one, which may share its memory with `ip`. */
+/**
+ * Converts an IPv4-mapped address to 4 bytes and returns any other address unchanged. The result
+ * may share memory with `ip`.
+ */
 export function unmapped(ip: Bytes): Bytes {
   return isMappedIpv4(ip) ? ip.subarray(12) : ip;
 }
@@ -72,7 +84,10 @@ function isMappedIpv4(ip: Bytes): boolean {
   return true;
 }
 
-/** RFC 5952: lower case, the longest run of two or more zero groups becomes `::`. */
+/**
+ * Formats an IPv6 address per RFC 5952: lowercase, with the longest run of two or more zero groups
+ * shortened to `::`.
+ */
 function formatIpv6(ip: Bytes): string {
   const groupAt = (at: number): number => ((ip[at] as number) << 8) | (ip[at + 1] as number);
   const text = Array.from({ length: 8 }, (_, index) => groupAt(2 * index).toString(16)).join(":");
@@ -84,14 +99,17 @@ function formatIpv6(ip: Bytes): string {
 }
 
 /**
- * The bytes of an IP address text: 4 for IPv4, 16 for IPv6 (zones are refused, embedded IPv4 is
- * read); undefined if `text` is not an IP address.
+ * Parses an IP address into 4 bytes (IPv4) or 16 bytes (IPv6). Embedded IPv4 is accepted; zone
+ * identifiers are not. Returns undefined if `text` is not an IP address.
  */
 export function parseIp(text: string): Bytes | undefined {
   return text.includes(":") ? parseIpv6(text) : parseIpv4(text);
 }
 
-/** The address in the one form in which texts can be compared; undefined if it is none. */
+/**
+ * Normalizes an IP address string so that equal addresses compare equal. Returns undefined if
+ * `text` is not an IP address.
+ */
 export function canonicalIp(text: string): string | undefined {
   const bare = text.startsWith("[") && text.endsWith("]") ? text.slice(1, -1) : text;
   const ip = parseIp(bare);
@@ -120,7 +138,10 @@ function parseIpv6(text: string): Bytes | undefined {
   return Uint8Array.from([...head, ...new Uint8Array(missing), ...tail]);
 }
 
-/** The bytes of the 16-bit groups in `text`; dotted IPv4 may stand at the end when `last`. */
+/**
+ * Parses colon-separated 16-bit groups into bytes. If `allowIpv4Suffix` is set, the last group may
+ * be a dotted IPv4 address.
+ */
 function parseGroups(text: string, last: boolean): number[] | undefined {
   if (text === "") return [];
   const parts = text.split(":");
@@ -131,7 +152,10 @@ function parseGroups(text: string, last: boolean): number[] | undefined {
   return [...groups.flatMap((group) => [group >> 8, group & 0xff]), ...(dotted ?? [])];
 }
 
-/** A URL for readers who may not know its secrets: without user, password and query. */
+/**
+ * Strips the credentials, query and fragment from a URL so that it can be displayed without leaking
+ * secrets.
+ */
 export function bareUrl(url: string): string {
   return url.replace(/^([a-z]+:\/\/)[^/?#]*@/i, "$1").replace(/[?#].*/s, "");
 }

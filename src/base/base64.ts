@@ -2,7 +2,7 @@ import type { Bytes } from "./units.js";
 
 const alphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
-/** Bytes in the standard alphabet, padded (RFC 4648 section 4). */
+/** Encodes bytes as padded base64 with the standard alphabet (RFC 4648 section 4). */
 export function encodeBase64(bytes: Bytes): string {
   let text = "";
   for (let index = 0; index < bytes.length; index += 3) {

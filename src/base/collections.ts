@@ -1,6 +1,8 @@
-// What the language lacks for lists and maps.
+// Helpers for arrays and maps.
 
-/** The items by their keys, all in the order in which they came: `Map.groupBy`, which Node.js 20 lacks. */
+/**
+ * Groups items by key, preserving their order. Stands in for `Map.groupBy`, which Node.js 20 lacks.
+ */
 export function groupBy<Item, Key>(items: Iterable<Item>, keyOf: (item: Item) => Key) {
   const groups = new Map<Key, [Item, ...Item[]]>();
   for (const item of items) {
@@ -12,14 +14,17 @@ export function groupBy<Item, Key>(items: Iterable<Item>, keyOf: (item: Item) =>
   return groups;
 }
 
-/** How often each text is there, in the order in which they first are. */
+/** Counts how often each string occurs. Keys are ordered by first occurrence. */
 export function occurrences(texts: readonly string[]): Map<string, number> {
   const counts = new Map<string, number>();
   for (const text of texts) counts.set(text, (counts.get(text) ?? 0) + 1);
   return counts;
 }
 
-/** The first index in [`from`, `to`) of which `holds` is true, or else `to`. It has to hold of all later ones too. */
+/**
+ * Returns the first index in [`from`, `to`) that satisfies `predicate`, or `to` if there is none.
+ * The predicate must be monotonic: once true, it stays true for all later indexes.
+ */
 export function firstIndex(from: number, to: number, holds: (index: number) => boolean): number {
   let low = from;
   let high = to;
@@ -31,14 +36,20 @@ export function firstIndex(from: number, to: number, holds: (index: number) => b
   return low;
 }
 
-/** Sets `key` as the newest entry of `map`; if that makes more than `most`, the oldest one is forgotten. */
+/**
+ * Inserts `key` as the most recently used entry of `map`, and evicts the oldest entry if the size
+ * then exceeds `capacity`.
+ */
 export function setNewest<Key, Value>(map: Map<Key, Value>, key: Key, value: Value, most: number) {
   map.delete(key);
   map.set(key, value);
   if (map.size > most) map.delete(map.keys().next().value as Key);
 }
 
-/** `derive`, but it runs once for each object, and gives the same result for as long as that object lives. */
+/**
+ * Memoizes `compute` by object identity. Results are held in a WeakMap, so they live only as long
+ * as their key.
+ */
 export function oncePer<Key extends object, Value extends object>(derive: (key: Key) => Value) {
   const derived = new WeakMap<Key, Value>();
   return (key: Key): Value => {

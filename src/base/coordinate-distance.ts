@@ -1,13 +1,19 @@
-/** What the distance between two Vivaldi coordinates is made of; all in seconds. */
+/**
+ * The fields of a Vivaldi coordinate that are needed to compute a distance. All values are in
+ * seconds.
+ */
 export interface Position {
   readonly vec: readonly number[];
   readonly height: number;
   readonly adjustment: number;
 }
 
-/** Vivaldi's distance in seconds, without the adjustments. Both have the same dimension. */
+/**
+ * Returns the Vivaldi distance in seconds, ignoring the adjustment terms. Both vectors must have
+ * the same dimensionality.
+ */
 export function rawDistance(one: Position, other: Position): number {
-  // Without arrays in between: each ack asks for it four times.
+  // This runs four times per ack, so avoid allocating intermediate arrays.
   const length = one.vec.length;
   let sum = 0;
   for (let index = 0; index < length; index += 1) {
@@ -17,7 +23,7 @@ export function rawDistance(one: Position, other: Position): number {
   return Math.sqrt(sum) + one.height + other.height;
 }
 
-/** The estimated round-trip time in whole nanoseconds. */
+/** Returns the estimated round-trip time in whole nanoseconds. */
 export function distanceNanos(one: Position, other: Position): number {
   const raw = rawDistance(one, other);
   const adjusted = raw + one.adjustment + other.adjustment;

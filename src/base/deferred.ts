@@ -1,4 +1,7 @@
-/** A promise with the functions that settle it: `Promise.withResolvers`, which Node.js 20 lacks. */
+/**
+ * Creates a promise together with its `resolve` and `reject` functions. Stands in for
+ * `Promise.withResolvers`, which Node.js 20 lacks.
+ */
 export function deferred<Value = void>() {
   let resolve: (value: Value) => void = () => {};
   let reject: (error: Error) => void = () => {};

@@ -1,7 +1,10 @@
 import { OperatorError } from "./errors.js";
 import type { Millis } from "./units.js";
 
-/** Milliseconds per unit, as Go's time.ParseDuration names them; both micro signs are understood. */
+/**
+ * Milliseconds per unit, for the units that Go's time.ParseDuration accepts. Both Unicode micro
+ * signs are included.
+ */
 const unitMillis: Readonly<Record<string, Millis>> = {
   ns: 1e-6,
   us: 1e-3,
@@ -14,9 +17,9 @@ const unitMillis: Readonly<Record<string, Millis>> = {
 };
 
 /**
- * Reads a length of time as Go writes it: `5s`, `1h30m`, `-1.5h`, `0`.
+ * Parses a Go duration string such as `5s`, `1h30m`, `-1.5h` or `0`.
  *
- * Throws {@link OperatorError} in Go's words, which users of Serf know.
+ * Throws {@link OperatorError} with the same messages as Go, which are familiar to Serf users.
  */
 export function parseDuration(text: string): Millis {
   const sign = /^[+-]/.exec(text)?.[0] ?? "";
@@ -37,7 +40,10 @@ export function parseDuration(text: string): Millis {
   return sign === "-" ? -total : total;
 }
 
-/** A length of time as Go prints it: `1h30m0s`, `5s`, `1.5s`, `200ms`; nothing below a microsecond. */
+/**
+ * Formats a duration like Go (`1h30m0s`, `5s`, `1.5s`, `200ms`), with at most microsecond
+ * precision.
+ */
 export function formatDuration(duration: Millis): string {
   if (duration < 0) return `-${formatDuration(-duration)}`;
   if (duration < 1) {

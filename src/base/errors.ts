@@ -1,4 +1,7 @@
-/** Ours to mend: an assumption of the program did not hold. The agent stops, a simulation fails. */
+/**
+ * Indicates a bug in gossipd: an internal invariant was violated. It stops the agent or fails the
+ * simulation.
+ */
 export class InvariantError extends Error {
   override readonly name = "InvariantError";
 }
@@ -60,8 +63,9 @@ export interface OperatorErrorOptions {
 }
 
 /**
- * The operator's to mend: one line that names the option, file or address, what was found there
- * and what would be right. Shown without a stack; the exit code is 1.
+ * An error that the operator must fix. The message is a single line that names the option, file or
+ * address, the value found and the value expected. It is printed without a stack trace, and the
+ * exit code is 1.
  */
 export class OperatorError extends Error {
   override readonly name = "OperatorError";
@@ -80,28 +84,33 @@ export function withFallbackCode(error: OperatorError, code: OperatorErrorCode):
   return new OperatorError(error.message, { cause: error, code });
 }
 
-/** What a caught value says, for a log line or an error text. */
+/** Returns the message of a caught value, for use in a log line or another error. */
 export function reasonOf(thrown: unknown): string {
   return thrown instanceof Error ? thrown.message : String(thrown);
 }
 
-/** Throws {@link InvariantError} unless `condition` holds. For what only a bug of ours can break. */
+/**
+ * Throws {@link InvariantError} unless `condition` is true. Use it only for conditions that can
+ * fail through a bug in gossipd.
+ */
 export function assert(condition: boolean, message: string): asserts condition {
   if (!condition) throw new InvariantError(message);
 }
 
-/** For `catch`: gives what the operator has to mend, and throws all else again. */
+/** Returns a caught value if it is an {@link OperatorError}, and rethrows anything else. */
 export function asFault(thrown: unknown): OperatorError {
   if (thrown instanceof OperatorError) return thrown;
   throw thrown;
 }
 
-/** As {@link asFault}, where the reason does not matter. */
+/** Swallows a caught {@link OperatorError} and rethrows anything else. */
 export function ignoreFault(thrown: unknown): undefined {
   asFault(thrown);
 }
 
-/** What `run` gives, or the {@link OperatorError} that it throws. */
+/**
+ * Returns the result of `run`, or the {@link OperatorError} that it throws. Other errors propagate.
+ */
 export function attempt<T>(run: () => T): T | OperatorError {
   try {
     return run();
@@ -110,13 +119,19 @@ export function attempt<T>(run: () => T): T | OperatorError {
   }
 }
 
-/** As {@link attempt}, where the reason does not matter. */
+/**
+ * Returns the result of `run`, or undefined if it throws an {@link OperatorError}. Other errors
+ * propagate.
+ */
 export function unlessFault<T>(run: () => T): T | undefined {
   const result = attempt(run);
   return result instanceof OperatorError ? undefined : result;
 }
 
-/** What `step` returns. An OperatorError that it throws gets `prefix` before its message. */
+/**
+ * Runs `step` and returns its result. If it throws an {@link OperatorError}, `prefix` is prepended
+ * to the message.
+ */
 export function withPrefix<T>(prefix: string, step: () => T): T {
   try {
     return step();
@@ -125,7 +140,7 @@ export function withPrefix<T>(prefix: string, step: () => T): T {
   }
 }
 
-/** As {@link withPrefix}, for a step that takes time. */
+/** Async version of {@link withPrefix}. */
 export async function introduce<T>(prefix: string, step: () => Promise<T>): Promise<T> {
   try {
     return await step();
@@ -134,7 +149,10 @@ export async function introduce<T>(prefix: string, step: () => Promise<T>): Prom
   }
 }
 
-/** As {@link asFault}, with `prefix` before the message. */
+/**
+ * Wraps a caught {@link OperatorError}, prepending `prefix` to its message. Rethrows any other
+ * error.
+ */
 export function prefixed(prefix: string, thrown: unknown): OperatorError {
   return new OperatorError(`${prefix}: ${asFault(thrown).message}`, { cause: thrown });
 }

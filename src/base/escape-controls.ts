@@ -1,15 +1,18 @@
-/** What would break a row, or what a terminal would act upon. */
+/** Matches characters that would break a line or that a terminal would interpret. */
 const controls = /[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}]/gu;
 const controlsAndBlanks = /[\p{Cc}\p{Z}\p{Bidi_Control}]/gu;
 
 const shortEscapes: Readonly<Record<string, string>> = { "\t": "\\t", "\n": "\\n", "\r": "\\r" };
 
-/** `text` on one line, whatever is in it. */
+/** Escapes control characters so that `text` prints on a single line. */
 export function escapeControls(text: string): string {
   return text.replace(controls, escapeOne);
 }
 
-/** `text` as one word on one line: a name with blanks in it could otherwise forge the columns after it. */
+/**
+ * Escapes control characters and whitespace so that `text` prints as a single field. Otherwise a
+ * name that contains spaces could spoof the following columns.
+ */
 export function escapeWord(text: string): string {
   return text.replace(controlsAndBlanks, escapeOne);
 }

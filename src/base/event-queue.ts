@@ -1,13 +1,15 @@
 import type { Instant } from "./units.js";
 
 /**
- * What is to happen, earliest first; of equal instants what was added first.
+ * A priority queue of items ordered by due time. Items with the same time are dequeued in insertion
+ * order.
  *
- * A binary heap of numbers: what they stand for lies beside it and is never moved, so that hundreds of
- * thousands of simulated packets under way cost little.
+ * The binary heap is stored in parallel numeric arrays (time, sequence number, slot). The items
+ * stay in their slots in `#items` and never move, which keeps the queue cheap with hundreds of
+ * thousands of simulated packets in flight.
  */
 export class EventQueue<Item> {
-  /** As long as the most items that ever waited at once. */
+  /** The arrays never shrink, so their length is the peak queue length. */
   readonly #times: Instant[] = [];
   readonly #orders: number[] = [];
   readonly #places: number[] = [];
@@ -20,7 +22,7 @@ export class EventQueue<Item> {
     return this.#length;
   }
 
-  /** When the next item is due; infinite if there is none. */
+  /** Due time of the earliest item, or Infinity if the queue is empty. */
   get nextAt(): Instant {
     return this.#length === 0 ? Number.POSITIVE_INFINITY : (this.#times[0] as number);
   }
@@ -33,7 +35,7 @@ export class EventQueue<Item> {
     this.#siftUp(at, this.#order, place);
   }
 
-  /** The item that is due at {@link nextAt}; undefined if there is none. */
+  /** Removes and returns the earliest item, or undefined if the queue is empty. */
   take(): Item | undefined {
     if (this.#length === 0) return undefined;
     const place = this.#places[0] as number;
@@ -56,7 +58,7 @@ export class EventQueue<Item> {
     this.#put(index, time, order, place);
   }
 
-  /** Puts the last entry at the top, from where it sinks. */
+  /** Moves the last entry to the root and sifts it down. */
   #siftDown(): void {
     const length = this.#length;
     const time = this.#times[length] as number;

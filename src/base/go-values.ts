@@ -1,14 +1,17 @@
-/** What Go's flag package takes for a boolean; undefined if `text` is none. */
+/** Parses a boolean like Go's flag package. Returns undefined if `text` is not a boolean. */
 export function parseBoolean(text: string): boolean | undefined {
   if (/^(1|t|T|true|TRUE|True)$/.test(text)) return true;
   if (/^(0|f|F|false|FALSE|False)$/.test(text)) return false;
   return undefined;
 }
 
-/** Why a text is no integer, in the words of Go's flag package. */
+/** The reason an integer failed to parse, worded as in Go's flag package. */
 export type IntegerFault = "parse error" | "value out of range";
 
-/** An integer as Go's flag package reads it: decimal, or hexadecimal, octal and binary with their prefixes. */
+/**
+ * Parses an integer like Go's flag package: decimal, or hexadecimal, octal or binary with the usual
+ * prefix.
+ */
 export function parseInteger(text: string): number | IntegerFault {
   const [, sign = "", digits = ""] = /^([+-]?)(.*)$/s.exec(text) ?? [];
   const octal = /^0[0-7]+$/.test(digits) ? `0o${digits.slice(1)}` : digits;

@@ -1,4 +1,4 @@
-/** The value of `key` in an object of JSON; null counts as absent. */
+/** Returns an own property of a parsed JSON object. A null value is treated as absent. */
 export function present(object: Readonly<Record<string, unknown>>, key: string): unknown {
   return Object.hasOwn(object, key) ? (object[key] ?? undefined) : undefined;
 }
@@ -7,12 +7,12 @@ export function isObject(value: unknown): value is Readonly<Record<string, unkno
   return typeof value === "object" && value !== null && !Array.isArray(value);
 }
 
-/** `value` if it is a number within the bounds. */
+/** Returns `value` if it is a number in [`min`, `max`], and undefined otherwise. */
 export function numberIn(value: unknown, least: number, most: number): number | undefined {
   return typeof value === "number" && value >= least && value <= most ? value : undefined;
 }
 
-/** undefined if `text` is no JSON. */
+/** Parses JSON, returning undefined if `text` is invalid. */
 export function parseJson(text: string): unknown {
   try {
     return JSON.parse(text);
@@ -21,7 +21,9 @@ export function parseJson(text: string): unknown {
   }
 }
 
-/** undefined if `text` is no object of JSON. */
+/**
+ * Parses a JSON object, returning undefined if `text` is invalid or holds another kind of value.
+ */
 export function parseObject(text: string): Readonly<Record<string, unknown>> | undefined {
   const value = parseJson(text);
   return isObject(value) ? value : undefined;

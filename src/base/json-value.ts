@@ -1,13 +1,13 @@
 import { OperatorError } from "./errors.js";
 
-/** The first thing in a text that is not JSON. */
+/** The first syntax error in a JSON document. */
 interface JsonFault {
   readonly index: number;
-  /** What may stand there. */
+  /** Description of the token that was expected at `index`. */
   readonly expected: string;
 }
 
-/** Where a text continues after its first JSON value. */
+/** The location of data that follows the first JSON value. */
 interface TrailingData {
   /** The index just past the value. */
   readonly valueEnd: number;
@@ -15,21 +15,21 @@ interface TrailingData {
   readonly start: number;
 }
 
-/** What comes next; a list or an object may end where its first part would stand. */
+/** The token that the scanner expects next. The "or end" states also accept a closing bracket. */
 type Next = "value" | "item or end" | "key" | "key or end" | "colon" | "comma or end";
 
 const blanks = /[ \t\r\n]*/y;
-// biome-ignore lint/suspicious/noControlCharactersInRegex: they may not stand in a string of JSON
+// biome-ignore lint/suspicious/noControlCharactersInRegex: JSON strings must not contain control characters
 const plain = /[^"\\\u0000-\u001f]*/y;
 const escaped = /\\(?:["\\/bfnrt]|u[\da-fA-F]{4})/y;
 const word = /(?:-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?|true|false|null)(?![\w.+-])/y;
 
 /**
- * Parses the first JSON value of `text`; what follows it is ignored, as Serf does. Code that reads an
- * operator's file must report that with `warnOfTrailingData`.
+ * Parses the first JSON value in `text` and ignores anything after it, as Serf does. Code that
+ * reads an operator's file must report the ignored data with `warnOfTrailingData`.
  *
- * Throws {@link OperatorError}: `EOF` for blank text, `unexpected EOF` if the value does not end,
- * otherwise where it goes wrong, but nothing of what stands there.
+ * Throws {@link OperatorError}: `EOF` for blank input, `unexpected EOF` for an unterminated value,
+ * and otherwise the position of the syntax error. The message never quotes the input.
  */
 export function parseFirstJson(text: string): unknown {
   const start = text.search(/[^ \t\r\n]/);
@@ -53,7 +53,7 @@ export function findTrailingData(text: string): TrailingData | undefined {
   return { valueEnd, start: valueEnd + offset };
 }
 
-/** Formats an index into `text` as `line 2, column 5`. Both count from 1. */
+/** Formats an index into `text` as `line 2, column 5`. Lines and columns are 1-based. */
 export function describePosition(text: string, index: number): string {
   const lines = text.slice(0, index).split("\n");
   return `line ${lines.length}, column ${(lines.at(-1) ?? "").length + 1}`;
@@ -66,14 +66,17 @@ function describeFault(text: string, start: number): string {
   return `invalid JSON at ${place}: expected ${fault.expected}${hintAt(text, fault.index)}`;
 }
 
-/** What people write who know other languages, or editors that allow for more. */
+/** Returns a hint for the common mistakes of comments and trailing commas, or an empty string. */
 function hintAt(text: string, index: number): string {
   if (/^(#|\/[/*])/.test(text.slice(index, index + 2))) return "; JSON has no comments";
   const isLast = /^[}\]]/.test(text.slice(index)) && /,\s*$/.test(text.slice(0, index));
   return isLast ? "; no comma stands behind the last one" : "";
 }
 
-/** Where the value that begins at `start` ends; undefined if a bracket or quote stays open. */
+/**
+ * Returns the index just past the value that begins at `start`, or undefined if a bracket or quote
+ * is never closed.
+ */
 function endOfValue(text: string, start: number): number | undefined {
   if (!'"{}[]'.includes(text.charAt(start))) return endOfWord(text, start + 1);
   let depth = 0;
@@ -90,7 +93,10 @@ function endOfValue(text: string, start: number): number | undefined {
   return undefined;
 }
 
-/** Numbers, true, false and null end at a blank or at punctuation. */
+/**
+ * Returns the index just past a number, `true`, `false` or `null`, which end at whitespace or
+ * punctuation.
+ */
 function endOfWord(text: string, from: number): number {
   let index = from;
   while (index < text.length && !/[\s,:"{}[\]]/.test(text[index] as string)) index += 1;
@@ -98,13 +104,14 @@ function endOfWord(text: string, from: number): number {
 }
 
 /**
- * Where the JSON value that begins at `start` goes wrong; undefined if it does not.
+ * Locates the first syntax error in the JSON value that begins at `start`. Returns undefined if the
+ * value is valid.
  *
- * The messages of `JSON.parse` quote what stands around a fault, which may be a key or a token; in
- * return some do not say where it is.
+ * We cannot use the messages of `JSON.parse`: they quote the surrounding input, which may contain a
+ * key or token, and some of them omit the position.
  */
 export function findJsonFault(text: string, start: number): JsonFault | undefined {
-  /** The closing bracket of each open list and object. */
+  /** Stack of the closing brackets of the open arrays and objects. */
   const open: string[] = [];
   let next: Next = "value";
   let index = start;
@@ -114,7 +121,10 @@ export function findJsonFault(text: string, start: number): JsonFault | undefine
     if (found) index = pattern.lastIndex;
     return found;
   };
-  /** Not by one pattern: it would need a stack as long as the string. */
+  /**
+   * Skips a string in a loop, because a single regex would need stack space proportional to the
+   * string's length.
+   */
   const skipString = (): boolean => {
     const start = index;
     if (text[index] !== '"') return false;

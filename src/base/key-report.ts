@@ -1,16 +1,19 @@
-/** What can be done with the keys of the whole group at once. */
+/** A cluster-wide keyring operation. */
 export type KeyOperation = "install" | "use" | "remove" | "list";
 
-/** What the members say to an operation on their keyrings. */
+/** The aggregated responses to a keyring operation. */
 export interface KeyReport {
-  /** What members had to object, or to add, by their names. */
+  /** Error or informational messages, keyed by member name. */
   readonly messages: ReadonlyMap<string, string>;
-  /** For `list`: on how many members each key is, by the key in base64. */
+  /**
+   * For `list`, the number of members that have each key installed, keyed by the base64-encoded
+   * key.
+   */
   readonly keys: ReadonlyMap<string, number>;
-  /** Members that were asked. */
+  /** Number of members that were queried. */
   readonly numNodes: number;
   readonly numResponses: number;
   readonly numErrors: number;
-  /** Why the operation failed, as a whole or on some members; undefined if it did not. */
+  /** Error message if the operation failed on some or all members, and undefined on success. */
   readonly error: string | undefined;
 }

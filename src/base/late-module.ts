@@ -1,12 +1,13 @@
 import { OperatorError } from "./errors.js";
 import { systemCode } from "./system-texts.js";
 
-/** As `import` and as `require` say that a module is not there. */
+/** Error codes that `import` and `require` use for a missing module. */
 const missingCodes = ["ERR_MODULE_NOT_FOUND", "MODULE_NOT_FOUND"];
 
 /**
- * A part of the program that is loaded only when it is needed. An upgrade may have replaced the program's
- * files by then: what was loaded before goes on, and this rejects with {@link OperatorError}, which says so.
+ * Loads a module on demand. If an upgrade has replaced the program's files since startup, the
+ * module may be missing. In that case this rejects with an {@link OperatorError} that asks for a
+ * restart, and modules that are already loaded keep working.
  */
 export async function lateModule<Module>(load: () => Promise<Module>): Promise<Module> {
   try {

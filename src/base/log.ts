@@ -1,13 +1,15 @@
-/** Facts that belong to a log line. Never keys, never payloads. */
+/** Structured fields of a log line. They must never contain encryption keys or payloads. */
 export type Fields = Readonly<Record<string, unknown>>;
 
 /**
- * Where a part writes what happened.
+ * A structured logger.
  *
- * `message` is constant, lower case and without punctuation, and `fields` carry what varies; the
- * lines that Serf's users grep are the exception: they come as Serf spells
- * them, values included. `error`: the operator must act. `warn`: may need to. `info`: what an operator
- * wants in a quiet cluster's log. `debug`: one per protocol decision. `trace`: per packet.
+ * `message` is constant, lowercase and unpunctuated, and variable data goes in `fields`. The
+ * exception is lines that Serf users grep for, which keep Serf's exact wording, including the
+ * values.
+ *
+ * Levels: `error` if the operator must act, `warn` if they may need to, `info` for events worth
+ * seeing in a quiet cluster, `debug` for each protocol decision and `trace` for each packet.
  */
 export interface Log {
   trace(fields: Fields, message: string): void;

@@ -4,7 +4,7 @@ export const memberStatuses = ["none", "alive", "leaving", "left", "failed"] as 
 
 export type MemberStatus = (typeof memberStatuses)[number];
 
-/** A member as users see it, in the agent and over RPC. A snapshot: it does not change after it was handed out. */
+/** An immutable snapshot of a member, as exposed to users by the agent and over RPC. */
 export interface Member {
   readonly name: string;
   readonly address: Address;
@@ -30,21 +30,29 @@ export const memberEvents = [
 
 export type MemberEventKind = (typeof memberEvents)[number];
 
-/** The tag in which a member says whether it wants requests; one without it is ready. */
+/**
+ * The tag that advertises whether a member accepts requests. A member without this tag is ready.
+ */
 export const stateTag = "state";
 
-/** The tag in which a member says which balancers run on it, separated by commas. */
+/** The tag that lists the balancers running on a member, separated by commas. */
 export const balancerTag = "balancer";
 
 export type MemberState = "ready" | "draining" | "maintenance" | "starting";
 
-/** What a member says of itself. A state that we do not know is one in which it must not get requests. */
+/**
+ * Returns the state that a member advertises in its tags. Unknown values map to "maintenance", so
+ * that the member receives no requests.
+ */
 export function stateOf(tags: ReadonlyMap<string, string>): MemberState {
   const state = tags.get(stateTag) ?? "ready";
   return state === "ready" || state === "draining" || state === "starting" ? state : "maintenance";
 }
 
-/** Whether an operator, or an end that is near, wants it out; not so while it is only starting. */
+/**
+ * Returns true if the member is draining or in maintenance. A member that is only starting does not
+ * count.
+ */
 export function isTakenOut(tags: ReadonlyMap<string, string>): boolean {
   const state = stateOf(tags);
   return state === "draining" || state === "maintenance";

@@ -1,17 +1,17 @@
 /**
- * Where a part tells numbers as they occur; what can be counted quietly is a plain counter that the
- * driver reads now and then (swim/counters.ts).
+ * A sink for metrics that are emitted as they occur. Simple counts are kept in plain counters
+ * instead, which the driver polls (see swim/counters.ts).
  *
- * Names are Serf's without its prefix, such as `memberlist.udp.sent`.
+ * Metric names match Serf's without the prefix, for example `memberlist.udp.sent`.
  */
 export interface Meter {
-  /** Something happened, `by` times or with as many bytes; 1 by default. */
+  /** Increments a counter by `by` events or bytes (default 1). */
   count(name: string, by?: number): void;
-  /** One of many measurements; durations in milliseconds. */
+  /** Records one observation of a distribution. Durations are in milliseconds. */
   sample(name: string, value: number): void;
-  /** What is so now, until it is told anew. */
+  /** Sets a gauge to its current value. */
   gauge(name: string, value: number): void;
 }
 
-/** For a host that does not measure. */
+/** A meter that discards all metrics. */
 export const noMeter: Meter = { count: () => {}, sample: () => {}, gauge: () => {} };

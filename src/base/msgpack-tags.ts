@@ -1,13 +1,16 @@
-// What the first byte of a MessagePack value says about its extent. Gossip and RPC both find the end of
-// a value by it, before they decode anything.
+// Helpers that derive the size of a MessagePack value from its first byte (the tag). Both gossip
+// and RPC use them to find the end of a value before decoding it.
 
-/** The one first byte that begins no value. */
+/** The only tag that MessagePack reserves as "never used". */
 export const unusedTag = 0xc1;
 
-/** The body of the tags ca to d8: floats, unsigned and signed integers, fixed ext with its type. */
+/**
+ * Body sizes for tags 0xca to 0xd8: floats, unsigned and signed integers, and fixext including its
+ * type byte.
+ */
 const fixedBytes = [4, 8, 1, 2, 4, 8, 1, 2, 4, 8, 2, 3, 5, 9, 17];
 
-/** How many bytes after `tag` hold a length: bin, ext, str, array and map with a header of their own. */
+/** Returns the size of the length field that follows `tag`, or 0 if the type has none. */
 export function lengthWidth(tag: number): number {
   if (tag >= 0xc4 && tag <= 0xc9) return 1 << ((tag - 0xc4) % 3);
   if (tag >= 0xd9 && tag <= 0xdb) return 1 << (tag - 0xd9);
@@ -15,7 +18,10 @@ export function lengthWidth(tag: number): number {
   return tag === 0xdd || tag === 0xdf ? 4 : 0;
 }
 
-/** How many values follow the head of a map or an array; `length` is what the bytes after the tag say. */
+/**
+ * Returns the number of values nested directly in a map or array. `length` is the value of the
+ * length field.
+ */
 export function valuesIn(tag: number, length: number): number {
   if (tag >= 0x80 && tag <= 0x8f) return 2 * (tag & 0x0f);
   if (tag >= 0x90 && tag <= 0x9f) return tag & 0x0f;
@@ -23,7 +29,9 @@ export function valuesIn(tag: number, length: number): number {
   return tag === 0xde || tag === 0xdf ? 2 * length : 0;
 }
 
-/** How many bytes follow the tag and its `length`; none for a map or an array. */
+/**
+ * Returns the number of bytes that follow the tag and length field. Maps and arrays have no body.
+ */
 export function bodyBytes(tag: number, length: number): number {
   if (tag >= 0xa0 && tag <= 0xbf) return tag & 0x1f;
   if (tag >= 0xca && tag <= 0xd8) return fixedBytes[tag - 0xca] as number;

@@ -1,8 +1,8 @@
 import type { Bytes } from "./units.js";
 
-/** The last `capacity` bytes of an output, whose length does not matter. */
+/** A ring buffer that keeps the last `capacity` bytes of an output stream of any length. */
 export class OutputTail {
-  /** Bytes written in all. */
+  /** Total number of bytes written, including those that have been overwritten. */
   total = 0;
   readonly #ring: Bytes;
 

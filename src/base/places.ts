@@ -1,21 +1,27 @@
-/** What {@link Places} asks and tells. */
+/** Options for {@link ConnectionLimiter}. */
 export interface PlacesParts<Guest> {
   readonly limit: number;
-  /** Whether a guest may be sent away when another one wants its place: a stranger, or one that is only idle. */
+  /**
+   * Returns true if the connection may be evicted to admit a new one, for example because it is
+   * unauthenticated or idle.
+   */
   readonly mayGo: (guest: Guest) => boolean;
-  /** Ends a guest that gives up its place. */
+  /** Closes a connection that has been evicted. */
   readonly end: (guest: Guest) => void;
-  /** All places are taken; told once, and again after half of them were free. */
+  /**
+   * Called when the limit is reached. It is not called again until usage has dropped to half the
+   * limit.
+   */
   readonly full: () => void;
 }
 
 /**
- * The guests that are connected, at most as many as there are places. When all are taken, a new guest gets the place of the
- * one that may go and was silent longest: strangers, however many come, cannot keep out guests that belong here.
+ * Caps open connections, with LRU eviction. At the limit, a new connection replaces the least
+ * recently active one that `canEvict` allows, so idle clients cannot lock out real peers.
  */
 export class Places<Guest> {
   readonly #parts: PlacesParts<Guest>;
-  /** The guest that was heard last stands last. */
+  /** Ordered from least to most recently active. */
   readonly #guests = new Set<Guest>();
   #isFull = false;
 
@@ -23,14 +29,14 @@ export class Places<Guest> {
     this.#parts = parts;
   }
 
-  /** False if there is no place. */
+  /** Returns false if the limit is reached and no connection can be evicted. */
   take(guest: Guest): boolean {
     if (this.#guests.size >= this.#parts.limit && !this.#makeRoom()) return false;
     this.#guests.add(guest);
     return true;
   }
 
-  /** The guest said something. */
+  /** Marks the connection as the most recently active. */
   hear(guest: Guest): void {
     if (this.#guests.delete(guest)) this.#guests.add(guest);
   }

@@ -1,15 +1,15 @@
-/** The core's only source of chance. */
+/** The only source of randomness in the protocol core. */
 export interface Random {
-  /** A number in [0, 1) with at least 32 random bits. */
+  /** Returns a number in [0, 1) with at least 32 random bits. */
   next(): number;
 }
 
-/** A whole number in [0, bound). `bound` is at least 1. */
+/** Returns a random integer in [0, bound). `bound` must be at least 1. */
 export function intBelow(random: Random, bound: number): number {
   return Math.floor(random.next() * bound);
 }
 
-/** Puts `items` in random order, in place (Fisher and Yates). */
+/** Shuffles `items` in place (Fisher-Yates). */
 export function shuffle<T>(random: Random, items: T[]): void {
   for (let last = items.length - 1; last > 0; last -= 1) {
     const other = intBelow(random, last + 1);
@@ -20,8 +20,8 @@ export function shuffle<T>(random: Random, items: T[]): void {
 }
 
 /**
- * Chance that a seed determines (sfc32): the same seed gives the same numbers on every machine.
- * Not for secrets.
+ * A deterministic PRNG (sfc32) that yields the same sequence for the same seed on every platform.
+ * It is not cryptographically secure.
  */
 export class SeededRandom implements Random {
   #a: number;
@@ -29,7 +29,10 @@ export class SeededRandom implements Random {
   #c: number;
   #counter = 1;
 
-  /** `seed` is taken modulo 2^32; `stream` tells apart members that share a seed. */
+  /**
+   * `seed` is taken modulo 2^32. `stream` selects an independent sequence for members that share a
+   * seed.
+   */
   constructor(seed: number, stream = 0) {
     this.#a = seed >>> 0;
     this.#b = stream >>> 0;
@@ -47,14 +50,17 @@ export class SeededRandom implements Random {
   }
 }
 
-/** 32 bits that look like chance and are the same everywhere, of small numbers (FNV-1a, then {@link mixed}). */
+/**
+ * Hashes a sequence of small integers to a well-distributed, platform-independent 32-bit value
+ * (FNV-1a followed by {@link fmix32}).
+ */
 export function scatter(units: Iterable<number>, seed = 0): number {
   let hash = 0x811c9dc5 ^ seed;
   for (const unit of units) hash = Math.imul(hash ^ unit, 0x01000193);
   return mixed(hash);
 }
 
-/** MurmurHash3's last step: each bit of `hash` has its say in all 32. */
+/** The MurmurHash3 finalizer, which makes every input bit affect all 32 output bits. */
 export function mixed(hash: number): number {
   const once = Math.imul(hash ^ (hash >>> 16), 0x85ebca6b);
   const twice = Math.imul(once ^ (once >>> 13), 0xc2b2ae35);

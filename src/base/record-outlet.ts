@@ -1,21 +1,27 @@
-/** What text is written to: a stream of Node.js, or another whose `write` does not block. */
+/** A Node.js writable stream, or any other sink whose `write` does not block. */
 export interface TextStream {
-  /** What was written and is still to be taken. */
+  /** Amount of data that is buffered and not yet flushed. */
   readonly writableLength: number;
-  /** Calls `done` when `text` was taken, or with why it was not. */
+  /** Calls `done` once `text` has been flushed, or with an error if the write failed. */
   write(text: string, done: (error?: Error | null) => void): unknown;
 }
 
-/** Says how many lines were lost, in whole lines of its own; `error`: why, if the stream told. */
+/**
+ * Formats a newline-terminated notice that `count` lines were dropped. `error` is the last write
+ * error, if any.
+ */
 export type TellLoss = (count: number, error: Error | undefined) => string;
 
-/** What waits at most for a reader that takes nothing: some thousand lines, each of which costs more than its text. */
+/**
+ * Maximum amount of data buffered for a stalled reader. This is a few thousand lines, each of which
+ * has some memory overhead beyond its text.
+ */
 const maxWaiting = 262_144;
 
 /**
- * The way of a record's lines, a log's for one, to the reader, who may hang, be gone or have a full disk: the
- * program never waits for it, never fails by it, and keeps no more than {@link maxWaiting} for it. Lines that
- * find no place are counted, and that is said before the next one that does.
+ * Writes lines, such as log output, to a stream that may stall, close or run out of disk space. It
+ * never blocks or throws, and buffers at most {@link maxBufferedBytes}. Lines that cannot be
+ * written are dropped and counted, and a notice precedes the next line that is written.
  */
 export class RecordOutlet {
   readonly #tellLoss: TellLoss;
@@ -28,12 +34,15 @@ export class RecordOutlet {
     this.#limit = limit;
   }
 
-  /** Lines that found no place since the last one that did. */
+  /** Number of lines dropped since the last successful write. */
   get lost(): number {
     return this.#lost;
   }
 
-  /** Takes one line with its newline; without a `stream` it is lost. */
+  /**
+   * Writes one newline-terminated line. The line is dropped if `stream` is undefined or its buffer
+   * is full.
+   */
   write(stream: TextStream | undefined, line: string): void {
     if (stream === undefined || stream.writableLength > this.#limit) {
       this.#lost += 1;

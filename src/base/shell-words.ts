@@ -1,15 +1,21 @@
-/** The beginning of a command line, as far as it can be read without running it. */
+/** The first simple command of a shell command line, as far as it can be parsed statically. */
 export interface SimpleCommand {
-  /** The first is what is run; without the assignments before it. Empty if nothing can be told. */
+  /**
+   * The program and its arguments, without leading variable assignments. Empty if no program could
+   * be identified.
+   */
   readonly words: readonly string[];
-  /** Whether more follows (`;`, `|`, `&&`), or what only a shell can resolve (`$`). */
+  /** False if more follows the command (`;`, `|`, `&&`) or if it needs shell expansion (`$`). */
   readonly isWhole: boolean;
 }
 
-/** Words that only say how another command is run. */
+/** Wrappers that only change how the following command is run. */
 const prefixes: ReadonlySet<string> = new Set(["exec", "command", "nohup", "setsid"]);
 
-/** Reads the first simple command of a shell command line: quotes, backslashes, assignments, `exec`. */
+/**
+ * Parses the first simple command of a shell command line, handling quotes, backslashes,
+ * assignments and wrappers such as `exec`.
+ */
 export function firstCommand(line: string): SimpleCommand {
   const words: string[] = [];
   let word: string | undefined;
@@ -52,8 +58,8 @@ export function firstCommand(line: string): SimpleCommand {
 }
 
 /**
- * What a command line runs, for users who may not read the rest: arguments and assignments may hold secrets. A
- * line of which that cannot be told is the shell's.
+ * Returns only the program that a command line runs, because arguments and assignments may contain
+ * secrets. Returns "sh" if the program cannot be determined.
  */
 export function programOf(line: string): string {
   const [program = ""] = firstCommand(line).words;
@@ -67,19 +73,25 @@ function withoutPrefix(words: readonly string[]): readonly string[] {
   return first < 0 ? [] : words.slice(first);
 }
 
-/** One word for a POSIX shell, whatever is in it; NUL, which no shell can hold, becomes U+FFFD. */
+/**
+ * Quotes `text` as a single POSIX shell word. NUL cannot be represented and is replaced with
+ * U+FFFD.
+ */
 export function shellQuoted(text: string): string {
   return `'${text.replaceAll("\0", "\ufffd").replaceAll("'", "'\\''")}'`;
 }
 
-/** `text` as one word of a command line; the command may take it for a flag. */
+/**
+ * Quotes `text` only if it contains special characters. A leading dash is kept, so the command may
+ * still parse it as a flag.
+ */
 export function shellWord(text: string): string {
   return /^[\w@%+=:,./-]+$/.test(text) ? text : shellQuoted(text);
 }
 
 /**
- * `text` without the quotes around it, which a shell would have taken away and an env file of Docker or a
- * list in YAML leaves. Quotes that do not belong together stay.
+ * Strips surrounding quotes, which a shell would remove but Docker env files and YAML lists leave
+ * in place. Unmatched quotes are kept.
  */
 export function unquoted(text: string): string {
   const [, double, single] = /^\s*(?:"((?:[^"\\]|\\.)*)"|'([^']*)')\s*$/s.exec(text) ?? [];

@@ -1,12 +1,12 @@
 import { closestMatch } from "leven";
 
 /**
- * What was meant by `given`, perhaps: the nearest of `known`, in any case, if not more than a
- * quarter of it would have to change. Two changes are always few enough but in the shortest words,
- * since letters that changed places count as two.
+ * Returns the closest case-insensitive match in `known` for a "did you mean" hint. The edit
+ * distance may be up to a quarter of the input length. Except for very short inputs, a distance of
+ * two is always allowed, because a transposition counts as two edits.
  *
- * The bound is strict so that the removed `leave_on_interrupt` does not lead to
- * `skip_leave_on_interrupt`, which says the opposite.
+ * The limit is strict so that the removed option `leave_on_interrupt` does not suggest
+ * `skip_leave_on_interrupt`, which has the opposite meaning.
  */
 export function suggest(given: string, known: Iterable<string>): string | undefined {
   const tolerated = given.length < 4 ? 1 : Math.max(2, Math.floor(given.length / 4));

@@ -1,6 +1,6 @@
 import { OperatorError, type OperatorErrorCode, reasonOf } from "./errors.js";
 
-/** What Go, and so Serf's users and their scripts, call the errors of the system. */
+/** Go's messages for system errors, which Serf users and their scripts expect. */
 const goTexts: Readonly<Record<string, string>> = {
   EACCES: "permission denied",
   EADDRINUSE: "address already in use",
@@ -30,12 +30,12 @@ const goTexts: Readonly<Record<string, string>> = {
   ETIMEDOUT: "connection timed out",
 };
 
-/** Go's words for an error such as `ENOENT`, undefined if they are not known. */
+/** Returns Go's message for an error code such as `ENOENT`, or undefined if the code is unknown. */
 export function systemText(code: string): string | undefined {
   return Object.hasOwn(goTexts, code) ? goTexts[code] : undefined;
 }
 
-/** `ENOENT` and the like; undefined if `thrown` is no error of the system. */
+/** Returns the code of a system error, such as `ENOENT`, or undefined if the error has none. */
 export function systemCode(thrown: unknown): string | undefined {
   // An OperatorError has a `code` too, but it is not an errno name.
   if (thrown instanceof OperatorError) return undefined;
@@ -43,7 +43,7 @@ export function systemCode(thrown: unknown): string | undefined {
   return typeof code === "string" ? code : undefined;
 }
 
-/** Why the system refused something, in Go's words if there are any; of other errors the message. */
+/** Returns Go's message for a system error, falling back to the error's own message. */
 export function systemFault(thrown: unknown): string {
   return systemText(systemCode(thrown) ?? "") ?? reasonOf(thrown);
 }

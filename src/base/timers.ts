@@ -1,18 +1,23 @@
 import { EventQueue } from "./event-queue.js";
 import type { Instant, Millis } from "./units.js";
 
-/** What a timer runs; `now` is the instant the driver fed, at or after the one asked for. */
+/**
+ * A timer callback. `now` is the driver's current time, which is at or after the scheduled time.
+ */
 export type TimerCallback = (now: Instant) => void;
 
 /**
- * Asks for a call at an instant. A timer is never cancelled: the callback looks at what it captured
- * and does nothing if it came too late.
+ * Schedules callbacks. Timers cannot be cancelled, so a callback must check its captured state and
+ * do nothing if it is stale.
  */
 export interface Timers {
   at(when: Instant, run: TimerCallback): void;
 }
 
-/** Calls `run` again and again, each time `interval` after the last call; first `interval` after `now`. */
+/**
+ * Calls `run` every `interval`, measured from the previous call. The first call is at `now +
+ * interval`.
+ */
 export function repeat(timers: Timers, now: Instant, interval: Millis, run: TimerCallback): void {
   const again = (then: Instant): void => {
     run(then);
@@ -21,9 +26,12 @@ export function repeat(timers: Timers, now: Instant, interval: Millis, run: Time
   timers.at(now + interval, again);
 }
 
-/** Timers of one member, earliest first; equal instants run in the order in which they were asked for. */
+/**
+ * The timers of one node, ordered by due time. Timers with the same due time run in the order in
+ * which they were scheduled.
+ */
 export class TimerQueue implements Timers {
-  /** At most one entry per running suspicion, probe, exchange and periodic task. */
+  /** Holds at most one entry per active suspicion, probe, push/pull and periodic task. */
   readonly #queue = new EventQueue<TimerCallback>();
 
   get length(): number {
@@ -34,12 +42,15 @@ export class TimerQueue implements Timers {
     this.#queue.add(when, run);
   }
 
-  /** When {@link runDue} has something to do next; undefined when nothing was asked for. */
+  /** Returns the due time of the earliest timer, or undefined if none is scheduled. */
   deadline(): Instant | undefined {
     return this.length === 0 ? undefined : this.#queue.nextAt;
   }
 
-  /** Runs all that is due at `now`, also what these callbacks ask for up to `now`. */
+  /**
+   * Runs all timers that are due at `now`, including any that the callbacks schedule for `now` or
+   * earlier.
+   */
   runDue(now: Instant): void {
     while (this.length > 0 && this.#queue.nextAt <= now) this.#queue.take()?.(now);
   }

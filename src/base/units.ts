@@ -1,23 +1,26 @@
-/** A length of time in milliseconds. */
+/** A duration in milliseconds. */
 export type Millis = number;
 
 /**
- * A point in time: milliseconds on a monotonic clock that only the driver reads.
+ * A point in time, in milliseconds on a monotonic clock that only the driver reads.
  *
- * A driver may give fractions (round-trip times on a LAN are below a millisecond); the core
- * compares and subtracts instants and never rounds them.
+ * Values may be fractional, because round-trip times on a LAN are below a millisecond. The core
+ * compares and subtracts instants but never rounds them.
  */
 export type Instant = number;
 
-/** Bytes as they are on the wire; the receiver owns them unless the function says otherwise. */
+/** Raw bytes. The receiver takes ownership unless the function documents otherwise. */
 export type Bytes = Uint8Array;
 
 export const seconds = (count: number): Millis => count * 1_000;
 export const minutes = (count: number): Millis => count * 60_000;
 export const hours = (count: number): Millis => count * 3_600_000;
 
-/** The wire and Go count durations in nanoseconds. */
+/** Go and the wire format express durations in nanoseconds. */
 export const nanosPerMilli = 1e6;
 
-/** The longest time that an OS timer takes in Node.js, some 25 days: a longer one would fire at once. */
+/**
+ * The maximum delay of a Node.js timer, about 25 days. A timer with a longer delay fires
+ * immediately.
+ */
 export const longestTimer: Millis = 2 ** 31 - 1;

@@ -1,5 +1,6 @@
 /**
- * What the value of an option is, where a shell can complete it: a path, the name of a member, or one
- * of a few words. Addresses are told apart because a list of them can be separated by commas.
+ * The kind of value that an option takes, for shell completion: an address, a path, a member name
+ * or one of a fixed set of choices. Addresses have their own kind because they can be given as a
+ * comma-separated list.
  */
 export type ValueHint = "address" | "path" | "member" | readonly string[];
