@@ -4,13 +4,13 @@ import { parseBoolean, parseInteger } from "../base/go-values.js";
 import { type Millis, nanosPerMilli } from "../base/units.js";
 import type { Arguments, Command, OptionSpec } from "./command.js";
 
-/** The longest time that Go can tell: 63 bits of nanoseconds. */
+/** Go's maximum duration: 2^63 nanoseconds. */
 const longestDuration: Millis = 2 ** 63 / nanosPerMilli;
 
-/** A flag that is not there, or a value that it cannot take; in the words of Go's flag package. */
+/** An unknown flag or an invalid flag value. Messages match those of Go's flag package. */
 export class FlagError extends Error {
   override readonly name = "FlagError";
-  /** The name of the flag, if the command has no such flag. */
+  /** Name of the flag, if the command does not define it. */
   readonly unknown: string | undefined;
 
   constructor(message: string, unknown?: string) {
@@ -19,34 +19,42 @@ export class FlagError extends Error {
   }
 }
 
-/** `-h` stands where a flag may stand. */
+/** Thrown when `-h` or `-help` appears in a flag position. */
 export class HelpWanted extends Error {
   override readonly name = "HelpWanted";
 }
 
-/** The command line does not say what the command needs. */
+/**
+ * Thrown when the command line is missing required arguments or is otherwise invalid for the
+ * command.
+ */
 export class UsageError extends Error {
   override readonly name = "UsageError";
-  /** A text with the flags that help. */
+  /** Text that mentions the flags whose help should be printed with the error. */
   readonly flags: string;
 
-  /** The message may be empty, where Serf says nothing but the usage. */
+  /** The message may be empty in cases where Serf prints only the usage. */
   constructor(message: string, flags = message) {
     super(message);
     this.flags = flags;
   }
 }
 
-/** So many arguments after the flags are a name and a payload, whatever the payload begins with. */
+/**
+ * Number of positional arguments of `event` and `query`. The second is the payload, even if it
+ * starts with a dash.
+ */
 const nameAndPayload = 2;
 
 /**
- * Reads a command's arguments. Flags are written as Go's flag package has them: `-f v`, `-f=v`, `--f v`
- * and `--f=v` are the same, and a switch takes its value only after `=`. They may stand before, between and
- * after names, until `--`. Behind a name, what is no flag of the command is another name, as in Serf; a
- * command's `tail` is not ours, nor what follows a subcommand that does not exist.
+ * Parses a command's arguments with the syntax of Go's flag package: `-f v`, `-f=v`, `--f v` and
+ * `--f=v` are equivalent, and a boolean flag takes a value only after `=`.
  *
- * Throws {@link FlagError} and {@link HelpWanted}.
+ * Flags may be interspersed with positional arguments until `--`. As in Serf, an unknown flag after
+ * a positional argument is treated as positional. A command's `tail` and the arguments after an
+ * unknown subcommand are not parsed.
+ *
+ * Throws {@link FlagError} or {@link HelpWanted}.
  */
 export function parseArguments(
   { options, subcommands, tail }: Pick<Command, "options" | "subcommands" | "tail">,
@@ -55,12 +63,15 @@ export function parseArguments(
   if (tail === undefined && subcommands === undefined) return parseFlags(options, argv, true);
   const leading = parseFlags(options, argv, false);
   const { length, 1: payload = "" } = leading.positionals;
-  // How the agent is reached, and its token, are not for all members.
+  // Never treat `-rpc-addr` or `-rpc-auth` as a payload, which would broadcast the token to the
+  // cluster.
   const isOurs = length > nameAndPayload || /^--?rpc-(addr|auth)=/.test(payload);
   return tail === "payload" && isOurs ? parseFlags(options, argv, true) : leading;
 }
 
-/** Flags end at `--`; if they are not `mixed` with names, also at the first argument that is none. */
+/**
+ * Flag parsing stops at `--` and, unless `interspersed` is set, at the first positional argument.
+ */
 function parseFlags(
   options: readonly OptionSpec[],
   argv: readonly string[],
@@ -87,7 +98,9 @@ function parseFlags(
   return argumentsOf(given, [...positionals, ...rest]);
 }
 
-/** The checked value of a flag: what is `attached` by `=`, or else the first of `rest`. */
+/**
+ * Returns the validated value of a flag, which is `attached` with `=` or else consumed from `rest`.
+ */
 function takeValue({ flag, kind }: OptionSpec, attached: string | undefined, rest: string[]) {
   if (kind === "switch") return String(readSwitch(flag, attached ?? "true"));
   const text = attached ?? rest.shift();
@@ -97,14 +110,20 @@ function takeValue({ flag, kind }: OptionSpec, attached: string | undefined, res
   return text;
 }
 
-/** True if help is asked for anywhere before `--`, also as the value of a flag, as in Serf. */
+/**
+ * Whether a help flag appears anywhere before `--`. As in Serf, this includes the position of
+ * another flag's value.
+ */
 export function asksForHelp(argv: readonly string[]): boolean {
   const end = argv.indexOf("--");
   const searched = end < 0 ? argv : argv.slice(0, end);
   return searched.some((argument) => ["-h", "-help", "--help"].includes(argument));
 }
 
-/** Reads `key=value` texts; the value may hold further `=`. Throws OperatorError. */
+/**
+ * Parses `key=value` strings. The value may contain further `=` signs. Throws `OperatorError` if a
+ * key is missing.
+ */
 export function parseTagPairs(texts: readonly string[]): Map<string, string> {
   const pairs = new Map<string, string>();
   for (const text of texts) {
@@ -151,14 +170,17 @@ function readDuration(flag: string, text: string): Millis {
   throw new FlagError(`invalid value ${JSON.stringify(text)} for flag -${flag}: parse error`);
 }
 
-/** The error for a word behind `command` that names none of its subcommands. */
+/** Creates the error for an unknown subcommand, with a suggestion if there is a close match. */
 export async function unknownSubcommand(command: Command, given: string): Promise<UsageError> {
   const near = await nearestName(given, command.subcommands ?? []);
   const hint = near === undefined ? "" : `, did you mean ${near}?`;
   return new UsageError(`There is no ${command.name} ${given}${hint}`);
 }
 
-/** The name that the user may have meant. The search is loaded only after a typing mistake. */
+/**
+ * Returns the known name closest to `input`. The matcher is imported lazily because only typos need
+ * it.
+ */
 export async function nearestName(given: string, known: readonly { readonly name: string }[]) {
   const { suggest } = await import("../base/suggest.js");
   const names = known.map(({ name }) => name);

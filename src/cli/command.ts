@@ -2,27 +2,34 @@ import type { Bytes, Millis } from "../base/units.js";
 import type { ValueHint } from "../base/value-hint.js";
 import type { Environment } from "../system/process-group.js";
 
-/** What a flag takes. A switch takes its value only after `=`; all others in either way. */
+/**
+ * The value type of a flag. A `switch` takes a value only as `-flag=value`; other kinds also accept
+ * `-flag value`.
+ */
 export type OptionKind = "text" | "integer" | "duration" | "switch";
 
-/** One flag of a command. Its `help` is what `-h` prints. */
+/** Declaration of a command-line flag. */
 export interface OptionSpec {
-  /** Without dashes: `rpc-addr`. */
+  /** Flag name without leading dashes, such as `rpc-addr`. */
   readonly flag: string;
   readonly kind: OptionKind;
-  /** What stands for the value in the help: `ADDR`. A switch has none. */
+  /** Placeholder for the value in help output, such as `ADDR`. Switches have none. */
   readonly placeholder?: string;
-  /** What a value is, for completion; free text if undefined. */
+  /** Shell completion hint for the value. Undefined means free text. */
   readonly value?: ValueHint;
-  /** May be given several times; the values are kept in order. Otherwise the last one counts. */
+  /**
+   * Whether the flag can be repeated, with its values kept in order. Otherwise the last value wins.
+   */
   readonly repeatable?: boolean;
   readonly help: string;
 }
 
-/** The help of a flag, with the values that a shell may offer for it. */
+/** A flag's help text, optionally with a completion hint. */
 type FlagHelp = string | Pick<OptionSpec, "help" | "value">;
 
-/** Placeholders that say what a flag takes. Any other stands for free text. */
+/**
+ * Placeholders that imply a value type or completion hint. Any other placeholder means free text.
+ */
 const placeholders: Readonly<Record<string, Partial<OptionSpec>>> = {
   DURATION: { kind: "duration" },
   COUNT: { kind: "integer" },
@@ -32,8 +39,9 @@ const placeholders: Readonly<Record<string, Partial<OptionSpec>>> = {
 };
 
 /**
- * Declares flags as a manual writes them: `-prune` is a switch, `-timeout DURATION` takes what its
- * placeholder says (see {@link placeholders}), and `-tag KEY=VALUE...` may be given several times.
+ * Declares flags in man page notation: `-prune` is a switch, `-timeout DURATION` takes a value
+ * whose type follows from its placeholder (see {@link placeholders}), and `-tag KEY=VALUE...` is
+ * repeatable.
  */
 export function flags(table: Readonly<Record<`-${string}`, FlagHelp>>): readonly OptionSpec[] {
   return Object.entries(table).map(([synopsis, help]) => {
@@ -45,87 +53,99 @@ export function flags(table: Readonly<Record<`-${string}`, FlagHelp>>): readonly
   });
 }
 
-/** A command line that has been read. The last value of a flag counts; undefined means it was not given. */
+/**
+ * A parsed command line. Getters return the last value of a flag, or undefined if it was not set.
+ */
 export interface Arguments {
-  /** All flags as given, in order; `value` is `true` or `false` for a switch. */
+  /** All flags in command-line order. The `value` of a switch is `"true"` or `"false"`. */
   readonly given: readonly { readonly flag: string; readonly value: string }[];
   readonly positionals: readonly string[];
   text(flag: string): string | undefined;
-  /** Every value of `flag`, in order. */
+  /** Returns every value of a repeatable flag, in order. */
   texts(flag: string): readonly string[];
   integer(flag: string): number | undefined;
   duration(flag: string): Millis | undefined;
   switched(flag: string): boolean | undefined;
-  /** For a switch that is off by default. */
+  /** Returns the value of a switch that defaults to false. */
   isOn(flag: string): boolean;
 }
 
-/** The process as a command sees it. */
+/**
+ * The process's I/O, environment and signals, abstracted so that commands can be tested in-process.
+ */
 export interface Terminal {
-  /** The name under which the program was called, for texts: `gossipd` or `serf`. */
+  /** The name that the program was invoked as, for use in messages: `gossipd` or `serf`. */
   readonly program: string;
   readonly env: Environment;
-  /** Writes `text` to stdout as it is. */
+  /** Writes `text` to stdout verbatim. */
   out(text: string | Bytes): void;
-  /** Writes `text` to stderr as it is. */
+  /** Writes `text` to stderr verbatim. */
   err(text: string): void;
   /**
-   * What is written from now on is a record: the process goes on when its readers are gone, hang or have no
-   * space left, and drops what they do not take.
+   * Switches stdout and stderr to non-blocking log mode. The process then keeps running if a reader
+   * exits or hangs or the disk fills up, and output that cannot be written is dropped.
    */
   outliveReaders(): void;
-  /** How wide the terminal on stderr is; undefined if it is none, where nothing is drawn. */
+  /** Width of the terminal on stderr, or undefined if stderr is not a TTY. */
   readonly errColumns: number | undefined;
-  /** Whether stdout is a terminal that shows colours, and the user wants them. */
+  /** Whether stdout is a colour-capable TTY and the user has not disabled colours. */
   readonly outColours: boolean;
-  /** The terminal on stdin and stdout; undefined if there is none that can be drawn on. */
+  /** Returns the full-screen terminal on stdin and stdout, or undefined if there is none. */
   screen(): Promise<Screen | undefined>;
-  /** Calls `run` when the user interrupts (SIGINT); the process does not end by itself then. */
+  /** Registers a SIGINT handler, which replaces the default action of exiting. */
   onInterrupt(run: () => void): void;
-  /** Calls `run` when the process is to end (SIGTERM), which it does not by itself then. */
+  /** Registers a SIGTERM handler, which replaces the default action of exiting. */
   onTerminate(run: () => void): void;
 }
 
-/** A terminal that is drawn on as a whole. */
+/** A terminal for full-screen interfaces. */
 export interface Screen {
   readonly columns: number;
   readonly rows: number;
-  /** Takes it over, until the function that comes back is called; also an end of the process gives it back. */
+  /**
+   * Enters full-screen mode. Returns a function that restores the terminal, which also happens on
+   * process exit.
+   */
   open(user: ScreenUser): () => void;
 }
 
 export interface ScreenUser {
-  /** A character, or a name such as `up`, `page down` or `ctrl-c`, which interrupts nothing then. */
+  /**
+   * Called with a character or a key name such as `up`, `page down` or `ctrl-c`. Ctrl-C does not
+   * raise SIGINT in this mode.
+   */
   readonly onKey: (key: string) => void;
-  /** The size is another one, or the screen has to be drawn anew. */
+  /** Called when the terminal is resized or must be redrawn. */
   readonly onResize: () => void;
 }
 
-/** One command of the program: `gossipd NAME [options] ...`. They live in `commands/`, by subject. */
+/**
+ * A CLI command, invoked as `gossipd NAME [options] ...`. The implementations are in `commands/`.
+ */
 export interface Command {
   readonly name: string;
-  /** What follows the name in the usage line: `[options] ADDR...`. */
+  /** The part of the usage line after the name, such as `[options] ADDR...`. */
   readonly usage: string;
-  /** What the command does, in full lines; the help wraps them. */
+  /** Description for the help page, which wraps it. */
   readonly about: string;
   readonly options: readonly OptionSpec[];
-  /** What the positional arguments are, for completion. */
+  /** Shell completion hint for the positional arguments. */
   readonly positionals?: ValueHint;
   /**
-   * Flags may stand anywhere, but for what is not ours: `payload`, the one argument after a name, and
-   * `application`, all from the first name on.
+   * Marks trailing arguments that are not parsed as flags: `payload` is the single argument after
+   * the name, and `application` is everything from the first positional argument on.
    */
   readonly tail?: "payload" | "application";
   /**
-   * Commands of which one is named by the first argument; its own flags follow. What stands there
-   * otherwise is for `run`.
+   * Subcommands, selected by the first positional argument. If none matches, `run` receives the
+   * arguments.
    */
   readonly subcommands?: readonly Subcommand[];
-  /** Printed after the options, as it is. */
+  /** Text printed verbatim after the options. */
   readonly epilogue?: string;
   /**
-   * Resolves with the exit code. A thrown OperatorError is printed to stdout, a UsageError
-   * with the command's usage after it; the exit code is 1 then.
+   * Runs the command and resolves with the exit code. If it throws an `OperatorError`, the message
+   * is printed to stdout and the exit code is 1. A `UsageError` is also followed by the usage.
    */
   run(args: Arguments, terminal: Terminal): Promise<number>;
 }
@@ -133,14 +153,14 @@ export interface Command {
 export interface Subcommand {
   readonly name: string;
   readonly summary: string;
-  /** Its name is the whole one, with that of the command it belongs to. */
+  /** The command's `name` is fully qualified, such as `config check`. */
   readonly command: Command;
 }
 
-/** A command as the program's usage lists it. */
+/** An entry in the top-level command list. */
 export interface CommandEntry {
   readonly name: string;
   readonly summary: string;
-  /** Loads the file of the command, and no other. */
+  /** Lazily imports the command's module. */
   readonly load: () => Promise<Command>;
 }

@@ -2,8 +2,8 @@ import type { RpcEvent } from "../rpc/api.js";
 import { eventRecord } from "../rpc/messages.js";
 
 /**
- * An event as Serf's monitor prints it: one line for each field of the record, the values in Go's syntax.
- * The fields are sorted by name, as on the wire; Serf's order is random.
+ * Formats an event as `serf monitor` does, with one line per field and values in Go syntax. Fields
+ * are sorted by name, as on the wire, whereas Serf prints them in random order.
  */
 export function eventInfo(event: RpcEvent): string {
   const fields = Object.entries(eventRecord.encode(event) as object);
@@ -16,7 +16,10 @@ function topLevel(value: unknown): string {
   return value instanceof Uint8Array ? `[]byte{${goBytes(value)}}` : literal(value);
 }
 
-/** `value` is what the codecs encode; of these only empty bytes are nil. */
+/**
+ * Formats a value produced by the codecs as a Go literal. The only null that they produce is an
+ * empty byte slice.
+ */
 function literal(value: unknown): string {
   if (typeof value === "string") return goQuoted(value);
   if (typeof value === "number" || typeof value === "bigint") return goInteger(value);
@@ -28,7 +31,7 @@ function literal(value: unknown): string {
   return `map[interface {}]interface {}{${pairs.join(", ")}}`;
 }
 
-/** Integers beyond one byte's positive half come as unsigned ones, which Go prints in hex here. */
+/** Serf decodes integers above 127 as unsigned, which Go prints in hex here. */
 function goInteger(value: number | bigint): string {
   return value <= 127 ? String(value) : `0x${value.toString(16)}`;
 }
@@ -37,7 +40,10 @@ function goBytes(bytes: Iterable<number>): string {
   return Array.from(bytes, (byte) => `0x${byte.toString(16)}`).join(", ");
 }
 
-/** A string literal of Go, in which only letters, marks, numbers, punctuation, symbols and blanks stand as they are. */
+/**
+ * Quotes a string as a Go literal. Everything except letters, marks, numbers, punctuation, symbols
+ * and spaces is escaped.
+ */
 export function goQuoted(text: string): string {
   const escaped = text.replace(/[\\"]|[^\p{L}\p{M}\p{N}\p{P}\p{S} ]/gu, (character) => {
     const code = character.codePointAt(0) ?? 0;

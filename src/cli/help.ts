@@ -5,9 +5,11 @@ import { layOut } from "./output.js";
 const width = 80;
 
 /**
- * What `-h` prints for `command`. Commander declares and lays out the page; it does not parse,
- * since it knows neither `-flag=value` nor switches that only take a value after `=`, and reads
- * `-abc` as three flags. So it is loaded only here, where speed does not matter.
+ * Renders the `-h` page of a command.
+ *
+ * Commander is used only for layout. It cannot parse Go-style flags, because it supports neither
+ * `-flag=value` nor switches with an optional `=value`, and it reads `-abc` as three flags. It is
+ * imported only here, where startup time does not matter.
  */
 export function commandHelp(program: string, command: Command): string {
   const page = new HelpPage(`${program} ${command.name}`)
@@ -24,7 +26,10 @@ export function commandHelp(program: string, command: Command): string {
   return `${parts.join("\n\n")}\n`;
 }
 
-/** What is shown after a `mistake`: how to call `command`, the flags that the mistake names, and where more is. */
+/**
+ * Renders the brief help shown after a usage error: the usage line, the flags that `errorText`
+ * mentions, and a pointer to `-h`.
+ */
 export function shortHelp(program: string, command: Command, mistake: string): string {
   const named = new Set(Array.from(mistake.matchAll(/(?<![\w-])-([a-z-]+)/g), ([, flag]) => flag));
   return commandHelp(program, {
@@ -41,7 +46,7 @@ function declare(option: OptionSpec): Option {
   return new Option(`--${option.flag}${value}`, option.help + repeat);
 }
 
-/** Serf's users type one dash. */
+/** Prints flags with a single dash, as Serf does. */
 function optionTerm(option: Option): string {
   return option.flags.slice(1).replace(/[<>]/g, "");
 }

@@ -16,18 +16,21 @@ import { programUsage, registry } from "./registry.js";
 import { adviceFor } from "./rpc-options.js";
 import { hasColours, StandardOutput } from "./standard-output.js";
 
-/** Serf's exit code for a command that is missing or unknown. */
+/** Serf's exit code for a missing or unknown command. */
 const usageExitCode = 127;
 
-/** How long the process outlasts its agent, for example with lines for a reader that hangs. */
+/**
+ * Maximum time that the process lingers after the agent stops, for example to flush logs to a
+ * stalled reader.
+ */
 const exitLimit: Millis = 500;
 
-/** Runs the program in this process. */
+/** Entry point of the CLI. */
 export async function start(): Promise<void> {
   if (process.pid === 1) (await import("./pid-one.js")).leavePidOne();
   const err = new StandardOutput(process.stderr, () => {});
   const out = new StandardOutput(process.stdout, (error) => {
-    // The reader of our output may stop early (`members | head -1`); that needs no message.
+    // EPIPE is normal when the reader exits early, as in `members | head -1`, so do not report it.
     if (systemCode(error) !== "EPIPE") {
       err.write(`gossipd: cannot write to standard output: ${systemFault(error)}\n`);
     }
@@ -55,8 +58,9 @@ export async function start(): Promise<void> {
 }
 
 /**
- * The program's arguments as they were given. In `known`, Node.js has put U+FFFD for every byte that is not
- * UTF-8. Linux still has the bytes, and wire/text.ts decodes them. Where they are lost, `warn` gets a line.
+ * Recovers arguments that are not valid UTF-8. Node.js replaces invalid bytes in `decoded` with
+ * U+FFFD, but on Linux the original bytes are still in /proc and wire/text.ts can decode them
+ * losslessly. Calls `warn` if they cannot be recovered.
  */
 export async function givenArguments(
   known: readonly string[],
@@ -73,7 +77,10 @@ export async function givenArguments(
   return known;
 }
 
-/** The last `count` arguments of the process: those of Node.js stand before ours. Each ends with a NUL. */
+/**
+ * Returns the last `count` NUL-terminated arguments of the process, which skips those of Node.js
+ * itself.
+ */
 function lastArguments(count: number, readCommandLine: () => Buffer): Buffer[] | undefined {
   try {
     const texts = readCommandLine().toString("latin1").split("\0").slice(0, -1);
@@ -83,7 +90,9 @@ function lastArguments(count: number, readCommandLine: () => Buffer): Buffer[] |
   }
 }
 
-/** Runs the program with `argv` (without the names of node and of the script); resolves with the exit code. */
+/**
+ * Runs the CLI and resolves with the exit code. `args` excludes the paths of node and the script.
+ */
 export async function runCommandLine(
   given: readonly string[],
   terminal: Terminal,
@@ -109,15 +118,16 @@ export async function runCommandLine(
   return usageExitCode;
 }
 
-/** A command, and what stands around its name. */
+/** A command and its remaining arguments. */
 interface CommandCall {
   readonly command: Command;
   readonly rest: readonly string[];
 }
 
 /**
- * The command that the first argument names, or after flags the first that is not the value of one of them. If
- * the flags are no command's, the first name counts: that command says what is wrong.
+ * Finds the command, which is the first argument that is neither a flag nor a flag's value. If the
+ * leading flags are not valid for any candidate, returns the first candidate so that it can report
+ * the error.
  */
 async function findCommand(argv: readonly string[]): Promise<CommandCall | undefined> {
   const end = argv[0]?.startsWith("-") === true ? argv.length : 1;
@@ -133,7 +143,10 @@ async function findCommand(argv: readonly string[]): Promise<CommandCall | undef
   return first;
 }
 
-/** The subcommand that is named by the first argument that is neither a flag of it nor the value of one. */
+/**
+ * Finds the subcommand, which is the first argument that is neither one of its flags nor a flag's
+ * value.
+ */
 function findSubcommand(
   { subcommands = [] }: Command,
   argv: readonly string[],
@@ -162,7 +175,7 @@ async function runCommand(
   terminal: Terminal,
 ): Promise<number> {
   try {
-    // The help that is asked for in an application's arguments is that of the application.
+    // A `-h` among the application's arguments belongs to the application.
     if (command.tail !== "application" && asksForHelp(argv)) throw new HelpWanted();
     return await command.run(parseArguments(command, argv), terminal);
   } catch (thrown) {
@@ -173,7 +186,10 @@ async function runCommand(
   }
 }
 
-/** Prints what is wrong where Serf does: wrong flags go to stderr, all else to stdout, where scripts look. */
+/**
+ * Prints an error to the same stream as Serf, because scripts depend on it: flag errors go to
+ * stderr and all others to stdout.
+ */
 async function printMistake(thrown: unknown, command: Command, terminal: Terminal): Promise<1> {
   if (thrown instanceof FlagError) {
     terminal.err(`${thrown.message}\n`);

@@ -2,7 +2,7 @@ import type { OptionSpec, Subcommand } from "./command.js";
 import { flattened, outlineOf } from "./completion/outline.js";
 import { registry } from "./registry.js";
 
-/** The manual page gossipd(1), in the language of man(7): what `-h` says of each command, in one place. */
+/** Renders the gossipd(1) manual page in man(7) format from the help of every command. */
 export async function manPage(version: string): Promise<string> {
   const sections = flattened(await outlineOf(registry)).map(commandSection);
   return `.TH GOSSIPD 1 "" "gossipd ${version}" "User Commands"
@@ -36,7 +36,10 @@ function optionParagraph(option: OptionSpec): string {
   return `.TP\n\\fB${roffText(`-${flag}`)}\\fR${value}\n${roffText(help + repeat)}\n`;
 }
 
-/** Text as it is: no line of it is a request, and hyphens can be copied into a shell. */
+/**
+ * Escapes text for roff, so that no line is read as a request and hyphens can be pasted into a
+ * shell.
+ */
 function roffText(text: string): string {
   return text
     .replaceAll("\\", "\\e")

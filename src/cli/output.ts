@@ -13,19 +13,22 @@ export const formatOption: OptionSpec = {
   help: "text (the default) or json.",
 };
 
-/** The output format that was asked for. Throws OperatorError if there is no such format. */
+/** Returns the value of `-format`. Throws `OperatorError` if it is invalid. */
 export function outputFormat(args: Arguments): "text" | "json" {
   return formatAmong(["text", "json"], args.text("format") ?? "text");
 }
 
-/** Gives what prints a result: `value` as JSON, or its `text`. Throws as {@link outputFormat}. */
+/**
+ * Returns a function that prints a result as JSON or as text, depending on `-format`. Throws
+ * `OperatorError` if the format is invalid.
+ */
 export function printer(args: Arguments, terminal: Terminal) {
   const isJson = outputFormat(args) === "json";
   return (value: unknown, text: () => string) =>
     terminal.out(isJson ? `${toJson(value)}\n` : text());
 }
 
-/** Throws OperatorError if `given` is none of `formats`. */
+/** Throws `OperatorError` if `name` is not one of `formats`. */
 export function formatAmong<Format extends string>(formats: readonly Format[], given: string) {
   const format = formats.find((one) => one === given);
   if (format !== undefined) return format;
@@ -33,8 +36,8 @@ export function formatAmong<Format extends string>(formats: readonly Format[], g
 }
 
 /**
- * Rows as Serf lays them out: cells padded to the widest of their column, but in the last one, two
- * spaces between them, and no blanks at the very end.
+ * Formats rows as a table, as Serf does. Every column except the last is padded to its widest cell,
+ * columns are separated by two spaces, and whitespace at the end of the table is trimmed.
  */
 export function layOut(rows: readonly (readonly string[])[]): string {
   const widths: number[] = [];
@@ -51,7 +54,7 @@ export function layOut(rows: readonly (readonly string[])[]): string {
   return lines.join("\n").trimEnd();
 }
 
-/** Code points, as Go counts them. */
+/** Returns the length in code points, which is how Go measures column widths. */
 export function widthOf(text: string): number {
   return Array.from(text).length;
 }
@@ -61,7 +64,7 @@ export function pad(text: string, width: number, alignsRight = false): string {
   return alignsRight ? blanks + text : text + blanks;
 }
 
-/** JSON as Go's encoder indents and escapes it. */
+/** Serialises to JSON with the same indentation and escaping as Go's encoder. */
 export function toJson(value: unknown): string {
   return JSON.stringify(value, undefined, 2).replace(/[<>&\u2028\u2029]/g, jsonEscape);
 }
@@ -70,14 +73,14 @@ export function jsonEscape(character: string): string {
   return `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`;
 }
 
-/** `pairs` as an object for {@link toJson}, keys sorted. */
+/** Converts a map to an object with sorted keys, for {@link toJson}. */
 export function toObject<Value>(pairs: ReadonlyMap<string, Value>): Record<string, Value> {
   return Object.fromEntries(sortedByKey(pairs));
 }
 
 /**
- * The form in which commands tell people a time, by this machine's clock: `14:03:07.123`, and before it the day
- * if that is not the one of `now`: `2026-12-24 14:03:07.123`. `at` as {@link Date} takes it.
+ * Formats a timestamp in local time as `14:03:07.123`, or as `2026-12-24 14:03:07.123` if it is not
+ * on the same day as `now`. `at` is passed to the {@link Date} constructor.
  */
 export function clockText(at: number | string, now: number): string {
   const date = new Date(at);
@@ -86,7 +89,7 @@ export function clockText(at: number | string, now: number): string {
   return isToday ? text.slice(text.indexOf(" ") + 1) : text;
 }
 
-/** `parts` in their order, but those that are not well first. */
+/** Returns `items` with the unhealthy ones first, otherwise preserving their order. */
 export function troubleFirst<Part>(
   parts: readonly Part[],
   isWell: (part: Part) => boolean,

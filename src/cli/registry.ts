@@ -1,6 +1,6 @@
 import type { CommandEntry } from "./command.js";
 
-/** The summaries of all commands, by what people want with them; the most needed come first. */
+/** Command summaries, grouped by task, with the most commonly used first. */
 const groups = {
   "Run a member": {
     agent: "Run a member of the cluster on this machine",
@@ -82,7 +82,7 @@ export const registry: readonly CommandEntry[] = Object.values(groups)
   .flatMap((group) => Object.entries(group))
   .map(([name, summary]) => ({ name, summary, load: loaders[name as RegisteredName] }));
 
-/** The text that lists the commands. */
+/** Renders the top-level usage text, which lists all commands. */
 export function programUsage(program: string): string {
   const width = Math.max(...registry.map(({ name }) => name.length));
   const sections = Object.entries(groups).map(([title, group]) => {

@@ -10,19 +10,22 @@ const defaultAddress = "127.0.0.1:7373";
 
 const connectFailure = "Error connecting to Serf agent";
 
-/** The flags of every command that talks to an agent. */
+/** Flags shared by every command that connects to an agent. */
 export const rpcOptions = flags({
   "-rpc-addr HOST:PORT": `Where the agent listens for commands. Otherwise SERF_RPC_ADDR counts, then GOSSIPD_RPC_ADDR, then ${defaultAddress}.`,
   "-rpc-auth TOKEN":
     "The token that the agent asks for. Otherwise SERF_RPC_AUTH counts, then GOSSIPD_RPC_AUTH.",
 });
 
-/** As {@link flags}, for a command that talks to an agent: {@link rpcOptions} follow its own. */
+/** Like {@link defineFlags}, but appends {@link rpcOptions}. */
 export function clientFlags(table: Parameters<typeof flags>[0]): readonly OptionSpec[] {
   return [...flags(table), ...rpcOptions];
 }
 
-/** Nothing listens at the agent's address. The message is Serf's; {@link advice} is for people, on stderr. */
+/**
+ * The agent's address refused the connection. The message matches Serf's, and {@link hint} is
+ * printed separately to stderr.
+ */
 class NoAgentError extends OperatorError {
   readonly advice: string;
 
@@ -32,15 +35,18 @@ class NoAgentError extends OperatorError {
   }
 }
 
-/** What helps against `thrown`, a line of its own; empty if its message says it all. */
+/**
+ * Returns the hint attached to `error` or to one of its causes, or an empty string if there is
+ * none.
+ */
 export function adviceFor(thrown: unknown): string {
   if (thrown instanceof NoAgentError) return thrown.advice;
   return thrown instanceof Error && thrown.cause !== undefined ? adviceFor(thrown.cause) : "";
 }
 
 /**
- * Runs `use` with a connection to the agent that the flags and the environment name. Throws
- * OperatorError if the connection fails.
+ * Connects to the agent selected by the flags and environment, runs `use`, and closes the
+ * connection. Throws `OperatorError` if it cannot connect.
  */
 export async function withAgent<T>(
   args: Arguments,
@@ -56,13 +62,16 @@ export async function withAgent<T>(
   }
 }
 
-/** A connection to the agent that the flags and the environment name, for the caller to close. */
+/**
+ * Connects to the agent selected by the flags and environment. The caller must close the
+ * connection.
+ */
 export async function connectAgent(
   args: Arguments,
   { env, program }: Terminal,
   timeouts: Partial<RpcTimeouts> = {},
 ): Promise<RpcClient> {
-  // An empty variable counts as unset, an empty flag does not.
+  // An empty environment variable is treated as unset, but an empty flag is not.
   const authKey = args.text("rpc-auth") ?? (env.SERF_RPC_AUTH || env.GOSSIPD_RPC_AUTH || "");
   const { host, port } = agentAddress(args, env);
   try {
@@ -74,7 +83,7 @@ export async function connectAgent(
   }
 }
 
-/** Asks the agent one thing; if that fails, `failure` stands before the reason. */
+/** Sends one request to the agent, and adds `errorPrefix` to the message if it fails. */
 export async function askAgent<T>(
   args: Arguments,
   terminal: Terminal,
@@ -84,12 +93,15 @@ export async function askAgent<T>(
   return await withAgent(args, terminal, (agent) => introduce(failure, () => ask(agent)));
 }
 
-/** Resolves when the user interrupts, which does not end the process then. */
+/** Resolves on SIGINT, which then no longer terminates the process. */
 export function interrupted(terminal: Terminal): Promise<void> {
   return new Promise((resolve) => terminal.onInterrupt(resolve));
 }
 
-/** The exit code of `run`, or 1 as soon as the user interrupts. It listens before `run` begins. */
+/**
+ * Resolves with the exit code of `run`, or with 1 on SIGINT. The handler is installed before `run`
+ * starts.
+ */
 export function unlessInterrupted(terminal: Terminal, run: () => Promise<number>): Promise<number> {
   const stopped = interrupted(terminal).then(() => 1);
   return Promise.race([run(), stopped]);
@@ -98,14 +110,17 @@ export function unlessInterrupted(terminal: Terminal, run: () => Promise<number>
 function agentAddress(args: Arguments, env: Terminal["env"]): { host: string; port: number } {
   const address = args.text("rpc-addr") ?? (unquoted(env.SERF_RPC_ADDR ?? "") || undefined);
   if (address !== undefined) return parseHostPort(address);
-  // That is the agent's own setting, which may say that it listens on all addresses.
+  // GOSSIPD_RPC_ADDR is the agent's bind address, so it may be a wildcard.
   const { host, port } = parseHostPort(unquoted(env.GOSSIPD_RPC_ADDR ?? "") || defaultAddress);
   return { host: loopbackOf[host] ?? host, port };
 }
 
 const loopbackOf: Readonly<Record<string, string>> = { "0.0.0.0": "127.0.0.1", "::": "::1" };
 
-/** Reads `host:port` or `[host]:port`; without a host this machine is meant. Throws OperatorError. */
+/**
+ * Parses `host:port` or `[host]:port`. An empty host means localhost. Throws `OperatorError` if the
+ * address is invalid.
+ */
 function parseHostPort(address: string): { host: string; port: number } {
   const wrong = (what: string) => new OperatorError(`${connectFailure}: dial tcp: ${what}`);
   if (address === "") throw wrong("missing address");

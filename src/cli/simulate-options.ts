@@ -4,35 +4,49 @@ import type { Job, ProfileName } from "../sim/report/job.js";
 import { type Arguments, flags } from "./command.js";
 import { formatOption } from "./output.js";
 
-/** One-way times in milliseconds: at least `latency`, up to `jitter` more, and many times that now and then. */
+/**
+ * Network presets. One-way delay in milliseconds is `latency` plus up to `jitter`, and a fraction
+ * `tail` of packets takes many times longer.
+ */
 const networks = {
-  /** Processes of one machine. */
+  /** Processes on the same machine. */
   loopback: { latency: 0.05, jitter: 0.1, tail: 0 },
-  /** One data centre. */
+  /** A single data centre. */
   lan: { latency: 0.2, jitter: 0.8, tail: 0 },
-  /** Data centres of a continent. */
+  /** Data centres on the same continent. */
   regions: { latency: 8, jitter: 12, tail: 0.001 },
-  /** Around the world. */
+  /** Intercontinental links. */
   wan: { latency: 40, jitter: 80, tail: 0.005 },
 } as const;
 
-/** The network that each profile is made for. */
+/** The network that each timing profile is tuned for. */
 const networkOf = { lan: "lan", wan: "wan", local: "loopback" } as const;
 
 const profileNames: readonly ProfileName[] = ["lan", "wan", "local"];
 const networkNames = Object.keys(networks) as (keyof typeof networks)[];
 const starts = ["cold", "settled"] as const;
 
-/** A smaller group has no member to ask for help; a larger one runs out of addresses. */
+/**
+ * Bounds on the cluster size. A smaller cluster has no peers, and a larger one runs out of
+ * addresses.
+ */
 const [fewestNodes, mostNodes] = [2, 1_000_000];
 
-/** Up to so many members join at once by default: what they tell each other grows with the square. */
+/**
+ * Largest cluster that starts cold by default. The traffic of a simultaneous join grows
+ * quadratically.
+ */
 const mostColdNodes = 200;
 
-/** Up to so many members compress by default, as agents do: it takes most of a simulation's time. */
+/**
+ * Largest cluster that uses compression by default, as real agents do. Compression dominates the
+ * simulation's run time.
+ */
 const mostCompressingNodes = 100;
 
-/** Pairs of a member that goes and one that is to hear of it: each takes 9 bytes. */
+/**
+ * Maximum number of tracked pairs of a departing member and an observer. Each pair takes 9 bytes.
+ */
 const mostPairs = 200_000_000;
 
 const mostRepetitions = 1_000;
@@ -78,7 +92,7 @@ export const simulateOptions = flags({
     "Also write a report with plots, a page that needs no network. An existing file is replaced.",
 });
 
-/** The runs that the flags ask for. Throws {@link OperatorError}. */
+/** Builds the simulation job from the flags. Throws {@link OperatorError} if a flag is invalid. */
 export function readJob(args: Arguments): Job {
   const counts = nodesOf(args);
   const seed = integerFlag(args, "seed", 0, largestSeed);
@@ -136,7 +150,7 @@ function lossOf(args: Arguments): number {
 function fatesOf(args: Arguments, nodes: number) {
   const fates = {
     nodes,
-    // The smallest groups have no member to spare.
+    // Very small clusters have no member to spare, so the defaults drop to zero.
     killed: membersFlag(args, "kill", nodes, nodes < 3 ? 0 : 1),
     hostsLost: membersFlag(args, "kill-hosts", nodes, 0),
     leaving: membersFlag(args, "leave", nodes, nodes < 5 ? 0 : 1),
@@ -156,7 +170,10 @@ function fatesOf(args: Arguments, nodes: number) {
   return fates;
 }
 
-/** A share of the members, at least one if it is any, or so many. */
+/**
+ * Parses a member count or a percentage of the cluster. A non-zero percentage yields at least one
+ * member.
+ */
 function membersFlag(args: Arguments, flag: string, nodes: number, usual: number): number {
   const text = args.text(flag);
   if (text === undefined) return usual;
@@ -166,7 +183,7 @@ function membersFlag(args: Arguments, flag: string, nodes: number, usual: number
   return share === 0 ? 0 : Math.max(1, Math.round(share * nodes));
 }
 
-/** `2%` as 0.02, with as many digits as one likes. */
+/** Parses a percentage, so that `2%` becomes 0.02. */
 function shareOf(text: string): number | undefined {
   const [, digits] = /^(\d{1,3}(?:\.\d{0,6})?|\.\d{1,6})\s?%$/.exec(text) ?? [];
   return digits === undefined ? undefined : Number(digits) / 100;

@@ -4,26 +4,34 @@ import { RecordOutlet, type TextStream } from "../base/record-outlet.js";
 import { systemFault } from "../base/system-texts.js";
 import type { Bytes } from "../base/units.js";
 
-/** What Node.js has for it: a socket for pipes and terminals, else another stream. */
+/**
+ * `process.stdout` or `process.stderr`. It is a `Socket` for pipes and TTYs, and a plain stream
+ * otherwise.
+ */
 type StandardStream = NodeJS.WriteStream & { readonly fd: number };
 
-/** True for a terminal that has colours, unless the user wants none (no-color.org). */
+/**
+ * Whether to use colours: the stream is a capable TTY and NO_COLOR is not set (see no-color.org).
+ */
 export function hasColours(isTerminal: boolean | undefined, env: NodeJS.ProcessEnv): boolean {
   return isTerminal === true && (env.NO_COLOR ?? "") === "" && env.TERM !== "dumb";
 }
 
 /**
- * Standard output or standard error. What a command has to say is written whole, however long its reader
- * takes. After {@link outlive} it is a record, which may lose lines.
+ * Wraps stdout or stderr. By default, output is written completely, however slow the reader is.
+ * After {@link enableLogMode}, writes never block and lines may be dropped.
  */
 export class StandardOutput {
   readonly #stream: StandardStream;
   readonly #onFault: (reason: Error) => void;
-  /** It goes to a file or a device: there the stream may write a part of a text and say nothing. */
+  /**
+   * Whether the target is a file or device, for which the Node.js stream can silently write only
+   * part of a chunk.
+   */
   readonly #isFile: boolean;
   #record: RecordOutlet | undefined;
 
-  /** `onFault` hears why the output takes nothing, unless the process outlives that. */
+  /** `onError` is called when a write fails, except in log mode. */
   constructor(stream: StandardStream, onFault: (error: Error) => void) {
     this.#stream = stream;
     this.#onFault = onFault;
@@ -41,10 +49,14 @@ export class StandardOutput {
     } else this.#stream.write(text);
   }
 
-  /** From now on the process goes on without its readers, and what they do not take is lost. */
+  /**
+   * Makes writes non-blocking, so that the process survives slow or closed readers by dropping
+   * output.
+   */
   outlive(): void {
     this.#record = new RecordOutlet(lossOf);
-    // Node.js waits for terminals, and one that is held by Ctrl-S would hold the whole process.
+    // Node.js writes to TTYs synchronously, so a terminal paused with Ctrl-S would block the whole
+    // process.
     const { _handle: handle } = this.#stream as { _handle?: { setBlocking?(on: boolean): void } };
     if ("isTTY" in this.#stream) handle?.setBlocking?.(false);
   }
@@ -68,7 +80,7 @@ function writeToFile(fd: number, text: string | Bytes): Error | undefined {
 }
 
 function lossOf(lines: number, error: Error | undefined): string {
-  // A full disk may have taken a part of a line.
+  // A full disk may have left a partial line, so start a new one.
   const [begin, reason] =
     error === undefined ? ["", "the reader was too slow"] : ["\n", systemFault(error)];
   return `${begin}==> Warning: log lines lost: ${lines} (${reason})\n`;

@@ -1,6 +1,6 @@
 import type { Terminal } from "./command.js";
 
-/** One line on the terminal of stderr that says how far something is; nothing at all if there is none. */
+/** A single-line progress display on stderr. It does nothing if stderr is not a TTY. */
 export class StatusLine {
   readonly #terminal: Pick<Terminal, "err" | "errColumns">;
   #isShown = false;
@@ -9,29 +9,32 @@ export class StatusLine {
     this.#terminal = terminal;
   }
 
-  /** Replaces the line. */
+  /** Replaces the current contents of the line. */
   show(text: string): void {
     const { errColumns } = this.#terminal;
     if (errColumns === undefined) return;
     this.#isShown = true;
-    // A line that is full would scroll.
+    // Leave the last column empty, because filling it would wrap the line.
     const shown = Array.from(text).slice(0, errColumns - 1);
     this.#terminal.err(`\r${shown.join("")}\x1b[K`);
   }
 
-  /** Leaves nothing behind. */
+  /** Erases the line. */
   clear(): void {
     if (this.#isShown) this.#terminal.err("\r\x1b[K");
     this.#isShown = false;
   }
 }
 
-/** A run that ends within so many milliseconds of real time gets no bar. */
+/** Delay in milliseconds before the progress bar appears, so that short runs show none. */
 const usualPatience = 700;
 
 const barWidth = 24;
 
-/** Gives what shows in `line` how far a long run is; `done` is a share, 0 to 1. */
+/**
+ * Returns a function that draws a progress bar in `line`. Its `done` argument is a fraction from 0
+ * to 1.
+ */
 export function progressBar(line: StatusLine, patience = usualPatience) {
   const begun = performance.now();
   return (done: number, what: string): void => {

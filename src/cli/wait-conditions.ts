@@ -13,16 +13,19 @@ import { askDigests, viewOf } from "./members/agreement.js";
 import { memberChanges } from "./members/changes.js";
 import { escapeControls, escapeWord } from "./output.js";
 
-/** Something that a script waits for. It looks once, and rejects with OperatorError if it cannot. */
+/**
+ * A condition for `gossipd wait`. Each call evaluates it once, and rejects with `OperatorError` if
+ * it cannot be evaluated.
+ */
 export type Condition = (agent: RpcClient) => Promise<ConditionState>;
 
 export interface ConditionState {
   readonly holds: boolean;
-  /** How things are, in a few words: `3 of 5 members are alive`. */
+  /** Short description of the current state, such as `3 of 5 members are alive`. */
   readonly words: string;
 }
 
-/** As many members as are wanted match. */
+/** Creates a condition that is met when at least, or exactly, `expected` members match `filter`. */
 export function enoughMembers(filter: MemberFilter, wanted: number, exactly: boolean): Condition {
   return async (agent) => {
     const { length } = await membersOf(agent, filter);
@@ -37,12 +40,15 @@ export function enoughMembers(filter: MemberFilter, wanted: number, exactly: boo
   };
 }
 
-/** How long the members have to stand still where the agent does not tell by itself. */
+/**
+ * How long the member list must stay unchanged if the agent cannot report whether it has settled.
+ */
 const stillTime: Millis = seconds(2);
 
 /**
- * The agent has found its cluster and nothing moves: it says so itself (see {@link SelfInfo.settled}). An
- * agent of Serf has settled when its list has stood still for two seconds.
+ * Creates a condition that is met when the agent has joined and membership is stable. A gossipd
+ * agent reports this itself (see {@link SelfInfo.settled}). A Serf agent counts as settled once its
+ * member list has not changed for two seconds.
  */
 export function hasSettled(now: () => number): Condition {
   let knowsItself = true;
@@ -71,10 +77,10 @@ function settledStateOf({ isolated, joined, members, settled }: SelfInfo): Condi
   return { holds: false, words: `not settled: ${why}` };
 }
 
-/** Names in one line. */
+/** Maximum number of names to list in a status line. */
 const maxNamed = 5;
 
-/** All members that can tell see the same members present as the agent. */
+/** Checks that every member that supports digests has the same view of membership as the agent. */
 export async function allAgree(agent: RpcClient): Promise<ConditionState> {
   const members = await membersOf(agent);
   const alive = aliveNames(members);
@@ -84,7 +90,10 @@ export async function allAgree(agent: RpcClient): Promise<ConditionState> {
   return disagreement(members, digests) ?? { holds: true, words };
 }
 
-/** Names those whose digests show other members present than `members`; undefined if there are none. */
+/**
+ * Returns an unmet state that names the members whose digests differ from `members`, or undefined
+ * if all agree.
+ */
 function disagreement(members: readonly Member[], digests: ReadonlyMap<string, DigestAnswer>) {
   const { present } = viewOf(members);
   const names = sortedByKey(digests).flatMap(([name, one]) =>
@@ -95,14 +104,14 @@ function disagreement(members: readonly Member[], digests: ReadonlyMap<string, D
   return { holds: false, words: `${firstNames(names)} ${verb} other members than the agent` };
 }
 
-/** `a, b and 3 more`. */
+/** Formats names as `a, b and 3 more`. */
 function firstNames(names: readonly string[]): string {
   return firstOf(names.map(escapeWord), maxNamed);
 }
 
 /**
- * All balancers of the cluster serve what they want, and want what the agent sees: their members see the
- * same as it. We cannot tell the latter for a balancer beside an agent of Serf.
+ * Checks that every balancer has applied its desired state and has the same view of membership as
+ * the agent. The view cannot be verified for a balancer that runs next to a Serf agent.
  */
 export async function balancersApplied(agent: RpcClient): Promise<ConditionState> {
   const members = await membersOf(agent);
@@ -128,7 +137,7 @@ export async function balancersApplied(agent: RpcClient): Promise<ConditionState
   return { holds: balancers.length > 0, words: `${balancers.length} ${noun} applied it` };
 }
 
-/** Undefined if the balancer serves what it wants. */
+/** Returns why a balancer is not in sync, or undefined if it is. */
 function whyNotApplied({ applied, holds, ok, reason, version }: StatusAnswer): string | undefined {
   if (!ok) return reason ?? "failed";
   if (holds > 0) return `${holds} held`;

@@ -4,12 +4,12 @@ import { runAgent } from "../../agent/run-agent.js";
 import type { Arguments, Command, OptionKind, OptionSpec, Terminal } from "../command.js";
 import { warnAsPidOne } from "../pid-one.js";
 
-/** The flags of the agent. */
+/** Flags of `gossipd agent`. */
 export const agentOptions: readonly OptionSpec[] = options
   .filter(({ ofRun }) => ofRun !== true)
   .flatMap(flagsOf);
 
-/** The flags that only an agent with an application has. */
+/** Flags that apply only to an agent with a supervised application (`gossipd run`). */
 export const applicationOptions: readonly OptionSpec[] = options
   .filter(({ ofRun }) => ofRun === true)
   .flatMap(flagsOf);
@@ -70,7 +70,7 @@ Environment variables:
   },
 };
 
-/** What an agent would be given by this command line. */
+/** Extracts the agent's configuration inputs (flags and environment) from a command line. */
 export function givenToAgent(args: Arguments, { env }: Terminal): Given {
   const flags = args.given.flatMap(({ flag, value }) => {
     const option = options.find((one) => one.flag === flag || one.alias?.flag === flag);
@@ -80,7 +80,7 @@ export function givenToAgent(args: Arguments, { env }: Terminal): Given {
   return { flags, environment: env };
 }
 
-/** The flag of an option and its alias, if it has them. */
+/** Returns the flag of a configuration option and its alias, if any. */
 function flagsOf(option: Option): OptionSpec[] {
   const { alias, flag, help, kind, placeholder = "VALUE", value } = option;
   if (flag === undefined) return [];
@@ -110,7 +110,7 @@ function keysAlone(): string {
   return alone.map(({ key, help }) => wrapped(`${key}: ${help}`)).join("\n");
 }
 
-/** `text` in lines of at most 80 characters, indented; the first a little less than the rest. */
+/** Wraps `text` to 80 columns with a hanging indent. */
 function wrapped(text: string): string {
   return `    ${text.match(/\S.{0,72}(?= |$)|\S+/g)?.join("\n      ")}`;
 }

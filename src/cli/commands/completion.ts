@@ -19,7 +19,10 @@ const epilogue = `To enable it, once for the shell at hand or for every new one:
   fish   gossipd completion fish | source
          gossipd completion fish > ~/.config/fish/completions/gossipd.fish`;
 
-/** Completes the commands in `entries`, which include this one. */
+/**
+ * Creates the `completion` command for the commands in `entries`, which include `completion`
+ * itself.
+ */
 export function completionCommand(entries: readonly CommandEntry[]): Command {
   return {
     name: "completion",

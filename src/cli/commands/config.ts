@@ -9,7 +9,7 @@ import type { Command, OptionSpec, Terminal } from "../command.js";
 import { escapeControls, formatOption, layOut, printer } from "../output.js";
 import { agentOptions, applicationOptions, givenToAgent } from "./agent.js";
 
-/** Those of `run`, too. */
+/** The flags of both `agent` and `run`. */
 const allOptions: readonly OptionSpec[] = [...agentOptions, ...applicationOptions];
 
 const about =
@@ -37,7 +37,10 @@ const checkCommand: Command = {
   },
 };
 
-/** Only of handlers that name a path: doctor asks the agent for its PATH, which may be another one. */
+/**
+ * Checks only handlers that are given by path, because the agent's PATH may differ from this one.
+ * `doctor` checks the rest.
+ */
 async function handlerWarnings({ handlers }: Config, { env }: Terminal): Promise<string[]> {
   const scripts = configuredScripts(handlers).filter(({ script }) => script.includes("/"));
   if (scripts.length === 0) return [];
@@ -94,7 +97,9 @@ function shownSetting(option: Option, { origins, settings }: Config) {
   return { name, value: writtenValue(option, settings[field]), origin: origins[field] };
 }
 
-/** One line; of a list that is not empty one for each item, of tags one for each key. */
+/**
+ * Returns one row for a scalar or an empty collection, and otherwise one row per list item or tag.
+ */
 function settingRows({ name, origin, value }: ShownSetting): string[][] {
   if ("kind" in origin) return [row(name, value, origin)];
   const items = Object.entries(value as object);
@@ -107,7 +112,7 @@ function row(name: string, value: unknown, source: Source = defaultSource): stri
   return [name, JSON.stringify(value), describeSource(source)].map(escapeControls);
 }
 
-/** A single value has a `source`, a list or the tags have `sources` of the same shape. */
+/** A scalar has a `source`. Lists and tags have `sources`, with the same shape as the value. */
 function asJson({ name, origin, value }: ShownSetting): [string, SettingJson] {
   if (Array.isArray(origin)) return [name, { value, sources: origin }];
   if (origin instanceof Map) return [name, { value, sources: Object.fromEntries(origin) }];

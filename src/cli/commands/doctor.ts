@@ -40,7 +40,10 @@ const ownOptions: readonly OptionSpec[] = [
   formatOption,
 ];
 
-/** `unable`: no fault was found, but not all could be looked at. */
+/**
+ * Exit code for each verdict. `unable` means that no problem was found but some checks did not
+ * finish.
+ */
 const exitCodes = { well: 0, faults: 1, unable: 2 };
 
 export const doctorCommand: Command = {
@@ -84,14 +87,14 @@ export const doctorCommand: Command = {
   },
 };
 
-/** How long a ping to a member to join may take. */
+/** Timeout for pinging a seed. */
 const probeTimeout = seconds(1);
 
 async function planOf(args: Arguments, terminal: Terminal): Promise<PlannedAgent> {
   const given = givenToAgent(args, terminal);
   const { config, problems } = await checkConfig(given);
   const { origins, settings } = config;
-  // What cannot be read here is among the faults already.
+  // Errors are ignored here because `checkConfig` has already reported them.
   const bind = await resolveBind(settings).catch(ignoreFault);
   const keyring = unlessFault(() => loadKeyring(settings));
   const isDefault = origins.rpcAddr.kind === "default";
@@ -106,7 +109,7 @@ async function planOf(args: Arguments, terminal: Terminal): Promise<PlannedAgent
     rpcAuth: settings.rpcAuth || undefined,
     gossip: bind && { host: formatIp(bind.address.ip), port: bind.address.port },
     handlerTexts: settings.eventHandlers,
-    // Commands are the agent's to run.
+    // Skip seed commands, which only the agent should execute.
     seeds: [...settings.startJoin, ...settings.retryJoin].filter((one) => !seedCommand(one)),
     encrypted: keyring !== undefined,
     lb: await lbConfigOf(config).catch(ignoreFault),
@@ -127,14 +130,17 @@ function withFlags(command: string, given: readonly GivenFlag[]): string {
   return [command, ...given.map(({ flag, value }) => shellWord(`-${flag}=${value}`))].join(" ");
 }
 
-/** True if flags or variables say more than where the agent takes commands. */
+/** Whether the flags or environment configure anything other than the RPC address and token. */
 function isAboutAgent(given: readonly GivenFlag[], env: Terminal["env"]): boolean {
   const isSet = (name: string): boolean => name.startsWith("GOSSIPD_") && env[name] !== "";
   const names = [...given.map(({ flag }) => flag), ...Object.keys(env).filter(isSet)];
   return names.some((name) => !/rpc[-_](addr|auth)$/i.test(name));
 }
 
-/** Where clients look for the agent if no flag says it. Throws OperatorError. */
+/**
+ * Returns the RPC address that clients use if no flag sets it. Throws `OperatorError` if
+ * SERF_RPC_ADDR is invalid.
+ */
 function rpcOfClients(env: Terminal["env"]): typeof defaultRpc {
   const address = unquoted(env.SERF_RPC_ADDR ?? "");
   const { host, port } = address === "" ? defaultRpc : splitRpcAddress(address);
@@ -146,7 +152,7 @@ function clientHost(host: string): string {
   return host === "::" ? "::1" : host;
 }
 
-/** Several filters before one script are one handler here. */
+/** Parses handler specifications and merges the filters of those that run the same script. */
 function setupsOf(texts: readonly string[]): readonly HandlerSetup[] {
   const specs = texts.flatMap((text) => unlessFault(() => parseHandler(text)) ?? []);
   return [...groupBy(specs, ({ script }) => script)].map(([script, group]) => ({
@@ -164,7 +170,7 @@ export function exitCodeOf(diagnosis: Diagnosis): number {
   return exitCodes[verdictOf(diagnosis)];
 }
 
-/** Faults first, from causes to what comes of them; then what may be one, what is well, what was left out. */
+/** Sorts findings by result (fail, warn, ok, skipped), and then from cause to effect. */
 function inOrder(findings: readonly Finding[]): readonly Finding[] {
   const results = ["fail", "warn", "ok", "skipped"];
   return findings.toSorted(
@@ -180,13 +186,17 @@ export function diagnosisJson(diagnosis: Diagnosis): string {
   return `${toJson({ verdict, cutOff, findings: inOrder(findings) })}\n`;
 }
 
-/** For people: what clients of the balancer see, then each fault with its cause and what to do about it. */
+/**
+ * Renders the human-readable report: first the symptoms that clients see, then each problem with
+ * its cause and remedy.
+ */
 export function diagnosisText(diagnosis: Diagnosis, verbose: boolean): string {
   const findings = inOrder(diagnosis.findings);
   const of = (result: Finding["result"]): readonly Finding[] =>
     findings.filter((one) => one.result === result);
   const faults = of("fail");
-  // A pool without servers is what is seen, not why: it has a place of its own, unless it is all there is.
+  // A pool without servers is a symptom, so list it separately unless it is the only kind of
+  // failure.
   const roots = faults.filter(({ check }) => check !== "pool");
   const causes = roots.length === 0 ? faults : roots;
   const symptoms = faults.filter((one) => !causes.includes(one));

@@ -24,7 +24,10 @@ export const eventCommand: Command = {
   },
 };
 
-/** The `NAME [PAYLOAD]` of an event or a query. Throws UsageError if there is no name, or more. */
+/**
+ * Parses the `NAME [PAYLOAD]` arguments of `event` and `query`. Throws `UsageError` if the name is
+ * missing or there are extra arguments.
+ */
 export async function nameAndPayload(
   { name: kind, options }: Command,
   args: Arguments,
@@ -44,7 +47,7 @@ export async function nameAndPayload(
     terminal.err(`-${flag} is sent as the payload, as in Serf. Put flags before the name.\n`);
   }
   if (!/[\udc80-\udcff]/.test(payload)) return { name, payload: Buffer.from(payload) };
-  // Bytes that are not UTF-8, see givenArguments in main.ts.
+  // The payload contains bytes that are not UTF-8. See `recoverRawArguments` in main.ts.
   const { encodeText } = await import("../../wire/text.js");
   return { name, payload: encodeText(payload) };
 }

@@ -8,7 +8,7 @@ import { lastRunWasWell, logText, rerunText, stateText } from "../handlers/text.
 import { formatOption, printer } from "../output.js";
 import { askAgent, clientFlags, rpcOptions } from "../rpc-options.js";
 
-/** Runs that are shown if nothing else is asked for. */
+/** Default number of runs that `handlers log` shows. */
 const defaultLimit = 50;
 
 const unwell: readonly RunResult[] = ["failed", "timed out", "stopped", "interrupted"];

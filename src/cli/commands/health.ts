@@ -7,7 +7,7 @@ import { UsageError } from "../argv.js";
 import type { Command } from "../command.js";
 import { clientFlags, withAgent } from "../rpc-options.js";
 
-/** Docker and Kubernetes kill a check that takes longer, and what it would have said is lost. */
+/** Kept short because Docker and Kubernetes kill a slow health check, which loses its output. */
 const defaultTimeout: Millis = seconds(3);
 
 export const healthCommand: Command = {

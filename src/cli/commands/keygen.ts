@@ -1,7 +1,7 @@
 import { randomBytes } from "node:crypto";
 import type { Command } from "../command.js";
 
-/** Serf's keys are of 32 bytes, which selects AES-256. */
+/** Serf generates 32-byte keys, which selects AES-256. */
 const keyBytes = 32;
 
 export const keygenCommand: Command = {

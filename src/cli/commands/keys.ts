@@ -7,7 +7,7 @@ import type { Arguments, Command } from "../command.js";
 import { escapeControls, escapeWord, layOut } from "../output.js";
 import { clientFlags, withAgent } from "../rpc-options.js";
 
-/** What the command says about each operation. */
+/** Progress, success and failure messages for each keyring operation. */
 const words = {
   install: {
     begins: "Installing key on all members...",
@@ -64,7 +64,10 @@ export const keysCommand: Command = {
   },
 };
 
-/** The one operation that was asked for. Throws UsageError or OperatorError. */
+/**
+ * Returns the operation selected by the flags. Throws `UsageError` if there is none and
+ * `OperatorError` if there are several.
+ */
 function chosen(args: Arguments): KeyOperation {
   const changes = (["install", "use", "remove"] as const).filter((flag) => args.text(flag));
   const wanted = args.isOn("list") ? ["list" as const, ...changes] : changes;

@@ -11,7 +11,7 @@ const roleWarning = "Deprecation warning: 'Role' has been replaced with 'Tags'\n
 
 export const wholeMatch = "The pattern must match the whole text.";
 
-/** Which members are meant. */
+/** Flags that filter the member list. */
 export const filterOptions = flags({
   "-name REGEXP": `Only members whose name matches. ${wholeMatch}`,
   "-status REGEXP": "Only members whose status (alive, leaving, left, failed) matches.",
@@ -75,7 +75,8 @@ export const membersCommand: Command = {
       const { showAgreement } = await import("../members/agreement-report.js");
       return await showAgreement(shownAs, args, terminal);
     }
-    // Serf prints the warning in front of the JSON as well, where it breaks every parser.
+    // Serf also prints this warning to stdout before JSON output, which breaks parsers, so use
+    // stderr for non-text formats.
     if (args.text("role")) terminal[format === "text" ? "out" : "err"](roleWarning);
     const filter = filterOf(args);
     if (args.text("domain") !== undefined && formatAmong(formats, format) !== "hosts") {
@@ -88,7 +89,10 @@ export const membersCommand: Command = {
   },
 };
 
-/** Reads {@link filterOptions}, and `-role` where a command has it. Throws OperatorError. */
+/**
+ * Builds a member filter from {@link memberFilterOptions} and the deprecated `-role` flag. Throws
+ * `OperatorError` for an invalid tag.
+ */
 export function filterOf(args: Arguments): MemberFilter {
   const tags = parseTagPairs(args.texts("tag"));
   const role = args.text("role");
@@ -96,14 +100,17 @@ export function filterOf(args: Arguments): MemberFilter {
   return { name: args.text("name") ?? "", status: args.text("status") ?? "", tags };
 }
 
-/** Asks the agent once and prints its members. A wrong format is told only after the agent has answered. */
+/**
+ * Fetches and prints the member list. An invalid format is reported only after the agent has
+ * responded.
+ */
 async function listMembers(
   filter: MemberFilter,
   given: string,
   args: Arguments,
   terminal: Terminal,
 ): Promise<number> {
-  // A member that is gone has no place in a table of hosts, unless asked for.
+  // The hosts format lists only alive members unless `-status` says otherwise.
   const status = given === "hosts" && filter.status === "" ? "alive" : filter.status;
   const showsHolds = given === "text" || given === "json";
   const listing = await withAgent(args, terminal, (agent) =>

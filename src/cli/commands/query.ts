@@ -57,9 +57,9 @@ export const queryCommand: Command = {
   },
 };
 
-/** The live members that the filters of `question` let through. */
+/** Returns the names of the alive members that match the query's filters. */
 async function namesOfAsked(agent: RpcClient, question: RpcQuestion): Promise<string[]> {
-  // The agent matches the whole text, a query any part of it.
+  // Member filters are anchored but query filters are not, so pad each pattern.
   const tags = new Map(
     [...question.filterTags].map(([key, pattern]) => [key, `[\\s\\S]*(?:${pattern})[\\s\\S]*`]),
   );
@@ -68,7 +68,7 @@ async function namesOfAsked(agent: RpcClient, question: RpcQuestion): Promise<st
   return aliveNames(members).filter((name) => nodes.length === 0 || nodes.includes(name));
 }
 
-/** Prints a line for each answer as it comes in, and the counts at the end. */
+/** Prints each ack and response as it arrives, followed by the totals. */
 async function askForText(agent: RpcClient, inquiry: Inquiry, terminal: Terminal): Promise<void> {
   const counts = { ack: 0, response: 0 };
   const begin = (): void => terminal.out(`Query '${inquiry.name}' dispatched\n`);
@@ -81,7 +81,7 @@ async function askForText(agent: RpcClient, inquiry: Inquiry, terminal: Terminal
   terminal.out(`Total Responses: ${counts.response}\n`);
 }
 
-/** A payload is shown as it is, and gets a line end if it has none. */
+/** Formats a reply. The payload is printed verbatim, with a newline appended if it has none. */
 function answerLine(answer: QueryAnswer): string | Buffer {
   const from = escapeControls(answer.from);
   if (answer.kind === "ack") return `Ack from '${from}'\n`;
@@ -89,7 +89,9 @@ function answerLine(answer: QueryAnswer): string | Buffer {
   return Buffer.concat([Buffer.from(`Response from '${from}': `), answer.payload, end]);
 }
 
-/** Prints one object at the end, with at most as many answers as the cluster has members. */
+/**
+ * Buffers the replies, which are bounded by the cluster size, and prints them as one JSON object.
+ */
 async function askForJson(agent: RpcClient, inquiry: Inquiry, terminal: Terminal): Promise<void> {
   const acks: string[] = [];
   const responses = new Map<string, string>();

@@ -55,7 +55,7 @@ async function pingAll(agent: RpcClient, args: Arguments, terminal: Terminal): P
     count += 1;
     lastAckAt = performance.now();
   };
-  // Serf's own query, which every member acknowledges and none answers.
+  // Serf's built-in ping query, which every member acks and none responds to.
   const ping = { name: "_serf_ping", awaited: args.isOn("early") ? live : undefined };
   await sendQuery(agent, ping, take, begin);
   if (args.isOn("verbose")) {
@@ -69,7 +69,7 @@ async function pingAll(agent: RpcClient, args: Arguments, terminal: Terminal): P
   return count === live.length && !isRepeated ? 0 : 1;
 }
 
-/** Compares the acks with the live members. Serf goes by their `count`, and so do we. */
+/** Compares the acks with the alive members. As in Serf, the verdict depends only on `count`. */
 function comparison(live: readonly string[], acked: ReadonlySet<string>, count: number): string {
   if (count === live.length) return "Successfully contacted all live nodes\n";
   if (count > live.length) {

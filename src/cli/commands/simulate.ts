@@ -11,12 +11,12 @@ import { readJob, simulateOptions } from "../simulate-options.js";
 import { progressBar, StatusLine } from "../status-line.js";
 import { installedVersion } from "./version.js";
 
-/** From here and from the bundle alike, the package's folder is three up. */
+/** The package root is three levels up from both this file and the bundle. */
 const bundle = new URL("../../../dist/bundle/", import.meta.url);
 const workerFile = new URL("simulate/worker.js", bundle);
 const pageAssets = new URL("simulate-page/", bundle);
 
-/** What a shell says of a command that was interrupted. */
+/** The conventional exit code after SIGINT (128 + 2). */
 const interruptedExitCode = 130;
 
 export const simulateCommand: Command = {
@@ -61,7 +61,7 @@ export const simulateCommand: Command = {
   },
 };
 
-/** What is the same for all sizes, in a line. */
+/** Summarises, in one line, the parameters that all cluster sizes share. */
 function describeJob({ common, seeds, sizes }: Job): string {
   const { compression, conditions, profile, refusals, stallTime } = common;
   const { jitter, latency, loss } = conditions;
@@ -76,14 +76,17 @@ function describeJob({ common, seeds, sizes }: Job): string {
   ].join(", ");
 }
 
-/** The command line with its seed, which repeats the run. */
+/** Returns a command line that reproduces the run, including its seed. */
 function givenCommand(args: Arguments, { seeds }: Job): string {
   const flags = args.given.map(({ flag, value }) => `-${flag}=${shellWord(value)}`);
   if (args.integer("seed") === undefined) flags.push(`-seed=${seeds[0]}`);
   return ["gossipd simulate", ...flags].join(" ");
 }
 
-/** Rounded to microseconds, and null for what there is none of, so that every key is there. */
+/**
+ * Rounds numbers to three decimals (microseconds) and replaces undefined with null, so that every
+ * key appears in the JSON.
+ */
 function roundedForJson<Value>(value: Value): Value;
 function roundedForJson(value: unknown): unknown {
   if (value === undefined) return null;

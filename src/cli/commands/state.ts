@@ -20,12 +20,12 @@ import { escapeControls } from "../output.js";
 import { clientFlags, unlessInterrupted, withAgent } from "../rpc-options.js";
 import { StatusLine } from "../status-line.js";
 
-/** The value of the tag `state`; `ready` is the same as no tag. */
+/** Value of the `state` tag. `ready` is equivalent to having no tag. */
 type State = "draining" | "maint" | "ready";
 
 const defaultTimeout: Millis = seconds(10);
 
-/** How long an agent has to do what `lb-state` asks. */
+/** Timeout of the `lb-state` query. */
 const stateTime: Millis = seconds(6);
 
 export const drainCommand = stateCommand(
@@ -46,7 +46,9 @@ export const readyCommand = stateCommand(
   "Takes back what drain or maint did: NODE, by default the member of the running agent, loses its tag state, and load balancers send requests to it again. The exit code is 1 if one of them did not acknowledge it in time.",
 );
 
-/** A command that changes what a member says of itself to load balancers. */
+/**
+ * Creates a command that sets a member's `state` tag and waits for the balancers to acknowledge it.
+ */
 function stateCommand(name: string, state: State, about: string): Command {
   return {
     name,
@@ -112,7 +114,7 @@ async function setOwnState(agent: RpcClient, state: State): Promise<void> {
   else await agent.setTags(new Map([[stateTag, state]]), []);
 }
 
-/** Only a member itself can change its tags, so it is asked to. */
+/** Asks another member to set its state tag, because a member can change only its own tags. */
 async function setStateOf(agent: RpcClient, node: string, state: string): Promise<void> {
   const found = await introduce("Error getting members", () => agent.members());
   const member = found.find(({ name }) => name === node);
@@ -143,7 +145,7 @@ async function setStateOf(agent: RpcClient, node: string, state: string): Promis
   if (answer !== state) throw new OperatorError(`${quoted} refused: ${escapeControls(answer)}`);
 }
 
-/** The cluster as the agent shows it. */
+/** Adapts an RPC client to the interface used to wait for balancer acknowledgements. */
 function groupOf(agent: RpcClient): BalancerGroup {
   const isBalancer = { name: "", status: "alive", tags: new Map([[balancerTag, "[\\s\\S]+"]]) };
   return {
@@ -154,7 +156,7 @@ function groupOf(agent: RpcClient): BalancerGroup {
   };
 }
 
-/** `edge on lb1` */
+/** Formats a balancer's name, such as `edge on lb1`. */
 function nameOf({ balancer, member }: Acknowledgement): string {
   return escapeControls(balancer === "" ? member : `${balancer} on ${member}`);
 }

@@ -13,7 +13,7 @@ import { filterOf, filterOptions } from "./members.js";
 const defaultInterval: Millis = seconds(1);
 const shortestInterval: Millis = 200;
 
-/** Handlers and load balancers that have a line of their own on a screen. */
+/** Maximum number of handlers and balancers that get their own line on screen. */
 const maxParts = 6;
 
 export const topCommand: Command = {
@@ -55,7 +55,7 @@ and end scroll. Colours are left out if NO_COLOR is set.`,
       read,
       interval,
       picture: (reading, columns, rows) => {
-        // Two thirds are for the members.
+        // Reserve two thirds of the screen for the member table.
         const most = Math.max(0, Math.min(maxParts, Math.floor(rows / 3) - 3));
         return topPicture(reading, order, columns, paint, most);
       },
@@ -68,7 +68,7 @@ and end scroll. Colours are left out if NO_COLOR is set.`,
   },
 };
 
-/** Throws OperatorError. */
+/** Returns the value of `-sort`. Throws `OperatorError` if it is invalid. */
 function sortOrderOf(args: Arguments): SortOrder {
   const given = args.text("sort") ?? "trouble";
   const order = orders.find((one) => one === given);
@@ -76,7 +76,7 @@ function sortOrderOf(args: Arguments): SortOrder {
   throw new OperatorError(`-sort=${given}: must be trouble, name or rtt`);
 }
 
-/** Without a screen nothing is cut. */
+/** Renders a snapshot without truncation, for non-interactive output. */
 function wholeText(reading: TopReading, order: SortOrder, paint: Paint): string {
   const endless = Number.MAX_SAFE_INTEGER;
   const { head, body } = topPicture(reading, order, endless, paint, endless);

@@ -7,13 +7,13 @@ export const versionCommand: Command = {
   about: "Prints the version of the program, and the versions of Serf's protocol that it speaks.",
   options: [],
   run: async (_args, terminal) => {
-    // Upgrade scripts grep the second line as it stands.
+    // Upgrade scripts grep for the second line, so it must not change.
     terminal.out(`${installedVersion()}\nAgent Protocol: 5 (Understands back to: 2)\n`);
     return 0;
   },
 };
 
-/** The version of this program. */
+/** Reads the version from package.json. */
 export function installedVersion(): string {
   const file = new URL("../../../package.json", import.meta.url);
   const { version } = JSON.parse(readFileSync(file, "utf8")) as { version: string };

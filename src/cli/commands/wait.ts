@@ -21,13 +21,13 @@ import { filterOf, filterOptions, wholeMatch } from "./members.js";
 
 const defaultTimeout: Millis = seconds(60);
 
-/** How often the command looks without an event. */
+/** Interval at which conditions are polled in the absence of events. */
 const usualInterval: Millis = 500;
 
-/** The same if all members are asked each time. */
+/** Poll interval for conditions that query the whole cluster. */
 const askingInterval: Millis = seconds(1);
 
-/** For one answer of the agent. */
+/** Bounds on the timeout of a single RPC request. */
 const longestPatience: Millis = seconds(10);
 const shortestPatience: Millis = seconds(1);
 
@@ -58,7 +58,10 @@ export const waitCommand: Command = {
   },
 };
 
-/** What costs least goes first. Throws UsageError. */
+/**
+ * Builds the conditions from the flags, cheapest first. Throws `UsageError` if the flags are
+ * invalid.
+ */
 function conditionsOf(args: Arguments): Condition[] {
   const conditions: Condition[] = [];
   const filter = filterOf(args);
@@ -78,7 +81,7 @@ function conditionsOf(args: Arguments): Condition[] {
   return conditions;
 }
 
-/** The first condition that does not hold, or else the words of all. */
+/** Returns the state of the first unmet condition, or a combined state if all are met. */
 async function lookAt(conditions: readonly Condition[], agent: RpcClient): Promise<ConditionState> {
   const words: string[] = [];
   for (const condition of conditions) {
@@ -95,7 +98,7 @@ async function waitFor(conditions: readonly Condition[], args: Arguments, termin
   const begun = performance.now();
   const progress = new StatusLine(terminal);
   let last: ConditionState = { holds: false, words: "the agent was not reached" };
-  /** What helps if there was no agent the last time. */
+  /** Hint to print if the last connection attempt found no agent. */
   let advice = "";
   const ended = deferred();
   const ticks = setInterval(showProgress, seconds(1));
@@ -109,11 +112,11 @@ async function waitFor(conditions: readonly Condition[], args: Arguments, termin
     throw thrown;
   } finally {
     clearInterval(ticks);
-    // The timer would keep the process alive after an interrupt or an error.
+    // The timer would otherwise keep the process alive after an interrupt or an error.
     cancel?.();
   }
 
-  /** An agent that is out of reach, or silent, gets about the time that is left. */
+  /** Connects with an RPC timeout that approximates the remaining wait time. */
   async function connect(): Promise<RpcClient> {
     const left = timeout - (performance.now() - begun);
     const patience = Math.min(longestPatience, Math.max(shortestPatience, left));

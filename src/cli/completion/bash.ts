@@ -3,10 +3,11 @@ import type { Command, OptionSpec } from "../command.js";
 import { flattened, type Outline } from "./outline.js";
 
 /**
- * The script for bash, from 3.2 on and without the bash-completion package.
+ * Generates the bash completion script. It supports bash 3.2 and later and does not need the
+ * bash-completion package.
  *
- * Readline takes words apart at `=`: they are put together again first, and what is offered after
- * `-flag=` stands alone, unless the user has told readline otherwise.
+ * Readline splits words at `=`, so the script rejoins them first. Completions after `-flag=` omit
+ * that prefix unless the user has removed `=` from COMP_WORDBREAKS.
  */
 export function bashScript(program: string, outline: Outline): string {
   const name = `_${program}`;

@@ -2,7 +2,10 @@ import type { ValueHint } from "../../base/value-hint.js";
 import type { Command } from "../command.js";
 import { firstSentence, flattened, type Outline } from "./outline.js";
 
-/** The script for fish: to be sourced, or to be kept in a folder of `fish_complete_path`. */
+/**
+ * Generates the fish completion script, which can be sourced or installed in a directory on
+ * `fish_complete_path`.
+ */
 export function fishScript(program: string, outline: Outline): string {
   const name = `__${program}`;
   const sections = flattened(outline).map(({ command }) => completionsOf(program, name, command));
@@ -43,7 +46,7 @@ function completionsOf(program: string, name: string, command: Command): string 
   const where = `complete -c ${program} -n '${name}_in ${path}'`;
   const lines = [`${where} -s h -d 'show the help'`];
   for (const { flag, help, kind, value } of command.options) {
-    // Flags are what fish calls old style: one dash before a whole word.
+    // fish calls flags with a single dash and a long name "old-style" options (`-o`).
     const line = `${where} -o ${flag} -d ${fishQuoted(firstSentence(help))}`;
     lines.push(kind === "switch" ? line : `${line} -r ${valuesOf(name, value) ?? "-f"}`);
   }
@@ -64,7 +67,7 @@ function valuesOf(name: string, hint: ValueHint | undefined): string | undefined
   return hint === "member" ? `-f -a '(${name}_members)'` : `-f -a ${fishQuoted(hint.join(" "))}`;
 }
 
-/** Between single quotes, where fish knows backslashes. */
+/** Quotes a string for fish, which interprets backslashes inside single quotes. */
 function fishQuoted(text: string): string {
   return `'${text.replace(/['\\]/g, "\\$&")}'`;
 }

@@ -1,18 +1,21 @@
 import type { CommandEntry, Subcommand } from "../command.js";
 
-/** All commands of the program, loaded: what they parse is what shells complete and the manual lists. */
+/**
+ * All commands, fully loaded. Shell completions and the man page are generated from the same
+ * declarations that the parser uses.
+ */
 export type Outline = readonly Subcommand[];
 
 export function outlineOf(entries: readonly CommandEntry[]): Promise<Outline> {
   return Promise.all(entries.map(async (entry) => ({ ...entry, command: await entry.load() })));
 }
 
-/** Each command, followed by its subcommands. */
+/** Returns each command followed by its subcommands. */
 export function flattened(outline: Outline): Outline {
   return outline.flatMap((entry) => [entry, ...(entry.command.subcommands ?? [])]);
 }
 
-/** The text up to the end of its first sentence, without the dot: what fits beside a name. */
+/** Returns the first sentence without its full stop, for use as a completion description. */
 export function firstSentence(text: string): string {
   return /^.*?(?=\.(\s|$))/.exec(text)?.[0] ?? text;
 }

@@ -3,7 +3,10 @@ import type { ValueHint } from "../../base/value-hint.js";
 import type { Command, OptionSpec } from "../command.js";
 import { firstSentence, flattened, type Outline } from "./outline.js";
 
-/** The script for zsh: to be sourced, or to be kept as `_PROGRAM` in a folder of `fpath`. */
+/**
+ * Generates the zsh completion script, which can be sourced or installed as `_PROGRAM` in a
+ * directory on `fpath`.
+ */
 export function zshScript(program: string, outline: Outline): string {
   const name = `_${program}`;
   const functions = flattened(outline).map(({ command }) => commandFunction(name, command));
@@ -67,7 +70,10 @@ ${dispatch(own, subcommands)}
 `;
 }
 
-/** Offers the names of commands, or calls the function of the one that was typed. */
+/**
+ * Renders the code that completes a command name, or delegates to the function of the command
+ * already typed.
+ */
 function dispatch(own: string, commands: Outline): string {
   return `  case $state in
     command)
@@ -82,7 +88,7 @@ ${commands.map(({ name, summary }) => `        ${shellQuoted(`${name}:${summary}
   esac`;
 }
 
-/** `-flag VALUE` and `-flag=VALUE` alike. */
+/** Renders an `_arguments` spec that accepts both `-flag VALUE` and `-flag=VALUE`. */
 function optionSpec(name: string, option: OptionSpec): string {
   const { flag, help, kind, placeholder = "VALUE", repeatable, value } = option;
   const star = repeatable === true ? "*" : "";

@@ -9,16 +9,18 @@ import type { ChangedFile } from "./folder-state.js";
 import { outputText } from "./text.js";
 import type { ScriptTrial } from "./trial.js";
 
-/** Something that an author of handlers should know. */
+/** A problem that `handlers test` found in a script. */
 export interface Warning {
   readonly id: keyof ReturnType<typeof warningTexts>;
   readonly text: string;
 }
 
-/** Output stays open so long only if a process holds it. */
+/**
+ * If output stays open this long after the script exits, a background process must be holding it.
+ */
 const longHeld: Millis = 250;
 
-/** What is wrong with a script, the worst first. */
+/** Returns the warnings for a tested script, most severe first. */
 export function warningsOf(report: BenchReport): readonly Warning[] {
   return Object.entries(warningTexts(report)).flatMap(([id, found]) => {
     const texts = found === false ? [] : [found].flat();
@@ -26,11 +28,14 @@ export function warningsOf(report: BenchReport): readonly Warning[] {
   });
 }
 
-/** Each warning by its id: its text, or one for each case of it; false if it does not apply. */
+/**
+ * Maps each warning ID to its message, to one message per occurrence, or to false if it does not
+ * apply.
+ */
 function warningTexts({ hostile, outside, trial }: BenchReport) {
   const { executed = false, globbed = false, split = false } = hostile?.mishandling ?? {};
   const succeeded = trial.failure === null;
-  // The script itself ended well, and yet its run had to be ended.
+  // The script exited with 0, but the run timed out because its output stayed open.
   const isCutOff = trial.isTimedOut && trial.exitStatus === 0;
   const failed = !succeeded && !isCutOff;
   const leftInput = succeeded && (trial.unreadBytes ?? 0) > 0;
@@ -68,7 +73,7 @@ function warningTexts({ hostile, outside, trial }: BenchReport) {
   };
 }
 
-/** The report for people. */
+/** Renders the human-readable report of `handlers test`. */
 export async function benchText(
   report: BenchReport,
   warnings: readonly Warning[],
@@ -93,7 +98,8 @@ export async function benchText(
   }
   lines.push(warnings.length === 0 ? "Warnings: none\n" : "Warnings:\n");
   for (const { text } of warnings) lines.push(`  - It ${escapeControls(text)}\n`);
-  // This is no fault of the script, so it is not a warning and leaves the exit code alone.
+  // Leftover test data is not the script's fault, so it is not a warning and does not affect the
+  // exit code.
   for (const { backup, hasTestData, path } of hostile?.putBack.left ?? []) {
     if (!hasTestData) continue;
     const fix = backup === null ? "Remove it." : `Remove it, or restore the file from ${backup}.`;
@@ -111,7 +117,7 @@ function hostileChangesText({ done, left }: HostileChanges): string {
   return lines.map((line) => `  ${escapeControls(line)}\n`).join("");
 }
 
-/** What a script is given, for people: its variables, and each line of its standard input. */
+/** Renders the environment variables and stdin that a script receives. */
 export function givenText(environment: Environment, stdin: Bytes): string {
   const own = sortedByKey(Object.entries(environment)).map(
     ([name, value]) => `  ${escapeControls(`${name}=${value}`)}\n`,
@@ -133,7 +139,7 @@ async function fileText({ after, before, change, path }: ChangedFile): Promise<s
   const isKnown =
     (before !== undefined || change === "created") && (after !== undefined || change === "removed");
   if (!isKnown || change === "mode changed") return head;
-  // Loaded late: no other part of the report needs it.
+  // Imported lazily because nothing else in the report needs it.
   const { createTwoFilesPatch, FILE_HEADERS_ONLY } = await import("diff");
   const from = change === "created" ? "/dev/null" : path;
   const to = change === "removed" ? "/dev/null" : path;

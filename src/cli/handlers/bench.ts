@@ -27,22 +27,23 @@ import { findOutsideChanges } from "./outside-changes.js";
 import { describeSharedChanges, type SharedChange } from "./shared-changes.js";
 import { type ScriptTrial, tryOut } from "./trial.js";
 
-/** What a script is tried out with. */
+/** Inputs of a `handlers test` run. */
 export interface BenchTask {
   readonly script: string;
   readonly told: HandlerNews;
   readonly self: Member;
-  /** What it inherits. */
+  /** Environment that the script inherits. */
   readonly environment: Environment;
   /** The absolute path of the working directory. */
   readonly cwd: string;
   /** The absolute paths of the watched directories, including the working directory. */
   readonly folders: readonly string[];
   readonly timeout: Millis;
-  /** Also with members whose tags are hostile. */
+  /** Whether to run the script a second time with hostile tag values. */
   readonly hostile: boolean;
 }
 
+/** Result of `handlers test`. The field names are part of the JSON output. */
 export interface BenchReport {
   readonly trial: ScriptTrial;
   /** The watched files that changed during the first run, whichever program changed them. */
@@ -51,7 +52,7 @@ export interface BenchReport {
   readonly outside: readonly string[];
   /** Files outside the watched directories that the script names, and that any program may have changed. */
   readonly outsideUnattributed: readonly string[];
-  /** Undefined if that was not tried. */
+  /** Undefined if the hostile run was skipped. */
   readonly hostile: HostileRun | undefined;
 }
 
@@ -61,7 +62,7 @@ interface HostileRun {
   readonly marker: string;
   readonly mishandling: Mishandling;
   readonly putBack: HostileChanges;
-  /** The commands that it called, each with its arguments. */
+  /** The commands that the script called, each as an argv array. */
   readonly commands: readonly (readonly string[])[];
 }
 
@@ -77,25 +78,28 @@ export interface HostileChanges {
 /** Larger scripts are not searched for commands and paths. */
 const maxScriptBytes = 262_144;
 
-/** Commands of one script that are recorded. */
+/** Maximum number of distinct commands that get a recording shim. */
 const maxCommands = 64;
 
-/** How much of the record is read. */
+/** Maximum number of bytes to read from the shims' call log. */
 const maxRecordBytes = 4 * 1_048_576;
 
-/** Exactly what the agent would give to the script. */
+/** Returns exactly the environment and stdin that the agent would pass to the script. */
 export function givenTo({ environment, self, told }: BenchTask) {
   const inherited = inheritedEnvironment(environment, "127.0.0.1:7373");
   return { environment: handlerEnvironment(told, self, inherited), stdin: handlerInput(told) };
 }
 
-/** The variables that the agent adds. Those that a script inherits are left out: they may be secret. */
+/**
+ * Returns only the variables that the agent adds. Inherited variables are omitted because they may
+ * contain secrets.
+ */
 export function ownVariables(task: BenchTask): Environment {
   const { SERF_RPC_ADDR } = givenTo(task).environment;
   return { ...handlerEnvironment(task.told, task.self, {}), SERF_RPC_ADDR };
 }
 
-/** Runs the script once as the agent would, and once more with hostile members. */
+/** Runs the script once as the agent would, and optionally once more with hostile members. */
 export async function runBench(task: BenchTask): Promise<BenchReport> {
   const { cwd, folders, script, timeout } = task;
   checkWatchable(folders);
@@ -153,7 +157,7 @@ async function runHostile(task: BenchTask, sources: string[]): Promise<HostileRu
   }
 }
 
-/** The command line, and the files that it names. */
+/** Returns the command line and the contents of the files that it names. */
 function scriptTexts(script: string, cwd: string): string[] {
   const files = script.split(/[\s;|&()<>"'`]+/).flatMap((word) => {
     if (!word.includes("/")) return [];
@@ -168,8 +172,9 @@ function scriptTexts(script: string, cwd: string): string[] {
 }
 
 /**
- * Makes a `folder` for the front of PATH, with a stand-in for each word of `texts` that is a program on `path`.
- * A stand-in records its arguments and then becomes the real program. Calls by a full path are not seen.
+ * Creates a directory to prepend to PATH, with a shim for each word in `sources` that is a program
+ * on `path`. A shim logs its arguments and then execs the real program. Calls by absolute path
+ * bypass the shims.
  */
 function makeStandIns(folder: string, texts: readonly string[], path: string): void {
   mkdirSync(folder);
@@ -185,7 +190,10 @@ function makeStandIns(folder: string, texts: readonly string[], path: string): v
   }
 }
 
-/** What the stand-ins in `folder` have recorded. An empty word ends a call. */
+/**
+ * Reads the calls that the shims in `directory` logged. Each call is terminated by an empty
+ * argument.
+ */
 function recordedCalls(folder: string): HostileRun["commands"] {
   if (kindOfPath(`${folder}.record`) === "missing") return [];
   const text = readFileSync(`${folder}.record`).toString("utf8", 0, maxRecordBytes);

@@ -5,28 +5,28 @@ import { OperatorError } from "../../base/errors.js";
 import { systemCode } from "../../base/system-texts.js";
 import { unlessRefused } from "../../system/paths.js";
 
-/** Files of one folder that are watched; in one with more no change can be told. */
+/** Maximum number of files in a watched directory. */
 export const maxFiles = 5_000;
 
-/** A larger file is only known by its size and time. */
+/** Larger files are compared by size and mtime only. */
 export const maxFileBytes = 1_048_576;
 
-/** Folders that hold no configuration. */
+/** Directories that are not watched because they hold no configuration. */
 export const skippedDirectories: ReadonlySet<string> = new Set([".git", "node_modules"]);
 
 interface FileState extends Pick<Stats, "size" | "mtimeMs" | "mode"> {
-  /** Undefined if it is too large or cannot be read. */
+  /** Undefined if the file is too large or unreadable. */
   readonly content: Buffer | undefined;
 }
 
-/** The files of some folders at one moment, by path. */
+/** The state of the files in a set of directories, keyed by path. */
 export type FolderState = ReadonlyMap<string, FileState>;
 
-/** What happened to a file between two moments. */
+/** The difference in one file between two snapshots. */
 export interface ChangedFile {
   readonly path: string;
   readonly change: "created" | "changed" | "removed" | "mode changed";
-  /** Undefined where that is no text, or too large. */
+  /** Content of the file, or undefined if it is binary or too large. */
   readonly before: string | undefined;
   readonly after: string | undefined;
 }
@@ -63,7 +63,7 @@ export function folderState(directories: readonly string[], excluded?: string): 
   return files;
 }
 
-/** Sorted by path. */
+/** Returns the files that differ between two snapshots, sorted by path. */
 export function changesBetween(before: FolderState, after: FolderState): readonly ChangedFile[] {
   const paths = [...new Set([...before.keys(), ...after.keys()])].sort();
   return paths.flatMap((path) => changedFile(path, before.get(path), after.get(path)) ?? []);
@@ -79,7 +79,8 @@ function* filesIn(folder: string, isGiven: boolean, excluded?: string): Generato
       if (entry.isFile()) yield path;
     }
   } catch (cause) {
-    // One below may vanish at any time, or be closed to us.
+    // A subdirectory may be removed concurrently or be inaccessible. Only the root must be
+    // readable.
     if (!isGiven) return;
     throw new OperatorError(`${folder}: cannot be read (${systemCode(cause) ?? ""})`, { cause });
   }
@@ -107,7 +108,7 @@ function changedFile(path: string, before?: FileState, after?: FileState): Chang
   return before.mode === after.mode ? undefined : { path, change: "mode changed", ...texts };
 }
 
-/** Undefined for what is no UTF-8. */
+/** Returns undefined if the content is missing or is not valid UTF-8. */
 function utf8Content(file: FileState | undefined): string | undefined {
   return file?.content && isUtf8(file.content) ? new TextDecoder().decode(file.content) : undefined;
 }

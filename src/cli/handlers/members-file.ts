@@ -10,23 +10,24 @@ const statuses: readonly Member["status"][] = ["alive", "leaving", "left", "fail
 
 const defaultPort = 7946;
 
-/** Some hundred bytes for each member. */
+/** Size limit of the members file, which needs a few hundred bytes per member. */
 const maxBytes = 16 * 1_048_576;
 
-/** Scripts are not told of versions. */
+/** Placeholder protocol versions. Handlers never see them. */
 const range = { min: 1, max: 5, current: 5 };
 const versions = { protocol: range, delegate: range };
 
-/** The members without a file: two web servers. */
+/** Members to use when no file is given. */
 export const sampleMembers: readonly Member[] = [
   sampleMember("web1", [192, 0, 2, 1], { role: "web", port: "8080" }),
   sampleMember("web2", [192, 0, 2, 2], { role: "web", port: "8080", zone: "b" }),
 ];
 
 /**
- * The members of a JSON file: a list, or an object with the list in `members`, as `members -format json` and
- * state handlers have them. Each has a name and an address, `addr` (`IP:PORT` or `IP`) or `ip` with or without
- * `port`; tags and status may be left out. Throws {@link OperatorError}.
+ * Reads members from a JSON file that holds either an array or an object with a `members` array, as
+ * produced by `members -format json` and passed to state handlers. Each member needs a name and an
+ * address: `addr` (`IP:PORT` or `IP`), or `ip` with an optional `port`. Tags and status are
+ * optional. Throws {@link OperatorError} if the file is invalid.
  */
 export function readMembers(path: string, warn?: Warn): readonly Member[] {
   const text = withPrefix(path, () => readTextFile(path, maxBytes));

@@ -40,7 +40,7 @@ export const handlerTestCommand: Command = {
   run: async (args, terminal) => {
     const format = outputFormat(args);
     const task = taskOf(args, terminal);
-    // What runs scripts is loaded by none of the other commands about handlers.
+    // Imported lazily because no other `handlers` subcommand runs scripts.
     const { givenTo, ownVariables, runBench } = await import("./bench.js");
     const { benchText, givenText, warningsOf } = await import("./bench-report.js");
     if (args.isOn("show")) {

@@ -8,7 +8,7 @@ export function lastRunWasWell({ lastRun }: HandlerState): boolean {
   return (lastRun?.result ?? "ok") === "ok";
 }
 
-/** How each handler fares, for people; `now` in milliseconds since 1970. */
+/** Renders the status of each handler. `now` is a Unix time in milliseconds. */
 export function stateText(
   { handlers, journal }: Topics["handlers"]["answer"],
   now: number,
@@ -22,7 +22,7 @@ export function stateText(
   return `${blocks.join("\n")}\nJournal: ${escapeControls(kept)}\n`;
 }
 
-/** Runs in a row each, the output of each below it if that is wanted. */
+/** Renders one row per run, each followed by its output if `withOutput` is set. */
 export function logText(runs: readonly HandlerRun[], withOutput: boolean, now: number): string {
   if (runs.length === 0) return "No run on record is meant.\n";
   const rows = runs.map((run) => [
@@ -40,7 +40,7 @@ export function logText(runs: readonly HandlerRun[], withOutput: boolean, now: n
     .join("");
 }
 
-/** What running something again came to. */
+/** Renders the result of `handlers rerun`. */
 export function rerunText(rerun: Rerun): string {
   const { leftOut, run, script } = rerun;
   let text = `Ran '${escapeControls(script)}' again for ${whatText(rerun)}\n`;
@@ -51,7 +51,10 @@ export function rerunText(rerun: Rerun): string {
   return `${text}Run ${run.id}: ${timedResult(run)}\n${outputText(run.output)}`;
 }
 
-/** An output below what it belongs to: each line by itself, so that none can forge what stands around it. */
+/**
+ * Indents, prefixes and escapes each line of a script's output, so that it cannot forge the
+ * surrounding report.
+ */
 export function outputText(output: string): string {
   if (output === "") return "";
   const lines = output.replace(/\n$/, "").split("\n");
@@ -111,7 +114,7 @@ function timedResult(run: HandlerRun): string {
   return resultText(run) + (run.tookMillis === null ? "" : ` in ${formatDuration(run.tookMillis)}`);
 }
 
-/** The event, with the first few of its members. */
+/** Formats the event with the first few of its members. */
 function whatText({ count, event, nodes }: HandlerRun | Rerun): string {
   if (count === 0) return escapeControls(event);
   const named = nodes.slice(0, 3).map(escapeWord);

@@ -8,29 +8,35 @@ import { type RunOptions, ScriptRun } from "../../handlers/script/handler-runner
 import { signalProcess } from "../../system/process-group.js";
 import { allProcesses } from "../../system/processes.js";
 
-/** A pipe holds so much on Linux; more is given as the agent does, and then we cannot tell what was read. */
+/**
+ * Amount of input that fits into a Linux pipe buffer. Larger input is streamed as the agent does
+ * it, and the number of unread bytes is then unknown.
+ */
 const pipeBytes = 60_000;
 
 type TrialInput = Pick<RunOptions, "script" | "cwd" | "environment" | "timeout"> & {
   readonly stdin: Bytes;
 };
 
-/** What came of one run. */
+/** Result of one test run of a script. The field names are part of the JSON output. */
 export interface ScriptTrial {
   readonly output: string;
   readonly exitStatus: number | null;
   readonly failure: string | null;
   readonly tookMillis: Millis;
   readonly isTimedOut: boolean;
-  /** Of that time, how long something else held its output open after it had exited. */
+  /**
+   * How long another process held the output open after the script exited. Included in
+   * `tookMillis`.
+   */
   readonly heldMillis: Millis;
-  /** How much of its input it left; null if that is not known. */
+  /** Number of stdin bytes that the script did not read, or null if unknown. */
   readonly unreadBytes: number | null;
-  /** What it left running, by process id; they were ended afterwards. */
+  /** Processes that the script left running. They were terminated after the run. */
   readonly leftBehind: readonly { readonly pid: number; readonly name: string }[];
 }
 
-/** Runs a script as the agent would, from its start to its end. */
+/** Runs a script to completion as the agent would, and records how it behaved. */
 export async function tryOut(input: TrialInput): Promise<ScriptTrial> {
   const pipe = input.stdin.length <= pipeBytes ? openPipe(input.stdin) : undefined;
   try {
@@ -51,7 +57,10 @@ export async function tryOut(input: TrialInput): Promise<ScriptTrial> {
   }
 }
 
-/** A pipe with `stdin` in it and no writer left. Undefined where there are no named pipes. */
+/**
+ * Creates a FIFO that holds `stdin` and has no writer left. Returns undefined if named pipes are
+ * unavailable.
+ */
 function openPipe(stdin: Bytes): { forScript: number; forUs: number } | undefined {
   const folder = mkdtempSync(join(tmpdir(), "gossipd-stdin-"));
   try {
@@ -77,7 +86,10 @@ function leftIn(file: number): number {
   }
 }
 
-/** Ends what is left of the session that the script led; none is found where there is no /proc. */
+/**
+ * Terminates and returns the remaining processes in the script's session. Finds none on systems
+ * without /proc.
+ */
 async function endSession(leader: number | undefined): Promise<ScriptTrial["leftBehind"]> {
   if (leader === undefined) return [];
   const left = (await allProcesses()).filter(({ session }) => session === leader);

@@ -10,16 +10,17 @@ import type { Stats } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { localTime, schedule } from "../../system/timers.js";
 
-// What a command gives the balancer that it runs: clocks, a log, and the members by an agent's RPC.
+// Host services for a balancer that runs in a CLI command: clocks, logging, and membership over the
+// agent's RPC.
 
-/** The clocks and timers of this process. */
+/** The real clocks and timers of this process. */
 export const processClock: Pick<LbHost, "after" | "now" | "wallClock"> = {
   now: () => performance.now(),
   wallClock: () => new Date().toISOString(),
   after: schedule,
 };
 
-/** As {@link LoadBalancer.open}; its code is loaded only now. */
+/** Calls {@link LoadBalancer.open}, importing the module lazily. */
 export async function openBalancer(
   config: LbConfig,
   log: Log,
@@ -31,7 +32,7 @@ export async function openBalancer(
   return await LoadBalancer.open(config, { log, ...processClock, ...more }, purpose, patience);
 }
 
-/** The cluster as an agent shows it now. The agent counts as one that has joined. */
+/** Fetches the agent's current view of the cluster. The agent is assumed to have joined. */
 export async function readView(agent: RpcClient): Promise<View> {
   const [members, stats] = await Promise.all([agent.members(), agent.stats()]);
   return {
@@ -42,7 +43,7 @@ export async function readView(agent: RpcClient): Promise<View> {
   };
 }
 
-/** What the agent calls itself; Serf's and ours say it in the same place. */
+/** Returns the node name from the agent's stats, where both Serf and gossipd report it. */
 export function selfOf(stats: Stats): string {
   const name = stats.get("agent")?.get("name");
   if (name === undefined) throw new OperatorError("the agent does not say what its name is");
@@ -53,7 +54,10 @@ export const logLevels = ["trace", "debug", "info", "warn", "err"] as const;
 
 export type LogLevel = (typeof logLevels)[number];
 
-/** The form of an agent's log: `2024/01/31 12:00:00 [INFO] lb: message key=value`, local time. */
+/**
+ * Creates a logger that uses the agent's line format, in local time: `2024/01/31 12:00:00 [INFO]
+ * lb: message key=value`.
+ */
 export function lineLog(least: LogLevel, write: (line: string) => void): Log {
   const at = (level: LogLevel) => (fields: Fields, message: string) => {
     if (logLevels.indexOf(level) < logLevels.indexOf(least)) return;

@@ -15,12 +15,15 @@ export const noBalancer = new OperatorError(
   "The agent has no load balancer. Give -lb FILE for one that it does not run.",
 );
 
-/** The file that the flag or the environment names; undefined if neither does. */
+/** Returns the configuration path from `-lb` or GOSSIPD_LB, or undefined if neither is set. */
 export function lbFile(args: Arguments, { env }: Terminal): string | undefined {
   return args.text("lb") ?? (env.GOSSIPD_LB || undefined);
 }
 
-/** What that file says, or `file`. Throws UsageError if none is named. */
+/**
+ * Loads the load balancer configuration from `file` and applies `-balancer`. Throws `UsageError` if
+ * no file is specified.
+ */
 export async function lbConfig(
   args: Arguments,
   terminal: Terminal,
@@ -39,8 +42,8 @@ export async function lbConfig(
 }
 
 /**
- * Runs `run`, and tells an OperatorError of it on stderr, away from what goes into a file or a pipe; the
- * exit code is `code` then.
+ * Wraps a command so that an `OperatorError` is printed to stderr, where it cannot corrupt piped
+ * output, and results in the exit code `code`.
  */
 export function orTrouble(code: number, run: Command["run"]): Command["run"] {
   return async (args, terminal) => {

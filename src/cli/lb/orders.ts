@@ -8,13 +8,16 @@ import { rpcOptions, withAgent } from "../rpc-options.js";
 import { balancerOptions, orTrouble } from "./options.js";
 import { askBalancers, askOptions, nobodyAnswers } from "./questioning.js";
 
-/** One thing that balancers can be told to do. */
+/** Declaration of an `lb` subcommand that sends a control command to the balancers. */
 interface OrderSpec extends Pick<Command, "name" | "about"> {
   readonly summary: string;
-  /** What follows the options in the usage line; it begins with a member. */
+  /** Positional arguments for the usage line. The first one is always a member name. */
   readonly operands?: string;
   readonly options?: Command["options"];
-  /** Throws UsageError or OperatorError. */
+  /**
+   * Builds the command from the arguments. Throws `UsageError` or `OperatorError` if they are
+   * invalid.
+   */
   readonly read: (args: Arguments) => SentOrder;
 }
 
@@ -80,7 +83,10 @@ const orders: readonly OrderSpec[] = [
   },
 ];
 
-/** Each asks the cluster, so that no balancer needs a port of its own for orders. */
+/**
+ * Control commands are sent as cluster queries, so balancers do not need a control port of their
+ * own.
+ */
 export const orderSubcommands: readonly Subcommand[] = orders.map((order) => {
   const { name, summary, about, operands, options = [], read } = order;
   const command: Command = {
@@ -102,7 +108,7 @@ function onlyMember({ positionals: [node, ...others] }: Arguments): string {
   return node;
 }
 
-/** Tells the balancers and prints what each of them says. */
+/** Sends a control command to the balancers and prints each response. */
 async function send(args: Arguments, terminal: Terminal, order: SentOrder): Promise<number> {
   const { answers, silent } = await withAgent(args, terminal, (agent) =>
     askBalancers(agent, args, "lb-order", JSON.stringify(order)),
@@ -114,7 +120,7 @@ async function send(args: Arguments, terminal: Terminal, order: SentOrder): Prom
     terminal.out(`${escapeWord(from)}: ${escapeControls(text.trimEnd())}\n`);
   }
   if (answers.length === 0) throw nobodyAnswers;
-  // Members that do not have the balancer that was named are silent by right.
+  // With `-balancer`, members that do not run that balancer are not expected to respond.
   if (order.balancer === undefined) {
     for (const member of silent) terminal.out(`${escapeWord(member)} did not answer\n`);
     if (silent.length > 0) code = 1;

@@ -13,7 +13,8 @@ import { clientFlags, rpcOptions, withAgent } from "../rpc-options.js";
 import { lineLog, openBalancer, readView } from "./host.js";
 import { balancerOptions, lbConfig, lbFile, lbOptions, noBalancer, orTrouble } from "./options.js";
 
-// The commands that make one pass over the proxies, or show what it would do.
+// Commands that reconcile the proxies once (`lb apply`) or preview the result (`lb render` and `lb
+// diff`).
 
 const defaultLimit = seconds(30);
 
@@ -40,7 +41,8 @@ export const applyCommand: Command = {
     const log = lineLog("warn", (line) => terminal.err(line));
     const balancer = await openBalancer(config, log, "keep", limit);
     try {
-      // Only now: while this one waited, another pass may have seen newer members.
+      // Read the members only after acquiring the lock, because a concurrent run may have applied a
+      // newer list in the meantime.
       const view = await withAgent(args, terminal, readView);
       const { ok, balancers } = await balancer.once(view, Math.max(0, end - performance.now()));
       for (const status of balancers) {
@@ -95,7 +97,10 @@ async function previews(args: Arguments, terminal: Terminal): Promise<readonly P
   }
 }
 
-/** Where an agent on this machine has the configuration of its load balancer. Throws OperatorError. */
+/**
+ * Asks the local agent for the path of its load balancer configuration. Throws `OperatorError` if
+ * it has none.
+ */
 async function ownFile(agent: RpcClient): Promise<string> {
   if (statusOf(await agent.stats()) === undefined) throw noBalancer;
   const { lbFile: file } = await agent.ask("setup", {});
@@ -103,12 +108,15 @@ async function ownFile(agent: RpcClient): Promise<string> {
   throw new OperatorError("The agent's load balancer is configured in no file. Give -lb FILE.");
 }
 
-/** Whether a pass would write the file or do anything to the proxy. */
+/** Whether reconciling would change the config file or the running proxy. */
 function differs({ before, after, plan }: Preview): boolean {
   return before !== after || plan.steps.length > 0 || plan.reload !== undefined;
 }
 
-/** What a pass would do: to the file as a unified diff, to the proxy in words, and what it leaves. */
+/**
+ * Renders a preview: a unified diff of the config file, the planned proxy operations, and any
+ * unresolved differences.
+ */
 async function previewText(preview: Preview): Promise<string> {
   const { balancer, desired, observation, plan } = preview;
   const lines = [
@@ -120,10 +128,10 @@ async function previewText(preview: Preview): Promise<string> {
   return `${await fileDifference(preview)}${said}`;
 }
 
-/** Empty if there is none. */
+/** Returns a unified diff of the config file, or an empty string if it is unchanged. */
 async function fileDifference({ file, before, after }: Preview): Promise<string> {
   if (before === after) return "";
-  // No other command needs it.
+  // Imported lazily because only `lb diff` needs it.
   const { createTwoFilesPatch, FILE_HEADERS_ONLY } = await import("diff");
   const old = before === undefined ? "/dev/null" : file;
   return createTwoFilesPatch(old, file, before ?? "", after, "now", "wanted", {
@@ -137,7 +145,9 @@ const ways = {
   reload: "by a reload",
 };
 
-/** What a pass came to: a line, and one for each thing that is not as the members would have it. */
+/**
+ * Renders the result of a reconciliation as a summary line and one line per unresolved difference.
+ */
 function passText(status: BalancerStatus): string {
   const { name, condition, reason, last, version } = status;
   const how = last && `${last.result}, ${ways[last.way]}, ${formatDuration(last.tookMillis)}`;
@@ -146,12 +156,15 @@ function passText(status: BalancerStatus): string {
   return withLeftovers(name, lines, status);
 }
 
-/** Where the proxy still differs from the members after a pass. */
+/** The ways in which the proxy still differs from cluster membership after a reconciliation. */
 interface Leftovers extends Pick<BalancerStatus, "waits" | "refused"> {
   readonly holds: readonly Omit<Hold, "until">[];
 }
 
-/** The lines of a pass and one for each thing that it leaves, all under the balancer's name. */
+/**
+ * Appends one line per unresolved difference to `summary`, and prefixes every line with the
+ * balancer's name.
+ */
 function withLeftovers(name: string, first: readonly string[], left: Leftovers): string {
   const lines = [...first, ...left.waits.map((wait) => `waits: ${wait}`)];
   for (const { pool, kind, nodes, reason } of left.holds) {

@@ -14,15 +14,18 @@ export const askOptions = flags({
     "How long answers are taken, if not all come at once. By default as long as a cluster of that size needs.",
 });
 
-/** What members said to a query. */
+/** The result of querying the cluster's balancers. */
 export interface Answers {
-  /** By name. */
+  /** Responses, sorted by member name. */
   readonly answers: readonly [from: string, payload: Bytes][];
-  /** Members that have the tag `balancer`, were asked, and said nothing. */
+  /** Queried members with a `balancer` tag that did not respond. */
   readonly silent: readonly string[];
 }
 
-/** Asks the balancers of the cluster; does not wait longer than for all members with their tag. */
+/**
+ * Queries the cluster's balancers. Returns as soon as every member with a `balancer` tag has
+ * responded.
+ */
 export async function askBalancers(
   agent: RpcClient,
   args: Arguments,
@@ -38,7 +41,8 @@ export async function askBalancers(
       payload,
       filterNodes: nodes,
       timeout: args.duration("timeout"),
-      // Without a single one that is known, each answer is a surprise: all the time is given then.
+      // If no balancer is known, there is no way to tell when all have responded, so wait for the
+      // full timeout.
       awaited: known.length === 0 ? undefined : known,
     }),
   );

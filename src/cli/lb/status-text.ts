@@ -16,15 +16,16 @@ import { type Column, tableLines } from "../live/table.js";
 import { troubleFirst } from "../output.js";
 
 /**
- * The status for people, trouble first; `now` as {@link LbStatus.at}, to say how long ago things were. The
- * servers' tables are no wider than `width` if their addresses let them.
+ * Renders the human-readable status, unhealthy balancers first. `now` is an ISO timestamp like
+ * {@link LbStatus.at} and is used for relative times. Server tables are shrunk to `width` as far as
+ * their addresses allow.
  */
 export function statusText(status: LbStatus, now: string, width: number): string {
   if (status.balancers.length === 0) return "There are no balancers.\n";
   const balancers = troubleFirst(status.balancers, isWell).map((balancer) =>
     balancerText(balancer, now, width),
   );
-  // A status that an earlier version wrote says nothing of it.
+  // Status files written by earlier versions have no `virtualIp` field.
   const { virtualIp } = status as Partial<LbStatus>;
   return [...(virtualIp ? [virtualIpText(virtualIp, now)] : []), ...balancers].join("\n");
 }
@@ -72,7 +73,7 @@ function balancerText(balancer: BalancerStatus, now: string, width: number): str
   return `${[title, ...facts, ...pools].map(escapeControls).join("\n")}\n`;
 }
 
-/** A line for each text, behind the name of its fact. */
+/** Renders one labelled line per value, omitting null fields. */
 function factLines(facts: Record<string, string | readonly string[] | null>): string[] {
   return Object.entries(facts).flatMap(([name, texts]) =>
     [texts ?? []].flat().map((text) => `  ${name.padEnd(9)} ${text}`),
@@ -113,7 +114,7 @@ function countsText({ counters }: BalancerStatus): string {
 
 interface ServerColumn extends Column {
   readonly textOf: (server: ServerStatus, now: string) => string;
-  /** The column is left out if each of its cells is this. */
+  /** The column is hidden if every cell has this value. */
   readonly usual?: string;
 }
 
@@ -171,7 +172,9 @@ function nodeText(name: string): string {
   return name.length > 60 ? `${name.slice(0, 60)}...` : name;
 }
 
-/** From one ISO time to another, as `2m3s`; never negative. */
+/**
+ * Formats the time between two ISO timestamps, such as `2m3s`. Negative spans are shown as zero.
+ */
 function timeSpan(from: string, to: string): string {
   const millis = Date.parse(to) - Date.parse(from);
   if (Number.isNaN(millis)) return "?";

@@ -45,7 +45,7 @@ async function statusHere(args: Arguments, terminal: Terminal): Promise<number> 
   const stale = staleness(status, now, processRuns);
   if (format === "json") terminal.out(`${toJson({ ...status, stale: stale ?? null })}\n`);
   else {
-    // Only a terminal has an edge; a file or a pipe gets whole names.
+    // Truncate only on a TTY. Files and pipes get full names.
     const width = (await terminal.screen())?.columns ?? Number.POSITIVE_INFINITY;
     terminal.out(statusText(status, now.toISOString(), width));
     if (stale !== undefined) terminal.out(`\nThis may not be so now: ${stale}.\n`);
@@ -69,7 +69,7 @@ async function statusThere(args: Arguments, terminal: Terminal): Promise<LbStatu
   throw noBalancer;
 }
 
-/** What one balancer of one member says. */
+/** The status that one member reported for one of its balancers. */
 interface BalancerRow extends StatusAnswer {
   readonly member: string;
 }
@@ -94,11 +94,14 @@ async function statusOfAll(args: Arguments, terminal: Terminal): Promise<number>
   return isWhole && rows.every(({ ok, holds }) => ok && holds === 0) ? 0 : 1;
 }
 
-/** The balancers of one name, which all should serve the same. */
+/** Summary of all balancers with the same name, which should serve the same version. */
 interface Namesakes {
   readonly balancer: string;
   readonly members: number;
-  /** How many serve each version; those that serve none wholly count as "none". */
+  /**
+   * Number of balancers that serve each version. Those that have not fully applied any version
+   * count as "none".
+   */
   readonly serving: Readonly<Record<string, number>>;
   readonly agrees: boolean;
 }
@@ -117,10 +120,10 @@ function namesakesIn(rows: readonly BalancerRow[]): Namesakes[] {
   });
 }
 
-/** An address that moves between balancers, and how each of those stands to it. */
+/** A virtual IP and each balancer's state with respect to it. */
 interface SharedAddress {
   readonly address: string;
-  /** The members that say that they have it; one is right. */
+  /** Members that claim to hold the address. There should be exactly one. */
   readonly holders: readonly string[];
   readonly others: readonly { readonly member: string; readonly state: string }[];
 }

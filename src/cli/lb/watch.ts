@@ -17,7 +17,7 @@ import { lbConfig, lbOptions, orTrouble } from "./options.js";
 
 const defaultPoll = seconds(1);
 
-/** How long a start waits for a watch or a pass that is just ending. */
+/** How long to wait at startup for another `lb watch` or `lb apply` to release the lock. */
 const startLimit = seconds(10);
 
 export const watchCommand: Command = {
@@ -49,7 +49,8 @@ async function watch(args: Arguments, terminal: Terminal): Promise<number> {
     terminal.onInterrupt(resolve);
     terminal.onTerminate(resolve);
   });
-  // A balancer claims nothing before the sidecar has shown it the members.
+  // The balancer makes no claim until the sidecar has supplied a member list, so `sidecar` is
+  // initialised by then.
   const claim = (text: string): void => void sidecar.claim(text);
   const balancer = await openBalancer(config, log, "keep", startLimit, { claim });
   const connect = () => connectAgent(args, terminal);
@@ -69,13 +70,16 @@ function levelOf(args: Arguments): LogLevel {
   return level;
 }
 
-/** Events only wake: what counts is the list of members, since an agent may merge or drop events. */
+/**
+ * Member events only trigger a re-read. The member list is the source of truth, because an agent
+ * may coalesce or drop events.
+ */
 const eventFilter = [...memberEvents, ...lbQuestions.map((name) => `query:${name}`)].join(",");
 
-/** Between two tries to reach the agent: doubled each time, up to the second. */
+/** Initial and maximum delay of the exponential backoff between reconnect attempts. */
 const reconnectWaits: readonly [Millis, Millis] = [250, 5_000];
 
-/** What the end of the sidecar waits for at most: that the tag is taken off. */
+/** Maximum time to wait at shutdown for the balancer tags to be removed. */
 const farewell: Millis = 1_000;
 
 export interface SidecarParts extends SettleConfig, Pick<LbHost, "after" | "log" | "now"> {
@@ -84,27 +88,31 @@ export interface SidecarParts extends SettleConfig, Pick<LbHost, "after" | "log"
     LoadBalancer,
     "drained" | "mayServeItself" | "names" | "order" | "status" | "update"
   >;
-  /** How often the members are read without an event: Serf tells of changes up to 3 s late. */
+  /**
+   * Interval at which members are polled. Polling is needed because Serf delivers events up to 3 s
+   * late.
+   */
   readonly poll: Millis;
 }
 
 /**
- * Keeps a load balancer in step with the members that an agent shows over its RPC; any agent that
- * speaks Serf's protocol will do.
+ * Keeps a load balancer in sync with the member list of an agent, over RPC. Works with any agent
+ * that implements Serf's RPC protocol.
  *
- * While the agent is away the last view stays, marked as isolated, so that nothing is taken out. An agent
- * that comes back may not have found its cluster yet: its list is not believed before it stands still, nor
- * while it knows only itself. At the first start the load balancer waits for that by itself.
+ * While the agent is unreachable, the last view is kept and marked as isolated, so that no server
+ * is removed. A restarted agent may not have rejoined yet, so its member list is accepted only once
+ * it is stable and contains other members. On first start, the load balancer performs that wait
+ * itself.
  */
 export class Sidecar {
   readonly #parts: SidecarParts;
   #agent: RpcClient | undefined;
   #self = "";
-  /** What the balancer claims of the address that moves; empty: nothing. */
+  /** The balancer's current claim on the virtual IP, or an empty string if it has none. */
   #claim = "";
-  /** The last list that was believed; undefined if none ever was. */
+  /** The last accepted member list, or undefined if there has been none. */
   #believed: readonly LbMember[] | undefined;
-  /** Until the list of an agent that came back is believed; undefined: it is. */
+  /** Set after a reconnect, until the agent's member list is stable enough to accept. */
   #warmUp: WarmUp | undefined;
   #reading: Promise<void> | undefined;
   #readAgain = false;
@@ -115,7 +123,7 @@ export class Sidecar {
     this.#parts = parts;
   }
 
-  /** Resolves after `stopped` did, when the agent was told. */
+  /** Runs until `stopped` resolves, then removes the sidecar's tags from the agent. */
   async run(stopped: Promise<void>): Promise<void> {
     const end = stopped.then(() => {
       this.#isOver = true;
@@ -133,19 +141,22 @@ export class Sidecar {
     await this.#leave();
   }
 
-  /** Tells the cluster what we claim of the address that moves; while the agent is away, later. */
+  /**
+   * Publishes the balancer's claim on the virtual IP as a tag. If the agent is unreachable, the tag
+   * is set on reconnect.
+   */
   async claim(text: string): Promise<void> {
     this.#claim = text;
     await this.#setTag(claimTag, text);
   }
 
-  /** Follows the agent until it is lost; resolves with the reason. */
+  /** Connects and follows the agent until the connection is lost. Resolves with the reason. */
   async #visit(): Promise<string> {
     const { balancer, connect, log } = this.#parts;
     const agent = await connect();
     try {
       if (this.#isOver) return "stopped";
-      // Before the first list, or what happens in between is missed.
+      // Subscribe before the first read so that no change is missed in between.
       await agent.stream(eventFilter, (event) => void this.#hear(agent, event));
       const stats = await agent.stats();
       this.#self = selfOf(stats);
@@ -153,7 +164,7 @@ export class Sidecar {
       this.#warmUp = this.#believed && new WarmUp(this.#parts);
       log.info({ member: this.#self }, "following agent");
       await this.#read(agent);
-      // Without this tag drains are not acknowledged, and nothing else is lost.
+      // A failure to set this tag only means that drains are not acknowledged.
       const names = balancer.names.join(",");
       if (stats.get("tags")?.get(balancerTag) !== names) await this.#setTag(balancerTag, names);
       await this.#setTag(claimTag, this.#claim);
@@ -175,7 +186,7 @@ export class Sidecar {
     let isOver = false;
     let cancel = (): void => {};
     const next = (): void => {
-      // The agent may have been lost during the read.
+      // The connection may have been lost during the read.
       if (isOver) return;
       const { poll, settleTime } = this.#parts;
       const wait = this.#warmUp === undefined ? poll : Math.min(poll, Math.max(50, settleTime / 4));
@@ -192,7 +203,7 @@ export class Sidecar {
 
   async #hear(agent: RpcClient, event: RpcEvent): Promise<void> {
     const { balancer, log, now } = this.#parts;
-    // Also for a query: a member that asks has just changed something.
+    // Refresh for queries too, because the sender has usually just changed its tags.
     await this.#read(agent);
     if (event.kind !== "query") return;
     const answer = answerQuestion(balancer, event.name, event.payload, now());
@@ -202,7 +213,10 @@ export class Sidecar {
     });
   }
 
-  /** Reads the members, and once more if that was asked for meanwhile. A failure ends the connection. */
+  /**
+   * Re-reads the member list. Calls during a read are coalesced into one further read. A failure
+   * closes the connection.
+   */
   #read(agent: RpcClient): Promise<void> {
     this.#readAgain = true;
     this.#reading ??= this.#readAll(agent).finally(() => {
@@ -250,7 +264,7 @@ export class Sidecar {
     this.#parts.balancer.update({ self: this.#self, members, health, joined });
   }
 
-  /** No member is to wait for the answers of a sidecar that is gone. */
+  /** Removes the balancer tags so that no member waits for responses from a stopped sidecar. */
   async #leave(): Promise<void> {
     const agent = this.#agent;
     this.#agent = undefined;
@@ -262,7 +276,7 @@ export class Sidecar {
   }
 }
 
-/** What an OperatorError says; any other error is thrown on. */
+/** Returns the message of an `OperatorError`, and rethrows any other error. */
 function troubleOf(thrown: unknown): string {
   return asFault(thrown).message;
 }

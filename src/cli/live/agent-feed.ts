@@ -5,39 +5,39 @@ import type { Millis } from "../../base/units.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { within } from "../../system/timers.js";
 
-/** What is known of an agent at one time. */
+/** The connection state of a feed and its latest value. */
 export type FeedState<T> =
-  /** `reason`: why it is not there yet, or not any more; the value is what it said last. */
+  /** `reason` explains why the agent is unreachable, and `value` is the last one that was read. */
   | { readonly kind: "away"; readonly reason: string; readonly value: T | undefined }
   | { readonly kind: "here"; readonly value: T };
 
 export interface AgentFeed<T> {
   readonly connect: () => Promise<RpcClient>;
   readonly read: (agent: RpcClient) => Promise<T>;
-  /** How often it is read without an event. */
+  /** Interval at which to poll in the absence of events. */
   readonly interval: Millis;
-  /** Waits for an agent that is not there yet; otherwise the first failure is that of the feed. */
+  /** Whether to keep retrying if the first connection fails. Otherwise the feed rejects. */
   readonly isPatient?: boolean;
   readonly onState: (state: FeedState<T>) => void;
 }
 
-/** An agent gives these errors again however often we ask. */
+/** Errors that retrying cannot fix. */
 const finalErrors: readonly OperatorErrorCode[] = [
   "GOSSIPD_ERR_AUTH_INVALID",
   "GOSSIPD_ERR_AUTH_REQUIRED",
   "GOSSIPD_ERR_INVALID_FILTER",
 ];
 
-/** Between two readings, however many events there are. */
+/** Minimum time between reads, which limits the rate during a burst of events. */
 const shortestPause: Millis = 100;
 
-/** Between two tries to reach the agent. */
+/** Delay between reconnect attempts. */
 const reconnectPause: Millis = 500;
 
 /**
- * Reads from an agent again and again: when it tells of a change of the members, and from time to time.
- * While the agent is away, it tries to connect again. Resolves with `until`, even if the agent does not
- * answer just then. Rejects with OperatorError if going on makes no sense.
+ * Reads from an agent repeatedly, after each member event and at a fixed interval, and reconnects
+ * when the connection is lost. Resolves with the result of `until`, even if a request is in flight.
+ * Rejects with `OperatorError` on a permanent error.
  */
 export async function followAgent<T, End>(feed: AgentFeed<T>, until: Promise<End>): Promise<End> {
   let value: T | undefined;
@@ -72,7 +72,7 @@ export async function followAgent<T, End>(feed: AgentFeed<T>, until: Promise<End
     agent = await feed.connect();
     try {
       if (isOver) return;
-      // Before the first reading, or what happens in between is missed.
+      // Subscribe before the first read so that no change is missed in between.
       await agent.stream(memberEvents.join(","), wake);
       const lost = agent.closed.then((reason) =>
         Promise.reject(new OperatorError(reason, { code: "GOSSIPD_ERR_CONNECTION_CLOSED" })),

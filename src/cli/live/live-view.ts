@@ -6,28 +6,28 @@ import { escapeControls } from "../output.js";
 import { type AgentFeed, type FeedState, followAgent } from "./agent-feed.js";
 import { type Cell, cut, painter, type Style } from "./table.js";
 
-/** What a screen shows. Its lines hold nothing that a terminal acts upon, except colours. */
+/** One frame of a live view. Its lines contain no control sequences other than colours. */
 export interface Picture {
-  /** Stays at the top. */
+  /** Lines that stay fixed at the top. */
   readonly head: readonly string[];
-  /** Scrolls if it is too long. */
+  /** Lines that scroll if they do not fit. */
   readonly body: readonly string[];
-  /** The last line, while the agent is there. */
+  /** The bottom line. It is replaced by an error while the agent is unreachable. */
   readonly foot: string;
 }
 
-/** What to read from an agent, and how to draw it. */
+/** A full-screen view that polls an agent and renders the result. */
 export interface LiveView<T> extends Pick<AgentFeed<T>, "connect" | "read" | "interval"> {
   readonly picture: (value: T, columns: number, rows: number) => Picture;
-  /** Hears of each reading before it is drawn. */
+  /** Called with each new value before it is rendered. */
   readonly onValue?: (value: T) => void;
-  /** Hears of the keys that neither scroll nor quit; the screen is drawn again afterwards. */
+  /** Called for keys that neither scroll nor quit. The screen is redrawn afterwards. */
   readonly onKey?: (key: string) => void;
 }
 
 const quitKeys = ["q", "escape", "ctrl-c", "ctrl-d"];
 
-/** Keeps `view` up to date on the screen until the user quits or interrupts. */
+/** Displays `view` and keeps it up to date until the user quits or interrupts. */
 export async function showLive<T>(view: LiveView<T>, screen: Screen, terminal: Terminal) {
   const paint = painter(terminal.outColours);
   let state: FeedState<T> | undefined;
@@ -40,7 +40,7 @@ export async function showLive<T>(view: LiveView<T>, screen: Screen, terminal: T
   function onState(next: FeedState<T>): void {
     state = next;
     if (next.kind === "here") view.onValue?.(next.value);
-    // Not before there is something to show: an error stays where the user can read it.
+    // Enter full-screen mode only once there is data, so that a startup error remains visible.
     restore ??= screen.open({ onKey, onResize: draw });
     draw();
   }
@@ -70,19 +70,22 @@ export async function showLive<T>(view: LiveView<T>, screen: Screen, terminal: T
         : paint(cut(foot + range, columns), "dim");
     const blanks = new Array<string>(room - shown.length).fill("");
     const lines = [...head, ...shown, ...blanks, last].slice(-rows);
-    // Line by line over what is there: nothing flickers.
+    // Overwrite line by line instead of clearing the screen, to avoid flicker.
     terminal.out(`\x1b[H${lines.map((line) => `${line}\x1b[K`).join("\r\n")}\x1b[J`);
   }
 }
 
-/** How many lines a key scrolls down; undefined if it does not scroll. */
+/**
+ * Returns the number of lines that a key scrolls down (negative for up), or undefined if it does
+ * not scroll.
+ */
 function scrollStep(key: string, page: number): number | undefined {
   const up: Record<string, number> = { up: -1, k: -1, "page up": -page, home: -Infinity };
   const down: typeof up = { down: 1, j: 1, "page down": page, " ": page, end: Infinity };
   return up[key] ?? down[key];
 }
 
-/** The statuses that a screen shows, with their colours. What needs a look comes first. */
+/** The colour of each member status, ordered by decreasing severity. */
 const statusStyles = new Map<string, Style>([
   ["failed", "red"],
   ["suspected", "yellow"],
@@ -100,7 +103,7 @@ export function statusCell(status: string): Cell {
   return { text: status, styles: [statusStyles.get(status) ?? "dim"] };
 }
 
-/** `5 members: 4 alive, 1 failed`. */
+/** Formats member counts, such as `5 members: 4 alive, 1 failed`. */
 export function statusSummary(statuses: readonly string[]): string {
   const counts = occurrences(statuses);
   const parts = [...counts].sort().map(([status, count]) => `${count} ${status}`);

@@ -3,26 +3,29 @@ import { pad, widthOf } from "../output.js";
 const styleCodes = { bold: 1, dim: 2, red: 31, green: 32, yellow: 33 };
 export type Style = keyof typeof styleCodes;
 
-/** Puts `text` into a style, or leaves it as it is where there are none. */
+/** Applies ANSI styles to `text`, or returns it unchanged if colours are disabled. */
 export type Paint = (text: string, ...wanted: readonly Style[]) => string;
 
 export interface Cell {
-  /** Without anything that a terminal acts upon. */
+  /** Must not contain control characters. */
   readonly text: string;
   readonly styles?: readonly Style[];
 }
 
 export interface Column {
   readonly title: string;
-  /** Numbers stand at the right of their column. */
+  /** Whether to right-align the column, as for numbers. */
   readonly right?: boolean;
-  /** Its cells are shortened where the columns after it would not have their place: names may be long. */
+  /**
+   * Whether cells may be shortened to make room for later columns. Used for names, which can be
+   * long.
+   */
   readonly shrinks?: boolean;
 }
 
 const gap = "  ";
 
-/** A cell is not shortened to less. */
+/** Minimum width to which a column is shrunk. */
 const shortest = 12;
 
 export function painter(colours: boolean): Paint {
@@ -34,8 +37,9 @@ export function painter(colours: boolean): Paint {
 }
 
 /**
- * Lines of a table with its titles first, each cut to `width`; the last column takes what is left, and has room
- * for its {@link shortest} cells.
+ * Renders a table, header first, with each line truncated to `width`. The last column gets the
+ * remaining width, and shrinkable columns give way so that it has up to {@link minColumnWidth}
+ * characters.
  */
 export function tableLines(
   columns: readonly Column[],
@@ -66,7 +70,7 @@ export function tableLines(
   });
 }
 
-/** `widths` with what is too much for `width` taken from the widest columns that shrink. */
+/** Shrinks the widest shrinkable columns until the table fits into `width`. */
 function fitted(columns: readonly Column[], widths: readonly number[], width: number): number[] {
   const result = [...widths];
   const last = result.at(-1) ?? 0;
@@ -81,7 +85,10 @@ function fitted(columns: readonly Column[], widths: readonly number[], width: nu
   return result;
 }
 
-/** Each with at most `width` code points. What the long ones end with alike, such as a domain, goes first. */
+/**
+ * Shortens each cell to `width` code points. A suffix that all long cells share, such as a domain,
+ * is dropped first.
+ */
 function shortenColumn(texts: readonly string[], width: number): readonly string[] {
   const [first = [], ...others] = texts
     .map((text) => Array.from(text))
@@ -92,7 +99,10 @@ function shortenColumn(texts: readonly string[], width: number): readonly string
   return texts.map((text) => shortenCell(text, width, alike));
 }
 
-/** Without the middle of what stands before its last `alike` code points: that tells names apart. */
+/**
+ * Drops the common suffix of `suffixLength` code points and elides the middle of the rest, because
+ * both ends help to tell names apart.
+ */
 function shortenCell(text: string, width: number, alike: number): string {
   const characters = Array.from(text);
   if (characters.length <= width) return text;
@@ -105,7 +115,7 @@ function shortenCell(text: string, width: number, alike: number): string {
   return `${own.slice(0, begin).join("")}…${own.slice(end).join("")}${rest}`;
 }
 
-/** At most `width` code points; an ellipsis says that there was more. */
+/** Truncates `text` to `width` code points, ending in an ellipsis if anything was removed. */
 export function cut(text: string, width: number): string {
   if (width <= 0) return "";
   const characters = Array.from(text);

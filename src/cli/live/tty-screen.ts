@@ -1,14 +1,17 @@
 import { constants } from "node:os";
 import type { Screen, ScreenUser } from "../command.js";
 
-/** The alternate screen, without a cursor and without wrapping of long lines; and back. */
+/**
+ * Escape sequences that enter and leave the alternate screen, with the cursor hidden and line
+ * wrapping disabled.
+ */
 const enter = "\x1b[?1049h\x1b[?25l\x1b[?7l\x1b[H\x1b[2J";
 const leave = "\x1b[?7h\x1b[?25h\x1b[?1049l";
 
-/** Signals that end a process; without a handler of ours the terminal would stay as it is then. */
+/** Signals whose default action would exit without restoring the terminal. */
 const endings = ["SIGTERM", "SIGHUP", "SIGQUIT"] as const;
 
-/** What terminals send for keys that are no characters (ECMA-48, xterm's in both cursor modes). */
+/** Input sequences of special keys (ECMA-48, and xterm in both cursor key modes). */
 const sequencesOf = {
   up: ["\x1b[A", "\x1bOA"],
   down: ["\x1b[B", "\x1bOB"],
@@ -26,10 +29,13 @@ const sequencesOf = {
   backspace: ["\x7f", "\b"],
 };
 
-// biome-ignore lint/suspicious/noControlCharactersInRegex: that is what a terminal sends
+// biome-ignore lint/suspicious/noControlCharactersInRegex: terminal input contains escape sequences
 const sequence = /\x1b\[[\x30-\x3f]*[\x20-\x2f]*[\x40-\x7e]|\x1bO[A-Z]|./gsu;
 
-/** The terminal of this process, if it has one on stdin and stdout that can be drawn on. */
+/**
+ * Returns the process's terminal, or undefined unless stdin and stdout are TTYs with cursor
+ * control.
+ */
 export function ttyScreen(): Screen | undefined {
   const { stdin, stdout } = process;
   if (!stdin.isTTY || !stdout.isTTY || process.env.TERM === "dumb") return undefined;
@@ -57,7 +63,8 @@ function takeOver({ onKey, onResize }: ScreenUser): () => void {
     for (const signal of endings) process.off(signal, end);
     stdout.write(leave);
   };
-  // The shell that stopped us has taken the terminal over in between.
+  // After SIGCONT, set up the terminal again, because the shell reset it while the process was
+  // stopped.
   const resume = (): void => {
     stdin.setRawMode(true);
     stdout.write(enter);
@@ -79,7 +86,7 @@ function takeOver({ onKey, onResize }: ScreenUser): () => void {
   return close;
 }
 
-/** The keys in what came from a terminal at once; sequences that we do not know are left out. */
+/** Splits a chunk of terminal input into key names. Unknown escape sequences are dropped. */
 export function pressedKeys(text: string): string[] {
   return (text.match(sequence) ?? []).flatMap((part) => {
     const [name] = Object.entries(sequencesOf).find(([, sent]) => sent.includes(part)) ?? [];

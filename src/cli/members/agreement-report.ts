@@ -6,10 +6,13 @@ import { escapeControls, escapeWord, layOut, toJson } from "../output.js";
 import { adviceFor, withAgent } from "../rpc-options.js";
 import { type Agreement, findAgreement, type OtherView } from "./agreement.js";
 
-/** Differences that are shown of one view; JSON has all. */
+/** Maximum number of differences to print per view. The JSON output includes all of them. */
 const maxShown = 20;
 
-/** `members -agree`. The exit code is 2 if no other member answered, or the agent could not be asked. */
+/**
+ * Implements `members -agree`. The exit code is 2 if no other member responded or the agent is
+ * unreachable.
+ */
 export async function showAgreement(
   format: "text" | "json",
   args: Arguments,
@@ -28,7 +31,7 @@ export async function showAgreement(
   }
 }
 
-/** Names the members that see the same, those that differ and in what, and those that did not answer. */
+/** Lists the members that agree, those that differ and how, and those that did not respond. */
 function agreementText(agreement: Agreement): string {
   const { agree, digest, members, node, others, same, silent } = agreement;
   const answered = same.length + others.reduce((sum, { nodes }) => sum + nodes.length, 0);

@@ -19,41 +19,49 @@ import type { Inquiry } from "../../rpc/ask-members.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { aliveNames, askPeers, membersOf, ownName } from "../asking.js";
 
-/** Whether the members of a cluster see the same, compared with the agent that was asked. */
+/**
+ * The result of comparing every member's view of the cluster with the local agent's. The field
+ * names are part of the JSON output.
+ */
 export interface Agreement {
-  /** The agent's own name. */
+  /** Node name of the local agent. */
   readonly node: string;
   readonly digest: string;
   readonly members: number;
-  /** The members that see the same, the agent itself included; sorted. */
+  /** Sorted names of the members with the same view, including the local agent. */
   readonly same: readonly string[];
-  /** The other members, grouped by what they see; the largest group first. */
+  /** The remaining members, grouped by view, largest group first. */
   readonly others: readonly OtherView[];
-  /** Live members that did not answer: agents of Serf never do. */
+  /** Alive members that did not respond. Serf agents never do. */
   readonly silent: readonly string[];
-  /** All members that answered see the present members alike. */
+  /** Whether all responding members agree about the members that are currently in the cluster. */
   readonly agree: boolean;
 }
 
 export interface OtherView {
   readonly digest: string;
   readonly nodes: readonly string[];
-  /** undefined: it was not found out. */
+  /** Undefined if the differences could not be determined. */
   readonly differences: readonly ViewDifference[] | undefined;
-  /** There may be further differences: only the first members were compared. */
+  /** Whether only the first members were compared, so that there may be more differences. */
   readonly partial: boolean;
 }
 
-/** Views that are looked into; a cluster with more has worse troubles than which tag it is. */
+/**
+ * Maximum number of divergent views to compare in detail. With more, individual differences are no
+ * longer useful.
+ */
 const maxViews = 8;
 
-/** Pages of one of them, some ten members each; each is a query to the cluster. */
+/**
+ * Maximum number of pages to fetch per view. Each page holds about ten members and costs one query.
+ */
 const maxPages = 12;
 
-/** The comparison starts again if something changed while it ran, up to so many rounds. */
+/** Maximum number of attempts. The comparison restarts if a view changes while it runs. */
 const maxRounds = 3;
 
-/** Asks all members what they see. */
+/** Queries every member for its view of the cluster and compares it with the local one. */
 export async function findAgreement(agent: RpcClient): Promise<Agreement> {
   const node = await ownName(agent);
   for (let round = 1; ; round += 1) {
@@ -68,7 +76,7 @@ export function viewOf(members: readonly Member[]): ViewDigest {
   );
 }
 
-/** The digests of what the members see, by name. Agents of Serf do not tell. */
+/** Queries members for the digest of their view, keyed by node name. Serf agents do not respond. */
 export async function askDigests(
   agent: RpcClient,
   whom: Pick<Inquiry, "awaited" | "filterTags">,
@@ -82,14 +90,14 @@ export async function askDigests(
   return digests;
 }
 
-/** One round of questions. `moved`: a view changed before the round was over. */
+/** Runs one comparison. `moved` is true if a view changed in the meantime. */
 async function compare(agent: RpcClient, node: string) {
   const members = await membersOf(agent);
   const view = viewOf(members);
   const alive = aliveNames(members);
   const answers = await askDigests(agent, { awaited: alive });
   const digests = new Map(Array.from(answers, ([name, { digest }]) => [name, digest]));
-  // An agent of Serf has not answered for itself.
+  // A Serf agent does not respond for itself, so use the digest computed locally.
   digests.set(node, view.digest);
   const groups = namesByDigest(digests);
   const others: OtherView[] = [];
@@ -114,7 +122,10 @@ async function compare(agent: RpcClient, node: string) {
   return { agreement, moved };
 }
 
-/** How the view of `nodes` differs from `view`, as told by the first of them that answers. */
+/**
+ * Determines how the view of `nodes` differs from `view`, by querying up to two of them until one
+ * responds.
+ */
 async function findDifferences(agent: RpcClient, nodes: readonly string[], view: ViewDigest) {
   for (const node of nodes.slice(0, 2)) {
     const buckets = parseBucketsAnswer(await askOne(agent, node, { ask: "buckets" }));
@@ -130,7 +141,10 @@ async function findDifferences(agent: RpcClient, nodes: readonly string[], view:
   return undefined;
 }
 
-/** The members that `node` has in these buckets, sorted by name. `partial`: it has more. */
+/**
+ * Fetches the members that `node` has in the given buckets, sorted by name. `partial` is true if
+ * the page limit was reached.
+ */
 async function listBuckets(agent: RpcClient, node: string, buckets: readonly number[]) {
   const entries: ListedEntry[] = [];
   for (let page = 0; page < maxPages; page += 1) {
@@ -144,14 +158,14 @@ async function listBuckets(agent: RpcClient, node: string, buckets: readonly num
   return { entries, partial: true };
 }
 
-/** Empty if `node` does not answer. */
+/** Sends a view query to one node. Returns an empty string if it does not respond. */
 async function askOne(agent: RpcClient, node: string, question: ViewQuestion): Promise<string> {
   const inquiry = { name: viewQuery, payload: encodeQuestion(question) };
   const answers = await askPeers(agent, { ...inquiry, filterNodes: [node], awaited: [node] });
   return new TextDecoder().decode(answers.get(node));
 }
 
-/** The names of the members by the digest of their view, the largest group first. */
+/** Groups member names by view digest, largest group first. */
 function namesByDigest(digests: ReadonlyMap<string, string>): Map<string, string[]> {
   const groups = groupBy([...digests.keys()].sort(compareTexts), (name) => digests.get(name) ?? "");
   return new Map([...groups].sort(([, one], [, other]) => other.length - one.length));

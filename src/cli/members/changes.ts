@@ -2,16 +2,16 @@ import { formatAddress } from "../../base/address.js";
 import { sortedByKey } from "../../base/compare-texts.js";
 import type { Member } from "../../base/member.js";
 
-/** What became of one member between two lists. */
+/** The change to one member between two member lists. */
 export interface ListedChange {
   readonly member: Member;
-  /** `gone`: it is not in the list any more, forgotten or not wanted. */
+  /** `gone` means that the member was reaped or no longer matches the filter. */
   readonly what: "new" | "changed" | "gone";
-  /** In words: `alive -> failed`. */
+  /** Human-readable description, such as `alive -> failed`. */
   readonly words: string;
 }
 
-/** Sorted by name. */
+/** Returns the differences between two member lists, sorted by name. */
 export function memberChanges(before: readonly Member[], after: readonly Member[]): ListedChange[] {
   const old = new Map(before.map((one) => [one.name, one]));
   const present = new Map(after.map((one) => [one.name, one]));

@@ -11,11 +11,11 @@ import { escapeControls, jsonEscape, toObject } from "../output.js";
 
 export interface Formatted {
   readonly text: string;
-  /** What the text leaves out, and why. */
+  /** Explains each item that was omitted from the output. */
   readonly warnings: readonly string[];
 }
 
-/** The members in one of the formats that Serf does not have, which other programs read. */
+/** Renders members in one of the machine-readable formats that Serf does not have. */
 export async function formatted(
   members: readonly Member[],
   format: "csv" | "hosts" | "env" | "template",
@@ -30,9 +30,9 @@ export async function formatted(
 const columns = ["name", "ip", "port", "status", "protocol", "tags"] as const;
 
 /**
- * A table for spreadsheets and programs (RFC 4180): one record on one line for each member, with a header;
- * the tags are one cell of JSON. Control characters in names are escaped as in the text form, and a name
- * that a spreadsheet would take for a formula has an apostrophe before it.
+ * Renders members as RFC 4180 CSV, with a header and one line per member. Tags are a single JSON
+ * cell. Control characters in names are escaped as in the text format, and a name that looks like a
+ * spreadsheet formula is prefixed with an apostrophe.
  */
 export function membersCsv(members: readonly Member[]): string {
   const rows = members.map(({ name, address, status, delegate, tags }) => [
@@ -54,18 +54,18 @@ function harmless(text: string): string {
   return /^[=+@-]/.test(text) ? `'${text}` : text;
 }
 
-/** Names that mean something on every machine. */
+/** Host names that have a special meaning on every machine. */
 const reserved = /^(localhost|.*\.localhost|localhost\..*|broadcasthost|ip6-.*)$/;
 
-/** What a host can be called, as resolvers read it, and underscores (RFC 1123, section 2.1). */
+/** Valid host names according to RFC 1123, section 2.1, plus underscores. */
 const hostName =
   /^(?=.{1,253}$)[A-Za-z0-9_]([A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?(\.[A-Za-z0-9_]([A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?)*$/;
 
 /**
- * Lines for /etc/hosts. Members choose their names themselves, so those are left out that are no host
- * names, or that every machine gives another meaning; and those with a dot that do not lie under `domain`,
- * as any member could call itself `www.example.com`. Names that differ in case alone are one to resolvers:
- * of them only that in lower case counts.
+ * Renders members as /etc/hosts lines. Node names are untrusted, so invalid and reserved host names
+ * are omitted. So are dotted names outside `domain`, because any member could call itself
+ * `www.example.com`. Resolvers ignore case, so among names that differ only in case, only the
+ * lower-case one is kept.
  */
 export function membersHosts(members: readonly Member[], domain?: string): Formatted {
   const suffix = domain === undefined ? undefined : domainSuffix(domain);
@@ -80,7 +80,10 @@ export function membersHosts(members: readonly Member[], domain?: string): Forma
   return { text: lines.join(""), warnings };
 }
 
-/** `text` as the end of host names: `.example.internal` is `example.internal`. Throws {@link OperatorError}. */
+/**
+ * Normalises a domain suffix, so that `.example.internal` becomes `example.internal`. Throws {@link
+ * OperatorError} if it is invalid.
+ */
 function domainSuffix(text: string): string {
   const suffix = text.toLowerCase().replace(/^\./, "").replace(/\.$/, "");
   if (hostName.test(suffix)) return suffix;
@@ -95,7 +98,7 @@ function hostNameFault(
   counts: ReadonlyMap<string, number>,
 ): string | undefined {
   const lower = name.toLowerCase();
-  // Resolvers read 10.1 and 0x7f000001 as addresses.
+  // Resolvers interpret names such as 10.1 and 0x7f000001 as IP addresses.
   if (!hostName.test(name) || /(^|\.)(\d+|0x[\da-f]*)$/.test(lower)) return "it is no host name";
   if (reserved.test(lower)) return "the name has a meaning of its own";
   if (lower.includes(".")) {
@@ -107,9 +110,9 @@ function hostNameFault(
 }
 
 /**
- * Assignments for a POSIX shell, to be read with `eval`: how many members there are, all their addresses,
- * and of each its name, address and tags, numbered from 1. Every value stands between single quotes, where
- * nothing has a meaning. Tags whose variables are spelt alike are left out but for the first.
+ * Renders members as POSIX shell assignments for `eval`: the member count, all addresses, and each
+ * member's name, address and tags, numbered from 1. Values are single-quoted, so the shell does not
+ * interpret them. If several tags map to the same variable name, only the first is kept.
  */
 export function membersEnv(members: readonly Member[]): Formatted {
   const warnings: string[] = [];
@@ -143,14 +146,18 @@ function assignment(variable: string, value: string): string {
   return `${variable}=${shellQuoted(value)}\n`;
 }
 
-/** Bounds of one rendering: characters of the template, milliseconds, and pieces of output. */
+/**
+ * LiquidJS resource limits: template length in characters, render time in milliseconds, and memory
+ * allocations.
+ */
 const limits = { parseLimit: 1_000_000, renderLimit: 5_000, memoryLimit: 50_000_000 };
 
 /**
- * Renders a template of LiquidJS: `given` is its text, where `\n` and `\t` mean what they do in most languages, or
- * `@FILE`. It knows `members`, of each name, address (`ip:port`), ip, port, status and tags. What it prints
- * is escaped as in the text form, unless it went through `json`, `shell` (one word for a shell) or `raw`.
- * It reads no other files. Throws {@link OperatorError} if it is wrong.
+ * Renders a LiquidJS template. `template` is either inline text, in which newline and tab escapes
+ * are expanded, or `@FILE`. The template receives `members`, each with name, address (`ip:port`),
+ * ip, port, status and tags. Output is escaped as in the text format unless it passes through the
+ * `json`, `shell` or `raw` filter. Templates cannot read other files. Throws {@link OperatorError}
+ * if the template is invalid.
  */
 export async function renderMembers(
   members: readonly Member[],
@@ -169,7 +176,7 @@ export async function renderMembers(
     strictFilters: true,
     lenientIf: true,
     ownPropertyOnly: true,
-    // Instead of those in the file system.
+    // An empty template map prevents includes from reading the file system.
     templates: {},
     outputEscape: (value) => escapeControls(printed(value)),
     ...limits,
@@ -201,7 +208,7 @@ function printed(value: unknown): string {
   return value === undefined || value === null ? "" : (JSON.stringify(value) ?? "");
 }
 
-/** The line and what is wrong, without Liquid's excerpt of the lines around it. */
+/** Returns the line number and message of a template error, without Liquid's source excerpt. */
 function faultIn(thrown: unknown): string {
   if (!(thrown instanceof Error) || !("token" in thrown)) return escapeControls(reasonOf(thrown));
   const { token, originalError, message } = thrown as LiquidError;

@@ -8,22 +8,25 @@ import type { RpcClient } from "../../rpc/client.js";
 import { membersOf } from "../asking.js";
 import { clockText, escapeControls, escapeWord, layOut, toJson, toObject } from "../output.js";
 
-/** A balancer that gives a member no requests, since it came and went too often. */
+/**
+ * A balancer that keeps a member out of rotation because of flap damping. The field names are part
+ * of the JSON output.
+ */
 interface HeldOut {
   readonly balancer: string;
   readonly penalty: number;
-  /** ISO 8601. */
+  /** End of the hold, as an ISO 8601 timestamp. */
   readonly until: string;
 }
 
-/** Members as an agent knows them, and which of them are held out of load balancers. */
+/** The members known to an agent, and the flap damping holds on them. */
 export interface MemberListing {
   /** Sorted by name. */
   readonly members: readonly Member[];
   readonly held: ReadonlyMap<string, readonly HeldOut[]>;
 }
 
-/** `withHolds` costs another request and the reading of a file. */
+/** Fetches the member list. `includeDamping` costs an extra request and a file read. */
 export async function readListing(
   agent: RpcClient,
   filter: MemberFilter,
@@ -33,7 +36,7 @@ export async function readListing(
   return { members, held: withHolds ? await heldOut(agent) : new Map() };
 }
 
-/** One row for each member, as Serf has them. */
+/** Renders one row per member in Serf's text format. */
 export function membersText({ members, held }: MemberListing, detailed: boolean): string {
   const rows = members.map((member) => {
     const row = memberRow(member);
@@ -50,7 +53,7 @@ export function membersText({ members, held }: MemberListing, detailed: boolean)
   return `${layOut(rows)}\n`;
 }
 
-/** Name, address, status and tags. */
+/** Returns the name, address, status and tags cells of a member. */
 export function memberRow(member: Member): string[] {
   const tags = sortedByKey(member.tags).map(([key, value]) => `${key}=${value}`);
   return [
@@ -61,7 +64,7 @@ export function memberRow(member: Member): string[] {
   ];
 }
 
-/** In Serf's form. */
+/** Renders members in Serf's JSON format. */
 export function membersJson(listing: MemberListing): string {
   const list = listing.members.map((member) => memberObject(member, listing));
   return `${toJson({ members: list.length === 0 ? null : list })}\n`;
@@ -81,8 +84,8 @@ export function memberObject(member: Member, { held }: Pick<MemberListing, "held
 }
 
 /**
- * The members that balancers of this agent hold out. None if it has no balancer, or is on another machine,
- * where its file is not to be read.
+ * Returns the flap damping holds of the agent's balancers, keyed by node name. The map is empty if
+ * the agent has no balancer or its status file cannot be read from this machine.
  */
 async function heldOut(agent: RpcClient): Promise<Map<string, HeldOut[]>> {
   const status = await agent.stats().then(statusOf).catch(ignoreFault);
@@ -97,7 +100,7 @@ async function heldOut(agent: RpcClient): Promise<Map<string, HeldOut[]>> {
   return held;
 }
 
-/** `held out of edge, api until 12:00:05.000`. */
+/** Formats holds as `held out of edge, api until 12:00:05.000`. */
 function heldText(holds: readonly HeldOut[]): string {
   const names = holds.map(({ balancer }) => balancer).join(", ");
   const last = Math.max(...holds.map(({ until }) => Date.parse(until)));

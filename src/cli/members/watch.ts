@@ -16,10 +16,13 @@ import { connectAgent, interrupted } from "../rpc-options.js";
 import { memberChanges } from "./changes.js";
 import { type MemberListing, memberObject, memberRow, membersText, readListing } from "./list.js";
 
-/** How often the members are read without an event: agents tell of changes up to 3 s late. */
+/**
+ * Interval at which members are polled. Polling is needed because agents deliver events up to 3 s
+ * late.
+ */
 const interval: Millis = seconds(1);
 
-/** How long a change is marked. */
+/** How long a change stays highlighted. */
 const freshTime: Millis = seconds(10);
 
 const titleRow = [
@@ -29,7 +32,7 @@ const titleRow = [
 
 type MemberFeed = Omit<AgentFeed<MemberListing>, "onState">;
 
-/** Shows the members and what changes, until the user interrupts. */
+/** Implements `members -watch`, which shows the members and their changes until interrupted. */
 export async function watchMembers(
   filter: MemberFilter,
   format: "text" | "json",
@@ -49,7 +52,10 @@ export async function watchMembers(
   return 0;
 }
 
-/** Without a screen: prints the list, and then a line for each change. */
+/**
+ * Returns the state handler for non-interactive output. It prints the initial list and then one
+ * line per change.
+ */
 function linePrinter(format: "text" | "json", detailed: boolean, terminal: Terminal) {
   let last: FeedState<MemberListing> | undefined;
   return (state: FeedState<MemberListing>): void => {
@@ -75,16 +81,16 @@ function changeLines(format: string, before: MemberListing | undefined, after: M
   });
 }
 
-/** On a screen: keeps the list in its place, and marks what has just changed. */
+/** Shows a full-screen member table and highlights recent changes. */
 async function showTable(feed: MemberFeed, screen: Screen, terminal: Terminal): Promise<void> {
   const paint = painter(terminal.outColours);
   let last: MemberListing | undefined;
-  /** By name; a change is dropped after {@link freshTime}. */
+  /** Recent changes by node name. Entries expire after {@link highlightDuration}. */
   const fresh = new Map<string, { readonly at: number; readonly words: string }>();
   try {
     await showLive({ ...feed, onValue: markChanges, picture }, screen, terminal);
   } finally {
-    // The last list stays in the terminal.
+    // Leave the final list in the terminal's scrollback.
     if (last !== undefined) terminal.out(membersText(last, false));
   }
 

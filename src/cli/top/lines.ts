@@ -8,13 +8,16 @@ import { type Cell, type Column, cut, type Paint, tableLines } from "../live/tab
 import { escapeControls, escapeWord, troubleFirst } from "../output.js";
 import type { MemberReading, TopReading } from "./reading.js";
 
-/** By what the members are sorted; what is equal is sorted by name. */
+/** Sort orders of the member table. Ties are broken by name. */
 export const orders = ["trouble", "name", "rtt"] as const;
 export type SortOrder = (typeof orders)[number];
 
 const mebibyte = 1024 * 1024;
 
-/** The agent, the members in numbers, `most` of the load balancers and handlers, and the table of members. */
+/**
+ * Renders one frame of `top`: the agent, member counts, up to `maxComponents` balancers and
+ * handlers, and the member table.
+ */
 export function topPicture(
   reading: TopReading,
   order: SortOrder,
@@ -44,7 +47,7 @@ export function topPicture(
 
 const partColumns = ["", "", "", ""].map((title) => ({ title }));
 
-/** The table, its titles first. */
+/** Renders the member table, including its header. */
 export function memberLines(
   members: readonly MemberReading[],
   order: SortOrder,
@@ -70,7 +73,7 @@ export function memberLines(
   return tableLines(shown, rows, width, paint);
 }
 
-/** Only there while a member is suspected. */
+/** Shown only while at least one member is suspect. */
 const suspicionColumn: Column = { title: "SUSPECTED BY" };
 
 const columns: readonly Column[] = [
@@ -123,7 +126,8 @@ function balancerCells({ condition, name, ok, pools, reason }: BalancerStatus): 
   const wanted = pools
     .flatMap((pool) => pool.servers)
     .filter(({ desired }) => desired?.admission === "ready");
-  // A proxy without a runtime socket confirms what it serves, and says nothing of single servers.
+  // A proxy without a runtime socket confirms the config as a whole and reports no per-server
+  // state.
   const isWhole = condition === "in step" && wanted.every(({ served }) => served === null);
   const up = wanted.filter(({ served }) => served?.state === "ready" && served.up).length;
   return [
@@ -160,12 +164,12 @@ function millis(time: Millis | null): string {
   return `${time < 100 ? time.toFixed(time < 10 ? 2 : 1) : Math.round(time)}ms`;
 }
 
-/** What is shown as its status: a member that is alive may be suspected. */
+/** Returns the status to display, which is `suspected` for an alive member under suspicion. */
 function shownStatus({ status, suspectedBy }: MemberReading): string {
   return status === "alive" && suspectedBy.length > 0 ? "suspected" : status;
 }
 
-/** The members come sorted by name. */
+/** Members arrive sorted by name and the sort is stable, so `name` needs no comparison. */
 const comparisons: Record<SortOrder, (one: MemberReading, other: MemberReading) => number> = {
   trouble: (one, other) =>
     compareTrouble(shownStatus(one), shownStatus(other)) ||

@@ -13,19 +13,22 @@ import type { RpcClient } from "../../rpc/client.js";
 import { aliveNames, membersOf } from "../asking.js";
 import { toObject } from "../output.js";
 
-/** All that is shown of an agent at one time. What an agent of Serf does not know is null. */
+/**
+ * The state that `top` displays at one point in time. Fields that a Serf agent cannot provide are
+ * null.
+ */
 export interface TopReading {
-  /** ISO 8601. */
+  /** Time of the snapshot, as an ISO 8601 timestamp. */
   readonly at: string;
   readonly node: string;
   readonly self: SelfInfo | null;
-  /** Lifeguard's score; null if the agent does not tell. */
+  /** Lifeguard awareness score, or null if the agent does not report it. */
   readonly health: number | null;
   readonly encrypted: boolean;
   /** Sorted by name. */
   readonly members: readonly (MemberReading | MemberInfo)[];
   readonly handlers: readonly HandlerState[] | null;
-  /** Null without any, or if they are not to be read here. */
+  /** Null if the agent has no balancers or their status cannot be read from this machine. */
   readonly balancers: readonly BalancerStatus[] | null;
 }
 
@@ -36,13 +39,16 @@ export interface MemberReading extends Pick<MemberInfo, "name" | "address" | "ta
   readonly lostProbes: number | null;
 }
 
-/** `top` asks for coordinates one by one; with more members than this it shows no times. */
+/**
+ * Largest cluster for which RTTs are estimated through a Serf agent, which takes one request per
+ * member.
+ */
 const maxCoordinates = 200;
 
-/** Coordinates change slowly, so `top` keeps them for this long. */
+/** How long RTT estimates are cached. Coordinates change slowly. */
 const coordinateAge: Millis = seconds(10);
 
-/** Makes a function that reads what `top` shows, again and again. */
+/** Returns a function that fetches a new snapshot on each call. */
 export function topReader(filter: MemberFilter): (agent: RpcClient) => Promise<TopReading> {
   let rtts = new Map<string, Millis>();
   let estimatedAt = Number.NEGATIVE_INFINITY;
@@ -63,7 +69,7 @@ export function topReader(filter: MemberFilter): (agent: RpcClient) => Promise<T
     };
   };
 
-  /** An agent of Serf tells no times, so we estimate them and keep them for a while. */
+  /** A Serf agent does not report RTTs, so estimate them from coordinates and cache the result. */
   async function serfMembers(agent: RpcClient, node: string): Promise<MemberReading[]> {
     const members = await membersOf(agent, filter);
     if (performance.now() - estimatedAt >= coordinateAge) {
@@ -93,7 +99,10 @@ async function ourMembers(agent: RpcClient, { name, status, tags }: MemberFilter
   return (await introduce("Error retrieving members", () => agent.ask("members", wanted))).members;
 }
 
-/** Asks for the coordinate of each member. The agent may have coordinates switched off. */
+/**
+ * Estimates the RTT to each alive member from its coordinate. The result is empty if coordinates
+ * are disabled.
+ */
 async function estimateRtts(agent: RpcClient, node: string, members: readonly Member[]) {
   const rtts = new Map<string, Millis>();
   if (members.length > maxCoordinates) return rtts;

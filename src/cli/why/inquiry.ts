@@ -8,35 +8,44 @@ import { askMembers } from "../../rpc/ask-members.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { unpackJson } from "../../rpc/packed-json.js";
 
-/** What the members said, and who said nothing. */
+/** The reports that members returned, and the members that returned none. */
 export interface Hearing {
   readonly accounts: readonly Account[];
-  /** Members that are there and confirmed that they were asked, but keep no records: Serf's do not. */
+  /** Members that acked the query but keep no event history, such as Serf agents. */
   readonly recordless: readonly string[];
-  /** Members that are thought to be there and did not even confirm that they were asked. */
+  /** Members that are believed alive but did not ack the query. */
   readonly silent: readonly string[];
 }
 
-/** An answer follows the confirmation at once; from a busy machine a little later. */
+/**
+ * Time to wait for a response after a member's ack. It normally follows immediately, unless the
+ * host is busy.
+ */
 const answerWithin: Millis = 700;
 
-/** In a group of at most this size each answer comes through two others as well: the way may be the trouble. */
+/**
+ * Largest cluster in which responses are also relayed through two other members, because the direct
+ * path may be the one under investigation.
+ */
 const maxRelayed = 50;
 
-/** `why` asks at most so many members for a further page; more of them would say nothing new. */
+/** Maximum number of members to query for additional pages. More would add no new information. */
 const maxAskedAgain = 40;
 
 const dictionary = Buffer.from(whyDictionary);
 
-/** What came of one member. */
+/** The pages received so far from one member. */
 interface Teller {
   readonly items: Item[];
-  /** What its first page said of how far its records go back. */
+  /** Start of the member's event history, according to its first page. */
   readonly reach: WallTime;
   more: boolean;
 }
 
-/** Asks all members what they saw of `node`, and waits for those that are `present`. */
+/**
+ * Queries all members for their event history of `node`, and waits for responses from those in
+ * `expected`.
+ */
 export async function hearMembers(
   agent: RpcClient,
   present: readonly string[],
@@ -44,7 +53,7 @@ export async function hearMembers(
   since: Millis,
 ): Promise<Hearing> {
   const began = Date.now();
-  /** By name; at most one for each member. */
+  /** Keyed by node name, so it is bounded by the cluster size. */
   const tellers = new Map<string, Teller>();
   const reached = new Set<string>();
   await ask(0, present);
@@ -60,9 +69,9 @@ export async function hearMembers(
     silent: quiet.filter((name) => !reached.has(name)),
   };
 
-  /** Asks all members for the first page, and only the `awaited` for later ones. */
+  /** Requests the first page from all members, or a later page from only those in `awaited`. */
   async function ask(page: number, awaited: readonly string[]): Promise<void> {
-    // The period keeps its start however long we ask, or pages would shift.
+    // Keep the start of the time window fixed across requests, or the page boundaries would shift.
     const within = since + (Date.now() - began);
     const question = {
       name: whyQuery,
@@ -93,7 +102,10 @@ export async function hearMembers(
   }
 }
 
-/** The members to ask again. `node` goes first: it knows most of itself. */
+/**
+ * Returns the members that have more pages. `node` comes first because it knows the most about
+ * itself.
+ */
 function withMore(tellers: ReadonlyMap<string, Teller>, node: string): string[] {
   return [...tellers]
     .filter(([, { more }]) => more)
@@ -102,7 +114,10 @@ function withMore(tellers: ReadonlyMap<string, Teller>, node: string): string[] 
     .slice(0, maxAskedAgain);
 }
 
-/** Names in one question; it may have 1,024 bytes. */
+/**
+ * Splits names into batches that fit into the node filter of one query, which is limited to 1,024
+ * bytes.
+ */
 function grouped(names: readonly string[]): string[][] {
   const groups: string[][] = [];
   let room = 0;

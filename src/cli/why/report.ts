@@ -10,7 +10,7 @@ import type { Hearing } from "./inquiry.js";
 
 export interface WhyReport {
   readonly node: string;
-  /** As the agent shows it; undefined if it does not know it. */
+  /** Status according to the local agent, or undefined if it does not know the member. */
   readonly status: string | undefined;
   readonly address: string | undefined;
   readonly since: Millis;
@@ -18,16 +18,19 @@ export interface WhyReport {
   readonly hearing: Hearing;
 }
 
-/** Without `-all` the report shows so many rows of the time line, the newest. */
+/** Number of most recent timeline rows to show without `-all`. */
 const shownRows = 60;
 
-/** Names of a row in the text form. */
+/** Maximum number of reporter names per row in the text format. */
 const rowNames = 3;
 
-/** Characters of these names, if they are more than one. */
+/** Maximum combined length of the names in a row. The first name is always shown. */
 const rowNamesLength = 30;
 
-/** `isExplained`: the last thing that was the matter has a cause, or nothing was the matter. */
+/**
+ * Renders the report. `isExplained` is true if the latest incident has a known cause or there was
+ * no incident.
+ */
 export function writeReport(report: WhyReport, format: "text" | "json", all: boolean) {
   const { hearing, node, now } = report;
   const words =
@@ -136,7 +139,10 @@ function timeline({ rows }: Explanation, words: Words, all: boolean): string {
   return `${head}\n${layOut(cells)}`;
 }
 
-/** At least the first name; the others as far as there is room, so that long ones leave some to the words. */
+/**
+ * Formats the reporters of a row. Shows the first name and as many others as fit, to leave room for
+ * the description.
+ */
 function teller(who: readonly string[], words: Words): string {
   const names = who.map((name) => words.name(name));
   const shown = who.length <= rowNames ? names : names.slice(0, rowNames - 1);
