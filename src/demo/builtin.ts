@@ -8,17 +8,17 @@ import { packageRoot } from "../kit/agent-program.js";
 import { askStatus, type DemoProxy, type Listen } from "./load-balancer.js";
 import { startServer, type Workshop } from "./workshop.js";
 
-/** How long a backend may take to answer. */
+/** Timeout for a backend's response. */
 const answerTimeout: Millis = 5_000;
 
-/** A web node as a balancer knows it. */
+/** A web node as the balancer sees it. */
 export interface Backend {
   readonly name: string;
   readonly ip: string;
   readonly port: number;
 }
 
-/** Starts the built-in balancer as a process of its own. */
+/** Starts the built-in balancer in a separate process. */
 export async function startBuiltin(workshop: Workshop, listen: Listen): Promise<DemoProxy> {
   const { ip, port, statusPort } = listen;
   const list = workshop.file("backends");
@@ -38,14 +38,14 @@ export async function startBuiltin(workshop: Workshop, listen: Listen): Promise<
 }
 
 /**
- * The built-in balancer: HTTP to one backend after the other.
+ * The demo's built-in round-robin HTTP balancer.
  *
- * It keeps no connection to a backend, so that a backend that is taken out has only requests under
- * way, and these are finished. A backend that refuses the connection costs no request: the next one
- * is asked. One that breaks off later does, since it may have acted on the request.
+ * It keeps no idle backend connections, so removing a backend only leaves its in-flight requests to
+ * finish. If a backend refuses the connection, the next one is tried. A later failure is not
+ * retried, because the backend may already have acted on the request.
  */
 export class BuiltinBalancer {
-  /** They get the requests from now on. */
+  /** The backends that receive new requests. */
   backends: readonly Backend[] = [];
   #next = 0;
   readonly server = createServer((incoming, response) => {
@@ -81,7 +81,7 @@ function forward(
     if (error.syscall === "connect") forward(others, incoming, response);
     else answerError(response, 502, error.message);
   });
-  // A client that goes away takes its request with it.
+  // Abort the upstream request if the client disconnects.
   response.once("close", () => {
     if (!response.writableFinished) outgoing.destroy();
   });
@@ -100,8 +100,8 @@ function answerError(response: ServerResponse, status: number, why: string): voi
 }
 
 /**
- * The process `main.js balancer IP PORT STATUS-PORT LIST`: serves on PORT the backends of the file
- * LIST, which SIGHUP has it read again, and tells on STATUS-PORT which these are.
+ * Entry point of `main.js balancer IP PORT STATUS-PORT LIST`. Proxies PORT to the backends in the
+ * file LIST, reloads that file on SIGHUP, and lists the current backends on STATUS-PORT.
  */
 export function runBalancer(args: readonly string[]): void {
   const [ip = "", port = "", statusPort = "", list = ""] = args;
@@ -124,8 +124,8 @@ export function runBalancer(args: readonly string[]): void {
 }
 
 /**
- * The backends of a list with one `NAME IP PORT` per line. Throws on the first line that is none: a
- * balancer that is told nonsense keeps what it has.
+ * Parses a list with one `NAME IP PORT` per line. Throws on the first invalid line, so that the
+ * balancer keeps its current backends.
  */
 export function parseBackendList(text: string): Backend[] {
   const lines = text.split("\n").filter((line) => line !== "");

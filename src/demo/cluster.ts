@@ -10,24 +10,24 @@ import { tellNews } from "./news.js";
 import { tell } from "./screen.js";
 import { startServer, type Workshop } from "./workshop.js";
 
-/** The balancer is host 10; every web node that starts gets the next address. */
+/** The balancer uses host number 10, and each web node that starts gets the next one. */
 const balancerHost = 10;
 
-/** How long an agent may take to start and to join. */
+/** Timeout for an agent to start and join. */
 const agentStartBound: Millis = 15_000;
-/** How long an agent may take to leave, and a server to finish what is under way. */
+/** Timeouts for an agent to leave and for a web server to finish its in-flight requests. */
 const agentEndBound: Millis = 10_000;
 const serverEndBound: Millis = 7_000;
 
-/** The processes of the demo's nodes. */
+/** Manages the processes of the demo's nodes. */
 export class Cluster {
-  /** Web nodes that are gone and may return, the last one last. */
+  /** Web nodes that were stopped and can be restarted, most recent last. */
   gone: readonly string[] = [];
   readonly #workshop: Workshop;
   readonly #hasManyAddresses: boolean;
-  /** A web server and the agent beside it: two processes that share a machine, or would. */
+  /** The web server and agent of each running node. */
   readonly #running = new Map<string, { server: Program; agent: Program }>();
-  /** The address of the balancer's agent, which all others join. */
+  /** Gossip address of the balancer's agent, which all other agents join. */
   #seed = "";
   #nextHost = balancerHost;
 
@@ -36,7 +36,7 @@ export class Cluster {
     this.#hasManyAddresses = hasManyAddresses;
   }
 
-  /** The names of the web nodes, web2 before web10. */
+  /** Names of the running web nodes in natural order (web2 before web10). */
   get running(): string[] {
     const names = [...this.#running.keys()];
     return names.sort((one, other) => one.localeCompare(other, "en", { numeric: true }));
@@ -55,7 +55,7 @@ export class Cluster {
     this.#seed = agent.gossip;
   }
 
-  /** A node that starts gets a new address. */
+  /** Turns a step into a change, allocating a new address if the step starts a node. */
   async plan(step: DemoStep): Promise<ClusterChange> {
     if (step.kind === "stop" || step.kind === "kill") return step;
     const ip = this.#takeIp();
@@ -69,7 +69,7 @@ export class Cluster {
 
   async #start(name: string, address: string): Promise<void> {
     const [ip = "", port = ""] = address.split(":");
-    // The server first: a member of the group can serve.
+    // Start the web server first, so that the node can serve as soon as it joins.
     const server = await startServer(`web server ${name}`, ["web-server", name, ip, port]);
     const tags = { role: "web", port };
     const agent = await this.#startAgent({ name, ip, tags, join: [this.#seed] });
@@ -77,7 +77,10 @@ export class Cluster {
     this.gone = this.gone.filter((other) => other !== name);
   }
 
-  /** As if the machine had lost its power. With Serf the name cannot return elsewhere soon. */
+  /**
+   * Kills a node as if its host had lost power. With Serf, its name cannot be reused at another
+   * address for a while.
+   */
   async #kill(name: string): Promise<void> {
     const node = this.#running.get(name);
     this.#running.delete(name);
@@ -92,7 +95,7 @@ export class Cluster {
     await this.#running.get(name)?.agent.stop(agentEndBound, signal);
   }
 
-  /** After a leave, once the balancer sends the node nothing any more. */
+  /** Stops a node's web server after its leave, once the balancer no longer sends it requests. */
   async stopServer(name: string): Promise<void> {
     const node = this.#running.get(name);
     this.#running.delete(name);

@@ -17,24 +17,28 @@ import { keepStatus, paint, paintName, showLine, tell } from "./screen.js";
 import { Stage, stepTitle } from "./stage.js";
 import type { Workshop } from "./workshop.js";
 
-/** The keys, by words that begin with them: for the line at the bottom. */
+/** Key hints for the status line. Each key is the first letter of its label. */
 const keyWords = ["add", "stop", "kill", "return", "help", "quit"] as const;
 
-/** The length of all bars together. */
+/** Combined width of the traffic bars, in characters. */
 const blocks = 16;
 
-/** Twelve clients make a few hundred requests in a second: enough to notice, and a small load. */
+/**
+ * Twelve clients send a few hundred requests per second: enough to reveal errors, but a light load.
+ */
 const clients = { fresh: 6, kept: 6, pause: 30 } as const;
 
-/** How long the balancer is watched after each change, to see that its view stays right. */
+/**
+ * How long the balancer is observed after each change, to verify that its backends stay correct.
+ */
 const watchFor: Millis = 2_500;
 
-/** The web nodes at the start. */
+/** The web nodes that run when the demo starts. */
 export const firstNodes = ["web1", "web2", "web3"] as const;
 
 /**
- * One run: starts everything and shows it. Resolves with the exit code; throws OperatorError if something
- * does not start. `ended` is raised however the demo ends.
+ * Runs the demo and resolves with its exit code. Throws `OperatorError` if a process fails to
+ * start. `signal` is aborted when the demo ends for any reason.
  */
 export async function runDemo(
   options: DemoOptions,
@@ -74,7 +78,7 @@ export async function runDemo(
   return right || !scripted ? 0 : 1;
 }
 
-/** Starts the proxy called `name`. Throws OperatorError if it is not installed or does not start. */
+/** Starts the named proxy. Throws `OperatorError` if it is not installed or fails to start. */
 async function startLoadBalancer(
   name: ProxyName,
   workshop: Workshop,
@@ -91,8 +95,9 @@ async function startLoadBalancer(
 }
 
 /**
- * How things are, in parts of falling importance: each node's share of the answers since the last
- * call, how many requests were lost in all, and the keys. `choice` is undefined without keys.
+ * Returns the status line segments, most important first: each node's share of responses since the
+ * last call, the total of failed requests, and the key hints. `interactive` is undefined in
+ * scripted mode.
  */
 function statusLine(cluster: Cluster, stage: Stage, choice: Interactive | undefined): string[] {
   const recent = stage.takeRecent();
@@ -110,8 +115,9 @@ function statusLine(cluster: Cluster, stage: Stage, choice: Interactive | undefi
 }
 
 /**
- * What happens in a scripted run. A node that was killed returns as well if the agents are gossipd's:
- * Serf gives its name to another address only once it has forgotten the old one, a minute or so later.
+ * Returns the steps of a scripted run. The killed node is restarted only with gossipd agents,
+ * because Serf does not accept its name at a new address until it has forgotten the old one, about
+ * a minute later.
  */
 export function scriptedSteps(killedReturn: boolean): readonly DemoStep[] {
   const steps: DemoStep[] = [
@@ -123,7 +129,7 @@ export function scriptedSteps(killedReturn: boolean): readonly DemoStep[] {
   return killedReturn ? [...steps, { kind: "return", name: "web3" }] : steps;
 }
 
-/** Carries out `steps` one after the other, for as long as the balancer follows. */
+/** Runs `steps` in order, and stops early if the balancer fails to converge. */
 async function runScript(stage: Stage, steps: readonly DemoStep[]): Promise<void> {
   await sleep(watchFor);
   for (const step of steps) {

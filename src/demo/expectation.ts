@@ -1,18 +1,18 @@
 import type { Instant, Millis } from "../base/units.js";
 
-/** What the balancer should serve: the address (`ip:port`) of each web node, by name. */
+/** The expected backends: the `ip:port` of each web node, by name. */
 export type ExpectedServers = ReadonlyMap<string, string>;
 
-/** What is done to a web node. All but a kill are planned: the node can say what is coming. */
+/** An action on a web node. Every kind except `kill` is graceful. */
 export interface DemoStep {
   readonly kind: "add" | "stop" | "kill" | "return";
   readonly name: string;
 }
 
-/** A step, with the address of the node if it starts. */
+/** A step plus the node's address, if the step starts it. */
 export type ClusterChange = DemoStep & { readonly address?: string };
 
-/** What the balancer should serve once it has followed a change. */
+/** Returns the expected backends after `change`. */
 export function after(expected: ExpectedServers, change: ClusterChange): ExpectedServers {
   const next = new Map(expected);
   if (change.address === undefined) next.delete(change.name);
@@ -20,21 +20,20 @@ export function after(expected: ExpectedServers, change: ClusterChange): Expecte
   return next;
 }
 
-/** How long Serf's lan profile may take to do its part; the times are those of its parameters. */
+/** Timing parameters of Serf's LAN profile. */
 const lan = { probe: 1_000, suspicionFactor: 4, coalesce: 3_000 } as const;
 
-/** How long a handler may take: it asks its agent, has the file checked and the proxy reloaded. */
+/** Time allowed for a handler to query its agent, validate the config and reload the proxy. */
 const handlerBound: Millis = 3_000;
 
 /**
- * How long the balancer may take to follow a change in a group of `members`, the balancer's agent
- * among them.
+ * Returns the maximum time for the balancer to converge after a change, in a cluster of `members`
+ * that includes the balancer's agent.
  *
- * A planned change is known at once, so it is what the coalescing of events and the handler take,
- * and the time to start or leave. A crash must first be noticed: in the worst order of two rounds
- * every other member comes to probe the dead one after 2n - 3 periods; one more for the verdict; then
- * the suspicion, which is at its minimum once the others have confirmed it (SWIM section 4.3,
- * Lifeguard).
+ * A graceful change is known immediately, so only the start or leave, event coalescing and the
+ * handler count. A crash must first be detected: in the worst probe order every member has probed
+ * the dead node after 2n - 3 periods, plus one for the probe to fail. The suspicion timeout
+ * follows, at its minimum once peers have confirmed it (SWIM section 4.3, Lifeguard).
  */
 export function settleBound(kind: DemoStep["kind"], members: number): Millis {
   const follow = lan.coalesce + handlerBound;
@@ -44,7 +43,7 @@ export function settleBound(kind: DemoStep["kind"], members: number): Millis {
   return rounds * lan.probe + suspicion + follow;
 }
 
-/** How `served` differs from `expected`, a sentence for each address; none if they are equal. */
+/** Returns one message for each address in which `served` differs from `expected`. */
 export function differences(expected: ExpectedServers, served: readonly string[]): string[] {
   const known = new Set(expected.values());
   const missing = [...expected].filter(([, address]) => !served.includes(address));
@@ -54,20 +53,19 @@ export function differences(expected: ExpectedServers, served: readonly string[]
   ];
 }
 
-/** At most this many sentences are kept of what went wrong. */
+/** Maximum number of error messages retained. */
 const faultLimit = 10;
 
-/** How long the balancer may fail to say what it serves, while it reloads. */
+/** How long the balancer may fail to report its backends, for example during a reload. */
 const silenceBound: Millis = 2_000;
 
 /**
- * Judges what a balancer serves after one change: it has until `bound` to serve what is expected
- * (to settle), and from then on any other view is wrong. On the way it may not lose a backend that
- * has nothing to do with the change.
+ * Checks a balancer's backends after one change. They must match the expected set within `timeout`
+ * and stay that way. Backends that the change does not affect must never be missing.
  */
 export class ExpectationWatch {
   readonly expected: ExpectedServers;
-  /** Sentences; a fault that lasts is told once. At most {@link faultLimit}. */
+  /** Distinct error messages, at most {@link maxErrors}. */
   readonly faults: string[] = [];
   settledAt: Instant | undefined;
   readonly began: Instant;
@@ -85,12 +83,12 @@ export class ExpectationWatch {
     this.bound = bound;
   }
 
-  /** How long it took to settle. */
+  /** Time taken to converge, or undefined if the balancer has not converged yet. */
   get settledAfter(): Millis | undefined {
     return this.settledAt === undefined ? undefined : this.settledAt - this.began;
   }
 
-  /** `served` is undefined when the balancer did not answer. */
+  /** Checks one observation. `served` is undefined if the balancer did not respond. */
   observe(now: Instant, served: readonly string[] | undefined): void {
     if (served === undefined) {
       if (now - this.#lastHeard > silenceBound) this.#blame("the balancer does not answer");

@@ -6,7 +6,7 @@ import { Program } from "../kit/program.js";
 import { answerBound, type DemoProxy, type Listen } from "./load-balancer.js";
 import { startBound, type Workshop } from "./workshop.js";
 
-/** Starts the HAProxy at `program`, master and worker, from a configuration of the demo's own. */
+/** Starts HAProxy in master-worker mode with a generated configuration. */
 export async function startHaproxy(
   program: string,
   workshop: Workshop,
@@ -17,7 +17,8 @@ export async function startHaproxy(
   const master = workshop.file("master.sock");
   const pidFile = workshop.file("haproxy.pid");
   writeFileSync(config, haproxyConfig(listen, stats));
-  // The handler reloads by the master socket, which takes socat, or by a signal to the master.
+  // The handler reloads through the master socket if socat is installed, and otherwise by
+  // signalling the master.
   const socket = workshop.find("socat") === undefined ? [] : ["-S", `${master},mode,600`];
   const args = ["-W", "-f", config, "-p", pidFile, ...socket];
   const child = new Program("haproxy", [program, ...args], {
@@ -42,8 +43,8 @@ export async function startHaproxy(
 }
 
 /**
- * The usable servers of a `show servers state`: its columns are named in the second line. A server
- * that the checks found down is there, but it is not what a settled balancer has: it is marked.
+ * Parses the enabled servers from `show servers state`, whose second line names the columns. A
+ * server that fails its health check gets the suffix `(down)`, so it does not count as converged.
  */
 export function readServersState(text: string): string[] {
   const lines = text.split("\n");
@@ -57,7 +58,10 @@ export function readServersState(text: string): string[] {
   });
 }
 
-/** What makes reloads and crashes harmless: see the comments. The handler owns the marked lines. */
+/**
+ * Renders a configuration that tolerates reloads and crashes. The handler manages the block between
+ * the markers.
+ */
 function haproxyConfig({ ip, port }: Listen, stats: string): string {
   return `global
   stats socket ${stats} mode 600 level admin expose-fd listeners
@@ -95,7 +99,10 @@ backend web
 `;
 }
 
-/** The answer of a stats socket, on a connection of its own: an old one may lead to an old worker. */
+/**
+ * Sends a command to the stats socket over a new connection, because an existing one may lead to an
+ * old worker.
+ */
 function askSocket(path: string, command: string): Promise<string> {
   const socket = connect(path, () => socket.end(`${command}\n`));
   return readText(socket.setTimeout(answerBound, () => socket.destroy()));

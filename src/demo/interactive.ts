@@ -9,12 +9,11 @@ import { formatSeconds } from "./report.js";
 import { tell } from "./screen.js";
 import type { Stage } from "./stage.js";
 
-/** A digit chooses a node, so there are no more nodes than these. */
+/** Nodes are selected by digit, which limits them to nine. */
 const nodeNames = Array.from("123456789", (digit) => `web${digit}`);
 
 type Nodes = Pick<Cluster, "running" | "gone">;
 
-/** The keys, explained. */
 const keyLines = [
   "a  add a web node",
   "s  stop the chosen one: its agent leaves, then its server stops",
@@ -23,16 +22,16 @@ const keyLines = [
   "1-9  choose web1 to web9    h  this help    q  quit",
 ];
 
-/** Steps that may wait for the one that is going on. */
+/** Maximum number of queued steps. */
 const waitingLimit = 5;
 
-/** How long the demo may wait for the step that is going on when the user has had enough. */
+/** Maximum time to wait for the current step when the user quits. */
 const quitBound: Millis = 1_000;
 
-/** Does what the keys say, one step after the other, until the user quits. */
+/** Runs the steps that the user requests by key, one at a time, until the user quits. */
 export class Interactive {
   #chosen: string | undefined;
-  /** The step that is going on, and those that wait for it. */
+  /** The current step, followed by the queued ones. */
   readonly #waiting: DemoStep[] = [];
   #steps: Promise<void> = Promise.resolve();
   readonly #cluster: Nodes;
@@ -43,13 +42,16 @@ export class Interactive {
     this.#stage = stage;
   }
 
-  /** The node that the next stop or kill is for. */
+  /** The node that the next stop or kill applies to. */
   get chosen(): string | undefined {
     const { running } = this.#cluster;
     return running.find((name) => name === this.#chosen) ?? running[0];
   }
 
-  /** Resolves when the user quits, also by Ctrl-C or Ctrl-D. Gives the terminal back when the demo has `ended`. */
+  /**
+   * Resolves when the user quits with q, Ctrl-C or Ctrl-D. Restores the terminal when `signal` is
+   * aborted.
+   */
   async run(input: ReadStream, ended: AbortSignal): Promise<void> {
     showKeys();
     const quit = deferred();
@@ -65,7 +67,7 @@ export class Interactive {
     await within(quitBound, this.#steps);
   }
 
-  /** Does what `key` asks for, or says why that cannot be done. Other keys mean nothing. */
+  /** Handles one key press, or prints why its action is not possible. Unknown keys are ignored. */
   press(key: string): void {
     const { running, gone } = this.#cluster;
     if (key === "h" || key === "?") showKeys();
@@ -86,7 +88,10 @@ export class Interactive {
     else if (nodeNames.includes(`web${key}`)) tell("you", `cannot: web${key} does not run`);
   }
 
-  /** Without a `name` there is no node for the step, and the user is told `whyNot`. */
+  /**
+   * Queues a step. If `name` is undefined there is no suitable node, and `reason` is printed
+   * instead.
+   */
   #enqueue(kind: DemoStep["kind"], name: string | undefined, whyNot: string): void {
     if (name === undefined) tell("you", `cannot: ${whyNot}`);
     if (name === undefined || this.#waiting.length >= waitingLimit) return;
@@ -100,7 +105,7 @@ export class Interactive {
   }
 
   async #perform(step: DemoStep): Promise<void> {
-    // Keys that were pressed in a hurry may ask for a node that is gone by now.
+    // A queued step may refer to a node whose state has changed since the key was pressed.
     const { running, gone } = this.#cluster;
     const from = step.kind === "return" ? gone : running;
     if (step.kind !== "add" && !from.includes(step.name)) return;

@@ -1,35 +1,35 @@
 import type { Millis } from "../base/units.js";
 import { requestOnce } from "./load.js";
 
-/** How long a proxy may take to answer a question about itself. */
+/** Timeout for a status request to a proxy. */
 export const answerBound: Millis = 1_000;
 
-/** Where a proxy listens. */
+/** The address and ports on which a proxy listens. */
 export interface Listen {
   readonly ip: string;
-  /** For the users of the web nodes. */
+  /** Port for client traffic. */
   readonly port: number;
-  /** For the demo: what does it serve? */
+  /** Port on which the demo queries the current backends. */
   readonly statusPort: number;
 }
 
-/** A load balancer that the demo started, and how to have it follow the cluster. */
+/** A proxy started by the demo, with the handler that keeps it in sync with the cluster. */
 export interface DemoProxy {
-  /** `HAProxy 2.6.12`. */
+  /** Display name, such as `HAProxy 2.6.12`. */
   readonly title: string;
-  /** The event handler for the agent beside it, by its path in the package, and its environment. */
+  /** The event handler's path relative to the package root, and its environment. */
   readonly handler: string;
   readonly env: Readonly<Record<string, string>>;
   /** The file that the handler writes. */
   readonly written: string;
   /**
-   * The `ip:port` of each backend that it really serves, as the running process tells; undefined if
-   * it does not answer, which is normal while it reloads.
+   * Returns the `ip:port` of each live backend, as reported by the running proxy. Returns undefined
+   * if it does not respond, which is normal during a reload.
    */
   served(): Promise<readonly string[] | undefined>;
 }
 
-/** What the status port says, on a connection of its own; undefined if there is no answer in time. */
+/** Fetches the status port over a new connection. Returns undefined on error or timeout. */
 export async function askStatus({ ip, statusPort }: Listen): Promise<string | undefined> {
   const options = { host: ip, port: statusPort, agent: false };
   const answer = await requestOnce(options, answerBound).catch(() => undefined);

@@ -3,22 +3,22 @@ import { text } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Instant, Millis } from "../base/units.js";
 
-/** How long a client waits for an answer before it counts the request as lost. */
+/** Timeout after which a request counts as lost. */
 const patience: Millis = 5_000;
 
 interface LoadOptions {
   readonly ip: string;
   readonly port: number;
-  /** Clients that open a connection for each request. */
+  /** Number of clients that open a new connection for each request. */
   readonly fresh: number;
-  /** Clients that keep their connection for as long as the other side allows. */
+  /** Number of clients that use keep-alive connections. */
   readonly kept: number;
-  /** How long each client pauses between an answer and its next request. */
+  /** Average delay between a response and the client's next request. */
   readonly pause: Millis;
   readonly onOutcome: (outcome: RequestOutcome) => void;
 }
 
-/** What became of one request. */
+/** The result and timing of one request. */
 export type RequestOutcome = { readonly began: Instant; readonly took: Millis } & RequestFate;
 
 type RequestFate =
@@ -26,11 +26,11 @@ type RequestFate =
   | { readonly kind: "lost"; readonly why: string };
 
 /**
- * A stream of requests. A client never repeats a request: what fails is lost, as its user would see
- * it. Like every real client it looks whether its kept connection was closed before it uses it
- * again. Every fourth request is a POST, which a balancer may not repeat either.
+ * Generates HTTP load. Clients never retry, so every failure counts as a lost request. Like real
+ * clients, they check that a keep-alive connection is still open before reusing it. Every fourth
+ * request is a POST, which a balancer must not retry either.
  *
- * Returns what stops it, and resolves when the last request has its answer or is lost.
+ * Returns a function that stops the load and resolves when all in-flight requests have finished.
  */
 export function startLoad(options: LoadOptions): () => Promise<void> {
   const { fresh, ip: host, kept, onOutcome, pause, port } = options;
@@ -61,7 +61,7 @@ function fateOfRequest(options: RequestOptions): Promise<RequestFate> {
   );
 }
 
-/** One request and all of its answer; rejects if that takes longer than `limit`. */
+/** Sends one request and reads the whole response. Rejects after `timeout`. */
 export function requestOnce(options: RequestOptions, limit: Millis) {
   return new Promise<{ status: number | undefined; body: string }>((resolve, reject) => {
     const asked = request(options, (response) => {
@@ -73,11 +73,11 @@ export function requestOnce(options: RequestOptions, limit: Millis) {
   });
 }
 
-/** Which node answered how many requests, and what became of the others. */
+/** Counts responses by node and failures by reason. */
 export class RequestTally {
-  /** At most one entry per node of the demo. */
+  /** Response count per web node. */
   readonly answeredBy = new Map<string, number>();
-  /** One entry per distinct reason. */
+  /** Failure count per distinct reason. */
   readonly lostBecause = new Map<string, number>();
   answered = 0;
   lost = 0;

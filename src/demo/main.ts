@@ -10,10 +10,10 @@ import { mute } from "./screen.js";
 import { runWebServer } from "./web-server.js";
 import { Workshop } from "./workshop.js";
 
-/** How long the processes get to end by themselves. */
+/** Grace period for child processes to exit. */
 const endBound: Millis = 2_000;
 
-/** Runs the demo, or one of the two kinds of process that the demo starts from this same file. */
+/** Runs the demo, or one of the two child process roles that share this entry point. */
 async function main(args: readonly string[]): Promise<void> {
   const [role, ...rest] = args;
   if (role === "web-server") return runWebServer(rest);
@@ -23,7 +23,10 @@ async function main(args: readonly string[]): Promise<void> {
   else await runAndTidy(options);
 }
 
-/** A signal ends the demo in order, a second one at once; whatever ends it, it leaves nothing behind. */
+/**
+ * Runs the demo and always cleans up. The first signal shuts down gracefully, and a second exits
+ * immediately.
+ */
 async function runAndTidy(options: DemoOptions): Promise<void> {
   const ending = new AbortController();
   ending.signal.addEventListener("abort", mute);
@@ -45,12 +48,12 @@ async function runAndTidy(options: DemoOptions): Promise<void> {
     killAll();
     workshop.remove();
   });
-  // The reader has gone (`| head`).
+  // stdout was closed, for example by `| head`.
   process.stdout.once("error", () => process.exit(1));
   try {
     process.exitCode = await runDemo(options, workshop, ending.signal);
   } catch (error) {
-    // What fails because a signal is ending the demo is not worth a word.
+    // Ignore errors caused by a shutdown that a signal has started.
     if (signals === 0) throw error;
   } finally {
     await end();

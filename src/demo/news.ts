@@ -1,4 +1,5 @@
-// What the demo learns of the balancer's agent: from its log, and from the file that its handler writes.
+// Reports what the balancer's agent is doing, based on its log and the file that its handler
+// writes.
 import { readFileSync } from "node:fs";
 import type { Millis } from "../base/units.js";
 import { paint, tell } from "./screen.js";
@@ -13,7 +14,7 @@ const happenings: Readonly<Record<string, string>> = {
   Reap: "was forgotten",
 };
 
-/** Tells the user what a line of the agent's log says, if it is worth that. */
+/** Prints a log line of the agent if it reports a member event or a handler error. */
 export function tellNews(line: string): void {
   const news = readNews(line);
   if (news !== undefined) tell(news.name, `${news.what}, says the balancer's agent`);
@@ -21,14 +22,17 @@ export function tellNews(line: string): void {
   if (complaint !== undefined) tell("handler", complaint);
 }
 
-/** The member event of a log line; the same line from gossipd and from Serf. */
+/** Parses a member event from a log line, which has the same format in gossipd and Serf. */
 export function readNews(line: string): { what: string; name: string } | undefined {
   const [, kind = "", name = ""] = /serf: EventMember(\w+)(?: \(forced\))?: (\S+)/.exec(line) ?? [];
   const what = happenings[kind];
   return what === undefined ? undefined : { what, name };
 }
 
-/** What a log line says of a handler that had something to complain of; undefined for all others. */
+/**
+ * Extracts handler output or a handler failure from a log line. Returns undefined for all other
+ * lines.
+ */
 export function readComplaint(line: string): string | undefined {
   const output = /agent: Event '[^']*' script output: (.+)$/.exec(line)?.[1];
   if (output !== undefined) return output.replaceAll("\\n", " ").trim() || undefined;
@@ -36,7 +40,7 @@ export function readComplaint(line: string): string | undefined {
   return status === undefined ? undefined : `failed: ${status}`;
 }
 
-/** The lines that one text has and the other has not, without the blanks around them. */
+/** Returns the trimmed lines that were added and removed. */
 export function lineChanges(before: string, now: string) {
   const trimmedLines = (text: string): string[] => text.match(/\S(.*\S)?/g) ?? [];
   const [old, fresh] = [trimmedLines(before), trimmedLines(now)];
@@ -46,7 +50,7 @@ export function lineChanges(before: string, now: string) {
   };
 }
 
-/** Follows the file that a handler writes, and tells the user of each change until the demo has `ended`. */
+/** Polls the file that the handler writes and prints each change until `signal` is aborted. */
 export function followFile(file: string, ended: AbortSignal): void {
   let before = readOrEmpty(file);
   const timer = setInterval(() => {

@@ -4,10 +4,13 @@ import { Program } from "../kit/program.js";
 import { askStatus, type DemoProxy, type Listen } from "./load-balancer.js";
 import { startBound, type Workshop } from "./workshop.js";
 
-/** In a row, so many answers must come from the same worker: for a moment the old one answers too. */
+/**
+ * Number of consecutive responses that must come from the same worker, because the old worker
+ * briefly keeps serving after a reload.
+ */
 const looks = 5;
 
-/** Starts the nginx at `program` from a configuration of the demo's own. */
+/** Starts nginx with a generated configuration. */
 export async function startNginx(
   program: string,
   workshop: Workshop,
@@ -15,7 +18,7 @@ export async function startNginx(
 ): Promise<DemoProxy> {
   const config = workshop.file("nginx.conf");
   const pidFile = workshop.file("nginx.pid");
-  // What the program was built with is printed on stderr.
+  // nginx prints its build options to stderr.
   const build = spawnSync(program, ["-V"], { encoding: "utf8" }).stderr;
   writeFileSync(config, nginxConfig(listen, workshop, pidFile, build));
   const args = ["-p", workshop.folder, "-e", "stderr", "-c", config];
@@ -31,11 +34,12 @@ export async function startNginx(
 }
 
 /**
- * What nginx really serves: it cannot tell, but its worker tells its process id. A worker that was
- * not there before was started by a reload, with the file as it is; the others have what they had.
+ * Infers nginx's live backends, which it does not expose, from its worker's PID. A new worker was
+ * started by a reload and has loaded the current file; a known worker still has the backends it
+ * started with.
  */
 function followWorkers(listen: Listen, config: string): DemoProxy["served"] {
-  /** By the worker's process id. One entry per reload, a few dozen in a long run. */
+  /** Backends by worker PID. Grows by one entry per reload, a few dozen in a long run. */
   const loaded = new Map<string, readonly string[]>();
   return async () => {
     const workers = new Set<string | undefined>();
@@ -48,7 +52,7 @@ function followWorkers(listen: Listen, config: string): DemoProxy["served"] {
   };
 }
 
-/** The addresses of the servers in a configuration, without the one that stands for none. */
+/** Returns the upstream addresses in a configuration, excluding the `down` placeholder. */
 export function upstreamServers(text: string): string[] {
   const lines = text.matchAll(/^\s*server ([\d.]+:\d+)([^;]*);/gm);
   return [...lines].flatMap(([, address = "", options = ""]) =>
@@ -56,7 +60,10 @@ export function upstreamServers(text: string): string[] {
   );
 }
 
-/** What makes reloads and crashes harmless: see the comments. The handler owns the marked lines. */
+/**
+ * Renders a configuration that tolerates reloads and crashes. The handler manages the block between
+ * the markers.
+ */
 function nginxConfig(
   { ip, port, statusPort }: Listen,
   workshop: Workshop,

@@ -1,7 +1,7 @@
 import { parseArgs } from "node:util";
 import { OperatorError, reasonOf } from "../base/errors.js";
 
-/** The balancers that the demo can put in front; `auto` takes the first that is installed. */
+/** The proxies that the demo supports. `auto` picks the first one that is installed. */
 const proxyNames = ["auto", "haproxy", "nginx", "builtin"] as const;
 export type ProxyName = (typeof proxyNames)[number];
 
@@ -27,7 +27,7 @@ Options:
   --help          Show this text.
 `;
 
-/** Throws OperatorError on what it does not know. */
+/** Parses the command line. Throws `OperatorError` for an unknown option or proxy. */
 export function parseOptions(args: readonly string[]) {
   const given = parse(args);
   const proxy = proxyNames.find((name) => name === given.proxy);

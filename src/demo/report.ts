@@ -2,14 +2,14 @@ import type { Millis } from "../base/units.js";
 import type { ExpectationWatch } from "./expectation.js";
 import { type RequestOutcome, RequestTally } from "./load.js";
 
-/** One change and what came of it: what the balancer served, and what became of the requests. */
+/** One change and its outcome: how the balancer converged and how the requests fared. */
 export class Phase {
   readonly title: string;
-  /** No request may fail. */
+  /** Whether the change is graceful, in which case no request may fail. */
   readonly planned: boolean;
   readonly watch: ExpectationWatch;
   readonly tally = new RequestTally();
-  /** Requests that began after the balancer had settled, and failed. */
+  /** Number of failed requests that started after the balancer had converged. */
   lostLate = 0;
 
   constructor(title: string, planned: boolean, watch: ExpectationWatch) {
@@ -25,7 +25,7 @@ export class Phase {
     if (outcome.kind === "lost" && late) this.lostLate += 1;
   }
 
-  /** What went wrong, in sentences; none if all went as it should. */
+  /** Returns the error messages for this phase, or an empty list if it passed. */
   faults(): string[] {
     const { lost, lostBecause } = this.tally;
     const found = [...this.watch.faults];
@@ -42,8 +42,8 @@ export class Phase {
 }
 
 /**
- * The phase to which a request belongs: the one in which it began, but one that was under way during
- * a crash belongs to that. `phases` are in their order; undefined if there are none.
+ * Returns the phase in which a request started, except that a request in flight during a crash
+ * belongs to the crash. `phases` must be in order. Returns undefined if there are none.
  */
 export function phaseOf(outcome: RequestOutcome, phases: readonly Phase[]): Phase | undefined {
   const ended = outcome.began + outcome.took;
@@ -53,12 +53,12 @@ export function phaseOf(outcome: RequestOutcome, phases: readonly Phase[]): Phas
   return phases.slice(first).find(crash) ?? phases[first];
 }
 
-/** `3.4 s`, or a dash. */
+/** Formats a duration such as `3.4 s`, or a dash if it is undefined. */
 export function formatSeconds(time: Millis | undefined): string {
   return time === undefined ? "-" : `${(time / 1_000).toFixed(1)} s`;
 }
 
-/** The outcome of a run, a line for each phase and a column for each web node. */
+/** Formats the result table, with one row per phase and one column per web node. */
 export function summary(phases: readonly Phase[]): string[] {
   const names = [...new Set(phases.flatMap((phase) => [...phase.tally.answeredBy.keys()]))].sort();
   const head = ["", "settled", "answered", ...names, "slowest", "lost"];
@@ -77,7 +77,7 @@ export function summary(phases: readonly Phase[]): string[] {
   return lines.map((line) => line.map(padded).join("   "));
 }
 
-/** How it went: what was wrong, phase by phase, or that nothing was. */
+/** Returns whether the run passed, with its errors by phase or a success message. */
 export function verdict(phases: readonly Phase[]): { right: boolean; lines: string[] } {
   const faults = phases.flatMap((phase) => phase.faults().map((text) => `${phase.title}: ${text}`));
   if (faults.length > 0) return { right: false, lines: faults };

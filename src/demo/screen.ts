@@ -1,15 +1,15 @@
-// What the user sees: lines that tell what happens, and on a terminal a line at the bottom that says
-// how things are. Into a pipe or a file go the lines alone, without colours.
+// Demo output: a scrolling event log plus, on a terminal, a status line at the bottom. Output to a
+// pipe or file has no status line and no colours.
 import { stripVTControlCharacters } from "node:util";
 import type { Millis } from "../base/units.js";
 
 const styles = { bold: 1, dim: 2, inverse: 7, red: 31, green: 32, yellow: 33, blue: 34, cyan: 36 };
 type LineStyle = keyof typeof styles;
 
-/** A web node gets one of these by its number. */
+/** Colours for web nodes, selected by node number. */
 const nodeStyles: readonly LineStyle[] = ["green", "yellow", "blue", "cyan"];
 
-/** How often the line at the bottom is brought up to date. */
+/** Refresh interval of the status line. */
 const statusEvery: Millis = 500;
 
 const { stdout } = process;
@@ -23,13 +23,13 @@ export function paint(text: string, style: LineStyle): string {
   return `\x1b[${styles[style]}m${text}\x1b[0m`;
 }
 
-/** `text` in the colour of the node called `name`. */
+/** Returns `text` in the colour of the node `name`. */
 export function paintName(name: string, text = name): string {
   const number = Number(/\d+$/.exec(name)?.[0] ?? Number.NaN);
   return paint(text, nodeStyles[number % nodeStyles.length] ?? "bold");
 }
 
-/** One thing that happened, and to whom. */
+/** Prints a timestamped event line. */
 export function tell(who: string, text: string): void {
   if (isMuted) return;
   const time = ((performance.now() - began) / 1_000).toFixed(1).padStart(6);
@@ -37,7 +37,7 @@ export function tell(who: string, text: string): void {
   showLine(`${paint(time, "dim")}  ${paintName(who)}${gap}${text}`);
 }
 
-/** The demo ends: what its processes say from now on is not part of the show. */
+/** Suppresses further event lines, so that shutdown noise is not shown. */
 export function mute(): void {
   isMuted = true;
 }
@@ -46,7 +46,7 @@ export function showLine(text: string): void {
   stdout.write(`${clearLine}${text}\n${status}`);
 }
 
-/** Keeps the line at the bottom up to date; returns what takes it away. */
+/** Refreshes the status line periodically. Returns a function that stops and clears it. */
 export function keepStatus(parts: () => readonly string[]): () => void {
   const timer = setInterval(() => showStatus(parts()), statusEvery);
   return () => {
@@ -55,7 +55,7 @@ export function keepStatus(parts: () => readonly string[]): () => void {
   };
 }
 
-/** Replaces the line at the bottom with as many of `parts` as fit; nothing without a terminal. */
+/** Redraws the status line with as many of `parts` as fit. Does nothing without a terminal. */
 function showStatus(parts: readonly string[]): void {
   if (!stdout.isTTY) return;
   status = "";

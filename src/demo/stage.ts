@@ -8,28 +8,28 @@ import type { DemoProxy } from "./load-balancer.js";
 import { formatSeconds, Phase, phaseOf } from "./report.js";
 import { tell } from "./screen.js";
 
-/** How often the balancer is asked what it serves. */
+/** Interval at which the proxy's backends are polled. */
 const lookEvery: Millis = 200;
-/** A node that answered nothing for this long is no longer sent anything ... */
+/** A node counts as drained once it has served no request for this long. */
 const quietAfter: Millis = 500;
-/** ... and if one still is after this long, its server is stopped all the same. */
+/** A node that has not drained within this time is stopped anyway. */
 const quietBound: Millis = 5_000;
-/** Losses that are told one by one in each phase; the others are counted. */
+/** Number of failed requests printed per phase. Further ones are only counted. */
 const lossesTold = 3;
 
 /**
- * Where the demo plays: carries out steps on the cluster, one at a time, and keeps an eye on what
- * the balancer serves and on what becomes of the requests.
+ * Applies demo steps to the cluster, one at a time, while monitoring the proxy's backends and the
+ * request outcomes.
  */
 export class Stage {
-  /** One for each step so far, after the one in which the first nodes joined. */
+  /** The initial startup phase, followed by one phase per step. */
   readonly phases: Phase[] = [];
-  /** The outcomes since {@link takeRecent} was asked last. */
+  /** Request outcomes since the last call of {@link takeRecent}. */
   #recent = new RequestTally();
   readonly #lastAnswer = new Map<string, Instant>();
   readonly #cluster: Cluster;
   readonly #proxy: DemoProxy;
-  /** Once it is raised, the balancer may serve what it likes, and requests may get lost. */
+  /** Aborted when the demo ends. Wrong backends and failed requests are ignored from then on. */
   readonly #ended: AbortSignal;
 
   constructor(cluster: Cluster, proxy: DemoProxy, ended: AbortSignal) {
@@ -38,13 +38,13 @@ export class Stage {
     this.#ended = ended;
   }
 
-  /** Starts the first nodes, all at once, and looks at the balancer from then on. */
+  /** Starts the initial nodes concurrently and begins monitoring the proxy. */
   async open(names: readonly string[]): Promise<void> {
     const steps = names.map((name): DemoStep => ({ kind: "add", name }));
     await this.#play(`${names.length} nodes`, "add", steps);
   }
 
-  /** Carries out `step`; resolves when the balancer has followed, or had the time to. */
+  /** Runs `step` and resolves when the balancer has converged or timed out. */
   async perform(step: DemoStep): Promise<Phase> {
     const phase = await this.#play(stepTitle(step), step.kind, [step]);
     if (step.kind === "stop") await this.#stopWhenQuiet(step.name);
@@ -65,7 +65,7 @@ export class Stage {
     return taken;
   }
 
-  /** One phase: the outcome of `steps` is expected from the moment at which they begin, all at once. */
+  /** Runs `steps` concurrently as one phase. Convergence is timed from their start. */
   async #play(title: string, kind: DemoStep["kind"], steps: readonly DemoStep[]): Promise<Phase> {
     const changes = await Promise.all(steps.map((step) => this.#cluster.plan(step)));
     const before = this.phases.at(-1)?.watch.expected ?? new Map();
@@ -109,7 +109,7 @@ export class Stage {
   }
 }
 
-/** A phase's title, by what is done in it. */
+/** Returns the title of the phase that runs a step. */
 export function stepTitle({ kind, name }: DemoStep): string {
   if (kind === "kill") return `kill -9 ${name}`;
   return kind === "return" ? `return ${name} elsewhere` : `${kind} ${name}`;

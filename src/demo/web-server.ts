@@ -1,14 +1,14 @@
 import { createServer, type Server } from "node:http";
 import type { Millis } from "../base/units.js";
 
-/** How long a request takes, so that some are always under way. */
+/** Artificial response delay, so that some requests are always in flight. */
 const workMillis: Millis = 5;
 
 /**
- * A web node's server: answers every request with its name.
+ * Creates a web node's server, which responds to every request with the node's name.
  *
- * Idle connections are kept for longer than any balancer keeps them, so that it is never this side
- * that closes one at the moment at which the balancer uses it again.
+ * Its keep-alive timeout is longer than any balancer's, so it never closes an idle connection just
+ * as the balancer reuses it.
  */
 export function createWebServer(name: string): Server {
   const server = createServer({ keepAliveTimeout: 75_000 }, (request, response) => {
@@ -23,7 +23,10 @@ export function createWebServer(name: string): Server {
   return server;
 }
 
-/** The process `main.js web-server NAME IP PORT`: until SIGTERM, then what is under way is finished. */
+/**
+ * Entry point of `main.js web-server NAME IP PORT`. On SIGTERM it finishes in-flight requests and
+ * exits.
+ */
 export function runWebServer(args: readonly string[]): void {
   const [name = "", ip = "", port = ""] = args;
   const server = createWebServer(name);

@@ -8,25 +8,28 @@ import { gossipdBin, packageRoot } from "../kit/agent-program.js";
 import { Program } from "../kit/program.js";
 import { findInPath } from "../system/paths.js";
 
-/** How long a server or a proxy may take to start. */
+/** Timeout for a server or proxy to start. */
 export const startBound: Millis = 10_000;
 
-/** Where system programs are that a user's PATH may lack. */
+/** Directories with system programs that may be missing from the user's PATH. */
 const systemFolders = ["/usr/local/sbin", "/usr/sbin", "/sbin", "/opt/homebrew/bin"];
 
 /**
- * The demo's temporary directory, and the PATH of all that it starts: the first thing on it is a
- * `gossipd`, as a handler expects it on a machine where the package is installed.
+ * The demo's temporary directory and the PATH of its child processes. The PATH starts with a
+ * `gossipd` wrapper, which handlers expect as if the package were installed.
  */
 export class Workshop {
   readonly folder: string;
-  /** The program that is agent and client. */
+  /** Path of the `gossipd` wrapper script. */
   readonly gossipd: string;
   readonly path: string;
-  /** False if another program, such as Serf, stands in for gossipd. */
+  /** False if another program, such as Serf, replaces gossipd. */
   readonly hasOwnAgent: boolean;
 
-  /** `agent` replaces this package's own program. Throws OperatorError if there is none. */
+  /**
+   * `agent` names a program to run instead of gossipd. Throws `OperatorError` if the program is not
+   * found.
+   */
   constructor(agent: string | undefined) {
     const searched = [...(process.env.PATH ?? "").split(delimiter), ...systemFolders]
       .filter((folder) => folder !== "")
@@ -48,30 +51,30 @@ export class Workshop {
     this.path = `${join(this.folder, "bin")}${delimiter}${searched}`;
   }
 
-  /** The path of `program`, or undefined if it is not installed. */
+  /** Returns the path of `program`, or undefined if it is not installed. */
   find(program: string): string | undefined {
     const found = findInPath(program, this.path);
     return found && resolve(found);
   }
 
-  /** A file of the demo's own. */
+  /** Returns the path of a file in the demo's directory. */
   file(name: string): string {
     return join(this.folder, name);
   }
 
-  /** Takes the folder away, also while a process that is just ending still writes into it. */
+  /** Removes the directory, retrying in case an exiting process is still writing to it. */
   remove(): void {
     for (let tries = 1; existsSync(this.folder) && tries <= 5; tries += 1) {
       try {
         rmSync(this.folder, { recursive: true, force: true, maxRetries: 1 });
       } catch {
-        // What was written meanwhile goes next time; a folder in /tmp is worth no error.
+        // Retry. A leftover temporary directory does not justify an error.
       }
     }
   }
 }
 
-/** Starts one of the demo's own servers as a process, and waits until it listens. */
+/** Starts one of the demo's own servers as a child process and waits until it listens. */
 export async function startServer(
   title: string,
   args: readonly (string | number)[],
