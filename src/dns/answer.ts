@@ -21,22 +21,22 @@ import {
   writeMessage,
 } from "./write-message.js";
 
-/** What the server answers from. */
+/** The data from which the DNS server responds. */
 export interface Zone {
-  /** As in the naming of {@link directory}. */
+  /** The cluster domain, the same as in the naming config of {@link directory}. */
   readonly domain: string;
-  /** Of all that is answered, in seconds. */
+  /** TTL of all records, in seconds. */
   readonly ttl: number;
-  /** undefined while it is not known which members there are. */
+  /** Undefined until the member list is known. */
   readonly directory: Directory | undefined;
   readonly random: Random;
 }
 
 export interface Asker {
-  /** Decides which places it gets if not all fit. */
+  /** Client address. Determines which targets it receives if not all of them fit. */
   readonly ip: string;
   readonly protocol: "udp" | "tcp";
-  /** It is on this host, where long datagrams arrive. */
+  /** Whether the client is on this host, where large datagrams are safe. */
   readonly isLocal: boolean;
 }
 
@@ -56,27 +56,33 @@ export interface DnsAnswer {
   readonly bytes: Buffer;
   readonly rcode: Rcode;
   readonly isTruncated: boolean;
-  /** The members are not known yet: this is what to say if that takes too long. */
+  /**
+   * Set if the member list is not known yet. The response is then a fallback to send if waiting
+   * times out.
+   */
   readonly isEarly: boolean;
 }
 
-/** What is to be said, before it is written. */
+/** The content of a response before it is encoded. */
 interface DnsReply
   extends Partial<Pick<OutgoingMessage, "answers" | "authorities" | "additionals">> {
   readonly rcode: Rcode;
-  /** undefined: this server does not answer for such names. */
+  /** Undefined for names outside this server's zones. */
   readonly isAuthoritative?: boolean;
   readonly isTruncated?: boolean;
   readonly isEarly?: boolean;
 }
 
-/** By UDP: without EDNS0 (RFC 1035); what no network breaks up (DNS flag day 2020); and within this host. */
+/**
+ * UDP size limits: without EDNS0 (RFC 1035), the size that avoids fragmentation (DNS Flag Day
+ * 2020), and on loopback.
+ */
 const [plainBytes, unbrokenBytes, localBytes] = [512, 1_232, 8_192] as const;
 
-/** The answer to `packet`; undefined if it asks nothing. */
+/** Returns the response to `packet`, or undefined if it is not a query. */
 export function answer(packet: Bytes, asker: Asker, zone: Zone): DnsAnswer | undefined {
   const header = readHeader(packet);
-  // Two servers could answer each other for ever.
+  // Never reply to a response, or two servers could loop forever.
   if (header === undefined || header.isResponse) return undefined;
   if (header.opcode !== 0) return writeReply(header, undefined, { rcode: "NOTIMP" }, plainBytes);
   const message = readMessage(packet);
@@ -102,7 +108,7 @@ function replyTo(
   return lookUp(question, { ip, room: left }, zone);
 }
 
-/** For whom an answer is, and how many bytes its records may take. */
+/** The client address and the number of bytes available for records. */
 interface Fit {
   readonly ip: string;
   readonly room: number;
@@ -125,7 +131,8 @@ function lookUp(
     type: "SOA",
     data: { server: `ns.${domain}`, contact: `hostmaster.${domain}`, minimum: ttl },
   };
-  // Without it caches invent a time for which they remember that there is nothing.
+  // Include the SOA in negative responses. Without it, resolvers choose their own negative caching
+  // TTL.
   const nothing = { isAuthoritative: true, authorities: [soa] };
   if (found.kind === "unknown") return { rcode: "NXDOMAIN", ...nothing };
   if (found.kind === "group") {
@@ -143,7 +150,7 @@ function lookUp(
       : found.names.map((data) => ({ name, ttl, type: "PTR", data }));
   const wanted = fixed.filter((record) => type === record.type || type === "ANY");
   if (wanted.length === 0) return { rcode: "NOERROR", ...nothing };
-  // Agents that share a host have one address for all their names.
+  // Agents on the same host share an address, so the PTR records may not all fit.
   let left = fit.room;
   const answers = wanted.filter((record) => {
     left -= recordBytes(record);
@@ -154,11 +161,12 @@ function lookUp(
 }
 
 /**
- * The places that an asker is told, as many as fit, in random order and those that are suspected last.
+ * Returns as many targets as fit, shuffled, with suspected members last.
  *
- * If not all fit, the choice depends on hashes alone: HAProxy and musl take what they get for all there is, and
- * would otherwise change their servers with each answer. The places stand on a ring, an asker begins at its own
- * point of it, so that one that comes or goes changes one place for each asker.
+ * If not all fit, the subset is chosen by consistent hashing, because HAProxy and musl treat a
+ * truncated response as complete and would otherwise change servers on every query. Each client
+ * starts at its own point on the hash ring, so adding or removing a target changes at most one
+ * target per client.
  */
 function choosePlaces(
   { group, some = Number.POSITIVE_INFINITY }: FoundGroup,
@@ -186,13 +194,15 @@ function choosePlaces(
   return { places, isTruncated };
 }
 
-/** The first place on the ring at or after the point of this address. */
+/** Returns the index of the first target at or after the client's position on the hash ring. */
 function ringStart(ring: readonly DnsPlace[], ip: string): number {
   const point = ringPointOf(ip);
   return firstIndex(0, ring.length, (index) => (ring[index] as DnsPlace).hash >= point);
 }
 
-/** A question for ANY gets addresses (RFC 8482 section 4.1). */
+/**
+ * Maps a query type to a record type. ANY is answered with addresses only (RFC 8482 section 4.1).
+ */
 function placeTypeOf(type: TypeName | undefined, group: PlaceGroup): PlaceType | undefined {
   if (type === "A" || type === "AAAA" || type === "SRV") return type;
   if (type !== "ANY") return undefined;
@@ -203,7 +213,7 @@ function placeTypeOf(type: TypeName | undefined, group: PlaceGroup): PlaceType |
 function placeRecord(type: PlaceType, place: DnsPlace, name: string, ttl: number): DnsRecord {
   const { ip, port = 0, target, weight } = place;
   if (type !== "SRV") return { name, ttl, type, data: ip };
-  // HAProxy divides by 256, and has no weight below 1.
+  // HAProxy divides SRV weights by 256 and has a minimum weight of 1.
   const data = { priority: 1, weight: Math.min(65_535, weight * 256), port, target };
   return { name, ttl, type, data };
 }

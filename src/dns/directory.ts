@@ -15,33 +15,40 @@ import {
 } from "./group.js";
 
 export interface Naming {
-  /** In lower case, without a dot at its end. */
+  /** The cluster domain, in lower case and without a trailing dot. */
   readonly domain: string;
-  /** Names of one label, in lower case, for what the names of roles and tags cannot say. */
+  /**
+   * Configured services by lower-case, single-label name, for selections that role and tag names
+   * cannot express.
+   */
   readonly services: ReadonlyMap<string, Selector>;
 }
 
-/** All that is known of the members at one instant. */
+/** A snapshot of the member list. */
 export interface DnsView {
-  /** The name of the agent's own member. */
+  /** Name of the local node. */
   readonly self: string;
-  /** Every member that is remembered. */
+  /** All known members, including failed and left ones. */
   readonly members: readonly LbMember[];
 }
 
-/** The places behind a name; none where it has no records, or only other names below it. */
+/**
+ * The targets of an existing name. The set is empty if the name has no records or is an empty
+ * non-terminal.
+ */
 export interface FoundGroup {
   readonly kind: "group";
   readonly group: PlaceGroup;
-  /** A client gets this many of them, picked by chance; undefined: all. */
+  /** Number of randomly chosen targets per response. Defaults to all. */
   readonly some?: number;
-  /** The members that might belong to it; undefined: there was nothing to decide. */
+  /** The candidate members, or undefined if the name does not select among members. */
   readonly members?: readonly LbMember[];
 }
 
 /**
- * What a name leads to. `foreign`: another server has to know. `unknown`: there is no such name, and none
- * below it. `zone`: the domain itself. `reverse`: the names of an address.
+ * The result of a name lookup: `foreign` (outside our zones), `unknown` (neither the name nor any
+ * subdomain exists), `zone` (the zone apex), `reverse` (PTR names of an address) or a set of
+ * targets.
  */
 export type NameLookup =
   | { readonly kind: "foreign" }
@@ -50,28 +57,31 @@ export type NameLookup =
   | { readonly kind: "reverse"; readonly names: readonly string[] }
   | FoundGroup;
 
-/** Labels that only have other names below them. */
+/** Labels that have subdomains but no records of their own. */
 const branches: ReadonlySet<string> = new Set(["node", "service", "addr", "tag", "one"]);
 
-/** Members that are told to agents that look for one to join. */
+/** Maximum number of members returned to an agent that is looking for seeds. */
 const maxSeeds = 10;
 
 const empty: FoundGroup = { kind: "group", group: new PlaceGroup([]) };
 
-/** A part of a host name; underscores are fine with all that look names up. */
+/** A valid hostname label. Underscores are allowed because resolvers accept them. */
 const hostLabel = /^[a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?$/i;
 const maxNameLength = 253;
 
 /**
- * The names of the members as they are at one instant. They are sorted by name and role at once; what becomes
- * of a group is decided when it is first asked for, once for all clients.
+ * Resolves DNS names against a snapshot of the member list. Members are indexed by name and role up
+ * front. Each name's targets are computed on first use and cached for all clients.
  */
 export class Directory {
   readonly #naming: Naming;
   readonly #view: DnsView;
   readonly #byName = new Map<string, LbMember>();
   readonly #byRole: ReadonlyMap<string | undefined, readonly LbMember[]>;
-  /** At most one for each name that there is. Keys that are no names of roles or their values begin with a dot. */
+  /**
+   * Cached matches, at most one per existing name. Keys that are not derived from a role start with
+   * a dot.
+   */
   readonly #groups = new Map<string, FoundGroup>();
   #byTag: ReadonlyMap<string, readonly LbMember[]> | undefined;
   #byAddress: ReadonlyMap<string, readonly string[]> | undefined;
@@ -87,7 +97,7 @@ export class Directory {
     this.#byRole = groupBy(view.members, ({ tags }) => tags.get("role")?.toLowerCase());
   }
 
-  /** `name` in any case, without the dot at its end. */
+  /** Looks up `name`, which is case-insensitive and has no trailing dot. */
   find(name: string): NameLookup {
     const { domain } = this.#naming;
     const asked = name.toLowerCase();
@@ -97,12 +107,15 @@ export class Directory {
     return this.#oneOf(labels) ?? this.#below(labels) ?? { kind: "unknown" };
   }
 
-  /** What a member is to the groups that it may belong to. */
+  /** Returns the member's target, or the reason why it is excluded from responses. */
   nameStandingOf(member: LbMember): NameStanding {
     return nameStandingOf(member, this.#nameOf);
   }
 
-  /** The name that has an address: the member's own, if it is a host name and the address the member's. */
+  /**
+   * Returns the SRV target name for `ip`: the member's node name if that is a valid hostname and
+   * resolves to `ip`, otherwise a `HEX.addr` name.
+   */
   readonly #nameOf = (member: LbMember, ip: Bytes): string => {
     const { domain } = this.#naming;
     const name = `${member.name}.node.${domain}`;
@@ -112,7 +125,7 @@ export class Directory {
     return isName && formatIp(ip) === member.ip ? name : `${hexOf(ip)}.addr.${domain}`;
   };
 
-  /** `one.` before a name that leads to a group. */
+  /** Handles the `one.` prefix, which limits a name to a single random target. */
   #oneOf([first, ...labels]: readonly string[]): NameLookup | undefined {
     const isLone = ["node", "addr", "ns"].includes(labels.at(-1) as string);
     if (first !== "one" || labels.length === 0 || isLone) return undefined;
@@ -120,7 +133,10 @@ export class Directory {
     return found === undefined || found === empty ? undefined : { ...found, some: 1 };
   }
 
-  /** undefined: there is no such name. A name that only has others below it exists (RFC 8020). */
+  /**
+   * Returns undefined if the name does not exist. A name that has only subdomains does exist (RFC
+   * 8020).
+   */
   #below(labels: readonly string[]): FoundGroup | undefined {
     const rest = labels.slice(0, -1);
     const last = labels.at(-1);
@@ -142,7 +158,7 @@ export class Directory {
     }
   }
 
-  /** `ROLE`, `_ROLE._tcp`, `_ROLE._udp` and `_ROLE._VALUE`. */
+  /** Resolves `ROLE`, `_ROLE._tcp`, `_ROLE._udp` and `_ROLE._VALUE`. */
   #service(labels: readonly string[]): FoundGroup | undefined {
     const [first = "", second, ...more] = labels;
     if (second === undefined) return first.startsWith("_") ? empty : this.#role(first);
@@ -151,7 +167,7 @@ export class Directory {
     return this.#valued([second.slice(1), first.slice(1)]);
   }
 
-  /** What the configuration names comes before what members say. */
+  /** Resolves a role. A configured service takes precedence over members' `role` tags. */
   #role(name: string): FoundGroup | undefined {
     const selector = this.#naming.services.get(name);
     if (selector === undefined) return this.#group(name, this.#byRole.get(name));
@@ -159,7 +175,7 @@ export class Directory {
     return this.#groups.get(name) ?? this.#group(name, this.#view.members.filter(isMeant));
   }
 
-  /** `VALUE.ROLE`: the members of the role that have any tag with that value. */
+  /** Resolves `VALUE.ROLE` to the members of the role that have any tag with that value. */
   #valued([value = "", role = "", ...more]: readonly string[]): FoundGroup | undefined {
     const members = more.length > 0 ? undefined : this.#role(role)?.members;
     const meant = members?.filter(({ tags }) =>
@@ -169,7 +185,7 @@ export class Directory {
     return this.#group(`${value}.${role}`, meant);
   }
 
-  /** `VALUE.KEY`, whatever the role. */
+  /** Resolves `VALUE.KEY` to the members with that tag, regardless of role. */
   #tag(labels: readonly string[]): FoundGroup | undefined {
     this.#byTag ??= tagged(this.#view.members);
     const name = labels.join(".");
@@ -178,7 +194,10 @@ export class Directory {
     return labels.length === 1 ? empty : this.#group(`.tag.${name}`, members);
   }
 
-  /** The members that keep a balancer of this name, or any; the address that moves among them, if one has it. */
+  /**
+   * Resolves to the members that run the named balancer (any balancer if `name` is empty), or to
+   * their virtual IP if one of them holds it.
+   */
   #balancer(name: string): FoundGroup | undefined {
     const keepers = this.#view.members.filter(({ tags }) => {
       const names = tags.get(balancerTag)?.toLowerCase() ?? "";
@@ -203,7 +222,7 @@ export class Directory {
     return { kind: "group", group: new PlaceGroup([this.#placeAt(Buffer.from(hex, "hex"))]) };
   }
 
-  /** Where to join the cluster, ports included. */
+  /** Resolves to the gossip addresses and ports of the alive members. */
   #seeds(): FoundGroup {
     const known = this.#groups.get(".serf");
     if (known !== undefined) return known;
@@ -234,7 +253,7 @@ export class Directory {
     return found;
   }
 
-  /** A member where the others reach it; undefined if it is not alive. */
+  /** Returns a target for the member's gossip address, or undefined if the member is not alive. */
   #homeOf(member: LbMember): DnsPlace | undefined {
     const ip = member.status === "alive" ? parseIp(member.ip) : undefined;
     if (ip === undefined) return undefined;
@@ -248,7 +267,9 @@ export class Directory {
     return { ip, port: undefined, weight: defaultWeight, target, hash: 0, suspected: false };
   }
 
-  /** The addresses of living members as hex digits, with the names of those whose own they are. */
+  /**
+   * Returns the addresses of alive members, keyed by hex, with the node names that resolve to each.
+   */
   #addresses(): ReadonlyMap<string, readonly string[]> {
     if (this.#byAddress !== undefined) return this.#byAddress;
     const byAddress = new Map<string, string[]>();
@@ -265,14 +286,14 @@ export class Directory {
   }
 }
 
-/** The address that a balancer holds for all. */
+/** Returns the virtual IP that the member currently holds, if any. */
 function heldBy({ status, tags }: LbMember): Bytes | undefined {
   const claim = status === "alive" ? parseClaim(tags.get(claimTag)) : undefined;
   const ip = claim && isHolding(claim.stand) ? parseIp(claim.address) : undefined;
   return ip && unmapped(ip);
 }
 
-/** By `value.key`, and by `key` alone. */
+/** Indexes members by `value.key` and by `key` alone. */
 function tagged(members: readonly LbMember[]): ReadonlyMap<string, readonly LbMember[]> {
   const byTag = new Map<string, LbMember[]>();
   for (const member of members) {
@@ -289,7 +310,7 @@ function addTo<T>(lists: Map<string, T[]>, key: string, item: T): void {
   else list.push(item);
 }
 
-/** `b.c` and `c` of `a.b.c`. */
+/** Returns the parent domains of a name: `b.c` and `c` for `a.b.c`. */
 function parentsOf(name: string): string[] {
   const labels = name.split(".");
   return labels.slice(1).map((_, index) => labels.slice(index + 1).join("."));
@@ -299,7 +320,7 @@ function hexOf(ip: Bytes): string {
   return Buffer.from(unmapped(ip)).toString("hex");
 }
 
-/** The address of which `name` is the reverse name (RFC 1035 section 3.5, RFC 3596 section 2.5). */
+/** Parses a reverse lookup name into its address (RFC 1035 section 3.5, RFC 3596 section 2.5). */
 function reversedIp(name: string): Bytes | undefined {
   const [, ipv4] = /^((?:\d{1,3}\.){4})in-addr\.arpa$/.exec(name) ?? [];
   if (ipv4 !== undefined) return parseIp(ipv4.slice(0, -1).split(".").reverse().join("."));

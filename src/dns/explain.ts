@@ -3,7 +3,9 @@ import type { Resolution, ResolvedPlace } from "../observe/resolution.js";
 import { Directory, type DnsView, type Naming } from "./directory.js";
 import type { DnsPlace } from "./group.js";
 
-/** What a program is told of `name`, which may lack the domain, and why. */
+/**
+ * Returns the DNS result for `name` with the reason for each member. The domain suffix is optional.
+ */
 export function resolutionOf(
   naming: Naming,
   view: DnsView,

@@ -5,34 +5,37 @@ import type { LbMember } from "../lb/model.js";
 import { wishOf } from "../lb/policy/backends.js";
 import { type Checked, readIp, readPort, readWeight } from "../lb/values.js";
 
-/** Where clients of a name are sent. */
+/** An endpoint that a DNS name resolves to. */
 export interface DnsPlace {
-  /** In its short form. */
+  /** The address, with IPv4 in its 4-byte form. */
   readonly ip: Bytes;
-  /** undefined: no SRV record can lead here. */
+  /** Undefined if the target has no SRV record. */
   readonly port: number | undefined;
-  /** 0 to 256. */
+  /** Weight from 0 to 256. */
   readonly weight: number;
-  /** The name that has {@link ip}. */
+  /** The DNS name that resolves to {@link ip}. */
   readonly target: string;
-  /** As {@link ringPointOf} has it of the member. */
+  /** The member's position on the hash ring, from {@link hashToRing}. */
   readonly hash: number;
-  /** The member may have failed, and has not refuted that yet. */
+  /** Whether the member is currently suspected. */
   readonly suspected: boolean;
 }
 
-/** What a member is to clients that ask for its group. */
+/** Whether a member is included in DNS responses, and why. */
 export interface NameStanding {
-  /** undefined: it is in no answer. */
+  /** The member's target, or undefined if it is excluded. */
   readonly place: DnsPlace | undefined;
-  /** Why it is in no answer, in few words; of one that is, what there is to be said. */
+  /** A short reason for the exclusion, or an optional note if the member is included. */
   readonly words: string;
 }
 
-/** As the balancers' pools have it by default. */
+/** The same default weight as in balancer pools. */
 export const defaultWeight = 100;
 
-/** `nameOf`: the name that has the address at which a member serves. */
+/**
+ * Derives a member's DNS target from its status and tags. `getTargetName` returns the name that
+ * resolves to the member's service address.
+ */
 export function nameStandingOf(
   member: LbMember,
   nameOf: (member: LbMember, ip: Bytes) => string,
@@ -66,16 +69,19 @@ export function nameStandingOf(
   return { place, words: notes.join("; ") };
 }
 
-/** The types of records that say where members are. */
+/** The record types that are generated from targets. */
 export type PlaceType = "A" | "AAAA" | "SRV";
 
-/** The places for one type of records, both lists in the order of their hashes. */
+/** The targets for one record type. Both lists are sorted by hash. */
 export interface Choice {
   readonly well: readonly DnsPlace[];
   readonly suspected: readonly DnsPlace[];
 }
 
-/** The places behind a name, sorted once for all clients. */
+/**
+ * The targets of one name. They are filtered and sorted once per record type and shared by all
+ * clients.
+ */
 export class PlaceGroup {
   readonly places: readonly DnsPlace[];
   readonly #choices: Partial<Record<PlaceType, Choice>> = {};
@@ -89,7 +95,7 @@ export class PlaceGroup {
     return this.#choices[type];
   }
 
-  /** Two records that say the same are one; then it counts as well if either member is. */
+  /** Removes duplicate records. A duplicate counts as healthy if any of its members is healthy. */
   #choose(type: PlaceType): Choice {
     const seen = new Set<string>();
     const choose = (suspected: boolean): readonly DnsPlace[] =>
@@ -112,7 +118,7 @@ function fits(type: PlaceType, { ip, port }: DnsPlace): boolean {
   return ip.length === (type === "A" ? 4 : 16);
 }
 
-/** Where a name or an address stands on the ring of places. */
+/** Returns the position of a name or address on the hash ring. */
 export function ringPointOf(text: string): number {
   return scatter(text.split("").map((unit) => unit.charCodeAt(0)));
 }

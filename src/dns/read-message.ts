@@ -3,13 +3,13 @@ import { type DnsRecord, optType, type TypeName, typeNumbers } from "./records.j
 
 export interface DnsQuestion {
   readonly name: string;
-  /** undefined: one of which there are no records here. */
+  /** Undefined for a type that this server does not support. */
   readonly type: TypeName | undefined;
-  /** Without the highest bit, which means something else in multicast DNS. */
+  /** The class without its top bit, which multicast DNS uses as a flag. */
   readonly class: number;
 }
 
-/** The questions of a message as they came, for an answer to repeat. */
+/** The raw question section, which a response must echo. */
 export interface QuestionSection {
   readonly count: number;
   readonly bytes: Bytes;
@@ -18,24 +18,24 @@ export interface QuestionSection {
 export interface DnsMessage {
   readonly questions: readonly DnsQuestion[];
   readonly asked: QuestionSection;
-  /** Of all sections, in order; those of unknown types are left out. */
+  /** The records of all sections, in order. Records of unknown types are omitted. */
   readonly records: readonly DnsRecord[];
-  /** What the sender can take beyond RFC 1035 (RFC 6891); undefined: nothing. */
+  /** The sender's EDNS parameters (RFC 6891), or undefined if it sent none. */
   readonly edns: { readonly maxBytes: number; readonly version: number } | undefined;
 }
 
 export const headerBytes = 12;
 
-/** The first 12 bytes. */
+/** The fixed 12-byte message header. */
 export interface Header {
   readonly id: number;
   readonly isResponse: boolean;
-  /** 0: a question. */
+  /** 0 is a standard query. */
   readonly opcode: number;
   readonly recursionDesired: boolean;
 }
 
-/** undefined if there are fewer bytes than a header has. */
+/** Parses the header. Returns undefined if the packet is too short. */
 export function readHeader(packet: Bytes): Header | undefined {
   if (packet.length < headerBytes) return undefined;
   const [high, low, flags] = packet as Bytes & [number, number, number];
@@ -47,7 +47,7 @@ export function readHeader(packet: Bytes): Header | undefined {
   };
 }
 
-/** A whole message; undefined if it is none. Takes time in proportion to its length, whatever it says. */
+/** Parses a message, or returns undefined if it is malformed. Runs in linear time for any input. */
 export function readMessage(packet: Bytes): DnsMessage | undefined {
   try {
     return new DnsReader(packet).read();
@@ -57,21 +57,24 @@ export function readMessage(packet: Bytes): DnsMessage | undefined {
   }
 }
 
-/** Thrown inside this file alone; it is one object, as a trace for each bad packet would cost more than the packet. */
+/**
+ * A sentinel that never escapes this file. It is reused because capturing a stack trace would cost
+ * more than parsing the bad packet.
+ */
 const malformed = new Error("malformed");
 
 const typeNames = new Map(
   Object.entries(typeNumbers).map(([name, number]) => [number as number, name as TypeName]),
 );
 
-/** RFC 1035 section 2.3.4; a name has no more labels than this allows. */
+/** Maximum name length (RFC 1035 section 2.3.4), which also bounds the number of labels. */
 const maxNameBytes = 255;
 const maxHops = maxNameBytes / 2;
 
 class DnsReader {
   readonly #bytes: Buffer;
   #at = headerBytes;
-  /** Names to which others point, by where they begin: however many do, each is read once. */
+  /** Cache of compression pointer targets by offset, so that each is parsed only once. */
   readonly #names = new Map<number, string>();
   #edns: DnsMessage["edns"];
 
@@ -82,7 +85,7 @@ class DnsReader {
   read(): DnsMessage {
     const [count = 0, ...others] = [4, 6, 8, 10].map((at) => this.#bytes.readUInt16BE(at));
     const questions: DnsQuestion[] = [];
-    // More than there is room for end where the bytes end.
+    // An inflated count is harmless: parsing fails at the end of the packet.
     for (let left = count; left > 0; left -= 1) questions.push(this.#question());
     const asked = { count, bytes: this.#bytes.subarray(headerBytes, this.#at) };
     const records: DnsRecord[] = [];
@@ -149,7 +152,7 @@ class DnsReader {
     return name;
   }
 
-  /** `hops`: how often it may be continued elsewhere. */
+  /** Reads the name at `start`, following at most `hops` compression pointers. */
   #nameAt(start: number, hops: number): { readonly name: string; readonly end: number } {
     const labels: string[] = [];
     let at = start;
@@ -158,7 +161,7 @@ class DnsReader {
       if (length === 0) return { name: labels.join("."), end: at + 1 };
       if (length >= 0xc0) {
         const target = ((length & 0x3f) << 8) | this.#byte(at + 1);
-        // Only what was said before can be pointed to, so that this ends.
+        // Pointers may only point backwards, which rules out loops.
         if (target < headerBytes || target >= start || hops < 1) throw malformed;
         const rest = this.#names.get(target) ?? this.#nameAt(target, hops - 1).name;
         this.#names.set(target, rest);

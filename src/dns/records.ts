@@ -1,6 +1,9 @@
 import type { Bytes } from "../base/units.js";
 
-/** The types that are read and written; of others only the question is known. */
+/**
+ * The supported record and query types. Questions of other types are parsed, but their records are
+ * skipped.
+ */
 export const typeNumbers = {
   A: 1,
   NS: 2,
@@ -14,13 +17,13 @@ export const typeNumbers = {
   ANY: 255,
 } as const;
 
-/** The record that says what a sender can do (RFC 6891). */
+/** Type code of the EDNS OPT pseudo-record (RFC 6891). */
 export const optType = 41;
 export const classIn = 1;
 
 export type TypeName = keyof typeof typeNumbers;
 
-/** Where a service is (RFC 2782). */
+/** The data of an SRV record (RFC 2782). */
 interface SrvData {
   readonly priority: number;
   readonly weight: number;
@@ -35,7 +38,7 @@ type RecordData =
   | { readonly type: "SRV"; readonly data: SrvData }
   | {
       readonly type: "SOA";
-      /** `minimum`: how long it may be remembered that something does not exist, in seconds. */
+      /** `minimum` is the negative caching TTL, in seconds. */
       readonly data: {
         readonly server: string;
         readonly contact: string;
@@ -44,7 +47,7 @@ type RecordData =
     };
 
 /**
- * What is said of a name. Names are written without the dot at their end; a dot or backslash inside a label
- * has a backslash before it. `ttl` is in seconds.
+ * A resource record. Names have no trailing dot, and a dot or backslash inside a label is escaped
+ * with a backslash. `ttl` is in seconds.
  */
 export type DnsRecord = { readonly name: string; readonly ttl: number } & RecordData;

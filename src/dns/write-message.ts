@@ -6,27 +6,29 @@ export interface OutgoingMessage {
   readonly id: number;
   readonly flags: number;
   readonly asked: QuestionSection;
-  /** The name of the first question, to which equal names point. */
+  /** Name of the first question, used as a compression target. */
   readonly name: string;
-  /** All are written: {@link recordBytes} tells beforehand whether they fit. */
+  /** Always written in full. The caller must check with {@link getRecordSize} that they fit. */
   readonly answers: readonly DnsRecord[];
   readonly authorities?: readonly DnsRecord[];
-  /** As many as fit, in order. */
+  /** Written in order for as long as they fit. */
   readonly additionals?: readonly DnsRecord[];
-  /** What the sender can take by UDP, and the upper bits of the rcode; undefined: say nothing of it. */
+  /**
+   * Our UDP payload size and the upper bits of the rcode. If undefined, no OPT record is written.
+   */
   readonly edns?: { readonly maxBytes: number; readonly highRcode: number } | undefined;
   readonly maxBytes: number;
 }
 
 export const nothingAsked: QuestionSection = { count: 0, bytes: new Uint8Array() };
 
-/** The length of the last record, which says what the sender can do. */
+/** Size of the trailing OPT record. */
 export const ednsBytes = 11;
 
-/** No message is longer. */
+/** Maximum size of a DNS message. */
 export const maxMessageBytes = 65_535;
 
-/** Of a question of class IN, for a message that asks. */
+/** Encodes a question section with a single question of class IN. */
 export function question(name: string, type: TypeName): QuestionSection {
   const writer = new DnsWriter(0, maxMessageBytes);
   writer.name(name, false);
@@ -35,7 +37,7 @@ export function question(name: string, type: TypeName): QuestionSection {
   return { count: 1, bytes: writer.message([]) };
 }
 
-/** The length of a record whose own name is that of the question. */
+/** Returns the encoded size of a record whose owner name is a pointer to the question. */
 export function recordBytes(record: DnsRecord): number {
   const fixed = 2 + 10;
   switch (record.type) {
@@ -72,16 +74,19 @@ export function writeMessage(message: OutgoingMessage): Buffer {
   return writer.message([id, flags, ...counts, added + (edns === undefined ? 0 : 1)]);
 }
 
-/** Where pointers can lead. */
+/** Highest offset that a compression pointer can address. */
 const maxPointer = 0x3fff;
 
-/** One message is written after the other, and copied when it is whole; some records may be undone at its end. */
+/**
+ * Buffer shared by all writers; each finished message is copied out. It has room for records that
+ * overflow the limit and are rolled back.
+ */
 const scratch = Buffer.alloc(2 * maxMessageBytes);
 
 class DnsWriter {
   readonly #limit: number;
   #at: number;
-  /** Where names and their ends have been written. */
+  /** Offsets of the names and name suffixes written so far, for compression. */
   readonly #known = new Map<string, number>();
 
   constructor(start: number, limit: number) {
@@ -94,7 +99,7 @@ class DnsWriter {
     return Buffer.from(scratch.subarray(0, this.#at));
   }
 
-  /** A name stands at `at` already. */
+  /** Registers a name that is already encoded at offset `at` as a compression target. */
   know(name: string, at: number): void {
     if (name.includes("\\")) return;
     let [rest, place] = [name, at];
@@ -133,7 +138,7 @@ class DnsWriter {
     this.number16(0);
   }
 
-  /** `mayPoint`: to where it stands already. */
+  /** Writes a name, using a compression pointer for a known suffix if `allowCompression` is set. */
   name(name: string, mayPoint = true): void {
     let rest = name;
     while (rest !== "") {
@@ -179,7 +184,7 @@ class DnsWriter {
         this.number16(priority);
         this.number16(weight);
         this.number16(port);
-        // RFC 2782: in full. Go refuses the answer otherwise.
+        // RFC 2782 forbids compressing the target, and Go rejects responses that do.
         this.name(target, false);
         return;
       }
@@ -187,14 +192,15 @@ class DnsWriter {
         const { contact, minimum, server } = record.data;
         this.name(server);
         this.name(contact);
-        // No server copies the zone, so that its serial number and the times for that mean nothing.
+        // The zone is never transferred, so the serial and the refresh, retry and expire values are
+        // arbitrary.
         for (const value of [1, 3_600, 600, 86_400, minimum]) this.#number32(value);
         return;
       }
     }
   }
 
-  /** With its length before it. */
+  /** Writes a length-prefixed string. */
   #text(text: string): void {
     const length = scratch.write(text, this.#at + 1, 255);
     scratch[this.#at] = length;
