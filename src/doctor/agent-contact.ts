@@ -9,22 +9,25 @@ import type { Examination, PlannedAgent } from "./examination.js";
 import { Findings, type Found } from "./finding.js";
 import { Peers } from "./peers.js";
 
-/** What a running agent says, and the connection to it. */
+/** An open RPC connection to a running agent, together with the state that the agent reported. */
 export interface Contact extends ClusterQuestion {
   readonly stats: Stats;
-  /** undefined: the agent is one of Serf's. */
+  /** Undefined for a Serf agent, which does not support the `setup` command. */
   readonly setup: Setup | undefined;
   readonly runs: readonly HandlerState[] | undefined;
   readonly application: ApplicationState | undefined;
 }
 
-/** Throws OperatorError if no agent answers. */
+/**
+ * Connects to the agent and fetches its state. Throws `OperatorError` if the agent is unreachable.
+ */
 export async function reachAgent({ plan, target }: Examination): Promise<Contact> {
   const connect = () => RpcClient.connect(target);
   const agent = await connect();
   try {
     const [members, stats] = await Promise.all([agent.members(), agent.stats()]);
-    // An agent of Serf's misreads what follows an unknown command: that connection is of no use afterwards.
+    // A Serf agent misparses everything after an unknown command, so test for support on a
+    // throwaway connection.
     const spare = await connect();
     const setup = await spare.askIfKnown("setup", {}).finally(() => spare.close());
     const runs = setup && (await agent.askIfKnown("handlers", {}))?.handlers;
@@ -41,7 +44,10 @@ export async function reachAgent({ plan, target }: Examination): Promise<Contact
   }
 }
 
-/** Whether the agent runs and is well. `reached` is what came of {@link reachAgent}. */
+/**
+ * Checks that the agent is running and healthy. `connection` is the result of {@link
+ * connectToAgent}, or its error.
+ */
 export function examineAgent(examination: Examination, reached: Contact | OperatorError): Found {
   const { host, port } = examination.target;
   const findings = new Findings("agent", `agent at ${formatHostPort(host, port)}`);
@@ -49,7 +55,7 @@ export function examineAgent(examination: Examination, reached: Contact | Operat
   const { self, setup, stats } = reached;
   const other = setup === undefined ? " (one of Serf's, or an older gossipd)" : "";
   findings.ok(`it runs, as member ${self}${other}`);
-  // If the operator gave a configuration, its check has warned of this already.
+  // If a configuration was given, the configuration check has already reported this.
   if (!examination.plan.isGiven && setup?.isRpcOpen === true) {
     findings.about("commands to the agent").warn("other machines command it without a token", {
       cause: "rpc_addr is not on loopback, and there is no rpc_auth",
@@ -75,7 +81,7 @@ function explainUnreached(
   findings: Findings,
 ): Found {
   const { plan, proxyConfigs, services, wrongAddress } = examination;
-  // An operator who asks for services alone may well have no agent.
+  // A missing agent is only a warning when checking a configuration, or services alone.
   const mayLack = plan.isGiven || (services.length > 0 && proxyConfigs.length === 0);
   if (wrongAddress !== undefined) {
     const variable = new Findings("agent", "SERF_RPC_ADDR");
@@ -98,7 +104,10 @@ function explainUnreached(
   });
 }
 
-/** The host's address and the files may have changed since the agent was started. */
+/**
+ * Checks whether the host's address or the configured handlers have changed since the agent
+ * started.
+ */
 function examineChanges(plan: PlannedAgent, setup: Setup, findings: Findings): void {
   const { advertised, successor } = setup;
   if (successor !== undefined) {

@@ -10,9 +10,9 @@ import { configsOf, examineCommand } from "./service.js";
 const seeItsLog = "what it said itself is in the log of its container: docker logs, kubectl logs";
 
 /**
- * Why an application that an agent runs gets no requests: what it lacks to start, how it ended, and where
- * it listens other than its checks and balancers believe. `path` is the PATH that it is started with,
- * `portTag` the tag `port` of its member.
+ * Checks why a supervised application is not receiving requests: missing prerequisites, an exit, or
+ * a mismatch between its listening ports and those that health checks and balancers use. `path` is
+ * the application's PATH, and `portTag` is the member's `port` tag.
  */
 export async function examineApplication(state: ApplicationState, path: string, portTag?: string) {
   const words = commandWords(state.command);
@@ -23,17 +23,17 @@ export async function examineApplication(state: ApplicationState, path: string, 
   if (state.phase !== "running") return [...lacks.all, ...tellEnd(state, lacks.hasFaults, own)];
   await examineListening(state, readPortTag(portTag), own);
   if (!own.hasFaults) examineChecks(state, own);
-  // If it runs well without a file, the missing file is only a warning.
+  // A missing file is only a warning if the application is healthy without it.
   return [...(own.hasFaults ? lacks.all : lacks.all.map(asWarning)), ...own.all];
 }
 
-/** The port that a member's tag `port` names; undefined if that is none. */
+/** Parses a member's `port` tag. Returns undefined if it is not a valid port. */
 export function readPortTag(text: string | undefined): number | undefined {
   const port = /^\d{1,5}$/.test(text ?? "") ? Number(text) : 0;
   return port > 0 && port < 65_536 ? port : undefined;
 }
 
-/** Without the shell that is to run them. */
+/** Returns the application's argv, unwrapping `sh -c` if present. */
 function commandWords(command: readonly string[]): readonly string[] {
   const [program = "", flag = "", script] = command;
   const isShell = /^(sh|bash|dash|ash)$/.test(basename(program)) && /^-\w*c$/.test(flag);
@@ -92,7 +92,10 @@ async function examineListening(
   }
 }
 
-/** Where a wrong port comes from: the command line, or a line of a configuration that it names. */
+/**
+ * Looks for the origin of a wrong port in the command line and in the configuration files that it
+ * names.
+ */
 function explainPort(wrong: number, right: number, state: ApplicationState): Details {
   const words = commandWords(state.command);
   const number = new RegExp(`(?<![\\d.])${wrong}(?![\\d.])`);
@@ -119,7 +122,7 @@ function explainPort(wrong: number, right: number, state: ApplicationState): Det
   return { cause: causes.join("; ") || undefined, remedy };
 }
 
-/** What no port explains. */
+/** Reports the state of the readiness checks. Called only if no port problem was found. */
 function examineChecks(state: ApplicationState, findings: Findings): Found {
   const { checks, complaint, isReady } = state;
   if (isReady) return findings.ok(checks.length === 0 ? "runs" : "runs, and its checks pass");
@@ -131,12 +134,15 @@ function examineChecks(state: ApplicationState, findings: Findings): Found {
   });
 }
 
-/** A command is not shown: other members hear of it, and it may hold a password. */
+/**
+ * Formats a check as its flag. The command of an exec check is omitted, because it may contain a
+ * password and findings are sent to other members.
+ */
 function written({ kind, target }: ApplicationCheck): string {
   return kind === "exec" ? "-check-exec" : `-check-${kind} ${target}`;
 }
 
-/** A port of this machine. */
+/** Returns the loopback port that a check connects to, if any. */
 function checkedPort({ kind, target }: ApplicationCheck): number | undefined {
   const own = /^(?:http:\/\/)?(?:127\.0\.0\.1|localhost|\[::1\]|::1):(\d+)(?:\/|$)/.exec(target);
   return kind === "exec" || own === null ? undefined : Number(own[1]);

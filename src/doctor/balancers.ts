@@ -27,21 +27,24 @@ import { examineVirtualIp } from "./shared-address.js";
 
 export interface BalancersQuestion {
   readonly config: LbConfig;
-  /** The PATH of the process that keeps the balancers. */
+  /** PATH of the process that manages the balancers. */
   readonly path: string;
-  /** undefined: no agent was there to be asked. */
+  /** Undefined if no agent was reachable. */
   readonly view: View | undefined;
   readonly deps: ServerDeps;
   readonly status: LbStatus | undefined;
-  /** What the agent says of the balancers; empty: there is none, or it does not say. */
+  /** Balancer status as reported by the agent. Empty if there is no agent or it reports none. */
   readonly told: readonly StatusAnswer[];
-  /** Whether the doctor sees and may do here what the agent does. */
+  /** Whether doctor has the same file system view and permissions as the agent. */
   readonly isOurs: boolean;
-  /** The file that the agent has the configuration from, if that is known. */
+  /** Path of the agent's load balancer configuration file, if known. */
   readonly file: string | null | undefined;
 }
 
-/** Checks of what the agent sees of its proxy, and another user or another container does not. */
+/**
+ * Checks that can give false results when doctor runs as a different user or in a different
+ * container than the agent.
+ */
 const ofProxy: ReadonlySet<CheckName> = new Set([
   "proxy-program",
   "proxy-files",
@@ -52,7 +55,7 @@ const ofProxy: ReadonlySet<CheckName> = new Set([
 
 const startAgain = "start them again: docker start, docker-compose up -d, systemctl start";
 
-/** What keeps gossipd's own load balancing from being right. */
+/** Checks gossipd's built-in load balancers: their files, proxies, pools and status. */
 export async function examineBalancers(question: BalancersQuestion): Promise<Found> {
   const { config, isOurs, path, status, view } = question;
   const findings = [...examineKeeper(question), ...examineVirtualIp(config, path, view, status)];
@@ -76,7 +79,7 @@ export async function examineBalancers(question: BalancersQuestion): Promise<Fou
   return findings;
 }
 
-/** Whether an agent or a watch keeps the balancers at all. */
+/** Checks that an agent or `lb watch` process is managing the balancers. */
 function examineKeeper({ config, file, status, told }: BalancersQuestion): Found {
   const findings = new Findings("balancer", "who keeps the load balancers");
   const lb = `-lb ${file ? pathWord(file) : "FILE"}`;
@@ -126,7 +129,7 @@ async function examineItsProxy(
   return findings.all;
 }
 
-/** Whether any member becomes a server of a pool, and why others do not. */
+/** Checks that the pool has at least one ready server, and reports why members were rejected. */
 async function examinePool(
   balancer: BalancerConfig,
   pool: PoolConfig,
@@ -153,7 +156,10 @@ async function examinePool(
   return [...told.flat(), ...findings.orOk(`${ready.length} members are ready`)];
 }
 
-/** The remedy if no member is ready. `told`: what the starting members say of their applications. */
+/**
+ * Returns the cause and remedy for a pool without ready members. `applicationFindings` come from
+ * the members that are still starting.
+ */
 function notReady(found: readonly Candidate[], told: readonly Found[]): Details {
   const away = found.filter(({ wish }) => wish === "draining" || wish === "maintenance");
   if (away.length > 0) {
@@ -207,7 +213,7 @@ function tagsOf({ members, self }: View, { includeSelf, select }: PoolConfig): s
   return `${seen.join(", ")}${isSelf ? `; the balancer's own member counts only with "include_self": true` : ""}`;
 }
 
-/** What the agent says of a balancer whose whole status is not to be read here. */
+/** Reports the agent's summary of a balancer whose status file cannot be read from here. */
 export function examineTold({ balancer, ok, reason }: StatusAnswer): Found {
   const findings = new Findings("balancer", `balancer ${balancer}`);
   if (ok) return findings.ok("the agent says that it is well");
@@ -215,7 +221,7 @@ export function examineTold({ balancer, ok, reason }: StatusAnswer): Found {
   return findings.fail(reason ?? "the agent says that it is not well", { remedy });
 }
 
-/** What the balancer says of itself. */
+/** Reports the problems recorded in a balancer's status file. */
 function examineStatus(status: BalancerStatus): Found {
   const { condition, dryRun, holds, last, name, reason } = status;
   const findings = new Findings("balancer", `balancer ${name}`);

@@ -13,20 +13,20 @@ export interface ClusterQuestion {
   readonly peers: Peers;
   /** Whether gossip is encrypted. */
   readonly encrypted: boolean;
-  /** The members that the agent is to join, as the operator wrote them. */
+  /** Seed addresses, as written in the configuration. */
   readonly seeds: readonly string[];
 }
 
-/** The doctor asks at most so many other members: a few of them show what is wrong with the network. */
+/** Maximum number of peers to query. A small sample is enough to reveal network problems. */
 const mostPeers = 16;
 
-/** The doctor looks at so many failed members, all at once; it only names the others. */
+/** Maximum number of failed members to probe, all concurrently. The rest are only listed. */
 const mostLost = 64;
 
-/** If clocks differ by more than this, the log lines of two machines cannot be put in order. */
+/** Maximum clock skew. With more, the logs of two machines cannot be correlated. */
 const clockTolerance = 1_000;
 
-/** Whether the members find and reach each other. */
+/** Checks membership, connectivity between members, clock skew and encryption keys. */
 export async function examineCluster(question: ClusterQuestion): Promise<Found> {
   const checks = [examineMembers, examineFailed, examineAcks, examinePeers, examineKeys];
   return (await Promise.all(checks.map((check) => check(question)))).flat();
@@ -56,7 +56,7 @@ async function examineMembers(question: ClusterQuestion): Promise<Found> {
   });
 }
 
-/** Whether the members that count as failed really are. */
+/** Checks whether the members that are marked failed are really down. */
 async function examineFailed({ members, peers }: ClusterQuestion): Promise<Found> {
   const failed = members.filter(({ status }) => status === "failed");
   const findings = new Findings("members", "other members");
@@ -112,7 +112,7 @@ function answersBothWays(reach: Reach | undefined): boolean {
   return reach?.tcp === "answers" && reach.udp === "answers";
 }
 
-/** By Serf's own ping, which all members confirm. */
+/** Checks that every alive member acks Serf's built-in ping query. */
 async function examineAcks(question: ClusterQuestion): Promise<Found> {
   const others = liveOthers(question);
   const findings = new Findings("reach", "answers of the members to a query");
@@ -122,7 +122,8 @@ async function examineAcks(question: ClusterQuestion): Promise<Found> {
   const listed = silent.slice(0, 8).join(", ");
   const reached = await Promise.all(silent.slice(0, 4).map((name) => question.peers.reach(name)));
   if (reached.some(answersBothWays) && silent.length === others.length) {
-    // They answer pings from another port of ours, so only the way to our own port is left.
+    // The peers respond to pings sent from another local port, so the problem must be inbound
+    // traffic to the gossip port.
     const port = question.members.find(({ name }) => name === question.self)?.address.port;
     const found = `none of ${listed} is heard, though they answer when they are asked directly`;
     const cause =
@@ -137,7 +138,10 @@ async function examineAcks(question: ClusterQuestion): Promise<Found> {
   });
 }
 
-/** How a few others see us, and how we see them. */
+/**
+ * Checks connectivity in both directions with a sample of peers, and compares clocks and member
+ * counts.
+ */
 async function examinePeers(question: ClusterQuestion): Promise<Found> {
   const { members, peers, self } = question;
   const others = liveOthers(question).slice(0, mostPeers);
@@ -210,7 +214,7 @@ async function examineOutward(peers: Peers, names: readonly string[]): Promise<F
 function examineClocks(answers: ReachAnswers): Found {
   const findings = new Findings("clock", "clocks");
   for (const [name, { answer, askedAt, heardAt }] of answers) {
-    // It read its clock at some time in between.
+    // The peer read its clock at some point between our request and its response.
     const ahead = answer.now - heardAt;
     const difference = Math.max(ahead, askedAt - answer.now);
     if (difference <= clockTolerance) continue;
@@ -235,7 +239,7 @@ function examineViews(alive: number, answers: ReachAnswers): Found {
   });
 }
 
-/** Which keys are not everywhere; the keys themselves are never shown. */
+/** Checks that every key is installed on every member. The keys themselves are never printed. */
 async function examineKeys({ agent, encrypted }: ClusterQuestion): Promise<Found> {
   const findings = new Findings("keys", "keys of the members");
   if (!encrypted) return findings.skip("gossip is not encrypted");

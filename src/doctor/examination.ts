@@ -8,12 +8,12 @@ import type { SeedDeps } from "./seeds.js";
 
 export const defaultRpc: HostPort = { host: "127.0.0.1", port: 7_373 };
 
-/** What the operator asks doctor to look at. */
+/** The inputs of one doctor run. */
 export interface Examination {
   readonly plan: PlannedAgent;
-  /** Where the running agent is asked, and with which token. */
+  /** RPC address and auth token of the running agent. */
   readonly target: HostPort & { readonly authKey: string };
-  /** Why SERF_RPC_ADDR is no address, if it counts; no agent is asked then. */
+  /** Set if SERF_RPC_ADDR applies but is invalid. No agent is contacted in that case. */
   readonly wrongAddress: OperatorError | undefined;
   readonly env: Environment;
   readonly folder: string;
@@ -26,11 +26,13 @@ export interface Examination {
 
 export interface Diagnosis {
   readonly findings: Found;
-  /** Checks that were cut off: nothing can be said of what they would have found. */
+  /** Titles of the checks that timed out and therefore have no findings. */
   readonly cutOff: readonly string[];
 }
 
-/** Something that is looked at beside others, and what it is called if it is not finished in time. */
+/**
+ * A group of checks that runs concurrently with the others. The title is reported if it times out.
+ */
 export type ExaminedPart = readonly [title: string, findings: Found | Promise<Found>];
 
 /** A configuration error, with the facts that determine the suggested fix. */
@@ -42,24 +44,30 @@ export interface ConfigProblem {
   readonly isKeyError: boolean;
 }
 
-/** What an agent would be started with, and what only the agent's own code can make of it. */
+/**
+ * The configuration that an agent would start with, along with the parsers that only the agent's
+ * code provides.
+ */
 export interface PlannedAgent extends SeedDeps {
-  /** Whether flags, files or variables say anything of the agent but where it takes commands. */
+  /** Whether any flag, file or environment variable configures more than the RPC address. */
   readonly isGiven: boolean;
-  /** A command with the flags that were given, to be typed again; those of a secret are not repeated. */
+  /**
+   * Appends the configuration flags of this invocation to `command`, for use in a remedy. Secret
+   * flags are omitted.
+   */
   withFlags(command: string): string;
-  /** Of the configuration; a line each. */
+  /** Configuration errors, one line each. */
   readonly faults: readonly ConfigProblem[];
   readonly warnings: readonly string[];
-  /** Where it takes commands, as its clients write it; undefined: that was not said. */
+  /** RPC address in the form that clients use, or undefined if it is not configured. */
   readonly rpc: HostPort | undefined;
   readonly rpcAuth: string | undefined;
-  /** Where it would listen; undefined if that cannot be told. */
+  /** Gossip bind address, or undefined if it cannot be determined. */
   readonly gossip: HostPort | undefined;
-  /** Its handlers, as they are written. */
+  /** Event handler specifications, as written in the configuration. */
   readonly handlerTexts: readonly string[];
   readonly seeds: readonly string[];
   readonly lb: LbConfig | undefined;
-  /** Each handler of an `-event-handler`; those that cannot be read are left out. */
+  /** Parses `-event-handler` values, skipping invalid ones. */
   parseHandlers(texts: readonly string[]): readonly HandlerSetup[];
 }

@@ -22,7 +22,7 @@ import { examineSeeds } from "./seeds.js";
 import { examineService } from "./service.js";
 import { examineKeepalived } from "./shared-address.js";
 
-/** Looks at everything that there is to be looked at. */
+/** Runs all applicable checks concurrently and collects their findings. */
 export async function examine(examination: Examination): Promise<Diagnosis> {
   const reached = examination.wrongAddress ?? (await reachAgent(examination).catch(asFault));
   const contact = reached instanceof OperatorError ? undefined : reached;
@@ -42,7 +42,10 @@ export async function examine(examination: Examination): Promise<Diagnosis> {
 const clientCommand =
   /gossipd (handlers(?: (?:log|rerun))?|lb (?:accept|resume|status)|members|join|keys|why|force-leave|ready|info)\b/g;
 
-/** Operators type remedies: a command for our agent gets its address, unless that is the default one. */
+/**
+ * Adds `-rpc-addr` to the commands in a remedy if the agent is not at the default address, so that
+ * they can be pasted as is.
+ */
 function addressed(finding: Finding, { target: { host, port } }: Examination): Finding {
   if (host === defaultRpc.host && port === defaultRpc.port) return finding;
   const flag = `-rpc-addr=${formatHostPort(host, port)}`;
@@ -52,13 +55,13 @@ function addressed(finding: Finding, { target: { host, port } }: Examination): F
   return { ...finding, remedy };
 }
 
-/** What comes of the parts until the time is over. */
+/** Collects the findings of the tasks that finish within `timeout`. */
 async function gather(parts: readonly ExaminedPart[], timeout: number): Promise<Diagnosis> {
   const findings: Finding[] = [];
   const open = new Set(parts);
   const all = parts.map(async (part) => {
     const [title, found] = part;
-    // An agent that goes away meanwhile ends one part, not all.
+    // If the agent disappears during the run, fail only this task.
     const failed = (thrown: unknown) =>
       new Findings("agent", title).fail(`could not be looked at: ${asFault(thrown).message}`);
     findings.push(...(await Promise.resolve(found).catch(failed)));
@@ -72,7 +75,8 @@ function* examinedParts(examination: Examination, contact?: Contact): Generator<
   const { env, folder, keepalived, plan, services, tries } = examination;
   const { application, members, runs, self, setup } = contact ?? {};
   const ownPath = env.PATH ?? systemFolders;
-  // The agent, if there is one, runs handlers and checkers.
+  // Prefer the running agent's PATH and working directory, because it runs the handlers and config
+  // validators.
   const place = { path: setup?.environment.PATH ?? ownPath, folder: setup?.folder ?? folder };
   const handlers = handlersOf(plan, contact);
   if (application !== undefined) {
@@ -96,7 +100,7 @@ function* examinedParts(examination: Examination, contact?: Contact): Generator<
   if (keepalived !== undefined) yield ["keepalived", examineKeepalived(keepalived, place.path)];
 }
 
-/** Those of the running agent, or else those that it would have. */
+/** Returns the handlers of the running agent, or else the configured handlers. */
 function handlersOf(plan: PlannedAgent, contact: Contact | undefined): readonly HandlerSetup[] {
   if (contact?.setup) return contact.runs ?? plan.parseHandlers(contact.setup.handlers);
   const planned = plan.parseHandlers(plan.handlerTexts);
@@ -107,7 +111,7 @@ function handlersOf(plan: PlannedAgent, contact: Contact | undefined): readonly 
 
 function* clusterParts(contact: Contact): Generator<ExaminedPart> {
   const { agent, self, setup } = contact;
-  // No member reaches an agent that has lost its address: the network is not at fault then.
+  // An agent whose host has changed address is unreachable anyway, so do not blame the network.
   const matters = ({ check }: Finding) => check !== "reach" || setup?.successor === undefined;
   yield ["the cluster", examineCluster(contact).then((found) => found.filter(matters))];
   if (setup === undefined) return;
@@ -126,7 +130,9 @@ function examineConfig({ faults, isGiven, warnings, withFlags }: PlannedAgent): 
   return findings.skip("none was given: -config-file or flags of the agent");
 }
 
-/** A fault of a configuration says itself what would be right, and mostly where. */
+/**
+ * Configuration errors already state the expected value, so the remedy only points to the source.
+ */
 function remedyOfConfig({ file, isKeyError }: ConfigProblem, show: string): readonly string[] {
   return [
     ...(isKeyError ? ["a key that is one: gossipd keygen, the same on all members"] : []),

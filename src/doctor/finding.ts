@@ -1,8 +1,8 @@
 import { shellWord } from "../base/shell-words.js";
 
 /**
- * What can be found wrong, from causes to what comes of them: of several faults the first in this order is
- * the likeliest root of the others.
+ * Check names, ordered from cause to effect. When several checks fail, the earliest is the most
+ * likely root cause.
  */
 export const causalOrder = [
   "service",
@@ -35,33 +35,37 @@ export const causalOrder = [
 
 export type CheckName = (typeof causalOrder)[number];
 
-/** `skipped`: it could not be looked at, or there was nothing to look at. */
+/** Outcome of a check. `skipped` means that it could not run or did not apply. */
 export type Result = "ok" | "warn" | "fail" | "skipped";
 
-/** One thing that was checked. Texts may hold what others wrote: what prints them escapes them. */
+/**
+ * The result of one check. Its strings may contain untrusted input and must be escaped when
+ * printed.
+ */
 export interface Finding {
   readonly check: CheckName;
-  /** What was checked: `handler /etc/gossipd/haproxy.sh`. */
+  /** Subject of the check, such as `handler /etc/gossipd/haproxy.sh`. */
   readonly about: string;
   readonly result: Result;
-  /** What was found, in one line. */
+  /** One-line summary of the result. */
   readonly found: string;
-  /** Why it is so; null if that is clear or unknown. */
+  /** The cause, or null if it is obvious or unknown. */
   readonly cause: string | null;
-  /** Commands to type and lines to change, each in a line of its own; empty if nothing is to be done. */
+  /** Commands to run or changes to make, one per line. Empty if no action is needed. */
   readonly remedy: readonly string[];
 }
 
-/** What was found in one part of a system. */
 export type Found = readonly Finding[];
 
 export interface Details {
   readonly cause?: string | undefined;
-  /** One line, or several. */
   readonly remedy?: string | readonly string[];
 }
 
-/** Collects the findings of one check about one thing. Each method that adds one returns all of them. */
+/**
+ * Collects the findings of one check about one subject. Each method that adds a finding returns all
+ * findings so far.
+ */
 export class Findings {
   readonly all: Finding[] = [];
   readonly ok = this.#adding("ok");
@@ -78,7 +82,9 @@ export class Findings {
     this.#parent = parent;
   }
 
-  /** Findings about another thing, which count among these as well. */
+  /**
+   * Returns a child collector for another subject. Its findings are also added to this collector.
+   */
   about(about: string, check = this.#check): Findings {
     return new Findings(check, about, this);
   }
@@ -89,12 +95,12 @@ export class Findings {
     return this.all;
   }
 
-  /** All findings; if none is a fault, with one that says what is well. */
+  /** Adds an `ok` finding unless there is a warning or failure, and returns all findings. */
   orOk(found: string): Found {
     return this.hasFaults ? this.all : this.ok(found);
   }
 
-  /** True if something is to be done. */
+  /** Whether any finding is a warning or a failure. */
   get hasFaults(): boolean {
     return this.all.some(({ result }) => result === "fail" || result === "warn");
   }
@@ -111,25 +117,25 @@ export function asWarning(finding: Finding): Finding {
   return finding.result === "fail" ? { ...finding, result: "warn" } : finding;
 }
 
-/** The first few names, for a sentence. */
+/** Joins the first `limit` names with commas. */
 export function nameList(some: readonly { readonly name: string }[], most = some.length): string {
   const names = some.slice(0, most).map(({ name }) => name);
   return names.join(", ");
 }
 
-/** A path as one word of a command line, which no command takes for a flag. */
+/** Quotes a path for the shell and ensures that it cannot be mistaken for a flag. */
 export function pathWord(path: string): string {
   return shellWord(notFlag(path));
 }
 
-/** The same path, but not beginning with `-`. */
+/** Prefixes a path that starts with `-` with `./`. */
 export function notFlag(path: string): string {
   return path.startsWith("-") ? `./${path}` : path;
 }
 
 /**
- * An operand as a word behind the flags of a command that lets `--` end its flags, as ours do.
- * Members choose their names: one may be called `-prune`.
+ * Quotes a positional argument for a command that supports `--`, as gossipd's commands do. Node
+ * names are untrusted, so a member could be called `-prune`.
  */
 export function operand(text: string): string {
   return text.startsWith("-") ? `-- ${shellWord(text)}` : shellWord(text);

@@ -8,10 +8,10 @@ import { pathIn } from "./paths.js";
 import type { CommandPlace } from "./programs.js";
 import { examineProgram } from "./script.js";
 
-/** A script behind one or more filters. */
+/** An event handler script and the filters that trigger it. */
 export interface HandlerSetup {
   readonly filters: readonly string[];
-  /** The command line. */
+  /** The shell command line. */
   readonly script: string;
 }
 
@@ -19,14 +19,14 @@ const interpreters: ReadonlySet<string> = new Set(
   "ash bash busybox dash ksh node perl php python python3 ruby sh zsh".split(" "),
 );
 
-/** What every shell has in itself. */
+/** Builtins and keywords that every shell provides. */
 const builtIns: ReadonlySet<string> = new Set(
   ". : [ alias bg break case cd continue echo eval exit export false fg for getopts hash if jobs kill local printf pwd read readonly return set shift source test times trap true type ulimit umask unalias unset until wait while {".split(
     " ",
   ),
 );
 
-/** Whether what a handler's command line names can be run. */
+/** Checks that the program or script in a handler's command line can be executed. */
 export async function examineHandler(handler: HandlerSetup, place: CommandPlace): Promise<Found> {
   const { folder, path } = place;
   const findings = new Findings(
@@ -61,7 +61,10 @@ export async function examineHandler(handler: HandlerSetup, place: CommandPlace)
   return findings.orOk(isWhole ? "can be run" : "begins with something that can be run");
 }
 
-/** The file that an interpreter is given to read; undefined if it gets its program otherwise. */
+/**
+ * Returns the script file passed to an interpreter, or undefined if the code comes from `-c`, `-e`
+ * or `-m`.
+ */
 function scriptOf([, ...rest]: readonly string[]): string | undefined {
   for (const word of rest) {
     if (/^-\w*[ce]/.test(word) || word === "-m") return undefined;
@@ -70,10 +73,13 @@ function scriptOf([, ...rest]: readonly string[]): string | undefined {
   return undefined;
 }
 
-/** A run that takes longer holds up what comes after it. */
+/** Duration above which a handler run counts as slow, because it delays subsequent events. */
 const slowAfter = 5_000;
 
-/** Whether a handler does what it is there for, by what the agent's journal has of it. */
+/**
+ * Checks a handler's history in the agent's journal for failures, slow runs and missed membership
+ * changes.
+ */
 export function examineRuns(state: HandlerState, now: number): Found {
   const { counts, filters, lastRun, resting, running, script, seen, times } = state;
   const findings = new Findings("handler-runs", `runs of ${filters.join(",")}=${script}`);
@@ -119,7 +125,7 @@ function endOf({ result, failure, tookMillis }: HandlerRun): string {
   return `failed: ${failure ?? result}`;
 }
 
-/** What a shell means by its status, and what the script itself said last. */
+/** Explains a failed run from its shell exit status and its last line of output. */
 function causeOf({ exitStatus, output }: HandlerRun): string | undefined {
   const said = output.trim().split("\n").at(-1)?.trim() ?? "";
   const words = said === "" ? "" : `: ${said.slice(0, 300)}`;

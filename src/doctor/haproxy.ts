@@ -16,7 +16,10 @@ import type { Inspection, ProxyQuestion, ServerGroup } from "./inspection.js";
 
 const socketTimeout = 3_000;
 
-/** A file that is written and loaded at the same moment is not taken for one that was not loaded. */
+/**
+ * Allowed gap between HAProxy's start and the file's mtime, so that a file written during a reload
+ * is not reported as stale.
+ */
 const loadTolerance = 2_000;
 
 export async function inspectHaproxy(question: ProxyQuestion, text: string): Promise<Inspection> {
@@ -36,7 +39,7 @@ export async function inspectHaproxy(question: ProxyQuestion, text: string): Pro
   };
 }
 
-/** For each backend its servers; none for one that may well have none. */
+/** Returns the servers of each backend, omitting backends that legitimately have none. */
 function serverGroupsOf(parsed: ConfigText): readonly ServerGroup[] {
   const all = serversOf(parsed);
   return parsed.backends
@@ -60,7 +63,7 @@ function answersItself({ directives }: Section): boolean {
   );
 }
 
-/** Whether HAProxy runs, and serves what its file says rather than what it said before. */
+/** Checks that HAProxy is running and has loaded the current config file. */
 async function examineRunning(question: ProxyQuestion, parsed: ConfigText): Promise<Found> {
   const { masterSocket, socket = parsed.statsSocket } = question.proxy;
   const running = new Findings("proxy-process", "HAProxy's process");
@@ -98,7 +101,10 @@ async function askWorker(look: ProcessLook, path: string): Promise<Found> {
   return running.include(rows.flatMap(examineHealth));
 }
 
-/** If the process has other servers than the file, a reload was forgotten, or refused. */
+/**
+ * Compares the live servers with the config file. A difference means that a reload was skipped or
+ * rejected.
+ */
 function compare(look: ProcessLook, served: Map<string, string>): Found {
   const { file, loaded, parsed, reload } = look;
   const written = new Map(serversOf(parsed).map((one) => [`${one.backend}/${one.name}`, one]));
@@ -137,7 +143,10 @@ async function askMaster({ file, loaded, reload }: ProcessLook, path: string): P
   }
 }
 
-/** Without a runtime socket only the system can tell who listens, and since when. */
+/**
+ * Fallback when there is no runtime socket: uses /proc to find the listening process and its start
+ * time.
+ */
 async function lookFromOutside(look: ProcessLook): Promise<void> {
   const { file, isServed, loaded, parsed, reload, running } = look;
   const holders = await holdersOf(parsed);
@@ -163,7 +172,10 @@ async function lookFromOutside(look: ProcessLook): Promise<void> {
   }
 }
 
-/** What HAProxy's own checks say that a connection alone does not: answers that it does not accept. */
+/**
+ * Reports failures of HAProxy's own layer 6 and 7 health checks, which a plain TCP connect cannot
+ * detect.
+ */
 function examineHealth(row: Readonly<Record<(typeof columns)[number], string>>): Found {
   const { last_chk: words, pxname, status, svname } = row;
   const findings = new Findings("backend", `server ${pxname}/${svname}, as HAProxy checks it`);
@@ -186,7 +198,9 @@ function examineHealth(row: Readonly<Record<(typeof columns)[number], string>>):
   });
 }
 
-/** Also true if that cannot be told. */
+/**
+ * Whether the live address matches the configured server. Returns true if they cannot be compared.
+ */
 function isAt({ disabled, ip, port }: ConfigServer, address: string): boolean {
   const [, host = "", at] = /^\[?(.*?)\]?:(\d+)$/.exec(address) ?? [];
   if (disabled || ip === undefined || host === "") return true;
@@ -201,7 +215,9 @@ function heldBy({ name, pid, port }: Holder): string {
   return `port ${port} is held by ${name}, process ${pid}`;
 }
 
-/** The processes that have the ports of its `bind` lines; undefined where the system does not tell. */
+/**
+ * Returns the processes that listen on the `bind` ports, or undefined if that cannot be determined.
+ */
 async function holdersOf({ binds }: ConfigText): Promise<readonly Holder[] | undefined> {
   const ports = new Set(binds.flatMap(bindAddresses).map(({ port }) => port));
   const listeners = await readListeners();
@@ -209,7 +225,7 @@ async function holdersOf({ binds }: ConfigText): Promise<readonly Holder[] | und
   const own = listeners.filter(({ port }) => ports.has(port));
   const owners = await Promise.all(own.map(ownerOf));
   const seen = own.flatMap(({ port }, index) => (owners[index] ? { ...owners[index], port } : []));
-  // The system may tell nothing of other users' processes.
+  // Processes of other users may be hidden.
   return own.length > 0 && seen.length === 0 ? undefined : seen;
 }
 

@@ -2,45 +2,45 @@ import type { HaproxyConfig, NginxConfig } from "../lb/config/config.js";
 import type { ConfigServer } from "../lb/haproxy/config-servers.js";
 import type { Found } from "./finding.js";
 
-/** A proxy whose file gossipd, a handler or the operator keeps. */
+/** A proxy to check. Its config file may be managed by gossipd, by a handler or by hand. */
 export interface ProxyQuestion {
   readonly file: string;
-  /** What is known beside the file; the rest is as the proxy was started. */
+  /** Explicit proxy settings. Missing values are taken from the running process. */
   readonly proxy: { readonly kind: "haproxy" | "nginx" } & Partial<
     Omit<HaproxyConfig, "kind"> & Omit<NginxConfig, "kind">
   >;
-  /** The PATH in which its checker is looked for. */
+  /** PATH in which to find the proxy binary for config validation. */
   readonly path: string;
   readonly checkTimeout: number;
-  /** Names of pools whose markers the file needs; none: what keeps the file needs none. */
+  /** Pools that need a managed block in the file. Empty if no markers are required. */
   readonly pools: readonly string[];
-  /** What tells the proxy to load it anew, for remedies. */
+  /** Reload instruction to show in remedies. */
   readonly reload: string;
-  /** Says why there is no server at all, if some should have been written into it. */
+  /** Cause to report if a pool that should have been populated has no servers. */
   readonly emptyCause: string;
-  /** Whether its keeper says that it serves what it should. */
+  /** Whether the managing balancer reports that the proxy is in sync. */
   readonly isServed?: boolean;
 }
 
-/** Servers that share requests, as the file has them. */
+/** An HAProxy backend or nginx upstream, as defined in the config file. */
 export interface ServerGroup {
   readonly name: string;
-  /** Those that are to get requests. */
+  /** The enabled servers. */
   readonly servers: readonly Pick<ConfigServer, "name" | "line" | "host" | "port">[];
-  /** What the file has if there are none, and what to do about it. */
+  /** Describes what the file contains if there is no enabled server. */
   readonly instead: string;
   readonly remedy?: string;
 }
 
-/** What the driver of a proxy makes of its file. */
+/** Proxy-specific checks for one config file. */
 export interface Inspection {
-  /** The program that runs; undefined: none is seen. */
+  /** Executable of the running proxy, or undefined if no process was found. */
   readonly program: string | undefined;
-  /** Has the proxy's own checker look at the file. Throws OperatorError with its words. */
+  /** Runs the proxy's config validation. Throws `OperatorError` with its output on failure. */
   check(binary: string): Promise<void>;
-  /** Throws OperatorError if the pools of the question have no place in the file. */
+  /** Throws `OperatorError` if the file has no managed block for one of the pools. */
   findPlaces(): void;
-  /** Whether it runs, and serves what the file says. */
+  /** Checks that the proxy is running and has loaded the current file. */
   examineRunning(binary: string | undefined): Promise<Found>;
   readonly groups: readonly ServerGroup[];
 }

@@ -2,18 +2,18 @@ import { lookup } from "node:dns/promises";
 import type { Resolution } from "../observe/resolution.js";
 import { Findings, type Found } from "./finding.js";
 
-/** The system's resolver, as programs ask it: a dot at the end keeps it from trying other domains. */
+/** Resolves a name through the system resolver. The trailing dot disables search domains. */
 async function systemLookUp(name: string): Promise<readonly string[]> {
   return (await lookup(`${name}.`, { all: true })).map(({ address }) => address);
 }
 
 /**
- * Whether the programs of this machine find the members by DNS, if the agent answers it. `resolution` is what the
- * agent answers for its own member; undefined: it is too old to say.
+ * Checks that the system resolver can find members, if the agent serves DNS. `resolution` is the
+ * agent's result for its own node name, or undefined if the agent is too old to report it.
  */
 export async function examineNames(resolution?: Resolution, lookUp = systemLookUp): Promise<Found> {
   const { name = "", places: [place] = [], servers: [server] = [] } = resolution ?? {};
-  // A member's name that is no host name cannot be looked up.
+  // A node name that is not a valid host name cannot be resolved.
   if (server === undefined || place?.target !== name) return [];
   const findings = new Findings("names", "names of the members in DNS");
   const found = await lookUp(name).catch(() => undefined);

@@ -25,7 +25,7 @@ export async function inspectNginx(question: ProxyQuestion, text: string): Promi
     },
     findPlaces: () => void findBlocks(text, pools, { file }),
     examineRunning: async (binary) => {
-      // Its check tells why it cannot be found.
+      // Config validation already reports why the installation cannot be found.
       const found = await find(binary).catch(ignoreFault);
       return found === undefined ? [] : examineProcess(found);
     },

@@ -10,14 +10,14 @@ export function pathIn(folder: string, path: string): string {
   return isAbsolute(path) ? path : join(folder, path);
 }
 
-/** None if the folder cannot be read. */
+/** Returns an empty list if the directory cannot be read. */
 function entriesOf(folder: string): readonly Dirent[] {
   return unlessRefused(() => readdirSync(folder, { withFileTypes: true })) ?? [];
 }
 
 /**
- * Why nothing is at a path: the first of its folders that is missing too, or a name that is alike; of
- * several one that `hints` name.
+ * Explains a missing path by naming its first missing ancestor or a file with a similar name.
+ * `hints` selects among several similar names.
  */
 export function whyMissing(path: string, hints: readonly string[] = []): string {
   let folder = dirname(path);
@@ -33,8 +33,8 @@ export function whyMissing(path: string, hints: readonly string[] = []): string 
 }
 
 /**
- * A path in the same folder with a name that is alike, or one with the same ending: best one that `hints`
- * name, such as `node2.yaml` for the words `--id node2`.
+ * Returns a sibling of `path` with a similar name or the same extension. Prefers a file named in
+ * `hints`, such as `node2.yaml` for the arguments `--id node2`.
  */
 export function nearTo(path: string, hints: readonly string[] = []): string | undefined {
   const [folder, name] = [dirname(path), basename(path)];
@@ -46,28 +46,31 @@ export function nearTo(path: string, hints: readonly string[] = []): string | un
   return near === undefined ? undefined : join(folder, near);
 }
 
-/** The beginning of a file; empty if it cannot be read. */
+/** Reads the first `bytes` of a file. Returns an empty buffer if the file cannot be read. */
 export function beginningOf(path: string, bytes = 256 * 1024): Buffer {
   const buffer = Buffer.alloc(bytes);
   const read = (file: number): number => readSync(file, buffer, 0, bytes, 0);
   return buffer.subarray(0, unlessRefused(() => withFile(openSync(path, "r"), read)) ?? 0);
 }
 
-/** As much of a configuration or script as is searched for ports and paths. */
+/** Reads the first 64 KiB of a config file or script, to be searched for ports and paths. */
 export function firstTextOf(path: string): string {
   return beginningOf(path, 64 * 1024).toString("utf8");
 }
 
-/** A search gives up after so many names, and goes no deeper than so many folders. */
+/** Bounds on the number of entries and the directory depth that `findNearbyFile` searches. */
 const mostLooked = 5_000;
 const deepest = 4;
 
-/** A file of the same name near a path that leads nowhere; undefined if a short look finds none. */
+/**
+ * Searches the directories around a missing path for a file with the same name. The search is
+ * bounded.
+ */
 export function findNearby(path: string): string | undefined {
   let top = dirname(path);
   while (kindOfPath(top) === "missing" && top !== dirname(top)) top = dirname(top);
   const above = dirname(top);
-  // Whole systems are not searched.
+  // Avoid searching from the root or from a top-level directory above the path.
   const start = above === "/" || dirname(above) === "/" ? top : above;
   if (start === "/" || start === "/tmp") return undefined;
   const name = basename(path);
@@ -86,16 +89,21 @@ export function findNearby(path: string): string | undefined {
   return undefined;
 }
 
-/** A file that comes with gossipd, such as `handlers/haproxy.sh`, as one word of a command line. */
+/**
+ * Returns the shell-quoted path of a file that ships with gossipd, such as `handlers/haproxy.sh`.
+ */
 export function shipped(file: string): string {
-  // A bundle lies one folder deeper than the sources.
+  // The bundle is one directory deeper than the sources.
   const places = ["../../", "../../../"].map((up) =>
     fileURLToPath(new URL(up + file, import.meta.url)),
   );
   return pathWord(places.find((path) => kindOfPath(path) === "file") ?? file);
 }
 
-/** Whether a file is there to be read; a fault if it is not. `sample` is one that is {@link shipped}. */
+/**
+ * Returns true if the file is readable, and otherwise adds a failure to `findings`. `sample` names
+ * a bundled example file to suggest.
+ */
 export function isReadableFile(file: string, findings: Findings, sample?: string): boolean {
   const kind = kindOfPath(file);
   if (kind === "file") {
@@ -124,7 +132,7 @@ export function isReadableFile(file: string, findings: Findings, sample?: string
   return false;
 }
 
-/** A file that is replaced needs a folder that may be written. */
+/** Checks that a directory is writable, which replacing a file in it atomically requires. */
 export function examineFolder(folder: string, what: string, findings: Findings): void {
   const kind = kindOfPath(folder);
   if (kind === "missing") {

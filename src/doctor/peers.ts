@@ -14,7 +14,7 @@ import { askMembers, collectAnswers } from "../rpc/ask-members.js";
 import type { RpcClient } from "../rpc/client.js";
 import { Findings, type Found } from "./finding.js";
 
-/** An answer with the times around it, by our own clock. */
+/** A response, with the local times at which the query was sent and the response was received. */
 interface TimedAnswer {
   readonly answer: ReachAnswer;
   readonly askedAt: number;
@@ -23,34 +23,42 @@ interface TimedAnswer {
 
 export type ReachAnswers = ReadonlyMap<string, TimedAnswer>;
 
-/** How long members have to try our address and to answer. */
+/** Time allowed for a member to probe an address and respond. */
 const patience = 3_000;
 
-/** An answer has room for a few faults: doctor asks this often for more. */
+/**
+ * Maximum number of queries for one member's application problems. Each response holds only a few.
+ */
 const mostRounds = 8;
 
-/** Asks other members, through the agent, what can be told only from where they are. */
+/** Queries other members, through the local agent, for facts that only they can observe. */
 export class Peers {
   readonly #agent: RpcClient;
   readonly #self: string;
   readonly #connect: (() => Promise<RpcClient>) | undefined;
 
-  /** `connect` makes one more connection; undefined: the agent is one of Serf's, which know no more than that. */
+  /**
+   * `connect` opens an additional RPC connection. It is undefined for a Serf agent, which lacks the
+   * commands that need one.
+   */
   constructor(agent: RpcClient, self: string, connect: (() => Promise<RpcClient>) | undefined) {
     this.#agent = agent;
     this.#self = self;
     this.#connect = connect;
   }
 
-  /** How the agent itself reaches a member; undefined if it does not say. */
+  /** Has the local agent probe a member over TCP and UDP. Returns undefined if the agent cannot. */
   async reach(node: string): Promise<Reach | undefined> {
     return (await this.#tell("reach", { node }))?.reach ?? undefined;
   }
 
-  /** Where a member was seen last, if it is not where it says that it is; undefined if the agent does not know. */
+  /**
+   * Returns the address from which a member was last seen, if it differs from its advertised
+   * address.
+   */
   async seenAt(node: string): Promise<string | undefined> {
     const { entries = [] } = (await this.#tell("chronicle", { node })) ?? {};
-    // Whatever it was before it came, or came back, is over.
+    // Ignore events from before the member last joined or changed address.
     const came = entries.findLastIndex(
       ({ deed }) => deed.kind === "appeared" || deed.kind === "moved",
     );
@@ -58,13 +66,13 @@ export class Peers {
     return deeds.findLast((deed) => deed.kind === "strayed")?.seen;
   }
 
-  /** What our own agent, which has to keep some, says of its balancers. */
+  /** Returns the status of the local agent's balancers. The agent must manage at least one. */
   async balancers(): Promise<readonly StatusAnswer[]> {
     const answers = await collectAnswers(this.#agent, queryTo([this.#self], "lb-status"));
     return [...answers.values()].flatMap(parseStatusAnswers);
   }
 
-  /** The members that do not acknowledge a ping. */
+  /** Returns the members that do not ack a ping query. */
   async silent(names: readonly string[]): Promise<readonly string[]> {
     const heard = new Set<string>();
     const ping = { name: "_serf_ping", timeout: patience, awaited: names };
@@ -72,18 +80,24 @@ export class Peers {
     return names.filter((name) => !heard.has(name));
   }
 
-  /** How others reach our own agent, by their names; those of Serf do not answer. */
+  /** Asks the named members to probe the local agent. Serf agents do not respond. */
   howWeAreReached(names: readonly string[]): Promise<ReachAnswers> {
     return this.#reachAnswers({ node: this.#self }, names);
   }
 
-  /** What a member says of a port of its own machine; undefined if it does not answer. */
+  /**
+   * Asks a member whether one of its ports has a listener. Returns undefined if it does not
+   * respond.
+   */
   async port(node: string, port: number): Promise<PortState | undefined> {
     const answers = await this.#reachAnswers({ port }, [node]);
     return answers.get(node)?.answer.port ?? undefined;
   }
 
-  /** The faults of a member's application; none if it runs none or does not answer. */
+  /**
+   * Returns the problems with a member's supervised application, or none if it has no application
+   * or does not respond.
+   */
   async application(node: string): Promise<readonly ApplicationFault[]> {
     const faults: ApplicationFault[] = [];
     for (let round = 0; round < mostRounds; round += 1) {
@@ -96,9 +110,10 @@ export class Peers {
     return faults;
   }
 
-  /** What our own agent says of a topic; undefined if it does not. */
+  /** Sends a topic request to the local agent. Returns undefined if it fails or is unsupported. */
   async #tell<Name extends TopicName>(topic: Name, ask: Topics[Name]["ask"]) {
-    // The agent serves one request of a connection after the other, and some take it seconds.
+    // Use a separate connection, because the agent handles the requests on one connection serially
+    // and some take seconds.
     const agent = await this.#connect?.().catch(ignoreFault);
     const answer = agent?.ask(topic, ask, patience).finally(() => agent.close());
     return answer?.catch(ignoreFault);
@@ -116,7 +131,7 @@ export class Peers {
   }
 }
 
-/** Asks each member once for the faults of its application, and tells them once. */
+/** Fetches each member's application problems at most once, and reports them at most once. */
 export class Applications {
   readonly #peers: Pick<Peers, "application"> | undefined;
   readonly #asked = new Map<string, Promise<readonly ApplicationFault[]> | undefined>();
@@ -131,7 +146,10 @@ export class Applications {
     return (await this.#asked.get(node)) ?? [];
   }
 
-  /** Its faults, with remedies for that member's machine; none if they have been told already. */
+  /**
+   * Returns the member's problems as findings, with remedies to run on that member. Returns none if
+   * they were already reported.
+   */
   async tell(node: string): Promise<Found> {
     const faults = await this.faultsOf(node);
     if (this.#told.has(node)) return [];
@@ -152,7 +170,7 @@ function queryTo(nodes: readonly string[], name: string) {
 const reached = ["answers", "refused", "unreachable", "silent", "mute"] as const;
 const listening = ["yes", "loopback", "no", "unknown"] as const;
 
-/** Any program may have answered. */
+/** Validates every field, because any query handler on the member could have sent the response. */
 function readReachAnswer(payload: Uint8Array): ReachAnswer | undefined {
   const { alive, now, ...rest } = parseObject(Buffer.from(payload).toString()) ?? {};
   if (typeof now !== "number" || typeof alive !== "number") return undefined;

@@ -9,10 +9,10 @@ export interface HostPort {
   readonly port: number;
 }
 
-/** What an agent listens for, and the flag that says where. */
+/** The flag that sets each listening address. */
 const flags = { gossip: "-bind", RPC: "-rpc-addr" };
 
-/** Whether an agent that does not run yet would get its ports. It gets port 0 always. */
+/** Checks that an agent that is not running yet could bind its ports. Port 0 always succeeds. */
 export async function examinePorts(
   what: keyof typeof flags,
   { host, port }: HostPort,

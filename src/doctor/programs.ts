@@ -3,24 +3,24 @@ import { findInPath, kindOfPath } from "../system/paths.js";
 import { type Findings, pathWord } from "./finding.js";
 import { whyMissing } from "./paths.js";
 
-/** The folder in which a command is started, and its PATH. */
+/** The working directory and PATH with which a command runs. */
 export interface CommandPlace {
   readonly folder: string;
   readonly path: string;
 }
 
-/** The folders of system programs, which the PATH of a plain user may lack. */
+/** System program directories, which an unprivileged user's PATH may omit. */
 export const systemFolders = "/usr/local/sbin:/usr/sbin:/sbin:/usr/local/bin:/usr/bin:/bin";
 
-/** As {@link findInPath}, but also among the programs of the system. */
+/** Like {@link findInPath}, but also searches the system directories. */
 export function findProgram(name: string, path: string): string | undefined {
   return findInPath(name, `${path}:${systemFolders}`);
 }
 
-/** The loader that a dynamically linked program asks the system for; undefined if it is none. */
+/** Returns the dynamic loader (PT_INTERP) of an ELF executable, or undefined if it has none. */
 export function elfLoader(program: Buffer): string | undefined {
   const isElf = program.length >= 64 && program.toString("latin1", 0, 4) === "\x7fELF";
-  // Others than 64 bits, little-endian, are not looked into.
+  // Only 64-bit little-endian executables are supported.
   if (!isElf || program[4] !== 2 || program[5] !== 1) return undefined;
   const offset = Number(program.readBigUInt64LE(32));
   const size = program.readUInt16LE(54);
@@ -36,13 +36,16 @@ export function elfLoader(program: Buffer): string | undefined {
   return undefined;
 }
 
-/** The remedy for a program that is missing. */
+/** Returns an install command for a missing program. */
 export function howToInstall(name: string): string {
   if (!["haproxy", "keepalived", "nginx"].includes(name)) return `install ${name}`;
   return `apt-get install ${name}   (or: apk add ${name}, dnf install ${name})`;
 }
 
-/** Where a proxy's program is; undefined, and a fault, if it is nowhere. */
+/**
+ * Returns the path of a proxy's executable. If it is not found, adds a failure to `findings` and
+ * returns undefined.
+ */
 export function findProxyProgram(
   binary: string,
   path: string,

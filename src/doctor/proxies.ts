@@ -27,15 +27,18 @@ import type { CommandPlace } from "./programs.js";
 import { examineProxy } from "./proxy.js";
 import type { ServerDeps } from "./servers.js";
 
-/** What the proxies are examined with. The folder and the PATH are those of the agent. */
+/** Inputs of the proxy checks. The working directory and PATH are those of the agent. */
 interface Scene extends Examination, CommandPlace {
   readonly contact: Contact | undefined;
   readonly handlers: readonly HandlerSetup[];
-  /** Those that handlers get. */
+  /** The environment that handlers receive. */
   readonly variables: Environment;
 }
 
-/** The load balancer that gossipd keeps, and the proxies that handlers or the operator keep. */
+/**
+ * Creates the check tasks for the built-in balancers and for proxies that are managed by handlers
+ * or by hand.
+ */
 export function* proxyParts(scene: Scene): Generator<ExaminedPart> {
   const lbFile = scene.contact?.setup?.lbFile ?? null;
   const deps = serverDeps(scene);
@@ -60,7 +63,7 @@ async function examineLb(config: LbConfig | Error, scene: Scene, deps: ServerDep
   if (config instanceof Error) {
     const findings = new Findings("config", "configuration of the load balancer");
     if (told.length === 0) return findings.fail(config.message);
-    // The agent may be on another machine.
+    // The file may be unreadable only because the agent runs on another machine.
     findings.skip(`the agent has read it, which cannot be done here: ${config.message}`);
     return findings.include(told.flatMap(examineTold));
   }
@@ -72,8 +75,9 @@ async function examineLb(config: LbConfig | Error, scene: Scene, deps: ServerDep
 }
 
 /**
- * Whether the doctor sees the same machine as the agent: the agent's process listens here at its RPC port, and has
- * the same files. Its number alone does not tell, as a process in another container may have the same.
+ * Whether the agent runs on this machine with the same root file system. The PID alone is not
+ * enough, because a process in another container can have the same PID, so the process must also
+ * listen on the agent's RPC port.
  */
 async function isSeenHere({ pid, rpc }: Setup): Promise<boolean> {
   const [listeners, hasSameFiles] = await Promise.all([listenersOf(pid), sharesPaths(pid)]);
@@ -89,7 +93,10 @@ function serverDeps({ contact, plan }: Scene): ServerDeps {
   return { members, peers, applications: new Applications(peers), ownPorts };
 }
 
-/** The files that our own handlers keep, and those that others name in their text. */
+/**
+ * Returns the proxy config files that the bundled handlers manage or that other handler scripts
+ * mention.
+ */
 function filesOfHandlers({ variables, folder, handlers }: Scene): readonly string[] {
   return handlers.flatMap(({ script }) => {
     const files = firstCommand(script).words.map((word) => resolve(folder, word));
@@ -102,10 +109,10 @@ function filesOfHandlers({ variables, folder, handlers }: Scene): readonly strin
   });
 }
 
-/** The path of a proxy's configuration file, as scripts write it. */
+/** Matches the path of an HAProxy or nginx config file in a script. */
 const namedConfig = /\/[\w./-]*(?:haproxy|nginx)[\w./-]*\.(?:cfg|conf)\b/g;
 
-/** A proxy that a handler or the operator keeps. */
+/** Checks a proxy whose config file is managed by a handler or by hand. */
 async function examineKeptFile(
   file: string,
   scene: Scene,
@@ -141,7 +148,7 @@ function reloadOf(masterSocket: string | undefined, pidFile: string | undefined)
   return `kill -USR2 $(cat ${pathWord(pidFile ?? "/run/haproxy.pid")})   (or: systemctl reload haproxy)`;
 }
 
-/** Whether the file that a handler keeps has the members that are alive. Of HAProxy alone. */
+/** Checks that a handler-managed HAProxy config lists the alive members. nginx is not supported. */
 async function examineListed(file: string, scene: Scene, handler?: string): Promise<Found> {
   const { contact, variables } = scene;
   const findings = new Findings("pool-members", `members in ${file}`);
@@ -184,7 +191,7 @@ function whyUnlisted(scene: Scene, handler: string | undefined): Details {
     return { cause: "the agent has no event handler that would write them", remedy };
   }
   const { host, port } = scene.target;
-  // Agents of Serf's run none again by themselves.
+  // Serf agents do not support `handlers rerun`.
   const rerun = scene.contact?.runs
     ? `run it again: gossipd handlers rerun ${operand(handler)}`
     : `by hand: SERF_EVENT=member-join SERF_RPC_ADDR=${formatHostPort(host, port)} sh -c ${operand(handler)}`;

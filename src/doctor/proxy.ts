@@ -16,7 +16,10 @@ const kinds = {
     group: "backend",
     status: 503,
     checker: "-c -f",
-    /** Where the checker's words name a line, and what people do about that. */
+    /**
+     * Extracts the line number from a validation error. `fixVerb` introduces that line in the
+     * remedy.
+     */
     line: /:(\d+)\]/,
     mend: "change",
   },
@@ -32,7 +35,7 @@ const kinds = {
   },
 } as const;
 
-/** All that can keep a proxy from serving what its configuration file says, up to its servers. */
+/** Checks a proxy end to end: its executable, config file, process and servers. */
 export async function examineProxy(question: ProxyQuestion, deps: ServerDeps): Promise<Found> {
   const { file, path, proxy } = question;
   const { inspect, sample, title } = kinds[proxy.kind];

@@ -7,20 +7,26 @@ import { type Findings, type Found, notFlag, pathWord } from "./finding.js";
 import { beginningOf, findNearby, nearTo, whyMissing } from "./paths.js";
 import { elfLoader } from "./programs.js";
 
-/** A script or program that is to be run, and where its faults are noted. */
+/** A script or program to check, and the collector for its findings. */
 interface Runnable {
   readonly file: string;
-  /** The PATH that it is run with. */
+  /** PATH with which the program runs. */
   readonly path: string;
-  /** `bash` of `bash SCRIPT`: then neither its mode nor its first line matter. */
+  /**
+   * The explicit interpreter, such as `bash` in `bash SCRIPT`. If set, the file mode and shebang
+   * are irrelevant.
+   */
   readonly interpreter?: string;
   readonly findings: Findings;
 }
 
-/** How long a shell may take to read a script. */
+/** Timeout for the shell syntax check (`sh -n`). */
 const syntaxLimit = 3_000;
 
-/** A file that is to be run: whether the system would, and whether it would understand it. */
+/**
+ * Checks that a file can be executed and, for a script, that its interpreter exists and can parse
+ * it.
+ */
 export async function examineProgram(runnable: Runnable): Promise<Found> {
   const { file, findings, interpreter } = runnable;
   const kind = kindOfPath(file);
@@ -50,7 +56,8 @@ export async function examineProgram(runnable: Runnable): Promise<Found> {
 async function examineText(runnable: Runnable, text: string): Promise<Found> {
   const { file, findings } = runnable;
   if (text.trim() === "") return findings.fail("is empty: nothing happens when it is run");
-  // Editors on other systems leave signs that the kernel takes for a part of the first line.
+  // Windows editors can add a BOM or carriage returns, which the kernel treats as part of the
+  // shebang line.
   if (text.startsWith("\ufeff")) {
     return findings.fail("begins with a byte order mark, so that its first line is not seen", {
       remedy: `sed -i '1s/^\\xEF\\xBB\\xBF//' ${pathWord(file)}`,
@@ -89,11 +96,12 @@ function remedyOfMissing(file: string): readonly string[] {
   ];
 }
 
-/** The program that will read a script; undefined if there is none. */
+/** Returns the interpreter that will run a script, or undefined if it is unknown or missing. */
 function interpreterOf({ file, findings, path }: Runnable, text: string): string | undefined {
   const shebang = /^#![ \t]*(\S+)(?:[ \t]+(-S[ \t]+)?(\S+))?/.exec(text);
   if (shebang === null) {
-    // The shell that runs the handler's command line reads it by itself then.
+    // Without a shebang, the shell that runs the handler's command line interprets the script
+    // itself.
     return !isAbsolute(file) || /^\s*(#|[\w"'[.$(:{])/.test(text) ? "/bin/sh" : undefined;
   }
   const [, program = "", , argument = ""] = shebang;
@@ -116,7 +124,7 @@ const shells: ReadonlySet<string> = new Set(["sh", "dash", "ash", "bash", "busyb
 
 async function examineShellText(runnable: Runnable, text: string, shell: string): Promise<Found> {
   const { file, findings, interpreter, path } = runnable;
-  // `/bin/sh` is mostly a link to the real shell.
+  // `/bin/sh` is usually a symlink to the real shell.
   const plain = basename(unlessRefused(() => realpathSync(shell)) ?? shell);
   const wide = plain === "bash" || plain === "ksh" || plain === "zsh";
   const bash = wide ? undefined : bashOnly(text, plain);
@@ -142,7 +150,7 @@ async function examineShellText(runnable: Runnable, text: string, shell: string)
   return findings.all;
 }
 
-/** What only bash and its like understand; `ash`: busybox does as well. */
+/** Syntax that a POSIX shell does not support. `ash` marks the forms that BusyBox ash accepts. */
 const bashForms = [
   { form: /^\s*(?:(?:el)?if|while|until|!)?\s*\[\[\s/, what: "[[", ash: true },
   { form: /(?:^|[;&|]\s*)[A-Za-z_]\w*\+?=\(/, what: "an array" },
@@ -160,7 +168,7 @@ const bashForms = [
   { form: /\$\{[A-Za-z_]\w*\[/, what: "an array" },
 ];
 
-/** The first line that `shell`, which is none of bash's like, does not understand. */
+/** Returns the first line that uses a bashism that `shell` does not support. */
 function bashOnly(text: string, shell: string) {
   const isAsh = shell === "busybox" || shell === "ash";
   for (const { code, line } of codeLines(text)) {
@@ -170,7 +178,10 @@ function bashOnly(text: string, shell: string) {
   return undefined;
 }
 
-/** Without comments, here-documents and the inside of single quotes, in which other languages stand. */
+/**
+ * Returns the lines of a script without comments, here-documents and single-quoted strings, which
+ * may contain other languages.
+ */
 function codeLines(text: string): readonly { code: string; line: number }[] {
   const lines: { code: string; line: number }[] = [];
   let quoted = false;
@@ -192,7 +203,10 @@ function codeLines(text: string): readonly { code: string; line: number }[] {
   return lines;
 }
 
-/** Programs that handlers often call and systems often lack; the status 127 of a run tells of all others. */
+/**
+ * Programs that handlers often call and hosts often lack. Other missing programs show up as exit
+ * status 127 at run time.
+ */
 const tools =
   "bash|curl|gossipd|handlebars|haproxy|jq|nc|nginx|node|python3|serf|service|socat|sudo|systemctl|wget";
 const toolCall = new RegExp(
@@ -213,7 +227,7 @@ function examineTools({ findings, path }: Runnable, text: string): void {
   }
 }
 
-/** Folders that a script writes into and that are not there. */
+/** Reports missing directories that the script writes to and does not create. */
 function examineFolders({ findings }: Runnable, text: string): void {
   const made = text.match(/(?<=mkdir[^\n;&|]*\s)\/[\w./-]+/g) ?? [];
   const seen = new Set<string>();

@@ -3,19 +3,22 @@ import type { Reach } from "../observe/reach.js";
 import { asWarning, Findings, type Found, operand } from "./finding.js";
 
 export interface SeedDeps {
-  /** Addresses, or why there are none. */
+  /** Resolves a seed to its addresses, or to an error message. */
   resolveSeed(seed: string): Promise<readonly Address[] | string>;
-  /** A ping to an address as a member with our keys would send it; `plain`: without any. */
+  /**
+   * Pings an address as a member with the configured keys would, or without encryption if
+   * `plaintext` is set.
+   */
   probe(address: Address, plain: boolean): Promise<Reach>;
-  /** Whether we have keys. */
+  /** Whether encryption keys are configured. */
   readonly encrypted: boolean;
 }
 
-/** Whether the members that an agent is to join are there, and would accept it. */
+/** Checks that the seeds are reachable and would accept this agent. */
 export async function examineSeeds(seeds: readonly string[], deps: SeedDeps): Promise<Found> {
   const some = [...new Set(seeds)].slice(0, 16);
   const findings = (await Promise.all(some.map((seed) => examineSeed(seed, deps)))).flat();
-  // One that answers is enough.
+  // One reachable seed is enough to join, so the other failures are only warnings.
   return findings.some(({ result }) => result === "ok") ? findings.map(asWarning) : findings;
 }
 

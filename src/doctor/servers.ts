@@ -9,11 +9,11 @@ import { Findings, type Found, operand } from "./finding.js";
 import type { Applications, Peers } from "./peers.js";
 import { machineIps } from "./ports.js";
 
-/** A server of a balancer, as its configuration has it. */
+/** A server entry in a proxy's config file. */
 export interface ServerPlace {
-  /** What it is called there. */
+  /** Name of the server in the config file. */
   readonly name: string;
-  /** `line 12 of /etc/haproxy/haproxy.cfg` */
+  /** Location for messages, such as `line 12 of /etc/haproxy/haproxy.cfg`. */
   readonly where: string;
   readonly host: string;
   readonly port: number;
@@ -22,29 +22,38 @@ export interface ServerPlace {
 type ServerOwner = Pick<Member, "name" | "address" | "status" | "tags">;
 
 export interface ServerDeps {
-  /** The members that servers may belong to; none without an agent. */
+  /** Members that may own a server. Empty if there is no agent. */
   readonly members: readonly ServerOwner[];
   readonly peers: Pick<Peers, "port"> | undefined;
   readonly applications: Applications;
-  /** Ports of this machine that are no service behind a balancer: of agents and of the balancers. */
+  /** Local ports that belong to agents or balancers and therefore cannot be a backend service. */
   readonly ownPorts: ReadonlySet<number>;
 }
 
 const dialTimeout = 2_000;
 
-/** Doctor connects to at most so many servers at once. */
+/** Maximum number of concurrent connection attempts. */
 const atOnce = 32;
 
-/** Doctor looks at no more servers than this. */
+/** Maximum number of servers to check. */
 const mostServers = 256;
 
-/** `closed`: the connection stood and was cut at once, without a word. */
+/**
+ * `closed` means that the server accepted the connection and closed it immediately without sending
+ * data.
+ */
 type DialResult = "answers" | "refused" | "silent" | "unreachable" | "closed";
 
-/** A connection stays open this long to see whether it is cut; services that speak first or wait are well. */
+/**
+ * Time to hold a connection open to detect an immediate close. A service that sends data or waits
+ * is healthy.
+ */
 const lookLonger = 60;
 
-/** Connects to the first {@link mostServers} servers. Says of each in order that it is well, or first why it is not. */
+/**
+ * Connects to the first {@link maxCheckedServers} servers and returns their findings in order. The
+ * first finding of each server gives its overall result.
+ */
 export async function examineServers(
   servers: readonly ServerPlace[],
   deps: ServerDeps,
@@ -60,14 +69,14 @@ export async function examineServers(
   return examined;
 }
 
-/** What is the same for all servers. */
+/** State shared by all server checks. */
 interface Around extends ServerDeps {
   readonly listeners: readonly ListeningSocket[] | undefined;
-  /** Ports that servers are meant to have. */
+  /** Ports of all configured servers. */
   readonly known: ReadonlySet<number>;
 }
 
-/** A server whose address is known, and where its faults are noted. */
+/** A server with its resolved address, and the collector for its findings. */
 interface ServerLook extends Around, ServerPlace {
   readonly ip: string;
   readonly owner: ServerOwner | undefined;
@@ -89,11 +98,11 @@ async function examineServer(server: ServerPlace, around: Around): Promise<Found
   return explainDialResult(dialled, look);
 }
 
-/** The member that a server belongs to. */
+/** Returns the member at `ip`, preferring an alive one. */
 function ownerAt(ip: string, { members }: ServerDeps): ServerOwner | undefined {
   const found = members.filter(({ address }) => formatIp(address.ip) === ip);
   const [member = found[0], second] = found.filter(({ status }) => status === "alive");
-  // Members that share an address, as on one machine, tell nothing of whose a server is.
+  // If several alive members share the address, the owner is ambiguous.
   return second === undefined ? member : undefined;
 }
 
@@ -154,7 +163,7 @@ async function explainRefusal(look: ServerLook): Promise<Found> {
   return explainClosedPort(look, others.map(String), others);
 }
 
-/** On this machine the system tells what else listens at the address and may be the service. */
+/** For a local address, uses /proc to find other listening ports that may be the service. */
 async function explainLocalRefusal(
   look: ServerLook,
   all: readonly ListeningSocket[],
@@ -178,12 +187,15 @@ async function explainLocalRefusal(
   const shown = open.map(({ by, port }) =>
     by ? `${port} (${by.name}, process ${by.pid})` : String(port),
   );
-  // Many sockets listen on all addresses: we suggest one only if we know its program.
+  // Wildcard listeners are common, so suggest one only if its process is known.
   const likely = open.filter((one) => one.ip === ip || one.by).map(({ port }) => port);
   return explainClosedPort(look, shown, likely);
 }
 
-/** `open` describes the other ports there; a single one that is `likely` may be the service. */
+/**
+ * `open` describes the host's other open ports. If `likely` has exactly one entry, that port is
+ * suggested as the service.
+ */
 function explainClosedPort(
   look: ServerLook,
   open: readonly string[],
@@ -218,7 +230,7 @@ function nothingListens(port: number): string {
   return `connection refused: nothing listens on port ${port} there`;
 }
 
-/** What a connection to a service comes to; no byte is sent. */
+/** Opens a TCP connection without sending data and classifies the result. */
 async function dial(host: string, port: number): Promise<DialResult> {
   const socket = connect({ host, port });
   const result = new Promise<DialResult>((resolve) => {

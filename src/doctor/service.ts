@@ -9,16 +9,16 @@ import { firstTextOf, nearTo, pathIn, whyMissing } from "./paths.js";
 import { type CommandPlace, findProgram } from "./programs.js";
 import { examineProgram } from "./script.js";
 
-/** How long a service that is tried may run. */
+/** How long a service may run when started with `-try`. */
 const tryTime = 3_000;
 
-/** Interpreters that are given a file to run. */
+/** Interpreters that take a script file as an argument. */
 const interpreters = /^(sh|bash|dash|ash|python[\d.]*|node|perl|ruby|php|java)$/;
 
 /**
- * Why a service would not start with its command line on this machine: its program, and the files and
- * folders that the command line and its configuration file name. What it would do with them only it knows.
- * With `tries` the doctor starts it for a moment to hear what it says.
+ * Checks whether a service's command line can start on this machine: its program, and the paths
+ * named in its arguments and config files. If `shouldStart` is set, also runs the service briefly
+ * and captures its output.
  */
 export async function examineService(command: string, place: CommandPlace, tries: boolean) {
   const findings = new Findings("service", `service ${command}`);
@@ -32,7 +32,7 @@ export async function examineService(command: string, place: CommandPlace, tries
   return findings.ok("its program, and the files and folders that it names, are there");
 }
 
-/** Whether its program is there, and the files and folders that it and its configuration name. */
+/** Checks that the program exists, along with the paths named in its arguments and config files. */
 export async function examineCommand(
   [program = "", ...rest]: readonly string[],
   { folder, path }: CommandPlace,
@@ -56,7 +56,7 @@ export async function examineCommand(
   for (const config of configsOf(rest, folder)) examinePathsIn(config, findings);
 }
 
-/** The configuration files that a command line names and that are there. */
+/** Returns the existing config files named on a command line. */
 export function configsOf(words: readonly string[], folder: string): readonly string[] {
   const named = namedPaths(words, folder).filter(({ what }) => what === "file");
   const paths = new Set(named.map(({ path }) => path));
@@ -65,19 +65,25 @@ export function configsOf(words: readonly string[], folder: string): readonly st
 
 interface NamedPath {
   readonly path: string;
-  /** `new`: it makes the file by itself, in a folder that has to be there. */
+  /**
+   * Expected type of the path. `new` is a file that the program creates, so only its directory must
+   * exist.
+   */
   readonly what: "file" | "folder" | "new" | "any";
-  /** The option, or empty. */
+  /** The option that the path belongs to, or an empty string for a positional argument. */
   readonly option: string;
 }
 
-/** What on a command line looks like a path, and what it is by the name of its option. */
+/**
+ * Finds the arguments that look like paths, and infers the expected type of each from its option
+ * name.
+ */
 function namedPaths(words: readonly string[], folder: string): readonly NamedPath[] {
   return words.flatMap((word, index) => {
     const [, joined, value] = /^(--?[\w-]+)=(.+)$/s.exec(word) ?? [];
     const before = words[index - 1] ?? "";
     const option = joined ?? (before.startsWith("-") && !before.includes("=") ? before : "");
-    // HAProxy's sockets bear their rights behind them: -S /run/haproxy-master.sock,mode,600
+    // Strip HAProxy socket options, as in `-S /run/haproxy-master.sock,mode,600`.
     const path = (value ?? word).replace(/(?<=\w),(mode|uid|gid|user|group|level),.*$/s, "");
     const isPath = /^\.{0,2}\//.test(path) || (option !== "" && /\w\/\w/.test(path));
     if (!isPath || path.startsWith("-") || /^\w+:\/\//.test(path) || path.includes("$")) return [];
@@ -127,11 +133,13 @@ function examinePath(named: NamedPath, hints: readonly string[], all: Findings):
   }
 }
 
-/** Keys of configuration files whose values are paths of folders, or of files that have to be there. */
+/** Config keys whose values are directories, and keys whose values are files that must exist. */
 const folderKey = /dir(ectory)?|folder|(^|_|-)root$|path$/i;
 const fileKey = /(cert|key|ca|pem|secret)(_?-?(file|path))?$/i;
 
-/** Paths that a configuration file names; of whatever format, a key and a value in one line. */
+/**
+ * Checks the paths in a config file. Works for any format that has a key and its value on one line.
+ */
 function examinePathsIn(config: string, all: Findings): void {
   const text = firstTextOf(config);
   const tlsIsOff = /\b(enable_)?(ssl|tls)(_enabled)?["']?\s*[:=]\s*(false|no|off)\b/i.test(text);
@@ -154,7 +162,10 @@ function examinePathsIn(config: string, all: Findings): void {
   }
 }
 
-/** The port that the service is to listen on: of the command line, or of its configuration. */
+/**
+ * Returns the port that the service is configured to listen on, from its command line or config
+ * files.
+ */
 function intendedPort(words: readonly string[], configs: readonly string[]): number | undefined {
   const flagged = words.map((word, index) => {
     const joined = /^--?(?:[\w-]+-)?port=(\d+)$/.exec(word)?.[1];

@@ -11,7 +11,7 @@ import { Findings, type Found } from "./finding.js";
 import { isReadableFile } from "./paths.js";
 import { findProgram, howToInstall } from "./programs.js";
 
-/** What keeps the address that moves between balancers from being served. */
+/** Checks the prerequisites, status and ownership of the virtual IP. */
 export function examineVirtualIp(
   { virtualIp: config }: LbConfig,
   path: string,
@@ -79,10 +79,12 @@ function examineClaims(
   }
 }
 
-/** How long keepalived may take for its check. */
+/** Timeout for `keepalived -t`. */
 const checkTimeout = 10_000;
 
-/** What keeps a keepalived from moving the shared address when the proxy beside it dies. */
+/**
+ * Checks a keepalived config for problems that would prevent failover when the local proxy dies.
+ */
 export async function examineKeepalived(file: string, path: string): Promise<Found> {
   const findings = new Findings("keepalived", file);
   if (!isReadableFile(file, findings, "handlers/lb/keepalived.conf")) return findings.all;
@@ -107,7 +109,7 @@ async function checkWords(file: string, path: string, findings: Findings): Promi
   const { failure, output } = await runProgram(argv, { timeout: checkTimeout });
   if (failure === undefined) return;
   const [line, ...more] = output.split("\n").filter((one) => one.trim() !== "");
-  // It runs the scripts all the same.
+  // keepalived still runs the scripts, so this is only a warning.
   if (line !== undefined && more.length === 0 && line.startsWith("SECURITY VIOLATION")) {
     findings.warn("its scripts are run without a look at who may change them", {
       remedy: `add to global_defs of ${file}: script_user root, and in the next line enable_script_security`,
@@ -118,13 +120,13 @@ async function checkWords(file: string, path: string, findings: Findings): Promi
 }
 
 interface KeepalivedBlock {
-  /** `vrrp_script check_haproxy` */
+  /** The block's header, such as `vrrp_script check_haproxy`. */
   readonly title: string;
   body: string;
   readonly line: number;
 }
 
-/** The outermost blocks. */
+/** Returns the top-level blocks of a keepalived config. */
 function blocksOf(text: string): readonly KeepalivedBlock[] {
   const blocks: KeepalivedBlock[] = [];
   let depth = 0;
