@@ -1,11 +1,11 @@
 import { OperatorError } from "../base/errors.js";
 
-/** Files that are kept aside for one path. */
+/** Maximum number of quarantined copies of one file. */
 const maxKept = 16;
 
 /**
- * A name for a file that cannot be read whole and is not to be lost: `PATH.unreadable-1` and so on. Throws
- * {@link OperatorError} if too many are there.
+ * Returns the first unused path of the form `PATH.unreadable-N`, under which a corrupt file can be
+ * preserved. Throws {@link OperatorError} if there are too many such files already.
  */
 export function asideName(path: string, isFree: (name: string) => boolean): string {
   for (let number = 1; number <= maxKept; number += 1) {

@@ -2,8 +2,9 @@ import { isUtf8 } from "node:buffer";
 import { OperatorError } from "../base/errors.js";
 
 /**
- * How the bytes of a file are text. `bom` stands for a byte-order mark, which is no part of the text;
- * without one it is UTF-8, or else `bytes`: each is a character, so that none is lost.
+ * The encoding of a text file. A `bom` suffix means that the file starts with a byte-order mark,
+ * which is not part of the text. `bytes` is the lossless fallback for invalid UTF-8 and maps each
+ * byte to one character (Latin-1).
  */
 export type Encoding = "utf8" | "utf8 bom" | "utf16le bom" | "utf16be bom" | "bytes";
 
@@ -16,7 +17,10 @@ const utf8Mark = Buffer.of(0xef, 0xbb, 0xbf);
 const utf16leMark = Buffer.of(0xff, 0xfe);
 const utf16beMark = Buffer.of(0xfe, 0xff);
 
-/** The text of any file, for {@link encodeFileText} to turn back: every byte that is not changed stays as it was. */
+/**
+ * Decodes a file in any encoding without loss, so that {@link encodeFileText} reproduces every
+ * unedited byte.
+ */
 export function decodeAnyText(bytes: Buffer): FileText {
   if (startsWith(bytes, utf8Mark) && isUtf8(bytes)) {
     return { text: bytes.toString("utf8", utf8Mark.length), encoding: "utf8 bom" };
@@ -32,7 +36,10 @@ export function decodeAnyText(bytes: Buffer): FileText {
   return { text: bytes.toString("latin1"), encoding: "bytes" };
 }
 
-/** The opposite of {@link decodeAnyText}. A text with characters that no single byte stands for becomes UTF-8. */
+/**
+ * Inverse of {@link decodeLossless}. `bytes` text that contains characters outside Latin-1 is
+ * encoded as UTF-8.
+ */
 export function encodeFileText({ text, encoding }: FileText): Buffer {
   switch (encoding) {
     case "utf8":
@@ -49,8 +56,9 @@ export function encodeFileText({ text, encoding }: FileText): Buffer {
 }
 
 /**
- * The text of a file that is meant for us: UTF-8, or UTF-16 with a byte-order mark. Throws
- * {@link OperatorError} for what could be read in several ways, with nothing of what the file says.
+ * Decodes one of gossipd's input files, which must be UTF-8, or UTF-16 with a byte-order mark.
+ * Throws {@link OperatorError} if the encoding is ambiguous. The message never includes file
+ * content.
  */
 export function decodeFileText(bytes: Buffer): string {
   const { text, encoding } = decodeAnyText(bytes);
@@ -62,11 +70,11 @@ export function decodeFileText(bytes: Buffer): string {
 }
 
 /**
- * A file of our own, which may have passed through an editor, as it was written: UTF-8 without a mark. Bytes
- * that are not UTF-8, as where a write was cut off, stay as they are.
+ * Converts a file that gossipd wrote back to plain UTF-8, in case an editor has saved it with a
+ * byte-order mark. Invalid UTF-8, for example from a truncated write, is returned unchanged.
  */
 export function withoutMark(bytes: Buffer): Buffer {
-  // No mark begins with less, and a snapshot may be long.
+  // Fast path for large snapshots: every BOM starts with a byte of at least 0xef.
   if ((bytes[0] ?? 0) < 0xef) return bytes;
   const { text, encoding } = decodeAnyText(bytes);
   return encoding.endsWith("bom") ? Buffer.from(text) : bytes;
@@ -80,7 +88,7 @@ function swapped(bytes: Buffer): Buffer {
   return Buffer.from(bytes).swap16();
 }
 
-/** ASCII in UTF-16 has a NUL beside each character, and no text has any. */
+/** Explains why a file contains NUL bytes. In UTF-16, every ASCII character is paired with one. */
 function nulFault([first, second]: Buffer): string {
   const isUtf16 = (first === 0) !== (second === 0);
   return isUtf16
@@ -88,7 +96,10 @@ function nulFault([first, second]: Buffer): string {
     : "it holds NUL characters, as no text does";
 }
 
-/** Where the text that UTF-8 makes of the bytes, which puts U+FFFD for what is wrong, differs from them. */
+/**
+ * Returns the number of the first line with invalid UTF-8. Decoding replaces invalid bytes with
+ * U+FFFD, so the first byte that changes in a round trip locates the error.
+ */
 function firstForeignLine(bytes: Buffer): number {
   const repaired = Buffer.from(bytes.toString("utf8"));
   const at = bytes.findIndex((byte, index) => byte !== repaired[index]);

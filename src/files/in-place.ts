@@ -3,20 +3,26 @@ import type { Bytes } from "../base/units.js";
 import { withFile } from "./read-text.js";
 
 /**
- * What the system says where no new file can take the place of an old one: the folder is read-only or not
- * ours, or the file is mounted by itself, as containers have it.
+ * Error codes that mean a file cannot be replaced by a rename: the directory is read-only or not
+ * writable by this user, or the file is a bind mount, as is common in containers.
  */
 const onlyInPlace: ReadonlySet<string> = new Set(["EACCES", "EBUSY", "EPERM", "EROFS", "EXDEV"]);
 
-/** Whether an error with this code leaves no other way than to rewrite the file that is there. */
+/**
+ * Whether the error code rules out an atomic replace, so that the file must be overwritten in
+ * place.
+ */
 export function isOnlyInPlace(code: string | undefined): boolean {
   return code !== undefined && onlyInPlace.has(code);
 }
 
 /**
- * What to write, and to sync, one after the other, until a file of `oldLength` bytes can be cut to the length
- * of `bytes` and is the new one. Room is made first, by newlines, which mean nothing at the end of a text: a
- * full disk refuses that, and costs nothing. After each write the file is the whole old text or the whole new one.
+ * Returns the writes that replace a file of `oldLength` bytes with `bytes`. The caller performs and
+ * fsyncs them in order, then truncates the file.
+ *
+ * The first write reserves space by appending newlines, which are harmless at the end of a text
+ * file, so a full disk fails before any content is lost. After each write the file holds either the
+ * complete old text or the complete new text.
  */
 export function writesInPlace(
   bytes: Bytes,
@@ -28,7 +34,10 @@ export function writesInPlace(
   ];
 }
 
-/** Replaces the content of a file, or makes one, see {@link writesInPlace}. Throws the error of the system. */
+/**
+ * Overwrites or creates a file in place; see {@link planInPlaceWrites}. Throws the underlying
+ * system error.
+ */
 export function rewriteFile(path: string, bytes: Bytes): void {
   withFile(openSync(path, constants.O_RDWR | constants.O_CREAT), (file) => {
     const before = readFileSync(file);

@@ -1,6 +1,9 @@
 import { readTextIfThere } from "./read-text.js";
 
-/** The names that Go's programs know where there is no file of them, as in small images. */
+/**
+ * Go's built-in service names, which also work without /etc/services, as in minimal container
+ * images.
+ */
 const wellKnown: Readonly<Record<string, number>> = {
   ftp: 21,
   ssh: 22,
@@ -19,8 +22,9 @@ const wellKnown: Readonly<Record<string, number>> = {
 };
 
 /**
- * The TCP port that is written after the colon of an address: a number, which may be too large, a name of
- * /etc/services in any case, or nothing, for port 0. Undefined if the name is unknown.
+ * Parses the port part of a TCP address: a number (not range-checked), a case-insensitive service
+ * name from /etc/services, or an empty string for port 0. Returns undefined for an unknown service
+ * name.
  */
 export function portNumber(text: string): number | undefined {
   if (/^\+?\d*$/.test(text)) return Number(text.replace("+", ""));

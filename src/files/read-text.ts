@@ -4,22 +4,26 @@ import { OperatorError } from "../base/errors.js";
 import { systemCode, systemFault } from "../base/system-texts.js";
 import { decodeAnyText, decodeFileText } from "./file-text.js";
 
-/** Files that people write are a hundred times shorter, and what is longer would hold up the agent. */
+/**
+ * Default size limit. Hand-written files are about a hundred times smaller, and reading more would
+ * block the agent.
+ */
 const usualLimit = 1_048_576;
 
 const chunkBytes = 65_536;
 
 /**
- * The text of a file, also of a pipe, that is meant for us; see {@link decodeFileText}.
+ * Reads one of gossipd's input files, which may be a pipe. See {@link decodeFileText} for the
+ * accepted encodings.
  *
- * Throws {@link OperatorError} that says why it cannot be had, but not the path; its `cause` is the error
- * of the system, if there is one.
+ * Throws {@link OperatorError} with the reason but without the path. Its `cause` is the system
+ * error, if any.
  */
 export function readTextFile(path: string, maxBytes = usualLimit): string {
   return decodeFileText(readLimited(path, maxBytes));
 }
 
-/** As {@link readTextFile}, but undefined if there is no such file. */
+/** Like {@link readTextFile}, but returns undefined if the file does not exist. */
 export function readTextIfThere(path: string, maxBytes = usualLimit): string | undefined {
   try {
     return readTextFile(path, maxBytes);
@@ -29,12 +33,12 @@ export function readTextIfThere(path: string, maxBytes = usualLimit): string | u
   }
 }
 
-/** The text of another program's file, in whatever encoding it was saved. Throws the system's error. */
+/** Reads another program's text file in any encoding. Throws the underlying system error. */
 export async function readAnyText(path: string): Promise<string> {
   return decodeAnyText(await readFile(path)).text;
 }
 
-/** Closes an open file after `use`, however that ends. */
+/** Calls `use` with the file descriptor and closes it afterwards, even if `use` throws. */
 export function withFile<T>(file: number, use: (file: number) => T): T {
   try {
     return use(file);
@@ -54,7 +58,7 @@ function readLimited(path: string, maxBytes: number): Buffer {
 
 function readToEnd(file: number, maxBytes: number): Buffer {
   if (fstatSync(file).size > maxBytes) throw tooLong(maxBytes);
-  // A pipe or a device does not say how long it is.
+  // Pipes and devices report no size, so the limit is also enforced while reading.
   const chunks: Buffer[] = [];
   let total = 0;
   for (;;) {

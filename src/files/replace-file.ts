@@ -19,12 +19,15 @@ import { unlessRefused } from "../system/paths.js";
 import { isOnlyInPlace, rewriteFile } from "./in-place.js";
 import { withFile } from "./read-text.js";
 
-/** Whose a replaced file is: the owner's alone, or whose it was before if there was one. */
+/**
+ * The mode of a replaced file: always 0600 (`owner`), or that of the existing file if there is one
+ * (`as before`).
+ */
 export type Permissions = "owner" | "as before";
 
 /**
- * Replaces a file, or the one behind a link: a crash or a full disk leaves the old text or the new one. It
- * keeps its owner. Throws the error of the system.
+ * Atomically replaces a file, following symlinks and preserving its owner. After a crash or a full
+ * disk, the file has either the old or the new content. Throws system errors unchanged.
  */
 export function replaceFile(path: string, text: string, permissions: Permissions): void {
   const target = realPath(path);
@@ -41,11 +44,14 @@ export function replaceFile(path: string, text: string, permissions: Permissions
     rewriteFile(target, Buffer.from(text));
     return;
   }
-  // So that the new name outlasts a crash; where folders cannot be opened or synced, it may not.
+  // Sync the directory to make the rename durable. This is best effort, because not all file
+  // systems support it.
   unlessRefused(() => withFile(openSync(dirname(target), "r"), fsyncSync));
 }
 
-/** The file behind a link, so that the link stays, even if that file is gone. */
+/**
+ * Resolves symlinks, including a dangling one, so that the target is replaced instead of the link.
+ */
 function realPath(path: string): string {
   try {
     return realpathSync(path);
