@@ -22,9 +22,9 @@ import { type HandlerHost, ScriptRunner } from "./script-runner.js";
 import { StateHandlers } from "./state-handlers.js";
 
 export interface EventHubOptions extends Omit<HandlerHost, "journal" | "schedule"> {
-  /** Records an event before handlers and clients hear of it. */
+  /** Records an event in the event history before it is dispatched to handlers and clients. */
   readonly note?: (deed: EventTold) => void;
-  /** Where runs are on record; by default in memory alone. */
+  /** The journal of handler runs. Defaults to an in-memory journal. */
   readonly journal?: HandlerJournal;
   readonly schedule?: Schedule;
 }
@@ -32,15 +32,16 @@ export interface EventHubOptions extends Omit<HandlerHost, "journal" | "schedule
 type EventSink = (event: SerfEvent) => void;
 
 /**
- * How many scripts run at once at most. Each lane runs one, and few agents have more than three, so
- * that this is not felt; it keeps an agent with a hundred handlers from starting a hundred processes
- * on one event.
+ * Maximum number of scripts that run concurrently. Each worker runs one script at a time and few
+ * agents have more than three workers. The limit keeps an agent with a hundred handlers from
+ * spawning a hundred processes for one event.
  */
 const parallelRuns = 16;
 
 /**
- * Takes what happened in the cluster to the log, to the event streams and to the handlers. An event goes on
- * to each {@link HandlerLane}, waits in its queue, and ends at the {@link ScriptRunner}, which writes the journal.
+ * Dispatches cluster events to the log, event streams and handlers. Each {@link HandlerWorker}
+ * queues the events it receives and passes them to the {@link ScriptRunner}, which records the runs
+ * in the journal.
  */
 export class EventHub {
   readonly journal: HandlerJournal;
@@ -49,9 +50,9 @@ export class EventHub {
   readonly #sinks = new Set<EventSink>();
   #specs: readonly AnyHandlerSpec[] = [];
   #lanes: HandlerLane[] = [];
-  /** Lanes of earlier configurations that have something left to do. */
+  /** Workers from before a reload that still have work to finish. */
   #retired: HandlerLane[] = [];
-  /** Of the lanes that are gone. */
+  /** Accumulated counters of workers that have been removed. */
   #counted: QueueCounts = { dropped: 0, expired: 0, merged: 0 };
   #isRecovered = false;
   #isStopped = false;
@@ -64,12 +65,15 @@ export class EventHub {
     this.stateHandlers = new StateHandlers(this.#context);
   }
 
-  /** What {@link stop} and removed handlers left undone is not counted. */
+  /**
+   * The queue counters of all workers. Events discarded by {@link stop} or by removing a handler
+   * are not counted.
+   */
   get counters(): QueueCounts {
     return [...this.#retired, ...this.#lanes].reduce(addCounts, this.#counted);
   }
 
-  /** Returns at once, however many handlers are busy. */
+  /** Dispatches an event without waiting for handlers. */
   handle(event: SerfEvent): void {
     this.#context.log.info({}, `Received event: ${describeEvent(event)}`);
     if (event.kind !== "user" && event.kind !== "query") this.#context.note?.(toldOf(event));
@@ -77,7 +81,10 @@ export class EventHub {
     if (!this.#isStopped) for (const lane of this.#lanes) lane.offer(event);
   }
 
-  /** What is known of the members has changed; events may tell of it later. Returns at once. */
+  /**
+   * Called when the member list changes, possibly before the corresponding events are emitted. Does
+   * not wait for handlers.
+   */
   noteChange(): void {
     this.stateHandlers.noteChange();
     const members = this.#isRecovered ? undefined : this.#context.members();
@@ -87,8 +94,8 @@ export class EventHub {
   }
 
   /**
-   * Tells `sink` of every event that passes the filters of `filterText`,
-   * before any handler runs for it. Returns what ends this. Throws OperatorError("Invalid event filter").
+   * Calls `sink` for every event that matches `filterText`, before any handler runs for it. Returns
+   * an unsubscribe function. Throws `OperatorError` if the filter is invalid.
    */
   subscribe(filterText: string, sink: EventSink): () => void {
     const filters = parseStreamFilters(filterText);
@@ -100,8 +107,9 @@ export class EventHub {
   }
 
   /**
-   * Replaces the handlers from the next event on. Scripts that run are not touched, and what waits
-   * for a script that stays is still told to it first; what waits for one that goes is dropped.
+   * Replaces the handlers, starting with the next event. Running scripts are not interrupted.
+   * Queued events are still delivered to scripts that remain configured and are dropped for removed
+   * ones.
    */
   setHandlers(specs: readonly AnyHandlerSpec[]): void {
     this.#specs = specs;
@@ -116,17 +124,20 @@ export class EventHub {
     this.stateHandlers.replace(specs.filter(isStateSpec));
   }
 
-  /** For the statistics; see {@link scriptsByFilter}. */
+  /** Returns the scripts by filter for the agent's stats. See {@link scriptsByFilter}. */
   handlers(): ReadonlyMap<string, string> {
     return scriptsByFilter(this.#specs);
   }
 
-  /** The scripts that are configured, each once, in their order. */
+  /** Returns the distinct configured scripts in configuration order. */
   scripts(): readonly ConfiguredScript[] {
     return configuredScripts(this.#specs);
   }
 
-  /** How a script fares between its runs. What waits for another one of its lane counts as well. */
+  /**
+   * Returns a script's queue depth and backoff state. The depth includes events queued for other
+   * scripts on the same worker.
+   */
   conditionOf({ kind, script }: ConfiguredScript): { waiting: number; rest: Resting | undefined } {
     if (kind === "state") {
       const rest = this.stateHandlers.restingOf(script);
@@ -141,8 +152,9 @@ export class EventHub {
   }
 
   /**
-   * Has an event handler run again. Resolves with the id of the new run when it has ended; with undefined if there
-   * is none. Rejects with OperatorError if no handler of that script hears such events, or if there is no room.
+   * Reruns an event handler. Resolves with the ID of the new run when it finishes, or with
+   * undefined if the script did not run. Rejects with `OperatorError` if no handler for the script
+   * matches the event or the rerun queue is full.
    */
   repeat(script: string, again: Repetition): Promise<number | undefined> {
     return new Promise((done) => {
@@ -156,7 +168,7 @@ export class EventHub {
     });
   }
 
-  /** Drops what waits, and ends what runs; see {@link ScriptRunner.stop}. */
+  /** Drops queued events and stops running scripts. See {@link ScriptRunner.stop}. */
   async stop(): Promise<void> {
     this.#isStopped = true;
     this.stateHandlers.stop();
@@ -167,15 +179,17 @@ export class EventHub {
   }
 
   /**
-   * Runs again what an earlier agent left undone, if its handler asks for retries and it still holds. Without
-   * this the handler would never hear of members that were lost while its script ran or rested.
+   * Replays a run that the previous agent process left unfinished, if its handler has `retry:` and
+   * the event still applies. Otherwise the handler would miss members that left or failed while its
+   * script was running or in backoff.
    */
   async #recover(record: RunRecord, members: readonly Member[]): Promise<void> {
     const { log } = this.#context;
     const { event: kind, id, script: name } = record;
     const specs = this.#specs.filter(isEventSpec);
     const spec = specs.find(({ retry, script }) => retry && this.journal.nameOf(script) === name);
-    // A new agent tells of all living members as joins anyway, and each state handler the whole list.
+    // After a restart, event handlers get a join for every alive member and state handlers get the
+    // full list anyway.
     if (spec === undefined || kind === "state" || kind === "member-join") return;
     const event = onceMore(record, members);
     if ("refusal" in event) {

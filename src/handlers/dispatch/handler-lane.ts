@@ -9,52 +9,63 @@ import { type HandlerSpec, hearsAll, passes } from "./handler-spec.js";
 import { type LaneContext, type Resting, restAfter } from "./lane-context.js";
 import type { EndedRun } from "./script-runner.js";
 
-/** What an event handler is to be told again. */
+/** An event that is delivered to a handler again. */
 export interface Repetition {
   readonly event: SerfEvent;
   readonly cause: "rerun" | "recovery";
-  /** The run in the journal that is repeated. */
+  /** The journal ID of the original run. */
   readonly of: number;
 }
 
 interface Errand extends Repetition {
   readonly handler: HandlerSpec;
-  /** Hears of the new run; undefined if there was none. */
+  /** Called with the ID of the new run, or with undefined if the script did not run. */
   readonly done: (run: number | undefined) => void;
 }
 
-/** How often a handler that asks for it is told of an event, if it fails each time: for about four minutes. */
+/**
+ * Maximum number of attempts per event for a `retry:` handler. With backoff, they span about four
+ * minutes.
+ */
 const maxTries = 10;
 
-/** Errands that wait; more are refused. */
+/** Maximum number of queued rerun requests. Further requests are rejected. */
 const maxErrands = 64;
 
-/** How often at most a lane that is behind says so. */
+/** Minimum interval between warnings about dropped events. */
 const lossPeriod: Millis = seconds(10);
 
 /**
- * Handlers that run strictly one after the other: their events in order, and for each event the
- * handlers in the order in which they were configured. While one of them rests that failed and is to run
- * again, the others wait as well, and what happens meanwhile is merged: the order would be lost otherwise.
+ * Runs a group of handlers sequentially: events in order, and for each event the handlers in
+ * configuration order.
+ *
+ * To preserve that order, a handler in retry backoff blocks the whole group. Member events that
+ * arrive in the meantime are coalesced.
  */
 export class HandlerLane {
   readonly #context: LaneContext;
   readonly #queue = new HandlerQueue();
   readonly counts: QueueCounts = this.#queue;
-  /** Also those that {@link retire} took away, of which one may still run. */
+  /**
+   * All scripts that the worker started with, including those removed by {@link retire}, which may
+   * still be running.
+   */
   readonly #scripts: ReadonlySet<string>;
   #handlers: readonly HandlerSpec[];
-  /** At most {@link maxErrands}. */
+  /** Queued rerun requests, at most {@link maxQueuedReruns}. */
   readonly #errands: Errand[] = [];
-  /** Of a script that failed; `end` cuts it short. */
+  /** The current retry backoff, if any. Calling `end` finishes it early. */
   #rest: (Resting & { readonly end: () => void }) | undefined;
-  /** Errands that ask for the very run that a resting script is about to repeat. */
+  /** Rerun requests for the run that is currently in backoff. The upcoming retry satisfies them. */
   readonly #hurried: Errand[] = [];
   #stopped = false;
   #working: Promise<void> | undefined;
   #lossTold = { at: Number.NEGATIVE_INFINITY, dropped: 0, expired: 0 };
 
-  /** `earlier`: the lanes from before a reload; those that run one of the same scripts end their work first. */
+  /**
+   * `previous` holds the workers from before a reload. This worker waits for those that share a
+   * script with it.
+   */
   constructor(handlers: readonly HandlerSpec[], context: LaneContext, earlier: HandlerLane[] = []) {
     this.#handlers = handlers;
     this.#scripts = new Set(handlers.map(({ script }) => script));
@@ -68,7 +79,7 @@ export class HandlerLane {
     return this.#working !== undefined;
   }
 
-  /** Members, messages and errands that wait. */
+  /** The number of queued member changes, user events, queries and rerun requests. */
   get waiting(): number {
     return this.#queue.length + this.#errands.length;
   }
@@ -88,7 +99,10 @@ export class HandlerLane {
     this.#begin();
   }
 
-  /** Runs an errand before the events that wait, and ends a rest for it. False if there is no room for it. */
+  /**
+   * Queues a rerun ahead of pending events and ends any backoff. Returns false if the rerun queue
+   * is full or the worker has stopped.
+   */
   send(errand: Errand): boolean {
     if (this.#errands.length >= maxErrands || this.#stopped) return false;
     if (this.#rest?.run === errand.of) this.#hurried.push(errand);
@@ -98,7 +112,10 @@ export class HandlerLane {
     return true;
   }
 
-  /** Gives up all but the handlers with these scripts; without any, what waits is dropped. */
+  /**
+   * Removes all handlers whose script is not in `scripts`. If none remain, queued events are
+   * dropped.
+   */
   retire(scripts: ReadonlySet<string>): void {
     this.#handlers = this.#handlers.filter(({ script }) => scripts.has(script));
     for (const errand of this.#errands.splice(0)) {
@@ -111,7 +128,10 @@ export class HandlerLane {
     if (waiting > 0) this.#context.log.info({ waiting }, "dropped events of removed handlers");
   }
 
-  /** Drops what waits and begins nothing more; what runs goes on. */
+  /**
+   * Drops all queued work and returns the number of dropped events. A running script is not
+   * interrupted.
+   */
   stop(): number {
     this.#stopped = true;
     for (const errand of this.#errands.splice(0)) errand.done(undefined);
@@ -149,7 +169,7 @@ export class HandlerLane {
     }
   }
 
-  /** Runs the script, and again until it succeeds, if that is asked for. */
+  /** Runs the handler's script, and retries with backoff on failure if the handler has `retry:`. */
   async #tell(handler: HandlerSpec, first: SerfEvent, cause: RunOrigin["cause"]): Promise<void> {
     const { retry = false, script } = handler;
     let event: SerfEvent | undefined = first;
@@ -168,7 +188,10 @@ export class HandlerLane {
     for (const errand of this.#hurried.splice(0)) errand.done(undefined);
   }
 
-  /** False if the time for an answer would be over afterwards. */
+  /**
+   * Waits out the retry backoff. Returns false without waiting if the event is a query whose
+   * deadline would pass first.
+   */
   async #pause(run: number, script: string, event: SerfEvent, tries: number): Promise<boolean> {
     const { log, now, schedule } = this.#context;
     const rest = restAfter(tries);
@@ -184,12 +207,15 @@ export class HandlerLane {
     return true;
   }
 
-  /** False once a reload has taken it away, or the agent ends. */
+  /** Returns false once a reload has removed the handler or the worker has stopped. */
   #has(handler: HandlerSpec): boolean {
     return !this.#stopped && this.#handlers.includes(handler);
   }
 
-  /** Undefined if the time for an answer to a query is over when a slot is free. */
+  /**
+   * Runs the script when a slot is free. Resolves with undefined if the event is a query that has
+   * expired by then.
+   */
   #run(script: string, event: SerfEvent, origin: RunOrigin): Promise<EndedRun | undefined> {
     const { now, runner, slots } = this.#context;
     return slots.hold(async () => {
@@ -199,7 +225,10 @@ export class HandlerLane {
     });
   }
 
-  /** A warning at the first loss, then one per period and one when the lane has caught up. */
+  /**
+   * Warns about dropped events: on the first drop, then at most once per interval, and when the
+   * worker has caught up.
+   */
   #reportLoss(caughtUp: boolean): void {
     const { dropped, expired } = this.#queue;
     const told = this.#lossTold;
@@ -216,15 +245,15 @@ export class HandlerLane {
 }
 
 /**
- * Which handlers share a lane.
+ * Groups the handlers that must share a worker.
  *
- * Serf runs all scripts one after the other. Here a slow one holds up no other, except where order
- * between two scripts is part of what they do:
+ * Serf runs all scripts sequentially. gossipd runs them concurrently, so that a slow script does
+ * not block others, except where order matters:
  *
- * - the same script never runs twice at a time, whatever filters it stands behind;
- * - scripts that each hear only a part of a member's life (`member-join=add.sh` beside
- *   `member-leave,member-failed=remove.sh`) undo each other's work, so they keep Serf's order among
- *   themselves. A script that hears of joins, leaves and failures needs no other.
+ * - A script never runs concurrently with itself, regardless of its filters.
+ * - Scripts that each handle only some member events (`member-join=add.sh` and
+ *   `member-leave,member-failed=remove.sh`) undo each other's work, so they share a worker and keep
+ *   Serf's order. A script that handles joins, leaves and failures is independent.
  */
 export function arrangeLanes(specs: readonly HandlerSpec[]): HandlerSpec[][] {
   const lanes = groupBy(specs, ({ script }) => {

@@ -5,21 +5,23 @@ import type { MemberEvent, QueryEvent, SerfEvent, UserEvent } from "../../serf/e
 import { isLoss } from "../journal/run-record.js";
 
 export const queueLimits = {
-  /** User events and queries that wait; Serf's own queues come to about 3,100. */
+  /**
+   * Maximum number of queued user events and queries. Serf's own queues hold about 3,100 in total.
+   */
   messages: 4_096,
-  /** Payload bytes of these together. */
+  /** Maximum total payload size of the queued user events and queries. */
   payloadBytes: 8 * 1024 * 1024,
-  /** Members of which something is to be told. */
+  /** Maximum number of members with pending changes. */
   members: 65_536,
 };
 
 export type QueueCounts = Readonly<Pick<HandlerQueue, "dropped" | "expired" | "merged">>;
 
-/** One thing to tell of one member. */
+/** A pending event for a single member. */
 interface QueuedChange {
   readonly kind: MemberEvent["kind"];
   readonly member: Member;
-  /** For updates: the member as the handler knows it. */
+  /** For updates, the member's state as last delivered to the handler. */
   readonly before?: Member | undefined;
 }
 
@@ -31,49 +33,62 @@ interface Waiting<T> {
 }
 
 /**
- * What waits for a handler that is busy.
+ * Queues events for a busy handler worker.
  *
- * Member events do not pile up, they are merged: of each member only what takes a handler from what
- * it was told to how the member is now is kept ({@link mergeChange}), with the newest data, and at
- * the place of the first. Changes of one kind are then told together. User events and queries keep
- * their order; beyond the limits the oldest is dropped and counted.
+ * Member events are coalesced. For each member, the queue keeps only the changes needed to bring a
+ * handler from the last delivered state to the current one ({@link mergeChange}), with the newest
+ * data and at the position of the first change. Changes of the same kind are delivered as one
+ * batch. User events and queries are FIFO. When a limit is exceeded, the oldest is dropped and
+ * counted.
  *
- * A change of members waits for one message at most: behind a flood of user events a balancer would
- * go on with members that are long gone. Nor does flapping hold up messages: one follows each change.
+ * A member change waits behind at most one user event or query, so that a flood of user events
+ * cannot leave a balancer with stale members. Conversely, one message is delivered after each batch
+ * of changes, so flapping members cannot starve messages.
  */
 export class HandlerQueue {
-  /** Member changes that a newer one replaced or made pointless. Nothing is lost by these. */
+  /**
+   * Number of member changes that were coalesced into a newer one. No information is lost by this.
+   */
   merged = 0;
-  /** User events, queries and members that found no room. */
+  /** Number of user events, queries and member changes dropped because the queue was full. */
   dropped = 0;
-  /** Queries whose time was over before their turn came. */
+  /** Number of queries whose deadline passed while they were queued. */
   expired = 0;
   readonly #limits: typeof queueLimits;
-  /** By member name, in the order of their places. At most {@link queueLimits.members}. */
+  /**
+   * Pending changes by member name, in sequence order. Holds at most {@link queueLimits.members}
+   * entries.
+   */
   readonly #changes = new Map<string, Waiting<readonly QueuedChange[]>>();
-  /** At most {@link queueLimits.messages}. */
+  /** Pending user events and queries, at most {@link queueLimits.messages}. */
   readonly #messages: Waiting<Message>[] = [];
   #payloadBytes = 0;
   #nextPlace = 0;
-  /** True if members have already waited for a message. */
+  /** Whether the pending member changes have already yielded to one message. */
   #yielded = false;
 
   constructor(limits = queueLimits) {
     this.#limits = limits;
   }
 
-  /** Members and messages that wait. */
+  /** The number of members with pending changes plus the number of queued messages. */
   get length(): number {
     return this.#changes.size + this.#messages.length;
   }
 
-  /** `wanted`: a script behind this queue is to be run for the event. */
+  /**
+   * Adds an event. `wanted` is whether any handler of this queue has a filter that matches the
+   * event.
+   */
   push(event: SerfEvent, wanted: boolean): void {
     if (event.kind !== "user" && event.kind !== "query") this.#pushChanges(event, wanted);
     else if (wanted) this.#pushMessage(event);
   }
 
-  /** Removes and returns what comes next; undefined if nothing waits. */
+  /**
+   * Removes and returns the next event, or undefined if the queue is empty. Expired queries are
+   * skipped.
+   */
   take(now: Instant): SerfEvent | undefined {
     for (;;) {
       const [message] = this.#messages;
@@ -93,8 +108,9 @@ export class HandlerQueue {
   }
 
   /**
-   * `event`, which a script is to be told again, without the members for which something waits that makes it
-   * pointless; undefined if no member is left. Call it once for each repetition.
+   * Prepares a failed event for a retry by removing the members that a queued change supersedes.
+   * Returns undefined if no member remains. Call this once per retry, because it updates the queued
+   * changes.
    */
   remainder(event: SerfEvent): SerfEvent | undefined {
     if (event.kind === "user" || event.kind === "query") return event;
@@ -105,8 +121,8 @@ export class HandlerQueue {
   }
 
   /**
-   * True if something waits that makes `failed` pointless. That is then told of the member as the handler knows
-   * it, which is as it was before `failed`.
+   * Returns true if a queued change supersedes `failed`. That change is then rebased onto the
+   * member's state before `failed`, which is the last state that the handler processed.
    */
   #makesPointless(failed: QueuedChange): boolean {
     const waiting = this.#changes.get(failed.member.name);
@@ -117,7 +133,7 @@ export class HandlerQueue {
     return true;
   }
 
-  /** Drops all that waits and returns how much that was. */
+  /** Empties the queue and returns the number of removed entries. */
   clear(): number {
     const cleared = this.length;
     this.#changes.clear();
@@ -156,7 +172,10 @@ export class HandlerQueue {
     }
   }
 
-  /** One event of the kind that is due for the first member, for all members for which it is. */
+  /**
+   * Dequeues the next change of the first member, batched with all other members whose next change
+   * has the same kind.
+   */
   #takeChanges(first: readonly QueuedChange[]): MemberEvent {
     const kind = (first[0] as QueuedChange).kind;
     const members: Member[] = [];
@@ -178,14 +197,20 @@ function queuedChange({ before, kind }: MemberEvent, member: Member): QueuedChan
   return { kind, member, before: before?.get(member.name) };
 }
 
-/** True if a handler that will be told `later` of a member need not be told `earlier`; see {@link mergeChange}. */
+/**
+ * Whether delivering `later` makes it unnecessary to deliver `earlier` for the same member. See
+ * {@link mergeChange}.
+ */
 function supersedes(later: QueuedChange, earlier: QueuedChange): boolean {
   if (earlier.kind === "member-update") return true;
   if (earlier.kind === "member-join") return later.kind !== "member-update";
   return later.kind === earlier.kind;
 }
 
-/** `later` as it is told to a handler that was never told `earlier`. */
+/**
+ * Adjusts `later` for a handler that never received `earlier`, so that it refers to the member
+ * state that the handler knows.
+ */
 function toldAfter(earlier: QueuedChange, later: QueuedChange): QueuedChange {
   const known = isLoss(earlier.kind) ? earlier.member : earlier.before;
   if (known === undefined || later.kind === "member-join") return later;
@@ -193,21 +218,23 @@ function toldAfter(earlier: QueuedChange, later: QueuedChange): QueuedChange {
 }
 
 /**
- * What is left to tell of a member for which `waiting` was still to be told when `next` happened.
+ * Coalesces `next` into a member's `pending` changes.
  *
- * A handler that is told the result in order ends with the same list as one that is told everything. It is
- * never told of two joins without a leave, failure or reap between. Each kind stays at most once:
+ * A handler that processes the result ends up with the same member list as one that processes every
+ * event, and never sees two joins without a leave, failure or reap in between. Each kind is kept at
+ * most once:
  *
- * - A leave, failure or reap makes a waiting join or update pointless, and replaces an older one of its own
- *   kind. It has the address and tags that the handler knows, not those of a change that was never told.
- *   The other two stay, because a handler may listen to one of them alone. A handler that never knew the
- *   member is thus told that it left or failed: that is what Serf's own coalescing does, and harmless.
- * - A join replaces a waiting join or update. A waiting leave, failure or reap stays before it, so
- *   that a member that came back, perhaps elsewhere, is first taken out where it was.
- * - An update goes into a waiting join; else it replaces a waiting update.
+ * - A leave, failure or reap supersedes a pending join or update and replaces an older event of its
+ *   own kind. It carries the address and tags that the handler last saw. The other two kinds are
+ *   kept, because a handler may subscribe to only one of them. A handler may thus see a leave or
+ *   failure for a member it never saw join, which is harmless and also happens with Serf's
+ *   coalescing.
+ * - A join replaces a pending join or update. A pending leave, failure or reap stays ahead of it,
+ *   so that a member that rejoins at a new address is first removed at the old one.
+ * - An update is folded into a pending join, or else replaces a pending update.
  *
- * An event that the handler does not listen to (`wanted` is false) still lends its newer data to a
- * waiting join.
+ * An update that the handler does not subscribe to (`wanted` is false) still refreshes the data of
+ * a pending join.
  */
 function mergeChange(
   waiting: readonly QueuedChange[],

@@ -5,29 +5,32 @@ import type { HandlerState } from "../../observe/handler-run.js";
 import type { SerfEvent } from "../../serf/events.js";
 import type { JournalledHandler } from "../journal/run-record.js";
 
-/** Which events one filter lets pass. */
+/** Selects events by kind and, optionally, by name. */
 export interface EventFilter {
   readonly kind: SerfEvent["kind"] | "*";
-  /** The one user event or query meant; empty means any. Always empty for the other kinds. */
+  /**
+   * The user event or query name to match. An empty string matches any name. Always empty for other
+   * kinds.
+   */
   readonly name: string;
 }
 
-/** One handler: a filter and the command line that is run for what passes it. */
+/** An event handler: a filter and the command to run for matching events. */
 export interface HandlerSpec {
   readonly filter: EventFilter;
-  /** A command line for the shell. */
+  /** A shell command line. */
   readonly script: string;
-  /** A run that failed is repeated. */
+  /** Whether failed runs are retried. */
   readonly retry?: true;
 }
 
-/** What stands before the filters of handlers that run again if they fail; no filter of Serf begins so. */
+/** Filter prefix that enables retries. It cannot conflict with any Serf filter. */
 const retryMark = "retry:";
 
 /**
- * The handlers of one `-event-handler`: `[[retry:]FILTER{,FILTER}=]SCRIPT`, split at the first `=`. Each
- * filter makes a handler of its own, as in Serf: a filter given twice runs the script twice. Throws
- * OperatorError with Serf's words on a filter that does not exist.
+ * Parses an `-event-handler` value of the form `[[retry:]FILTER{,FILTER}=]SCRIPT`, split at the
+ * first `=`. As in Serf, each filter yields its own handler, so a duplicate filter runs the script
+ * twice. Throws `OperatorError` with Serf's message if a filter is unknown.
  */
 export function parseHandlerSpec(text: string): HandlerSpec[] {
   const split = text.indexOf("=");
@@ -42,17 +45,17 @@ export function parseHandlerSpec(text: string): HandlerSpec[] {
   return filters.map((filter) => (retries ? { filter, script, retry: true } : { filter, script }));
 }
 
-/** The filters of an event stream. Throws OperatorError("Invalid event filter"). */
+/** Parses the filters of an event stream. Throws `OperatorError` if a filter is unknown. */
 export function parseStreamFilters(text: string): EventFilter[] {
   return parseFilters(text, () => "Invalid event filter");
 }
 
-/** `member-join`, `user`, `user:deploy`, `*`. */
+/** Formats a filter, for example `member-join`, `user`, `user:deploy` or `*`. */
 export function formatFilter(filter: EventFilter): string {
   return filter.name === "" ? filter.kind : `${filter.kind}:${filter.name}`;
 }
 
-/** True if the filter lets the event pass. Names are compared exactly. */
+/** Whether the event matches the filter. Names must match exactly. */
 export function passes(filter: EventFilter, event: SerfEvent): boolean {
   if (filter.kind === "*") return true;
   if (filter.kind !== event.kind) return false;
@@ -74,17 +77,17 @@ function parseFilters(text: string, refusalOf: (filter: string) => string): Even
 }
 
 /**
- * A handler that is told no events: whenever the list of living members that match changes,
- * it is told the whole of it. Nothing of the kind is in Serf.
+ * A state handler receives the full list of matching alive members whenever that list changes,
+ * instead of individual events. This is a gossipd extension.
  */
 export interface StateHandlerSpec {
-  /** As it was written, without the script: `state:role=web`. */
+  /** The filter as written in the configuration, for example `state:role=web`. */
   readonly filter: string;
-  /** All of them must be equal; none: every member. */
+  /** The tags that a member must have. An empty map matches every member. */
   readonly tags: ReadonlyMap<string, string>;
-  /** The list comes as JSON instead of Serf's columns. */
+  /** Whether the list is written as JSON instead of Serf's tab-separated columns. */
   readonly json: boolean;
-  /** A command line for the shell. */
+  /** A shell command line. */
   readonly script: string;
 }
 
@@ -93,9 +96,9 @@ const term = "[^=,]+=[^=,]*";
 const termsAndScript = new RegExp(`^(?::(${term}(?:,${term})*))?=(.*)$`, "s");
 
 /**
- * The handler of an `-event-handler` that begins with `state=`, `state:` or either with `+json`;
- * undefined if it begins with something else. A value ends at a comma or at an equals sign, after
- * which comes the script. Throws {@link OperatorError} if there is no script, or a tag without a value.
+ * Parses an `-event-handler` value that starts with `state=` or `state:`, optionally with `+json`.
+ * Returns undefined for any other value. A tag value ends at a comma, or at the `=` that introduces
+ * the script. Throws {@link OperatorError} if the script is missing or a tag has no value.
  */
 export function parseStateSpec(text: string): StateHandlerSpec | undefined {
   const [head, format] = /^state(\+json)?(?=[:=])/.exec(text) ?? [];
@@ -109,10 +112,13 @@ export function parseStateSpec(text: string): StateHandlerSpec | undefined {
   return { filter: text.slice(0, -script.length - 1), tags, json: format !== undefined, script };
 }
 
-/** A handler of events, or one of the state that they lead to. */
+/** An event handler or a state handler. */
 export type AnyHandlerSpec = HandlerSpec | StateHandlerSpec;
 
-/** The handlers of one `-event-handler`. Throws OperatorError if it cannot be read. */
+/**
+ * Parses an `-event-handler` value into event or state handlers. Throws `OperatorError` if it is
+ * invalid.
+ */
 export function parseHandler(text: string): AnyHandlerSpec[] {
   if (/^retry:state(\+json)?[:=]/.test(text)) {
     throw new OperatorError(
@@ -131,22 +137,31 @@ export function isEventSpec(spec: AnyHandlerSpec): spec is HandlerSpec {
   return !isStateSpec(spec);
 }
 
-/** The scripts by their filter, as `info` lists them; those of one filter are joined by a comma. */
+/**
+ * Returns the scripts by filter, as `info` lists them. Scripts with the same filter are joined with
+ * commas.
+ */
 export function scriptsByFilter(specs: readonly AnyHandlerSpec[]): ReadonlyMap<string, string> {
   const joined = (group: AnyHandlerSpec[]): string => group.map(({ script }) => script).join(", ");
   return new Map(Array.from(groupBy(specs, handlerKey), ([key, group]) => [key, joined(group)]));
 }
 
-/** `member-join:`, `user:deploy`, `state:role=web`, `retry:member-join:`. */
+/**
+ * Returns the handler's key in the stats, for example `member-join:`, `user:deploy`,
+ * `state:role=web` or `retry:member-join:`.
+ */
 export function handlerKey(spec: AnyHandlerSpec): string {
   const isBare = isStateSpec(spec) ? spec.tags.size === 0 : spec.filter.name === "";
   return isBare ? `${filterText(spec)}:` : filterText(spec);
 }
 
-/** A script as it is configured, with all its filters. */
+/** A configured script with all of its filters. */
 export type ConfiguredScript = JournalledHandler & Pick<HandlerState, "retries">;
 
-/** Each script once, in the order of the configuration; one that is told both events and lists is there twice. */
+/**
+ * Returns the distinct scripts in configuration order. A script used as both an event handler and a
+ * state handler is listed twice.
+ */
 export function configuredScripts(specs: readonly AnyHandlerSpec[]): readonly ConfiguredScript[] {
   const groups = groupBy(specs, (spec) => `${isStateSpec(spec)} ${spec.script}`);
   return Array.from(groups.values(), (group) => ({
@@ -158,7 +173,7 @@ export function configuredScripts(specs: readonly AnyHandlerSpec[]): readonly Co
   }));
 }
 
-/** Whether all of a member's coming and going passes these filters. */
+/** Whether the filters match all of `member-join`, `member-leave` and `member-failed`. */
 export function hearsAll(filters: readonly EventFilter[]): boolean {
   const hears = (event: string): boolean => filters.some(({ kind }) => kind === event);
   return hears("*") || ["member-join", "member-leave", "member-failed"].every(hears);

@@ -1,43 +1,43 @@
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import type { HandlerHost, ScriptRunner } from "./script-runner.js";
 
-/** What all lanes share, those of events and those of states. */
+/** Dependencies shared by all event and state handler workers. */
 export interface LaneContext extends Pick<HandlerHost, "log" | "now" | "schedule"> {
   readonly slots: RunSlots;
   readonly runner: Pick<ScriptRunner, "run" | "giveUp">;
 }
 
-/** How long a script that failed rests before its second run, and at most; doubled each time. */
+/** Initial retry delay for a failed script. It doubles with each attempt, up to `maxBackoff`. */
 const shortestRest: Millis = seconds(1);
 const longestRest: Millis = seconds(60);
 
-/** The pause after so many tries that failed. */
+/** Returns the exponential backoff delay after the given number of failed attempts. */
 export function restAfter(tries: number): Millis {
   return Math.min(shortestRest * 2 ** Math.min(tries - 1, 16), longestRest);
 }
 
-/** What a script waits for that has failed. */
+/** The backoff state of a failed script that is waiting to be retried. */
 export interface Resting {
   readonly script: string;
-  /** The run that failed. */
+  /** The ID of the failed run. */
   readonly run: number;
-  /** Of the next run. */
+  /** The attempt number of the next run. */
   readonly attempt: number;
   readonly until: Instant;
 }
 
-/** Lets a limited number of runs be under way at once; the others wait in turn. */
+/** Limits the number of concurrent runs. Waiters are served in FIFO order. */
 export class RunSlots {
-  /** Below zero while runs wait. */
+  /** The number of free permits. Negative while there are waiters. */
   #free: number;
-  /** At most one per lane. */
+  /** Bounded by the number of workers, which each wait for at most one permit. */
   readonly #waiting: (() => void)[] = [];
 
   constructor(count: number) {
     this.#free = count;
   }
 
-  /** Does `work`, which never rejects, as soon as a slot is free. */
+  /** Runs `task` once a permit is available. `task` must not reject, or the permit is leaked. */
   async hold<Result>(work: () => Promise<Result>): Promise<Result> {
     await new Promise<void>((resolve) => {
       this.#free -= 1;

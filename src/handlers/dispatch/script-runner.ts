@@ -11,45 +11,59 @@ import type { RunOrigin } from "../journal/run-record.js";
 import { type HandlerNews, handlerEnvironment, handlerInput } from "../script/handler-input.js";
 import { type ScriptResult, ScriptRun, slowAfter } from "../script/handler-runner.js";
 
-/** What the handlers need of the agent. */
+/** The agent services that handlers depend on. */
 export interface HandlerHost {
-  /** Of the component `agent`. */
+  /** Logger for the `agent` component. */
   readonly log: Log;
-  /** The clock of the driver, on which deadlines of queries are given. */
+  /** The driver's clock, which query deadlines refer to. */
   readonly now: () => Instant;
-  /** This agent's own member, as it is when asked. */
+  /** Returns the current state of the local member. */
   readonly self: () => Member;
-  /** All members that are remembered, sorted by name; undefined while they are not all there is. */
+  /**
+   * Returns all known members sorted by name, or undefined while the member list may be incomplete.
+   */
   readonly members: () => readonly Member[] | undefined;
-  /** Answers a query. Throws OperatorError if that is not possible (any more). */
+  /**
+   * Responds to a query. Throws `OperatorError` if the response cannot be sent, for example after
+   * the deadline.
+   */
   readonly respond: (id: number, payload: Bytes) => void;
-  /** How long a script may run before it is told to end; 0 means as long as it likes. */
+  /** Maximum run time before a script is sent SIGTERM. 0 disables the timeout. */
   readonly handlerTimeout: Millis;
-  /** What scripts inherit, asked for before each run. */
+  /** Returns the environment that scripts inherit. Called before each run. */
   readonly environment: () => Environment;
-  /** Hears how long scripts ran. */
+  /** Records script run times. */
   readonly meter?: Meter;
   readonly schedule: Schedule;
   readonly journal: HandlerJournal;
 }
 
 export interface EndedRun {
-  /** In the journal. */
+  /** The run's ID in the journal. */
   readonly id: number;
   readonly isOk: boolean;
 }
 
-/** The times of {@link ScriptRunner.stop}: for scripts to end by themselves, then after SIGTERM. */
+/**
+ * Time that {@link ScriptRunner.stop} gives scripts to finish before SIGTERM. SIGKILL follows after
+ * `killGrace`.
+ */
 const stopGrace: Millis = seconds(3);
 const killGrace: Millis = seconds(1);
 
-/** For what SIGKILL does not end at once: a process of another user, or one that waits for a disk. */
+/**
+ * Time to wait after SIGKILL. A process owned by another user or blocked on disk I/O may not exit
+ * immediately.
+ */
 const lastWait: Millis = seconds(2);
 
-/** Runs the scripts of all lanes, puts each run on record, and answers queries with their output. */
+/**
+ * Runs the scripts of all workers, records each run in the journal, and sends script output as
+ * query responses.
+ */
 export class ScriptRunner {
   readonly #host: HandlerHost;
-  /** At most one for each of the lanes' slots. */
+  /** The running scripts. Bounded by the workers' semaphore. */
   readonly #running = new Set<ScriptRun>();
   #isStopped = false;
 
@@ -57,7 +71,10 @@ export class ScriptRunner {
     this.#host = host;
   }
 
-  /** Runs a script to its end; undefined if the agent stops. Never rejects. */
+  /**
+   * Runs a script to completion. Resolves with undefined if the runner has been stopped. Never
+   * rejects.
+   */
   async run(script: string, news: HandlerNews, origin: RunOrigin): Promise<EndedRun | undefined> {
     if (this.#isStopped) return undefined;
     const { environment, journal, log, meter, now, schedule, self } = this.#host;
@@ -89,7 +106,7 @@ export class ScriptRunner {
     return { id, isOk };
   }
 
-  /** An event failed with a script as often as it may. */
+  /** Records that a script has exhausted its retries for an event. */
   giveUp(script: string, event: SerfEvent): void {
     const { journal, log } = this.#host;
     journal.tallyOf({ script, kind: "event" }).counts.givenUp += 1;
@@ -97,10 +114,11 @@ export class ScriptRunner {
   }
 
   /**
-   * Begins no more runs and ends those that are under way: a script may be just about to reload a
-   * proxy, so it has three seconds to come to its end, then SIGTERM and a second to clean up, then
-   * SIGKILL. All of it fits into the ten seconds that containers are given to stop, and nothing is
-   * left that could run beside the handlers of the next agent.
+   * Stops accepting runs and terminates running scripts. A script may be about to reload a proxy,
+   * so it gets three seconds to finish, then SIGTERM and one second to clean up, then SIGKILL.
+   *
+   * This fits into a container's ten-second stop timeout and leaves no script to race with the next
+   * agent's handlers.
    */
   async stop(): Promise<void> {
     this.#isStopped = true;

@@ -9,34 +9,46 @@ import type { HandlerHost } from "./script-runner.js";
 
 type StateContext = LaneContext & Pick<HandlerHost, "members">;
 
-/** One handler, and the list that its script knows. */
+/** A state handler and the member list that was last delivered to it. */
 interface StateLane {
   readonly spec: StateHandlerSpec;
-  /** Clients that want it to run though it knows the list. */
+  /** Callbacks of pending rerun requests, which force a run even if the list is unchanged. */
   readonly askers: ((run: number | undefined) => void)[];
-  /** It need not run for this list: it has succeeded with it, or has failed with it and rests. */
+  /**
+   * The list of the last run, whether it succeeded or is in backoff. The script is not run again
+   * for the same list.
+   */
   known?: readonly Member[] | undefined;
-  /** Since its last success: how often it has failed, the list of the last failure, and the tries with that list. */
+  /**
+   * Failures since the last success: their total count, the list of the last failure, and the
+   * number of attempts with that list.
+   */
   failed?: { times: number; list: readonly Member[]; tries: number } | undefined;
   rest?: (Resting & { readonly cancel: () => void }) | undefined;
   isWorking?: boolean;
   isStopped?: boolean;
 }
 
-/** Changes come in bursts: nothing is begun before there was none for so long, */
+/**
+ * Debounce period. Changes come in bursts, so a run starts only after this long without a change.
+ */
 const quiet: Millis = 50;
-/** but no change waits for longer than this. */
+/** Upper bound on how long debouncing can delay a change. */
 const longestWait: Millis = 500;
 
 /**
- * Runs scripts for lists of members instead of events: an event that is lost, merged or told twice does
- * no harm then, and a script that failed makes up for all that it missed.
+ * Runs state handlers, which are level-triggered: they receive the full member list instead of
+ * events. Lost, coalesced or duplicate events therefore do no harm, and a failed script catches up
+ * on its next run.
  */
 export class StateHandlers {
   readonly #context: StateContext;
-  /** By filter and script. */
+  /** Workers keyed by filter and script. */
   #lanes = new Map<string, StateLane>();
-  /** Ends of the runs that are under way, by script: none runs twice at a time, whatever its filters. */
+  /**
+   * The latest run of each script. Runs are chained on it, so that a script never runs concurrently
+   * with itself under different filters.
+   */
   readonly #turns = new Map<string, Promise<unknown>>();
   #dirtySince: Instant | undefined;
   #cancel: () => void = () => {};
@@ -46,7 +58,10 @@ export class StateHandlers {
     this.#context = context;
   }
 
-  /** Handlers that stay go on where they are; a new one is run for the list as it is. */
+  /**
+   * Replaces the handlers. Unchanged handlers keep their state, and new ones run for the current
+   * list.
+   */
   replace(specs: readonly StateHandlerSpec[]): void {
     const before = this.#lanes;
     this.#lanes = new Map();
@@ -58,7 +73,7 @@ export class StateHandlers {
     this.noteChange();
   }
 
-  /** Something about the members has changed, or may have. Returns at once. */
+  /** Schedules a debounced run after a possible membership change. */
   noteChange(): void {
     if (this.#lanes.size === 0 || this.#stopped) return;
     const now = this.#context.now();
@@ -71,14 +86,17 @@ export class StateHandlers {
     });
   }
 
-  /** When a handler runs again that has failed; undefined if none of them has. */
+  /**
+   * Returns the backoff state of a script, or undefined if none of its handlers is waiting to
+   * retry.
+   */
   restingOf(script: string): Resting | undefined {
     return this.#lanesOf(script).find(({ rest }) => rest !== undefined)?.rest;
   }
 
   /**
-   * Has the handlers of a script run for the list as it is, though they know it. Resolves with the id of the
-   * first new run when it has ended; with undefined if there is none.
+   * Runs all handlers of a script for the current list, even if it is unchanged. Resolves with the
+   * ID of the first handler's run when all have finished, or with undefined if it did not run.
    */
   async repeat(script: string): Promise<number | undefined> {
     if (this.#context.members() === undefined) return undefined;
@@ -86,7 +104,7 @@ export class StateHandlers {
     return first;
   }
 
-  /** Begins no more runs. */
+  /** Prevents further runs. Running scripts are not interrupted. */
   stop(): void {
     this.#stopped = true;
     this.#cancel();
@@ -104,13 +122,13 @@ export class StateHandlers {
     });
   }
 
-  /** Runs the script until it knows the list as it is, or rests. */
+  /** Runs the script until it has processed the current list or is in backoff. */
   async #work(lane: StateLane): Promise<void> {
     if (lane.isWorking) return;
     lane.isWorking = true;
     const { script } = lane.spec;
     let hasRun = true;
-    // A client may have asked for a run after the last look.
+    // A rerun request may have arrived after the last check.
     while (hasRun || lane.askers.length > 0) {
       const turn = Promise.resolve(this.#turns.get(script)).then(() => this.#step(lane));
       this.#turns.set(script, turn);
@@ -120,7 +138,10 @@ export class StateHandlers {
     lane.isWorking = false;
   }
 
-  /** Runs the script once if it has to. True if it did: the list may have changed meanwhile. */
+  /**
+   * Runs the script once if needed. Returns true if it ran, in which case the list may have changed
+   * again.
+   */
   async #step(lane: StateLane): Promise<boolean> {
     const { members, runner, slots } = this.#context;
     const { failed, spec } = lane;
@@ -160,7 +181,7 @@ export class StateHandlers {
   }
 }
 
-/** A run that is under way goes on. */
+/** Stops a worker without interrupting its running script. */
 function stopLane(lane: StateLane): void {
   lane.isStopped = true;
   endRest(lane);
@@ -176,7 +197,10 @@ function matches(spec: StateHandlerSpec, { status, tags }: Member): boolean {
   return status === "alive" && [...spec.tags].every(([tag, value]) => tags.get(tag) === value);
 }
 
-/** True if a script would be told the same. Members that did not change are the same objects. */
+/**
+ * Whether two lists would produce the same script input. Unchanged members are identical objects,
+ * which is the fast path.
+ */
 function sameState(one: readonly Member[], other: readonly Member[] | undefined): boolean {
   if (one.length !== other?.length) return false;
   return one.every((member, index) => {

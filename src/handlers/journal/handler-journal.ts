@@ -34,15 +34,15 @@ import {
 } from "./run-record.js";
 
 export interface JournalParts {
-  /** Of the component `agent`. */
+  /** Logger for the `agent` component. */
   readonly log: Log;
   readonly now: () => Instant;
   readonly wallClock: () => WallTime;
-  /** Where it is kept; undefined: in memory alone. */
+  /** Path of the journal file. If undefined, the journal is kept in memory only. */
   readonly path?: string | undefined;
-  /** The agent's keys and tokens, as they are when asked. */
+  /** Returns the agent's current keys and tokens, which are redacted from the journal. */
   readonly secrets?: () => readonly string[];
-  /** Hears of each run that ended. */
+  /** Called for each finished run. */
   readonly note?: (deed: HandlerRan) => void;
 }
 
@@ -53,7 +53,7 @@ interface RunOutcome extends ScriptResult {
 
 const noRuns: HandlerCounts = { runs: 0, failures: 0, timeouts: 0, retries: 0, givenUp: 0 };
 
-/** What a handler has done since the agent's start. */
+/** Statistics for one handler since the agent started. */
 class RunTally {
   readonly counts = { ...noRuns };
   readonly times = { sumMillis: 0, buckets: [...runTimeBounds, 0].fill(0) } satisfies RunTimes;
@@ -72,30 +72,39 @@ class RunTally {
   }
 }
 
-/** Runs on record. With the longest outputs these are a megabyte; most scripts write nothing. */
+/**
+ * Maximum number of runs to retain. With the largest outputs they take about 1 MB, but most scripts
+ * print nothing.
+ */
 const maxRuns = 512;
 
-/** Members that a script is remembered to know; as many as may wait for one. */
+/** Maximum number of members tracked per script. Equals the handler queue's member limit. */
 const maxPresent = 65_536;
 
-/** Every run of a handler on record, and what each handler has been told with success. */
+/** Records handler runs and tracks which members each handler has successfully processed. */
 export class HandlerJournal {
-  /** Null if it is kept in memory alone. */
+  /** Path of the journal file, or null if the journal is kept in memory only. */
   readonly path: string | null = null;
   readonly #parts: JournalParts;
-  /** By id, in the order of their ids. At most {@link maxRuns}. */
+  /** Runs by ID, in ascending order. Holds at most {@link maxRuns} entries. */
   readonly #runs = new Map<number, RunRecord>();
-  /** By script, the members that it believes to be here. Only of those that hear of both joins and losses. */
+  /**
+   * For each script, the members that it has seen join and not leave. Only tracked for scripts that
+   * handle joins, leaves and failures.
+   */
   readonly #present = new Map<string, Set<string>>();
-  /** By {@link tallyKey}. Only of those that are configured. */
+  /** Statistics of the configured handlers, by {@link statsKey}. */
   readonly #tallies = new Map<string, RunTally>();
-  /** By {@link tallyKey}. */
+  /** Filters of the configured handlers, by {@link statsKey}. */
   #filters: ReadonlyMap<string, readonly string[]> = new Map();
   readonly #file: JournalFile | undefined;
   #nextId = 1;
   #unfinished: RunRecord[] = [];
 
-  /** Reads the file, if there is one. Throws OperatorError if it cannot be read and written. */
+  /**
+   * Loads the journal file, if one is configured. Throws `OperatorError` if it cannot be read or
+   * written.
+   */
   constructor(parts: JournalParts) {
     const { log, now, path } = parts;
     this.#parts = parts;
@@ -108,7 +117,7 @@ export class HandlerJournal {
     this.path = path;
   }
 
-  /** Oldest first. */
+  /** Returns all retained runs, oldest first. */
   runs(): readonly RunRecord[] {
     return [...this.#runs.values()];
   }
@@ -122,26 +131,32 @@ export class HandlerJournal {
     return this.runs().filter((run) => run.script === name && handlerOf(run).kind === kind);
   }
 
-  /** How a script is called on record: without the agent's secrets, if there are any in it. */
+  /**
+   * Returns the script's command line as recorded in the journal, with the agent's secrets
+   * redacted.
+   */
   nameOf(script: string): string {
     return withoutSecrets(script, this.#parts.secrets?.() ?? []);
   }
 
-  /** What a script wrote, without the agent's secrets. */
+  /** Returns a script's output as a string, with the agent's secrets redacted. */
   textOf({ output, writtenBytes }: ScriptResult): string {
     const text = Buffer.from(output).toString("utf8");
     return withoutSecrets(text, this.#parts.secrets?.() ?? [], writtenBytes > output.length);
   }
 
   /**
-   * Runs that an earlier agent left undone, oldest first, one for each script at most: they had no end, or were to be
-   * repeated. Given once.
+   * Returns and clears the runs that the previous agent process left unfinished or awaiting a
+   * retry. There is at most one per script, oldest first.
    */
   takeUnfinished(): readonly RunRecord[] {
     return this.#unfinished.splice(0);
   }
 
-  /** The journal forgets the tallies and members of all other handlers; their runs stay. */
+  /**
+   * Sets the configured handlers. Statistics and tracked members of removed handlers are discarded,
+   * but their runs are kept.
+   */
   setHandlers(handlers: readonly JournalledHandler[]): void {
     const named = handlers.map((one) => ({ ...one, script: this.nameOf(one.script) }));
     this.#filters = new Map(named.map((one) => [tallyKey(one), one.filters]));
@@ -155,11 +170,11 @@ export class HandlerJournal {
     }
   }
 
-  /** A script is about to run. Returns the id of the run. */
+  /** Records the start of a run and returns its ID. */
   begin(script: string, told: HandlerNews, { again, attempt, cause }: RunOrigin): number {
     const name = this.nameOf(script);
     const members = "members" in told ? told.members : [];
-    // A list is not kept whole: it is told anew each time.
+    // A state handler always gets the current list, so only a prefix needs to be stored.
     const named = told.kind === "state" ? members.slice(0, maxListed) : members;
     const event = "name" in told ? `${told.kind}:${told.name}` : told.kind;
     const record: RunRecord = {
@@ -196,7 +211,7 @@ export class HandlerJournal {
     this.#parts.note?.({ kind: "handler", run: id, ...told, took, failure });
   }
 
-  /** The tally itself, which changes with later runs. */
+  /** Returns the live, mutable statistics of a handler, creating them if necessary. */
   tallyOf({ kind, script }: HandlerName): RunTally {
     const key = tallyKey({ kind, script: this.nameOf(script) });
     const tally = this.#tallies.get(key) ?? new RunTally();
@@ -204,13 +219,16 @@ export class HandlerJournal {
     return tally;
   }
 
-  /** When a handler last succeeded; undefined if that is not on record. */
+  /** Returns the time of a handler's last successful run, or undefined if none is recorded. */
   lastSuccess(handler: HandlerName): WallTime | undefined {
     const known = this.tallyOf(handler).lastSuccess;
     return known ?? this.runsOf(handler).findLast(({ end }) => end?.result === "ok")?.startedAt;
   }
 
-  /** Which members a script knows. `members`: all that it should know by now; undefined while that cannot be said. */
+  /**
+   * Compares the members that a script has seen with the alive ones in `members`. Pass undefined to
+   * skip the comparison while events are pending. Returns null if the script is not tracked.
+   */
   seen(script: string, members: readonly Member[] | undefined): SeenMembers | null {
     const present = this.#present.get(this.nameOf(script));
     if (present === undefined) return null;
@@ -232,8 +250,8 @@ export class HandlerJournal {
   }
 
   /**
-   * Adds a run, or replaces what was known of it. When there is no room, the oldest run of the script with most
-   * of them goes, so that one that is run every second leaves the others their past.
+   * Inserts or updates a run. When the journal is full, evicts the oldest run of the script with
+   * the most runs, so that a frequently run script does not displace the history of the others.
    */
   #put(record: RunRecord): void {
     this.#runs.set(record.id, record);
@@ -283,14 +301,17 @@ export class HandlerJournal {
   }
 }
 
-/** `script`: as {@link HandlerJournal.nameOf} has it. */
+/**
+ * Returns the map key for a handler. `script` must already be redacted with {@link
+ * HandlerJournal.redactScript}.
+ */
 function tallyKey({ kind, script }: HandlerName): string {
   return `${kind} ${script}`;
 }
 
 function keptEnd(output: string): string {
   const text = Buffer.from(output);
-  // Cut at the end of a character: one that lost its beginning would be an odd sign.
+  // Skip UTF-8 continuation bytes, so that the tail starts at a character boundary.
   let start = Math.max(0, text.length - keptOutputBytes);
   while (((text[start] ?? 0) & 0xc0) === 0x80) start += 1;
   return text.subarray(start).toString("utf8");

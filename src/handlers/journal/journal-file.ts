@@ -17,36 +17,41 @@ import { replaceFile } from "../../files/replace-file.js";
 import { askingSystem, DiskTrouble, reasonOfRefusal } from "../../system/system-errors.js";
 import { isOfLaterRelease, type JournalLine, parseJournalLine } from "./journal-lines.js";
 
-/** What is appended before the file is written anew and shorter; at most twice what it then had, if that is more. */
+/**
+ * The file is compacted once the appended data exceeds both this size and the size after the last
+ * compaction.
+ */
 const leastGrowth = 1_048_576;
 
-/** After a write that failed the next one is tried so much later. */
+/** Delay before retrying a failed write. */
 const retryInterval: Millis = seconds(5);
 
 export interface JournalFileParts {
   readonly path: string;
   readonly log: Log;
   readonly now: () => Instant;
-  /** All that the file should hold, when it is written anew. */
+  /** Returns the full file content for a rewrite. */
   readonly wholeText: () => string;
 }
 
 /**
- * The journal's file: JSON lines, readable by the owner alone. Each line is in the file before the agent
- * goes on, so that the next one reads it wherever this one ends; only a machine that loses its power may
- * lose the last ones.
+ * The handler journal on disk: JSON lines with mode 0600. Lines are written synchronously but not
+ * fsynced, so they survive a crash of the agent and only a power failure can lose the last ones.
  */
 export class JournalFile {
   readonly #parts: JournalFileParts;
-  /** While it is on, the file lacks lines. */
+  /** Tracks write errors. While writes are failing, the file is missing lines. */
   readonly #trouble: DiskTrouble;
   #file: number | undefined;
-  /** Bytes since the file was written anew, and then. */
+  /**
+   * Size of the data appended since the last rewrite. `#baseBytes` is the file size right after
+   * that rewrite.
+   */
   #appended = 0;
   #base = 0;
   #retryAt: Instant = 0;
 
-  /** Writes the file anew. Throws {@link OperatorError} if that cannot be done. */
+  /** Rewrites the file. Throws {@link OperatorError} on failure. */
   constructor(parts: JournalFileParts) {
     this.#parts = parts;
     this.#trouble = new DiskTrouble(parts.log, parts.path, {
@@ -56,7 +61,10 @@ export class JournalFile {
     askingSystem(`-handler-journal ${parts.path}`, () => this.#rewrite());
   }
 
-  /** A disk that takes nothing does not disturb the agent: what it missed is written later. */
+  /**
+   * Appends a line. Disk errors are not thrown. A later rewrite restores any lines that were
+   * missed.
+   */
   append(line: string): void {
     const { now } = this.#parts;
     const lacksLines = this.#trouble.isOn;
@@ -91,9 +99,12 @@ export class JournalFile {
 }
 
 /**
- * The lines of a journal; none if there is no file. What cannot be read, as the last line of an agent that
- * was killed while it wrote, is left out. One of a later release is kept aside; undefined if that cannot be
- * done, and the file is to be left alone. Throws {@link OperatorError} if it is no journal.
+ * Reads and parses the journal. Returns an empty list if the file does not exist, and skips invalid
+ * lines such as one truncated by a crash.
+ *
+ * A journal from a newer release is backed up and treated as empty. If the backup fails, returns
+ * undefined and the file must not be modified. Throws {@link OperatorError} if the file is not a
+ * journal.
  */
 export function readJournal(path: string, log: Log): readonly JournalLine[] | undefined {
   const text = askingSystem(`-handler-journal ${path}`, () => {
@@ -111,7 +122,10 @@ export function readJournal(path: string, log: Log): readonly JournalLine[] | un
   return parsed;
 }
 
-/** Copied, as the file may be mounted by itself, and another one cannot take its place then. */
+/**
+ * Backs up the journal by copying it, because a bind-mounted file cannot be renamed. Returns false
+ * on failure.
+ */
 function keepAside(path: string, log: Log): boolean {
   try {
     const kept = asideName(path, (name) => !existsSync(name));

@@ -5,23 +5,29 @@ import type { Member } from "../../base/member.js";
 import type { RunCause } from "../../observe/handler-run.js";
 import { maxLost, type RunEnd, type RunRecord } from "./run-record.js";
 
-/** One line of the journal's file, as it was read. */
+/** A parsed line of the journal file. */
 export type JournalLine =
-  /** The first one. */
+  /** The header, which is the first line. */
   | { readonly kind: "head"; readonly nextId: number }
-  /** A run began; `names` are those of all members that it is told of. */
+  /** The start of a run. `run.names` lists all members passed to the script. */
   | { readonly kind: "begun"; readonly run: RunRecord }
   | { readonly kind: "ended"; readonly id: number; readonly end: RunEnd }
-  /** The members that a script believes to be here, at the time when the file was written anew. */
+  /** The members that a script had seen as present when the file was last rewritten. */
   | { readonly kind: "seen"; readonly script: string; readonly present: readonly string[] };
 
-/** Lines and fields may be added; what an older agent would take for something else gets the next number. */
+/**
+ * The file format version. Adding lines or fields is compatible. Increment it for changes that an
+ * older agent would misinterpret.
+ */
 const version = 1;
 
 const causes: readonly RunCause[] = ["event", "retry", "rerun", "recovery"];
 const ends: readonly RunEnd["result"][] = ["ok", "failed", "timed out", "stopped", "interrupted"];
 
-/** A whole file. `present`: by script, the members that it believes to be here. */
+/**
+ * Serializes the whole journal. `present` maps each script to the members that it has seen as
+ * present.
+ */
 export function journalText(
   nextId: number,
   present: ReadonlyMap<string, ReadonlySet<string>>,
@@ -44,18 +50,21 @@ export function endedLine(id: number, end: RunEnd): string {
   return jsonLine({ ended: id, ...end });
 }
 
-/** JSON with camelCase keys and ISO 8601 times, for other programs that read the file. */
+/**
+ * Formats one JSON line. Other programs read the file, so it uses camelCase keys and ISO 8601
+ * times.
+ */
 function jsonLine(fields: Fields): string {
   return `${JSON.stringify(fields)}\n`;
 }
 
-/** Whether a file with this first line is a journal whose lines only a later release can read. */
+/** Whether the header line declares a newer format version than this release can read. */
 export function isOfLaterRelease(head: string): boolean {
   const form = parseObject(head)?.gossipdHandlerJournal;
   return isCount(form) && form > version;
 }
 
-/** Undefined if the text is no line of a journal. */
+/** Parses a journal line, or returns undefined if it is invalid. */
 export function parseJournalLine(text: string): JournalLine | undefined {
   const fields = parseObject(text);
   if (fields === undefined) return undefined;
@@ -112,7 +121,7 @@ function readLostMember(value: unknown): Member | undefined {
   return { name, address: { ip: bytes, port }, tags: new Map(pairs), status, ...noVersions };
 }
 
-/** Scripts are not told of versions. */
+/** Placeholder protocol versions. They are not stored, because scripts never receive them. */
 const noVersions = {
   protocol: { min: 0, max: 0, current: 0 },
   delegate: { min: 0, max: 0, current: 0 },

@@ -4,55 +4,69 @@ import { maxNamed } from "../../observe/deed.js";
 import type { HandlerRun, HandlerState, RunResult } from "../../observe/handler-run.js";
 import type { MemberEvent, UserEvent } from "../../serf/events.js";
 
-/** Names that are kept of one run; a run for more can be run again for the first ones only. */
+/** Maximum number of member names stored per run. A rerun only covers the stored names. */
 export const maxNames = 1_024;
 
-/** Names that are kept of a run that is told a list of members: that is long, and told often. */
+/**
+ * Maximum number of member names stored for a state handler run, because these lists are long and
+ * frequent.
+ */
 export const maxListed = 64;
 
-/** Members of a loss of which all is kept that a script is told; those beyond cannot be told again once forgotten. */
+/**
+ * Maximum number of departed members whose full details are stored per run. The others cannot be
+ * replayed once they are reaped.
+ */
 export const maxLost = 64;
 
-/** A longer payload is not kept to be told again; Serf's own limit for user events is 512 bytes. */
+/** Larger payloads are not kept for reruns. Serf's default limit for user events is 512 bytes. */
 export const maxPayloadBytes = 4_096;
 
-/** How a run came to be. */
+/** What triggered a run. */
 export interface RunOrigin extends Pick<HandlerRun, "attempt" | "cause"> {
-  /** True if it is repeated when it fails. */
+  /** Whether the run is retried if it fails. */
   readonly again: boolean;
 }
 
-/** A script that is told events and lists of members is two handlers, each with runs of its own. */
+/**
+ * Identifies a handler. A script used as both an event handler and a state handler counts as two
+ * handlers with separate runs.
+ */
 export type HandlerName = Pick<HandlerState, "script" | "kind">;
 
-/** One script as it is configured. */
+/** A configured handler, as tracked by the journal. */
 export interface JournalledHandler extends Pick<HandlerState, "script" | "kind" | "filters"> {
-  /** It hears of joins, leaves and failures. */
+  /** Whether the handler receives joins, leaves and failures. */
   readonly hearsAll: boolean;
 }
 
-/** What the journal knows of one run. */
+/** The journal's record of one handler run. */
 export interface RunRecord
   extends RunOrigin,
     Pick<HandlerRun, "id" | "script" | "filters" | "event" | "count"> {
-  /** At most {@link maxNames}. */
+  /** Names of the members passed to the script, at most {@link maxRecordedNames}. */
   readonly names: readonly string[];
   readonly startedAt: WallTime;
-  /** For `member-leave`, `member-failed` and `member-reap`: members that are gone may be forgotten. At most {@link maxLost}. */
+  /**
+   * For `member-leave`, `member-failed` and `member-reap`, the full member details, which allow a
+   * rerun after the members are reaped. At most {@link maxRecordedDepartures}.
+   */
   readonly lost: readonly Member[];
-  /** Kept in memory alone, for payloads are on no record. */
+  /**
+   * The user event, for reruns. It is kept in memory only, because payloads are never persisted.
+   */
   readonly message?: UserEvent | undefined;
-  /** Undefined while it runs. */
+  /** The outcome, or undefined while the script is running. */
   readonly end?: RunEnd | undefined;
 }
 
-/** How a run ended. */
+/** The outcome of a finished run. */
 export interface RunEnd
   extends Pick<HandlerRun, "tookMillis" | "failure" | "exitStatus" | "output"> {
   readonly result: Exclude<RunResult, "running">;
 }
 
-/** The end of a run whose agent ended without a word. */
+/** The outcome recorded for a run that was in progress when the agent crashed. */
 export const interruptedEnd: RunEnd = {
   tookMillis: null,
   result: "interrupted",
@@ -61,10 +75,10 @@ export const interruptedEnd: RunEnd = {
   output: "",
 };
 
-/** What stands for the end of a run that is under way. */
+/** Placeholder outcome for a run that is still in progress. */
 const noEnd = { ...interruptedEnd, result: "running", failure: null } as const;
 
-/** A run as clients are told of it. */
+/** Converts a journal record to the form that clients receive. */
 export function handlerRun(record: RunRecord): HandlerRun {
   const { attempt, cause, count, end = noEnd, event, filters, id, names, script } = record;
   const { exitStatus, failure, output, result, tookMillis } = end;
@@ -78,8 +92,9 @@ export function handlerOf({ event, script }: Pick<RunRecord, "event" | "script">
 }
 
 /**
- * What a run was for, as it is now, or why a script cannot be told of it again. Of a join or an update the
- * living members remain, with their data as it is; of a loss those that are not back. `all`: as they are now.
+ * Rebuilds a run's event against the current member list, or returns the reason why it cannot be
+ * rerun. A join or update keeps the members that are still alive, with their current data. A leave,
+ * failure or reap keeps the members that have not rejoined.
  */
 export function onceMore(
   { event: kind, lost, message, names }: RunRecord,
@@ -92,7 +107,7 @@ export function onceMore(
     return { kind, members };
   }
   if (isLoss(kind)) {
-    // A member that is forgotten is told of as it was.
+    // Fall back to the recorded details for members that have been reaped.
     const known = new Map([...lost, ...all].map((member) => [member.name, member]));
     const named = names.flatMap((name) => known.get(name) ?? []);
     const members = named.filter(({ status }) => status !== "alive");
@@ -104,29 +119,33 @@ export function onceMore(
   return message ?? { refusal: "the payload of its event is not on record" };
 }
 
-/** True if such an event tells that members are gone. */
+/** Whether the event kind reports that members left, failed or were reaped. */
 export function isLoss(event: string): event is "member-leave" | "member-failed" | "member-reap" {
   return event === "member-leave" || event === "member-failed" || event === "member-reap";
 }
 
-/** True if such an event tells of members that are here. */
+/** Whether the event kind reports members that are alive. */
 export function isPresence(event: string): event is "member-join" | "member-update" {
   return event === "member-join" || event === "member-update";
 }
 
-/** What stands in the place of a secret. */
+/** The replacement text for a redacted secret. */
 const mask = "***";
 
-/** Of a secret that the beginning of a cut text shows, fewer characters of its end are let pass. */
+/**
+ * A fragment of a secret at the start of truncated text is only redacted if it has at least this
+ * many characters.
+ */
 const harmlessLength = 4;
 
 /**
- * Takes the agent's own keys and tokens out of what goes on record. A script does not inherit them, but it
- * may read the agent's files, and what it writes is kept.
- * `isCut`: something before `text` was left out, and a secret may have begun there.
+ * Redacts the agent's keys and tokens from text that is recorded. Scripts do not inherit them, but
+ * may read them from the agent's files and print them.
+ *
+ * If `isTruncated` is set, the start of `text` was cut off and may be the tail of a secret.
  */
 export function withoutSecrets(text: string, known: readonly string[], isCut = false): string {
-  // The longest first: one may be a part of another.
+  // Replace the longest first, because one secret may contain another.
   const secrets = known.filter((one) => one !== "").sort((one, other) => other.length - one.length);
   const clean = secrets.reduce((rest, secret) => rest.replaceAll(secret, mask), text);
   if (!isCut) return clean;
@@ -134,7 +153,7 @@ export function withoutSecrets(text: string, known: readonly string[], isCut = f
   return shown < harmlessLength ? clean : mask + clean.slice(shown);
 }
 
-/** How long an end of `secret` is with which `text` begins. */
+/** Returns the length of the longest proper suffix of `secret` that `text` starts with. */
 function tailAtStart(secret: string, text: string): number {
   for (let length = secret.length - 1; length > 0; length -= 1) {
     if (text.startsWith(secret.slice(-length))) return length;

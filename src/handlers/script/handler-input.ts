@@ -6,47 +6,51 @@ import type { QueryEvent, SerfEvent, UserEvent } from "../../serf/events.js";
 import type { Environment } from "../../system/process-group.js";
 import { encodeText } from "../../wire/text.js";
 
-/** The agent's own variables that no handler may inherit: those of its options that are secret. */
+/** Environment variables that hold the agent's secrets. Handlers never inherit them. */
 export const secretVariables: ReadonlySet<string> = new Set([
   "GOSSIPD_ENCRYPT_KEY",
   "GOSSIPD_RPC_AUTH",
   "GOSSIPD_HTTP_TOKEN",
 ]);
 
-/** What a state handler is run for: no event, but all members that match. */
+/**
+ * The input of a state handler run: the full list of matching members instead of a single event.
+ */
 interface StateNews {
   readonly kind: "state";
   /** Sorted by name. */
   readonly members: readonly Member[];
-  /** How they are told. */
+  /** Whether the members are written to stdin as JSON instead of Serf's tab-separated columns. */
   readonly json: boolean;
 }
 
-/** What a script is run for. */
+/** The event that a handler script is invoked for. */
 export type HandlerNews = SerfEvent | StateNews;
 
 /**
- * How many bytes of SERF_MEMBER_PORTS there are at most: some 2,000 members. Linux takes 128 KiB for
- * one variable and gives a quarter of the stack limit, usually 2 MiB, to all.
+ * Maximum size of SERF_MEMBER_PORTS, enough for about 2,000 members. Linux allows 128 KiB per
+ * variable and a quarter of the stack limit (usually 2 MiB) for the whole environment.
  */
 const memberPortsBytes = 64 * 1024;
 
 /**
- * How much of the name of a user event or query a variable holds, in UTF-16 units, each of which
- * takes three bytes at most. Names that long break Serf's own limits, so that only a member that is
- * not Serf could send one.
+ * Maximum length of a user event or query name in an environment variable, in UTF-16 code units (at
+ * most three UTF-8 bytes each). Longer names exceed Serf's own limits, so only a non-Serf peer
+ * could send one.
  */
 const nameLength = 32 * 1024;
 
 /**
- * What a script finds in its environment: what the agent itself was given (see
- * {@link inheritedEnvironment}), and above it the variables of Serf.
+ * Builds a handler's environment: the inherited variables (see {@link inheritedEnvironment}),
+ * overridden by Serf's `SERF_*` variables.
  *
- * Serf lacks `SERF_MEMBER_PORTS`, set for member events and state handlers: a line `NAME<TAB>IP:PORT` for each
- * member on stdin, NAME being spelt as there, since the four columns have no room for the port. It
- * ends after 64 KiB; `SERF_MEMBER_PORTS_OMITTED` tells how many members found no room and is set only
- * then. Of tags whose variables are spelt alike the last in byte order wins. A NUL, which no variable
- * can hold, and a byte that is not UTF-8 become U+FFFD.
+ * `SERF_MEMBER_PORTS` is a gossipd extension, set for member events and state handlers, because
+ * Serf's four stdin columns do not include the port. It has one `NAME<TAB>IP:PORT` line per member,
+ * with NAME escaped as on stdin. It is truncated at 64 KiB, in which case
+ * `SERF_MEMBER_PORTS_OMITTED` holds the number of omitted members.
+ *
+ * If several tags map to the same variable name, the last in byte order wins. NUL characters and
+ * invalid UTF-8 are replaced with U+FFFD.
  */
 export function handlerEnvironment(
   event: HandlerNews,
@@ -66,24 +70,27 @@ export function handlerEnvironment(
 }
 
 /**
- * What the agent hands down to scripts: its own environment without the secrets that it was configured
- * with, and with `SERF_RPC_ADDR` naming its own RPC listener unless it was given one. `gossipd members` in a
- * script asks this agent then, not another on this machine that has the default address.
+ * Returns the environment that scripts inherit: the agent's environment without its secrets.
+ * `SERF_RPC_ADDR` defaults to the agent's RPC listener, so that `gossipd members` in a script
+ * connects to this agent and not to another local agent on the default address.
  */
 export function inheritedEnvironment(own: Environment, rpcAddress: string): Environment {
-  // The client commands take an empty variable as none, too.
+  // An empty SERF_RPC_ADDR counts as unset, as it does for the client commands.
   const harmless = Object.entries(own).filter(([name]) => !secretVariables.has(name));
   return { ...Object.fromEntries(harmless), SERF_RPC_ADDR: own.SERF_RPC_ADDR || rpcAddress };
 }
 
-/** What a script reads on stdin: the members, or the payload. */
+/**
+ * Returns the bytes to write to a handler's stdin: the member list, or the payload of a user event
+ * or query.
+ */
 export function handlerInput(event: HandlerNews): Bytes {
   if (event.kind === "user" || event.kind === "query") return withNewline(event.payload);
   if (event.kind === "state" && event.json) return encodeText(membersAsJson(event.members));
   return encodeText(event.members.map(memberLine).join(""));
 }
 
-/** One line, for programs: as `members -format=json` has them, and the address without the port. */
+/** Formats the members as one line of JSON, as in `members -format=json` plus an `ip` field. */
 function membersAsJson(members: readonly Member[]): string {
   const list = members.map((member) => ({
     name: member.name,
@@ -96,7 +103,10 @@ function membersAsJson(members: readonly Member[]): string {
   return `${JSON.stringify({ members: list })}\n`;
 }
 
-/** NAME, IP, ROLE and TAGS with tabs between them, byte for byte as Serf, but with sorted tags. */
+/**
+ * Formats a member as tab-separated NAME, IP, ROLE and TAGS. The output matches Serf's, except that
+ * tags are sorted.
+ */
 function memberLine(member: Member): string {
   const role = member.tags.get("role") ?? "";
   const tags = sortedByKey(member.tags).map(([tag, value]) => `${tag}=${value}`);
@@ -104,7 +114,7 @@ function memberLine(member: Member): string {
   return `${[...columns, cleaned(tags.join(","))].join("\t")}\n`;
 }
 
-/** The only two characters that would break lines and columns; all others stay as they are. */
+/** Escapes tabs and newlines, the only two characters that would break the column format. */
 function cleaned(text: string): string {
   return text.replaceAll("\t", "\\t").replaceAll("\n", "\\n");
 }
@@ -139,7 +149,10 @@ function tagVariable(tag: string): string {
   return `SERF_TAG_${upper.replace(/[^A-Z0-9_]/gu, "_")}`;
 }
 
-/** One character for one, as in Go: what has a longer upper-case form stays as it is. */
+/**
+ * Uppercases one code point as Go does. A character whose uppercase form has several code points is
+ * left unchanged.
+ */
 function upperCase(character: string): string {
   const upper = character.toUpperCase();
   return Array.from(upper).length === 1 ? upper : character;

@@ -6,67 +6,72 @@ import { Child } from "../../system/child.js";
 import type { Environment } from "../../system/process-group.js";
 import { type Schedule, schedule } from "../../system/timers.js";
 
-/** How much of a script's output is kept, counted from its end. */
+/** Maximum amount of script output to retain. Only the tail is kept. */
 const outputBytes = 8 * 1024;
 
-/** A script that takes longer counts as slow. */
+/** A script that runs longer than this is logged as slow. */
 export const slowAfter: Millis = seconds(1);
 
-/** How long a script that was told to end has to do so, before it is killed. */
+/** Default delay between SIGTERM and SIGKILL. */
 const usualGrace: Millis = seconds(5);
 
 export interface RunOptions {
   /** A command line for /bin/sh. */
   readonly script: string;
-  /** What it reads, or the descriptor from which it does; that stays the caller's to close. */
+  /**
+   * The data to write to stdin, or a file descriptor to use as stdin. The caller must close the
+   * descriptor.
+   */
   readonly stdin: Bytes | number;
   readonly environment: Environment;
-  /** The working directory (default: that of this process). */
+  /** The working directory. Defaults to that of the current process. */
   readonly cwd?: string;
-  /** How long it may run before it is told to end (SIGTERM); 0 means as long as it likes. */
+  /** Maximum run time before the script is sent SIGTERM. 0 disables the timeout. */
   readonly timeout: Millis;
-  /** The clock of the limits, by default the real one. */
+  /** Schedules the timeouts. Defaults to real timers. */
   readonly schedule?: Schedule;
-  /** The time is over and the script is told to end. */
+  /** Called when the timeout expires, just before SIGTERM is sent. */
   readonly onTimeout?: () => void;
 }
 
 export interface ScriptResult {
-  /** stdout and stderr as they were written, the last {@link outputBytes} of them. */
+  /** The last {@link maxOutputBytes} of the interleaved stdout and stderr. */
   readonly output: Bytes;
-  /** How many bytes were written in all. */
+  /** Total number of bytes that the script wrote, including those truncated from `output`. */
   readonly writtenBytes: number;
-  /** Why the run counts as failed, in the words of Go (`exit status 3`, `signal: killed`). */
+  /**
+   * The failure reason in Go's wording (`exit status 3`, `signal: killed`), or undefined on
+   * success.
+   */
   readonly failure: string | undefined;
-  /** Null if it did not exit by itself. */
+  /** The exit status, or null if the process did not exit normally. */
   readonly exitStatus: number | null;
 }
 
-/** How long after SIGKILL the pipes may take to close by themselves. */
+/** How long to wait after SIGKILL before closing the output pipes from our side. */
 const pipeGrace: Millis = seconds(1);
 
 /**
- * The first shell does nothing but give its place to the second with stderr joined to stdout. One
- * pipe for both keeps what a script writes in the order in which it was written, as Serf does; two
- * pipes have no order.
+ * Wrapper that execs the script's shell with stderr redirected to stdout. A single pipe preserves
+ * the order of writes, as in Serf. Two pipes would not.
  */
 const joined = 'exec /bin/sh -c "$0" 2>&1';
 
 /**
- * One run of a script, from its start until it exited and nothing holds its output open any more. What it
- * leaves behind on purpose, with its output redirected, is not touched.
+ * A single execution of a script. The run ends when the process has exited and its output pipe is
+ * closed. Background processes that redirect their output are left running.
  */
 export class ScriptRun {
   /** Never rejects. */
   readonly result: Promise<ScriptResult>;
-  /** The script's own process. What it started may hold the output open after it has exited. */
+  /** The script's process. Its descendants may keep the output pipe open after it exits. */
   readonly child: Child;
   isTimedOut = false;
   readonly #schedule: Schedule;
   readonly #tail = new OutputTail(outputBytes);
   readonly #cancels: (() => void)[] = [];
   #isOver = false;
-  /** Resolves at SIGKILL; undefined unless the run was told to end. */
+  /** Resolves when SIGKILL is sent. Undefined until `stop` is called. */
   #killed: Promise<void> | undefined;
 
   constructor(options: RunOptions) {
@@ -88,9 +93,9 @@ export class ScriptRun {
   }
 
   /**
-   * Ends the run: SIGTERM, after the grace SIGKILL, both to the whole group, for all of which the run
-   * waits then. A process that left the group and holds the output open loses it. Calling it again
-   * changes nothing.
+   * Sends SIGTERM to the process group, then SIGKILL after `killGrace`. The run then waits for the
+   * whole group, not only the script. If a process that left the group still holds the output pipe,
+   * the pipe is closed. Idempotent.
    */
   stop(killGrace = usualGrace): void {
     if (this.#isOver || this.#killed !== undefined) return;
@@ -129,7 +134,7 @@ function failureOf(code: number | null, signal: NodeJS.Signals | null): string |
   return `signal: ${signalWords[signal] ?? `signal ${constants.signals[signal]}`}`;
 }
 
-/** How Go spells the signals that end scripts. */
+/** Go's descriptions of the signals that commonly terminate scripts. */
 const signalWords: Partial<Record<NodeJS.Signals, string>> = {
   SIGHUP: "hangup",
   SIGINT: "interrupt",
