@@ -24,7 +24,10 @@ import {
 } from "./route.js";
 import { response, text } from "./schema.js";
 
-/** On every answer: nothing here is for caches, other pages, or guessing. */
+/**
+ * Headers set on every response to disable caching, cross-origin reads, referrers and MIME
+ * sniffing.
+ */
 const commonHeaders: Readonly<Record<string, string>> = {
   "cache-control": "no-store",
   "cross-origin-resource-policy": "same-origin",
@@ -32,10 +35,13 @@ const commonHeaders: Readonly<Record<string, string>> = {
   "x-content-type-options": "nosniff",
 };
 
-/** Relative to the bundles in dist/bundle/cli and dist/bundle/lib. */
+/** Path of the dashboard page, relative to the bundles in dist/bundle/cli and dist/bundle/lib. */
 const bundledPage = new URL("../page/page.html", import.meta.url);
 
-/** The agent reads the file for each visitor: visitors come seldom, and so the page takes no memory. */
+/**
+ * Serves the dashboard. The file is read on each request, because visits are rare and caching it
+ * would waste memory.
+ */
 const pageRoute = get("/", "page", {
   summary: "A page that shows all this, live",
   gives: response("One file; nothing else is fetched but /v1.", text, "text/html"),
@@ -63,7 +69,7 @@ export const routes: readonly Route[] = [
   }),
 ];
 
-/** Gives the function that answers requests. The server loads this file with the first one. */
+/** Creates the request handler. The server imports this module lazily on the first request. */
 export function openApp({ host, limits }: HttpSite): (exchange: HttpExchange) => void {
   const app = new Hono<HttpEnv>();
   app.use(async ({ env, req }, next) => {
@@ -121,7 +127,8 @@ function refusalFor(error: unknown, { log }: HttpHost): Refusal {
     return new Refusal(400, "the Host header or the target of the request is none");
   }
   if (error instanceof OperatorError) return new Refusal(400, error.message);
-  // The fault is ours, so the agent stops. Thrown here, it would only become an answer.
+  // An invariant violation must stop the agent. Rethrow it asynchronously, because here it would
+  // only become a response.
   if (error instanceof InvariantError) {
     setImmediate(() => {
       throw error;
@@ -139,7 +146,7 @@ function readPage(file: URL): string {
   }
 }
 
-/** The browser may run and show only what stands in the file itself. */
+/** Returns a Content-Security-Policy that allows only the page's own inline scripts and styles. */
 function policyOf(html: string): string {
   const hashes = (tag: string): string =>
     [...html.matchAll(new RegExp(`<${tag}(?:\\s[^>]*)?>([\\s\\S]*?)</${tag}>`, "g"))]

@@ -20,10 +20,10 @@ interface QueryResult {
   readonly truncated: boolean;
 }
 
-/** A longer one is for RPC clients. */
+/** Maximum query timeout or wait over HTTP. Longer queries require an RPC client. */
 const longestQuery = 60_000;
 
-/** The server collects this much of a query's answers and leaves the rest out. */
+/** Maximum total size of the responses collected for one query. Further responses are dropped. */
 const maxAnswerBytes = 4 * 1_048_576;
 
 const messageFields = {
@@ -57,7 +57,7 @@ export const rerunFields = {
   waitMillis: byDefault(0, field.count({ minimum: 0, maximum: longestQuery }, waiting)),
 };
 
-/** What changes something in the cluster or the agent; each needs the token. */
+/** Routes that modify the cluster or the agent. All of them require the token. */
 export const changingRoutes: readonly Route[] = [
   post("/v1/event", "sendEvent", {
     summary: "Sends a user event to all members",
@@ -123,7 +123,7 @@ function payloadOf(read: (key: "payload" | "payloadBase64") => string | undefine
   throw new Refusal(400, "payloadBase64 has to be base64 with its padding");
 }
 
-/** Collects answers until the query is over, or the client goes away. */
+/** Runs a query and collects replies until it ends or the client disconnects. */
 async function runQuery(c: RouteContext): Promise<QueryResult> {
   const read = await readFields(c, queryFields);
   const question: RpcQuestion = {
@@ -150,7 +150,10 @@ async function runQuery(c: RouteContext): Promise<QueryResult> {
   return { acks, responses, truncated: room < 0 };
 }
 
-/** The connection may be idle for longer while its client waits for us. */
+/**
+ * Extends the socket's idle timeout by `wait`, so that it does not fire while the client waits for
+ * the response.
+ */
 function stayOpen(c: RouteContext, wait: number): void {
   const { socket } = c.env.incoming;
   const { timeout = 0 } = socket;

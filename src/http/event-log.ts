@@ -6,10 +6,10 @@ import type { StreamEvents, TimedEntry } from "../observe/topics.js";
 import type { StreamRecord } from "../rpc/api.js";
 import type { HttpHost } from "./host.js";
 
-/** Members in one event; of more there are several, so that no event is too long for its readers. */
+/** Maximum number of members per event. Larger batches are split to bound the event size. */
 const membersPerEvent = 50;
 
-/** Which event tells of a deed; all others `deed`. */
+/** The SSE event name for each kind of agent event. Unlisted kinds are sent as `deed`. */
 const eventOf: { readonly [Kind in Deed["kind"]]?: "suspicion" | "handler" | "balancer" } = {
   suspected: "suspicion",
   confirmed: "suspicion",
@@ -24,22 +24,28 @@ interface Kept {
   readonly at: string;
 }
 
-/** Where a stream goes on, and what it is told first because it does not go on where it should. */
+/**
+ * The position at which a stream resumes, plus a `reset` event to send first if the requested
+ * position is unavailable.
+ */
 export interface Resumption {
-  /** The next event that it gets. */
+  /** Sequence number of the next event to send. */
   readonly seq: number;
   readonly reset: StreamEvents["reset"] | undefined;
 }
 
-/** The last events, as text that all streams send alike: one copy, however many readers there are. */
+/** A bounded buffer of recent events, serialised once in SSE format and shared by all streams. */
 export class EventLog {
-  /** Of this run of the agent: ids of another one mean nothing to it. */
+  /** Random ID of this agent process, used to recognise event IDs from a previous one. */
   readonly #epoch = randomBytes(6).toString("hex");
   readonly #limit: number;
-  /** At most `#limit` characters, or one event; a text in which there is more than ASCII takes twice as much. */
+  /**
+   * Holds at most `#maxChars` characters, or a single event. Strings with non-ASCII characters may
+   * use two bytes per character.
+   */
   readonly #kept: Kept[] = [];
   #size = 0;
-  /** Of the event that comes next; they count from 1. */
+  /** Sequence number of the next event, starting at 1. */
   #next = 1;
   readonly #onEvent: () => void;
 
@@ -48,13 +54,13 @@ export class EventLog {
     this.#limit = limit;
   }
 
-  /** Notes an entry of the chronicle. */
+  /** Appends an event history entry. */
   noteEntry(entry: Entry): void {
     const data = timed(entry);
     this.append(eventOf[entry.deed.kind] ?? "deed", data.at, data);
   }
 
-  /** Notes an event of the cluster. */
+  /** Appends a member event, user event or query. */
   noteRecord(record: StreamRecord, host: Pick<HttpHost, "describe" | "wallClock">): void {
     const at = host.wallClock();
     if (record.kind === "member") {
@@ -86,12 +92,15 @@ export class EventLog {
     return this.#next;
   }
 
-  /** The id that stands for having got everything before event `seq`. */
+  /** Returns the event ID from which a client resumes at event `seq`. */
   idBefore(seq: number): string {
     return `${this.#epoch}-${seq - 1}`;
   }
 
-  /** Events from `seq` on, about `size` characters; undefined if they are forgotten. */
+  /**
+   * Returns about `size` characters of events starting at `seq`, or undefined if that event has
+   * been evicted.
+   */
   from(seq: number, size: number): { readonly text: string; readonly next: number } | undefined {
     const first = this.#first;
     if (seq < first) return undefined;
@@ -104,7 +113,7 @@ export class EventLog {
     return { text, next };
   }
 
-  /** What follows the event `id`; undefined if `id` is none of ours, of whatever run. */
+  /** Returns the resume point after event `id`, or undefined if `id` is not in our ID format. */
   after(id: string): Resumption | undefined {
     const [, epoch, count] = /^([0-9a-f]{12})-(\d{1,15})$/.exec(id) ?? [];
     if (count === undefined) return undefined;
@@ -115,7 +124,10 @@ export class EventLog {
     return { seq, reset: undefined };
   }
 
-  /** What has happened at `at` or later, as far as it is kept; a reset says that it may not be all. */
+  /**
+   * Returns the resume point for events at or after `at`. It includes a reset if some of them may
+   * have been evicted.
+   */
   since(at: string): Resumption {
     const index = this.#kept.findIndex((kept) => kept.at >= at);
     const isAll = index !== 0 || this.#first === 1;
@@ -134,7 +146,7 @@ export function timed({ at, deed, seq }: Entry): TimedEntry {
   return { seq, at: new Date(at).toISOString(), deed };
 }
 
-/** A payload in JSON: as a text, if it is one, and in base64. */
+/** Returns a payload's JSON fields: base64, plus text if it is valid UTF-8. */
 export function shownPayload(bytes: Uint8Array): { payload: string | null; payloadBase64: string } {
   const buffer = Buffer.from(bytes);
   const payload = isUtf8(buffer) ? buffer.toString() : null;

@@ -3,40 +3,42 @@ import type { EventLog, Resumption } from "./event-log.js";
 import type { HttpLimits } from "./host.js";
 import { Refusal } from "./refusal.js";
 
-/** One write, or one event: a reader that is slow has hardly more of our memory. */
+/**
+ * Approximate size of one write. A slow client holds at most about this much memory, or one event.
+ */
 const writeCharacters = 16_384;
 
-/** Streams that are written to in one turn of the event loop. */
+/** Number of streams written to per event loop iteration. */
 const streamsPerTurn = 50;
 
-/** How long a browser waits until it comes back, in milliseconds. */
+/** Reconnection delay that browsers are told to use, in milliseconds. */
 const retryMillis = 1_000;
 
 interface Stream {
   readonly response: ServerResponse;
-  /** The next event that it gets. */
+  /** Sequence number of the next event to send. */
   seq: number;
-  /** Since when the reader has taken nothing; undefined if it takes all. */
+  /** Time at which the socket last signalled backpressure, or undefined if it has drained. */
   stalledSince: number | undefined;
 }
 
 export const streamHeaders = {
   "content-type": "text/event-stream; charset=utf-8",
   "cache-control": "no-store",
-  // nginx would keep events back to fill its buffers.
+  // Disable nginx response buffering, which would delay events.
   "x-accel-buffering": "no",
 } as const;
 
 /**
- * The readers of the event log. Each has its place in it and reads on when it has taken what it got; one
- * that takes nothing for too long is cut off: it may come back.
+ * The open SSE streams. Each has a cursor into the event log and advances only when its socket has
+ * drained. A client that stalls for too long is disconnected and can resume later.
  */
 export class EventStreams {
   readonly #log: EventLog;
   readonly #limits: HttpLimits;
-  /** At most `limits.streams`. */
+  /** Holds at most `limits.streams` streams. */
   readonly #streams = new Set<Stream>();
-  /** Streams that were cut off, since the start. */
+  /** Number of streams disconnected for stalling since the server started. */
   cut = 0;
   #isPassing = false;
   #heartbeat: NodeJS.Timeout | undefined;
@@ -50,7 +52,10 @@ export class EventStreams {
     return this.#streams.size;
   }
 
-  /** Takes the response over. Throws {@link Refusal}. */
+  /**
+   * Takes over `response` as an event stream. Throws {@link HttpError} if the stream limit is
+   * reached.
+   */
   open(response: ServerResponse, { reset, seq }: Resumption): void {
     if (this.#streams.size >= this.#limits.streams) {
       throw new Refusal(503, `there are ${this.#limits.streams} event streams already`);
@@ -68,7 +73,10 @@ export class EventStreams {
     this.#write(stream);
   }
 
-  /** The id alone tells no event, but a reader that comes back sends it. */
+  /**
+   * Formats the stream position and an optional reset. A bare `id` dispatches no event, but the
+   * client sends it when it reconnects.
+   */
   #begin(seq: number, reset: Resumption["reset"]): string {
     const id = `id: ${this.#log.idBefore(seq)}\n`;
     return reset === undefined
@@ -76,14 +84,14 @@ export class EventStreams {
       : `${id}event: reset\ndata: ${JSON.stringify(reset)}\n\n`;
   }
 
-  /** There are new events. */
+  /** Schedules a flush after new events were appended. */
   wake(): void {
     if (this.#isPassing || this.#streams.size === 0) return;
     this.#isPassing = true;
     setImmediate(() => this.#step());
   }
 
-  /** Ends all streams, each with what was told last. */
+  /** Flushes and ends all streams. */
   close(): void {
     clearInterval(this.#heartbeat);
     for (const stream of this.#streams) {
@@ -92,12 +100,12 @@ export class EventStreams {
     }
   }
 
-  /** `rest`: the streams that this pass has still to write to. */
+  /** Writes to one batch of `remaining` and schedules the next batch. */
   #step(rest = [...this.#streams]): void {
     for (const stream of rest.splice(-streamsPerTurn)) this.#write(stream);
     this.#isPassing = rest.length > 0;
     if (this.#isPassing) setImmediate(() => this.#step(rest));
-    // Events may have come while the pass was under way.
+    // Events may have been appended during the flush.
     else if ([...this.#streams].some((stream) => this.#isBehind(stream))) this.wake();
   }
 
@@ -105,12 +113,12 @@ export class EventStreams {
     while (this.#isBehind(stream)) {
       const events = this.#log.from(stream.seq, writeCharacters);
       stream.seq = events?.next ?? this.#log.next;
-      // More has happened than is kept, at once or while it was slow.
+      // Send a reset if the next event has been evicted, because of a burst or a slow client.
       this.#send(stream, events?.text ?? this.#begin(stream.seq, { why: "forgotten" }));
     }
   }
 
-  /** It could be told something now. */
+  /** Returns true if the stream is writable and has unsent events. */
   #isBehind({ response, seq, stalledSince }: Stream): boolean {
     if (response.destroyed || response.writableEnded) return false;
     return stalledSince === undefined && seq < this.#log.next;

@@ -6,16 +6,16 @@ import { clientIp, tokenCheck } from "../rpc/listener.js";
 import { Refusal } from "./refusal.js";
 import type { HttpExchange } from "./route.js";
 
-/** What counts of a request. */
+/** The parts of a request that the Host check needs. */
 interface Caller {
   readonly headers: IncomingHttpHeaders;
   readonly socket: Pick<Socket, "localAddress">;
 }
 
 /**
- * Keeps out what browsers send on behalf of foreign pages: by names that were made to point at this machine, and
- * requests of other origins. Nothing allows these to read what they get (no CORS), but an event stream would be
- * held open.
+ * Rejects browser requests made on behalf of other sites: DNS rebinding and cross-site fetches.
+ * Without CORS headers such a page cannot read the response, but it could still hold an event
+ * stream open.
  */
 export function refuseStrangers({ connection, incoming, site }: HttpExchange): void {
   if (!connection.isTrusted && !isCalledRightly(incoming, site.host.names)) {
@@ -38,7 +38,10 @@ export function refuseWhileUnsent({ site }: HttpExchange): void {
   throw new Refusal(503, "clients have not taken what was sent to them", "Try again in a while.");
 }
 
-/** Lets a client through that may change something at `path`, and logs that it does. */
+/**
+ * Authorises a write request to `path` and logs it. Throws `HttpError` if the token is missing or
+ * wrong.
+ */
 export function requireToken({ connection, incoming, site }: HttpExchange, path: string): void {
   if (!connection.isTrusted) checkToken(incoming.headers, site.host.token);
   const client = connection.isTrusted ? "unix socket" : clientIp(incoming.socket);
@@ -68,13 +71,14 @@ function checkToken({ authorization = "" }: IncomingHttpHeaders, token: string):
 }
 
 /**
- * Whether a request calls this server by a name that is its own. A page that a stranger's name server pointed
- * here (DNS rebinding) calls it by the stranger's. `named`: names that the operator allows.
+ * Returns true if the Host header names this server, which defeats DNS rebinding: a rebound page
+ * sends the attacker's hostname. `allowedHosts` lists additional names from the configuration.
  *
- * Prometheus, scripts and health checks may call an address that others reach by any name: they run no pages.
+ * Non-browser clients such as Prometheus, scripts and health checks may use any name on a
+ * non-loopback address, because they do not run pages.
  */
 export function isCalledRightly({ headers, socket }: Caller, named: readonly string[]): boolean {
-  // Only HTTP/1.0 comes without, and no browser speaks that.
+  // Only HTTP/1.0 clients omit the Host header, and no browser uses HTTP/1.0.
   if (headers.host === undefined) return true;
   const name = headers.host
     .toLowerCase()
@@ -95,15 +99,18 @@ function isLoopbackText(ip = ""): boolean {
 }
 
 /**
- * Every browser sends the languages that its user reads, and no page can leave them out (Fetch standard, section
- * 4). So does Node.js, with a mode but no site, as no browser does.
+ * Detects browsers by Accept-Language, which a page cannot remove (Fetch standard, section 4).
+ * Node.js sends it too, but unlike browsers it sends Sec-Fetch-Mode without Sec-Fetch-Site.
  */
 function isBrowser(headers: IncomingHttpHeaders): boolean {
   const isNode = "sec-fetch-mode" in headers && !("sec-fetch-site" in headers);
   return "accept-language" in headers && !isNode;
 }
 
-/** Addresses, and names that only the network itself gives: those of containers and services, or of its domain. */
+/**
+ * Returns true for IP addresses and for names that only the local network can assign: single
+ * labels, private suffixes and search domains.
+ */
 function isOfNetwork(name: string): boolean {
   if (isIP(name) !== 0 || !name.includes(".")) return true;
   return ["local", "internal", "home.arpa", ...searchDomains()].some((one) =>
@@ -111,7 +118,7 @@ function isOfNetwork(name: string): boolean {
   );
 }
 
-/** The domains in which this machine looks names up (resolv.conf(5)). */
+/** Returns the host's DNS search domains (resolv.conf(5)). */
 function searchDomains(): readonly string[] {
   let text: string;
   try {

@@ -6,59 +6,70 @@ import type { Entry } from "../observe/chronicle.js";
 import type { MemberInfo } from "../observe/member-info.js";
 import type { RpcApi, Unsubscribe } from "../rpc/api.js";
 
-/** How much clients may have of the agent. */
+/** Returns the resource limits for HTTP clients. */
 export const httpLimits = (connections: number) => ({
-  /** Open at one address at the same time; beyond this, idle ones make way, or else the server closes new ones. */
+  /**
+   * Maximum open connections per listen address. At the limit, idle connections are evicted; if
+   * there are none, new ones are closed.
+   */
   connections,
-  /** Event streams at the same time, at all addresses; they leave a sixth of the places to other requests. */
+  /**
+   * Maximum event streams across all addresses. A sixth of the connections is reserved for other
+   * requests.
+   */
   streams: Math.ceil((connections * 5) / 6),
   headerBytes: 16_384,
   bodyBytes: 65_536,
-  /** Until the headers, and then the whole request, are there. */
+  /** Timeouts for receiving the headers and the complete request. */
   headersTimeout: seconds(10),
   requestTimeout: seconds(20),
-  /** A connection on which nothing happens, or whose client takes nothing. */
+  /** Timeout for a connection that is idle or whose client has stopped reading. */
   idleTimeout: seconds(60),
-  /** Between two requests. */
+  /** Timeout between two requests on one connection. */
   keepAliveTimeout: seconds(15),
-  /** Requests that a client sends before it has the answer to the first. */
+  /** Maximum pipelined requests per connection. */
   pipelined: 16,
-  /** Requests that wait for their turn. */
+  /** Maximum number of queued requests. */
   waiting: 1_024,
-  /** Answers that clients have not taken yet, all together. */
+  /** Maximum total size of responses that clients have not read yet. */
   unsentBytes: 32 * 1_048_576,
-  /** Queries that were asked over HTTP and are not over. */
+  /** Maximum number of in-flight queries started over HTTP. */
   queries: 64,
-  /** What is kept of the past for event streams that come back. */
+  /** Size of the replay buffer for reconnecting event streams. */
   eventBytes: 1_048_576,
-  /** Between two comments on an event stream that has nothing to say. */
+  /** Interval between keep-alive comments on an event stream. */
   heartbeat: seconds(15),
-  /** How long the reader of an event stream may take nothing. */
+  /** Time after which an event stream whose client has stopped reading is closed. */
   stallTimeout: seconds(30),
-  /** How long requests that are under way are waited for when the server ends. */
+  /** Grace period for in-flight requests at shutdown. */
   closeTimeout: seconds(1),
 });
 
 export type HttpLimits = Readonly<ReturnType<typeof httpLimits>>;
 
-/** All that the HTTP server asks of the agent. */
+/** The agent services that the HTTP server depends on. */
 export interface HttpHost {
   readonly log: Log;
-  /** What clients have to send for what changes anything; empty: only Unix sockets are for that. */
+  /**
+   * Bearer token required for write requests. If empty, writes are allowed only over Unix sockets.
+   */
   readonly token: string;
-  /** Names of the server that only the operator knows. */
+  /** Additional allowed Host header names, from the configuration. */
   readonly names: readonly string[];
   readonly api: Pick<RpcApi, "ask" | "query" | "subscribe" | "userEvent">;
-  /** ISO 8601 in UTC. */
+  /** Returns the current time as ISO 8601 in UTC. */
   wallClock(): string;
-  /** Tells of each entry of the chronicle from now on. */
+  /** Calls `listener` for every new event history entry. */
   follow(sink: (entry: Entry) => void): Unsubscribe;
-  /** The members as they are now, with what was measured of them. */
+  /** Returns the current state and measurements of the given members. */
   describe(members: readonly Member[]): readonly MemberInfo[];
   readiness(): { readonly joined: boolean; readonly settled: boolean; readonly leaving: boolean };
-  /** Undefined: nothing is balanced. */
+  /** Returns the balancer status, or undefined if no balancer is configured. */
   lbStatus(): LbStatus | undefined;
-  /** Carries an order out, which is a text of JSON; says in one line what was done. Throws OperatorError. */
+  /**
+   * Executes a JSON-encoded balancer command and returns a one-line result. Throws `OperatorError`
+   * on failure.
+   */
   lbOrder(order: string): string;
   metrics(): Promise<{ readonly contentType: string; readonly text: string }>;
 }

@@ -66,7 +66,9 @@ export function byDefault<Value>(
   return { schema: { ...schema, default: value }, read: (sent, key) => read(sent, key) ?? value };
 }
 
-/** The parameters that are given. Refuses unknown ones, and takes only lists more than once. */
+/**
+ * Parses the query parameters. Rejects unknown parameters, and repeated ones unless they are lists.
+ */
 export function readParameters<Values>(
   c: RouteContext,
   table: ParameterTable<Values>,
@@ -88,7 +90,10 @@ export function readParameters<Values>(
   return values;
 }
 
-/** Refuses a body with unknown fields; the function that it gives reads one field. */
+/**
+ * Parses the JSON body and rejects unknown fields. Returns a function that reads and validates one
+ * field.
+ */
 export async function readFields<Values>(
   c: RouteContext,
   table: FieldTable<Values>,

@@ -38,7 +38,7 @@ const token = {
   description: "The agent's `http_token`. Over a Unix socket none is needed.",
 };
 
-/** What a server with these routes does, for programs. */
+/** Builds the OpenAPI document for `routes`. */
 export function openapiOf(routes: readonly Route[]) {
   const paths: Record<string, Schema> = {};
   for (const route of routes) {

@@ -12,7 +12,7 @@ import { flag, list, record, ref, response, text } from "./schema.js";
 
 const within = parameter.count("Milliseconds before now.");
 
-/** What clients can read without a token. */
+/** Read-only routes, which require no token. */
 export const readingRoutes: readonly Route[] = [
   get("/v1/members", "members", {
     summary: "The members, sorted by name",
@@ -81,7 +81,7 @@ export const readingRoutes: readonly Route[] = [
     gives: response("As in `status.json`.", ref("LbStatus")),
     alsoGives: missing,
     answer(c) {
-      // It refuses parameters, though the published document lists no 400 for it.
+      // Rejects any query parameter, although the OpenAPI document lists no 400 for this route.
       readParameters(c, {});
       return json(c, requireBalancer(c));
     },
@@ -135,7 +135,7 @@ export const readingRoutes: readonly Route[] = [
   }),
 ];
 
-/** The agent takes topics by name, without their types. */
+/** A typed wrapper around the agent's untyped `ask` API. */
 export function askTopic<Name extends TopicName>(
   c: RouteContext,
   topic: Name,
@@ -144,7 +144,7 @@ export function askTopic<Name extends TopicName>(
   return c.env.site.host.api.ask(topic, what) as Promise<Topics[Name]["answer"]>;
 }
 
-/** Throws {@link Refusal} if the agent keeps no balancer. */
+/** Returns the balancer status. Throws {@link HttpError} if no balancer is configured. */
 export function requireBalancer(c: RouteContext): LbStatus {
   const status = c.env.site.host.lbStatus();
   if (status !== undefined) return status;
@@ -152,7 +152,10 @@ export function requireBalancer(c: RouteContext): LbStatus {
   throw new Refusal(404, "this agent keeps no load balancer", hint);
 }
 
-/** Readers need no token, and the rest of a command line may hold secrets. */
+/**
+ * Strips the arguments from `script`, because they may contain secrets and read routes are
+ * unauthenticated.
+ */
 export function withProgram<Run extends { readonly script: string }>(run: Run): Run {
   return { ...run, script: programOf(run.script) };
 }
@@ -166,12 +169,15 @@ function withPrograms(handler: HandlerState): HandlerState {
   };
 }
 
-/** A browser that comes back says where it was; other clients may say that, or a time, in `since`. */
+/**
+ * Determines where an event stream starts. Reconnecting browsers send Last-Event-ID; other clients
+ * can pass an ID or a time in `since`.
+ */
 function resumptionOf(c: RouteContext, since: string | undefined): Resumption {
   const { events } = c.env.site;
   const last = c.env.incoming.headers["last-event-id"];
   if (typeof last === "string" && last !== "") {
-    // An id that we cannot read comes from another server.
+    // An ID that we cannot parse came from a different server.
     return events.after(last) ?? { seq: events.next, reset: { why: "restarted" } };
   }
   if (since === undefined) return { seq: events.next, reset: undefined };

@@ -23,14 +23,14 @@ interface ErrorBody {
   };
 }
 
-/** An answer instead of what the client asked for; mostly the client has to act. */
+/** An error that is sent to the client as a JSON error response. */
 export class Refusal extends Error {
   override readonly name = "Refusal";
   readonly status: RefusalStatus;
-  /** To be sent as JSON. */
+  /** The JSON response body. */
   readonly body: ErrorBody;
 
-  /** `message` says what is wrong, `hint` what to do about it. */
+  /** `message` describes the problem and `hint` suggests a fix. */
   constructor(status: RefusalStatus, message: string, hint?: string) {
     super(message);
     this.status = status;

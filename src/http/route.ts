@@ -6,31 +6,31 @@ import type { EventStreams } from "./event-streams.js";
 import type { HttpHost, HttpLimits } from "./host.js";
 import { type ParameterTable, ref, response, type Schema } from "./schema.js";
 
-/** What one client has under way. */
+/** Per-connection state. */
 interface HttpConnection {
-  /** True for a Unix socket: a client that may open it may do everything. */
+  /** True for Unix socket connections, where permission to open the socket grants full access. */
   readonly isTrusted: boolean;
-  /** Requests without an answer, or with one that is not sent. */
+  /** Number of requests whose response has not been fully sent. */
   open: number;
-  /** Of large answers that the client has not taken. */
+  /** Total size of the large responses that the client has not read yet. */
   unsentBytes: number;
 }
 
-/** What all requests to one server share. */
+/** State shared by all requests to one HTTP server. */
 export interface HttpSite {
   readonly host: HttpHost;
   readonly limits: HttpLimits;
   readonly events: EventLog;
   readonly streams: EventStreams;
-  /** At most `limits.connections` for each address. */
+  /** Holds at most `limits.connections` entries per listen address. */
   readonly connections: Map<Socket, HttpConnection>;
-  /** The file of the page; undefined: the bundle's. */
+  /** Path of the dashboard page. Defaults to the bundled one. */
   readonly page: URL | undefined;
-  /** Queries that are under way. */
+  /** Number of in-flight queries. */
   queries: number;
 }
 
-/** One request and its answer. */
+/** A request and its response, with the connection and server state. */
 export interface HttpExchange {
   readonly incoming: IncomingMessage;
   readonly outgoing: ServerResponse;
@@ -41,21 +41,23 @@ export interface HttpExchange {
 export type HttpEnv = { readonly Bindings: HttpExchange };
 export type RouteContext = Context<HttpEnv>;
 
-/** One thing that clients can ask for: the server answers by it, and openapi.ts documents it. */
+/** An API route. The server dispatches on it and openapi.ts generates its documentation. */
 export interface Route<Given = Record<string, unknown>> {
   readonly method: "GET" | "POST";
   readonly path: string;
   readonly operationId: string;
   readonly summary: string;
-  /** With a table, the route refuses all other parameters; without, it ignores them. */
+  /**
+   * The accepted query parameters. If set, all others are rejected; if omitted, they are ignored.
+   */
   readonly parameters?: ParameterTable<Given>;
-  /** What the headers that it reads mean, by name. */
+  /** Descriptions of the request headers that the route reads, by name. */
   readonly headers?: Readonly<Record<string, string>>;
   readonly takes?: Schema;
   readonly gives: Schema;
-  /** Its responses by status, beyond those that follow from the fields above. */
+  /** Additional responses by status code, beyond those implied by the other fields. */
   readonly alsoGives?: Readonly<Record<number, Schema>>;
-  /** Throws Refusal or OperatorError. */
+  /** Handles a request. Throws `HttpError` or `OperatorError` to send an error response. */
   answer(c: RouteContext, given: Partial<Given>): Response | Promise<Response>;
 }
 
@@ -73,12 +75,15 @@ export function post(path: string, operationId: string, rest: Rest<Record<never,
   return { method: "POST", path, operationId, ...rest };
 }
 
-/** The server answers these however much clients have not taken: they are small, and machines watch them. */
+/**
+ * Paths that are served even when the unsent-bytes limit is exceeded. Their responses are small and
+ * monitors depend on them.
+ */
 export const alwaysAnswered = ["/healthz", "/readyz"];
 
 export const missing = { 404: response("There is no such thing.", ref("Error")) };
 
-/** Answers up to this size do not count as unsent. */
+/** Responses up to this size do not count towards the unsent-bytes limit. */
 const smallBytes = 4_096;
 
 export function json(c: RouteContext, value: unknown, status: 200 | 503 = 200): Response {

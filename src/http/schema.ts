@@ -1,20 +1,20 @@
-/** A JSON Schema, or another piece of the OpenAPI document. */
+/** A JSON Schema or another fragment of the OpenAPI document. */
 export type Schema = Readonly<Record<string, unknown>>;
 
-/** A parameter or a field of a body: what the document says of it, and how the server reads it. */
+/** A query parameter or body field, with its OpenAPI schema and its parser. */
 export interface Input<Sent, Value> {
   readonly schema: Schema;
   readonly isRequired?: boolean;
-  /** Throws Refusal. */
+  /** Parses and validates a raw value. Throws `HttpError` if it is invalid. */
   read(sent: Sent, key: string): Value;
 }
 
-/** Each reads all values that stand behind the question mark with its key. */
+/** Query parameter specs by name. Each parser receives all values given for its key. */
 export type ParameterTable<Values> = {
   readonly [Key in keyof Values]: Input<readonly string[], Values[Key]>;
 };
 
-/** Each reads undefined for null as well. */
+/** Body field specs by name. A JSON null is passed to the parser as undefined. */
 export type FieldTable<Values> = { readonly [Key in keyof Values]: Input<unknown, Values[Key]> };
 
 export const text: Schema = { type: "string" };
@@ -37,7 +37,10 @@ export function orNull(schema: Schema): Schema {
   return { ...schema, type: [schema.type, "null"] };
 }
 
-/** An object with these fields and no others; a field whose name ends with `?` may be missing. */
+/**
+ * Returns the schema of an object with exactly these fields. A name that ends in `?` marks an
+ * optional field.
+ */
 export function record(fields: Readonly<Record<string, Schema>>): Schema {
   const properties = Object.entries(fields).map(([name, one]) => [name.replace("?", ""), one]);
   return {

@@ -28,19 +28,19 @@ export type HttpAddress =
 
 export interface HttpServerOptions {
   readonly limits?: Partial<HttpLimits>;
-  /** The file of the page, instead of that of the bundle. */
+  /** Path of the dashboard page. Defaults to the bundled one. */
   readonly page?: URL;
-  /** For tests: loads what answers requests. */
+  /** Overrides the lazy import of the request handler, for tests. */
   readonly load?: () => Promise<{ readonly openApp: typeof openApp }>;
 }
 
 /**
- * The agent's HTTP server. Until the first request comes, nothing is loaded of what answers it: on most
- * machines none ever comes, and Hono with its adapter takes 4 MB.
+ * The agent's HTTP server. The request handler is loaded on the first request, because most agents
+ * never receive one and Hono with its adapter uses 4 MB.
  */
 export class HttpServer {
   readonly #site: HttpSite;
-  /** Requests that wait for their turn; at most `limits.waiting`. */
+  /** Requests waiting to be handled. Holds at most `limits.waiting`. */
   readonly #waiting: HttpExchange[] = [];
   readonly #answers: Record<string, number> = {};
   readonly #servers: Server[] = [];
@@ -48,7 +48,7 @@ export class HttpServer {
   readonly #load: NonNullable<HttpServerOptions["load"]>;
   #app: Promise<ReturnType<typeof openApp>> | undefined;
 
-  /** `connections`: as many may be open at each address. */
+  /** `connections` is the connection limit per listen address. */
   constructor(host: HttpHost, connections: number, options: HttpServerOptions = {}) {
     const { load = () => lateModule(() => import("./app.js")), page } = options;
     const limits = { ...httpLimits(connections), ...options.limits };
@@ -62,14 +62,20 @@ export class HttpServer {
     ];
   }
 
-  /** For metrics. `streamsCut`: their reader was too slow. `answers`: by the class of their status, as `2xx`. */
+  /**
+   * Values for the metrics endpoint. `streamsCut` counts streams closed for stalling, and `answers`
+   * counts responses by status class, such as `2xx`.
+   */
   get figures() {
     const { cut, size } = this.#site.streams;
     const connections = this.#site.connections.size;
     return { connections, streams: size, streamsCut: cut, answers: { ...this.#answers } };
   }
 
-  /** Resolves with the address as it is: the port may have been left open. Throws {@link OperatorError}. */
+  /**
+   * Starts listening and resolves with the bound address, including an ephemeral port. Throws
+   * {@link OperatorError} on failure.
+   */
   async listen(address: HttpAddress): Promise<string> {
     const { host, limits } = this.#site;
     const server = createServer({
@@ -96,7 +102,10 @@ export class HttpServer {
     return where;
   }
 
-  /** Ends all event streams, and all else once it is answered or after a while. */
+  /**
+   * Ends all event streams, then waits up to `closeTimeout` for in-flight requests before closing
+   * their connections.
+   */
   async close(): Promise<void> {
     for (const end of this.#subscriptions) end();
     const closed = this.#servers.map(
@@ -157,7 +166,9 @@ export class HttpServer {
     if (this.#waiting.length === 1) setImmediate(() => void this.#answerNext());
   }
 
-  /** One in each turn of the event loop: however many requests come at once, the agent hears gossip between any two. */
+  /**
+   * Handles one request per event loop iteration, so that a burst of requests cannot starve gossip.
+   */
   async #answerNext(): Promise<void> {
     const exchange = this.#waiting.shift();
     if (exchange === undefined) return;
@@ -169,7 +180,8 @@ export class HttpServer {
       if (!incoming.socket.destroyed) answer(exchange);
     } catch (thrown) {
       this.#app = undefined;
-      // The files were replaced, as by an upgrade, while the agent ran: its members need not suffer.
+      // The import can fail if an upgrade replaced the files under a running agent. That must not
+      // take the agent down.
       site.host.log.error({ reason: reasonOf(thrown) }, "http request failed");
       const { body, status } = new Refusal(500, "the agent failed to answer", "Restart it.");
       outgoing.writeHead(status, { "content-type": "application/json" }).end(JSON.stringify(body));
@@ -177,7 +189,7 @@ export class HttpServer {
   }
 }
 
-/** Resolves with where it listens. */
+/** Binds `server` and resolves with the formatted address. */
 async function listenAt(server: Server, address: HttpAddress): Promise<string> {
   if (address.kind === "unix") {
     const { path } = address;
@@ -190,7 +202,10 @@ async function listenAt(server: Server, address: HttpAddress): Promise<string> {
   return formatHostPort(host, await bind(server, { host, port }));
 }
 
-/** What is no HTTP, too large, or too slow: answered in the form of all other refusals, if possible. */
+/**
+ * Sends the standard JSON error for a malformed, oversized or timed-out request, if the socket is
+ * still writable.
+ */
 function answerClientError(error: NodeJS.ErrnoException, socket: Duplex): void {
   if (!socket.writable || error.code === "ECONNRESET" || error.code === "EPIPE") {
     socket.destroy();
@@ -218,7 +233,9 @@ function clientErrorRefusal(code: string | undefined): Refusal {
   }
 }
 
-/** Removes the socket of a process that ended without doing so. Throws {@link OperatorError} if it is in use. */
+/**
+ * Removes a socket file left by a dead process. Throws {@link OperatorError} if the path is in use.
+ */
 async function yieldStaleSocket(path: string): Promise<void> {
   const found = lstatSync(path, { throwIfNoEntry: false });
   if (found === undefined) return;
@@ -236,8 +253,8 @@ async function yieldStaleSocket(path: string): Promise<void> {
 }
 
 /**
- * `begin` has to listen at once. Then no other user can connect before the socket has its rights.
- * Only the main thread can set the umask.
+ * Calls `listen` with a restrictive umask, so that no other user can connect before the socket's
+ * mode is set. `listen` must bind synchronously. Worker threads cannot set the umask and skip it.
  */
 function withPrivateUmask<T>(begin: () => T): T {
   if (!isMainThread) return begin();
