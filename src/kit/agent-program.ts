@@ -3,13 +3,13 @@ import { fileURLToPath } from "node:url";
 import type { Millis } from "../base/units.js";
 import { Program, type ProgramOptions } from "./program.js";
 
-/** Where this package is. */
+/** Root directory of this package. */
 export const packageRoot = fileURLToPath(new URL("../..", import.meta.url));
 
-/** Our own program, as a user starts it. */
+/** Path of the gossipd executable. */
 export const gossipdBin = join(packageRoot, "bin", "gossipd.js");
 
-/** The programs that can stand behind an agent, each with what precedes its arguments. */
+/** The command prefix for each agent implementation. */
 export const commands = { serf: ["serf"], gossipd: [process.execPath, gossipdBin] } as const;
 
 export type Kind = keyof typeof commands;
@@ -23,20 +23,20 @@ export interface AgentProgramOptions extends ProgramOptions {
   readonly port?: number;
   readonly rpcPort?: number;
   readonly tags?: Readonly<Record<string, string>>;
-  /** Addresses of members. */
+  /** Seed addresses to join. */
   readonly join?: readonly string[];
   readonly args?: readonly string[];
 }
 
-/** The process of an agent, gossipd's or Serf's. */
+/** A gossipd or Serf agent running as a child process. */
 export class AgentProgram extends Program {
   readonly name: string;
   readonly ip: string;
-  /** Its two addresses, as `ip:port`. */
+  /** The gossip and RPC addresses, as `ip:port`. */
   readonly gossip: string;
   readonly rpc: string;
 
-  /** `command` is what precedes the flags, such as `serf agent`. */
+  /** `command` is the part of the command line before the flags, such as `serf agent`. */
   constructor(command: readonly string[], options: AgentProgramOptions) {
     const { args = [], ip, join: seeds = [], name, tags = {} } = options;
     const gossip = `${ip}:${options.port ?? gossipPort}`;
@@ -55,7 +55,7 @@ export class AgentProgram extends Program {
     this.rpc = rpc;
   }
 
-  /** Resolves when its RPC answers and it has joined the members that it was given. */
+  /** Resolves when the agent serves RPC and has joined its seeds. */
   async started(limit?: Millis): Promise<this> {
     await this.becomes("runs", () => this.said.includes("Log data will now stream in"), limit);
     return this;

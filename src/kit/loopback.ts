@@ -4,13 +4,13 @@ import { createServer } from "node:net";
 import { OperatorError } from "../base/errors.js";
 
 /**
- * Ports are drawn from here: below the range that systems take for outgoing connections, so that a
- * port that was free is not lost to a client before its server starts.
+ * Start of the range from which ports are picked. It lies below the ephemeral range, so an outgoing
+ * connection cannot take a port before its server binds it.
  */
 const firstPort = 20_000;
 const portCount = 12_000;
 
-/** At most this many ports are tried for one that is free. */
+/** Maximum number of ports to try before giving up. */
 const portAttempts = 200;
 
 const takenPorts = new Set<number>();
@@ -60,20 +60,23 @@ const addresses = (function* (): Generator<string, never> {
   }
 })();
 
-/** A single address of such a net. */
+/** Returns a single unused address from a subnet of {@link freshNet}. */
 export function freshIp(): string {
   return addresses.next().value;
 }
 
-/** Whether this system answers on all of 127.0.0.0/8, as Linux does; macOS has only 127.0.0.1. */
+/**
+ * Returns true if the system accepts all of 127.0.0.0/8, as Linux does. macOS has only 127.0.0.1.
+ */
 export function hasManyAddresses(): Promise<boolean> {
   return isFree("127.0.0.2", 0);
 }
 
 /**
- * Returns a port that is free at `ip` for TCP and UDP, and never the same port twice. On a shared address
- * another process can take the port before the caller binds it, so tests pass an address from
- * {@link freshNet}. The demo accepts that risk because it also runs where 127.0.0.1 is the only address.
+ * Returns a port that is free at `ip` for TCP and UDP, and never the same port twice. On a shared
+ * address another process can take the port before the caller binds it, so tests pass an address
+ * from {@link freshNet}. The demo accepts that risk because it also runs where 127.0.0.1 is the
+ * only address.
  */
 export async function freePort(ip: string): Promise<number> {
   for (let attempt = 0; attempt < portAttempts; attempt += 1) {

@@ -6,24 +6,32 @@ import type { Millis } from "../base/units.js";
 import { type Environment, signalGroup } from "../system/process-group.js";
 import { holds, patience, within } from "./waiting.js";
 
-/** Characters of output; beyond that the older half is dropped. */
+/** Maximum captured output in characters. Beyond it, the older half is dropped. */
 const keptOutput = 16_000_000;
 
-/** So many of its last lines are quoted when a program does not start. */
+/** Number of trailing output lines included in a startup error. */
 const quotedLines = 12;
 
 export interface ProgramOptions {
-  /** Added to our own. */
+  /** Variables added to the current environment. */
   readonly env?: Environment;
-  /** By default the system's temporary folder: what it writes by a relative name must not land in the sources. */
+  /**
+   * Working directory. Defaults to the system's temporary directory, so that relative writes cannot
+   * land in the source tree.
+   */
   readonly cwd?: string;
-  /** With a pipe it can be written to. */
+  /** Use `pipe` to be able to write to the process. */
   readonly stdin?: "ignore" | "pipe";
-  /** A bench ignores it, because reading takes processor time from what is measured. */
+  /**
+   * Benchmarks use `ignore`, because reading the output takes CPU time from the measured process.
+   */
   readonly stdout?: "ignore" | "pipe";
-  /** Goes in front of the program, such as `ip netns exec NAME`; it must become the program. */
+  /** A wrapper command such as `ip netns exec NAME`. It must `exec` the program. */
   readonly within?: readonly string[];
-  /** A ctrl-C at our terminal does not reach it, and what it started is killed with it. */
+  /**
+   * Whether to run in its own process group. Ctrl-C at the terminal then does not reach it, and
+   * SIGKILL also kills its children.
+   */
   readonly leadsGroup?: boolean;
   readonly onLine?: (line: string) => void;
 }
@@ -32,14 +40,23 @@ const running = new Set<Program>();
 
 process.once("exit", killAll);
 
-/** A process of the demo, a test or a bench. It can be frozen, killed and asked what it said; it ends when we exit. */
+/**
+ * A child process of the demo, a test or a benchmark. Its output is captured, it can be paused or
+ * killed, and it is killed when the parent exits.
+ */
 export class Program {
   readonly title: string;
-  /** Resolves when it is gone, with how: `exit status 1`, `signal SIGKILL`. */
+  /**
+   * Resolves when the process exits, with a description such as `exit status 1` or `signal
+   * SIGKILL`.
+   */
   readonly ended: Promise<string>;
-  /** Resolves when all its output is read as well, with its exit status; null after a signal. */
+  /**
+   * Resolves once the output has been read too, with the exit code, or null if a signal ended the
+   * process.
+   */
   readonly exited: Promise<number | null>;
-  /** What it wrote to stdout, to stderr, and to both in the order in which it came. */
+  /** Captured stdout, stderr, and both interleaved in order of arrival. */
   stdout = "";
   stderr = "";
   said = "";
@@ -59,7 +76,7 @@ export class Program {
     });
     this.#process = child;
     running.add(this);
-    // It need not read its input.
+    // Ignore EPIPE, because the process need not read its stdin.
     child.stdin?.on("error", () => {});
     for (const name of ["stdout", "stderr"] as const) {
       const input = child[name]?.setEncoding("utf8").on("data", (text: string) => {
@@ -85,12 +102,15 @@ export class Program {
     return running.has(this);
   }
 
-  /** Not a number if it could not be started. */
+  /** The process ID, or NaN if spawning failed. */
   get pid(): number {
     return this.#process.pid ?? Number.NaN;
   }
 
-  /** Waits until `isSo`. If the program ends before, or takes too long and is ended, the error quotes it. */
+  /**
+   * Waits until `condition` holds. If the process exits first or the timeout expires, stops the
+   * process and throws an error that includes its last output.
+   */
   async becomes(
     what: string,
     isSo: () => boolean | Promise<boolean>,
@@ -100,7 +120,7 @@ export class Program {
     const fault = this.runs
       ? `waited ${limit} ms in vain: ${this.title} ${what}`
       : `${this.title} ended with ${await this.ended}`;
-    // Gently first: a proxy that is killed leaves its workers behind.
+    // Try SIGTERM first, because a proxy that gets SIGKILL orphans its workers.
     await this.stop(1_000);
     await this.end();
     const lastLines = this.said.split("\n").filter(Boolean).slice(-quotedLines);
@@ -115,14 +135,14 @@ export class Program {
     this.#process.stdin?.end(text);
   }
 
-  /** Only while it runs, for only then its id is its own. */
+  /** Sends a signal if the process is still running. After it exits, its PID may be reused. */
   signal(signal: NodeJS.Signals): void {
     if (!this.runs || Number.isNaN(this.pid)) return;
     if (signal === "SIGKILL" && this.#leadsGroup) signalGroup(this.pid, signal);
     else this.#process.kill(signal);
   }
 
-  /** It stands still, as if its machine did, and keeps all that it holds. */
+  /** Pauses the process with SIGSTOP, as if its host had frozen. Its sockets stay open. */
   freeze(): void {
     this.signal("SIGSTOP");
   }
@@ -136,13 +156,19 @@ export class Program {
     await this.ended;
   }
 
-  /** Kills it and reads its last words, unless a process that it started holds its output open for long. */
+  /**
+   * Kills the process and waits for its remaining output, for at most 5 s in case a child keeps the
+   * pipes open.
+   */
   async end(): Promise<void> {
     await this.kill();
     await within("its output", 5_000, this.exited).catch(() => {});
   }
 
-  /** Sends `signal`, and SIGKILL if that did not end it within `grace`. Resolves with how it ended. */
+  /**
+   * Sends `signal`, then SIGKILL if the process has not exited within `grace`. Resolves with how it
+   * exited.
+   */
   async stop(grace: Millis = 15_000, signal: NodeJS.Signals = "SIGTERM"): Promise<string> {
     this.signal(signal);
     const timer = setTimeout(() => this.signal("SIGKILL"), grace);
@@ -158,7 +184,10 @@ export function killAll(): void {
   for (const program of running) program.signal("SIGKILL");
 }
 
-/** A signal would end us without an exit, and leave the programs behind. */
+/**
+ * Turns termination signals into a normal exit. Otherwise the exit hook would not run and child
+ * processes would be orphaned.
+ */
 export function exitAtSignals(): void {
   for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"]) process.once(signal, () => process.exit(1));
 }

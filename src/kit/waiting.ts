@@ -2,8 +2,8 @@ import { OperatorError } from "../base/errors.js";
 import type { Millis } from "../base/units.js";
 
 /**
- * Among real agents a claim that gossip happened to miss comes with the next push/pull, up to 30 s later; and a busy
- * machine takes its time to start a process.
+ * Default timeout for waits. With real agents, an update that gossip missed arrives with the next
+ * push/pull, up to 30 s later, and a busy machine is slow to start processes.
  */
 export const patience: Millis = Number(process.env.TEST_PATIENCE_MS ?? 60_000);
 
@@ -12,9 +12,12 @@ type Probe<T> = () => T | Promise<T>;
 export interface WaitOptions {
   readonly timeout?: Millis;
   readonly every?: Millis;
-  /** An agent that does not answer is a failure at once. */
+  /**
+   * Whether an `OperatorError`, such as an unreachable agent, fails immediately instead of being
+   * retried.
+   */
   readonly isStrict?: boolean;
-  /** What to show if the wait was in vain. */
+  /** Returns the last observed state, for the timeout error. */
   readonly last?: () => unknown;
 }
 
@@ -22,7 +25,7 @@ export function pause(delay: Millis): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, delay));
 }
 
-/** Whether `probe` gives true within `limit`. */
+/** Polls `check` and returns true if it succeeds within `timeout`. */
 export async function holds(probe: Probe<boolean>, limit: Millis, every = 20): Promise<boolean> {
   const end = performance.now() + limit;
   while (!(await probe())) {
@@ -33,8 +36,9 @@ export async function holds(probe: Probe<boolean>, limit: Millis, every = 20): P
 }
 
 /**
- * Waits until `probe` gives something other than undefined or false; fails with what was last seen. An agent that
- * does not answer yet, as on a busy machine, is asked again.
+ * Polls `check` until it returns a value other than undefined or false, and returns that value. An
+ * `OperatorError`, such as from an agent that is not reachable yet, is retried. On timeout, throws
+ * with the last observed state.
  */
 export async function until<T>(
   what: string,
@@ -58,7 +62,10 @@ export async function until<T>(
   throw new Error(`waited ${timeout} ms in vain: ${what}${seen}${silence}`);
 }
 
-/** As {@link until}, where time matters: it is strict, looks more often, and resolves with how long it took. */
+/**
+ * Like {@link eventually}, but for timing measurements: it is strict, polls more often, and
+ * resolves with the elapsed time.
+ */
 export async function waitUntil(
   what: string,
   probe: Probe<boolean>,
@@ -69,7 +76,10 @@ export async function waitUntil(
   return performance.now() - began;
 }
 
-/** What `work` gives; an error if that takes longer than `limit`, whatever becomes of it then. */
+/**
+ * Resolves with the result of `promise`, or rejects after `timeout`. The underlying work is not
+ * cancelled.
+ */
 export function within<T>(what: string, limit: Millis, work: Promise<T>): Promise<T> {
   return new Promise((resolve, reject) => {
     const late = (): void => reject(new Error(`${what} took longer than ${limit / 1_000} s`));
