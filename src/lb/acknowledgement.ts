@@ -4,64 +4,73 @@ import type { DrainAnswer } from "./host.js";
 import type { LbMember } from "./model.js";
 import { parseDrainAnswers } from "./questions.js";
 
-/** What a node waits for: that it gets no requests any more, or that it gets some again. */
+/**
+ * The state that a node waits for all balancers to report: removed from rotation, or back in
+ * rotation.
+ */
 export type Wanted = "out" | "serving";
 
 type BalancerMember = Pick<LbMember, "name" | "tags">;
 
-/** One balancer and what it said last of the node. */
+/** The most recent drain state that one balancer reported for the node. */
 export interface Acknowledgement {
   readonly member: string;
-  /** Its name; empty if the member did not tell one. */
+  /** Name of the balancer, or an empty string if the member did not report a name. */
   readonly balancer: string;
-  /** undefined: it has not answered. */
+  /** The reported state, or undefined if the balancer has not responded. */
   readonly state: DrainAnswer["state"] | undefined;
-  /** Requests under way on the node. */
+  /** Number of in-flight requests on the node. */
   readonly inUse: number;
-  /** It need not be waited for any more. */
+  /** Whether the caller can stop waiting for this balancer. */
   readonly done: boolean;
 }
 
-/** The cluster as the asking member sees it. */
+/** The cluster operations that `waitForBalancerAcks` needs. */
 export interface BalancerGroup {
   now(): Instant;
-  /** Resolves after `delay`. */
   pause(delay: Millis): Promise<void>;
-  /** Members that are alive and have the tag {@link balancerTag}, now. */
+  /** Returns the members that are currently alive and have the {@link balancerTag} tag. */
   balancers(): readonly BalancerMember[] | Promise<readonly BalancerMember[]>;
-  /** Sends the query. Resolves when all that it awaits have answered, or after its time. */
+  /** Sends the query. Resolves when all awaited members have responded or the query times out. */
   ask(question: DrainQuestion, take: (answer: Answer) => void): Promise<void>;
 }
 
 type DrainQuestion = ReturnType<typeof drainQuestion>;
 
-/** A member that only confirms the query sends no payload. */
+/** A query response. An ack has no payload. */
 type Answer = { readonly from: string; readonly payload?: Uint8Array };
 
-/** Asks all balancers about `node`. The query names none of them: that could be too long. */
+/**
+ * Builds the drain query for `node`. It filters by tag, because a list of member names could exceed
+ * the query size limit.
+ */
 function drainQuestion(node: string, awaited: readonly string[], timeout: Millis) {
   const filterTags = new Map([[balancerTag, "."]]);
   return { name: "lb-drained", payload: node, filterTags, timeout, awaited };
 }
 
-/** Between two queries; longer each time, since all members pass each of them on. */
+/**
+ * Bounds of the interval between queries. The interval backs off, because every member rebroadcasts
+ * each query.
+ */
 const shortestPause: Millis = 200;
 const longestPause: Millis = seconds(1);
 
-/** How long answers to one query are waited for. */
+/** Maximum time to wait for the responses to one query. */
 const answerTime: Millis = seconds(1);
 
 /**
- * How long a balancer may say what it need not: that its proxy cannot be asked, which does no balancing
- * then either; or, when others serve the node again, that it does not, since it never does.
+ * Time after which we stop waiting for a balancer that cannot reach the target state. This applies
+ * if its proxy is unreachable (and so balances no traffic), or if it reports "out" while other
+ * balancers serve the node (the node is probably in none of its pools).
  */
 const patience: Millis = seconds(2);
 
 /**
- * Asks all balancers again and again until each of them has said what is wanted of `node`, at most for
- * `limit`. `onNews` is called whenever something is known that was not before.
+ * Polls all balancers until each reports the `target` state for `node`, or until `timeout` expires.
+ * Calls `onChange` whenever the reported states change.
  *
- * Balancers that fail or leave meanwhile are waited for no longer, those that come are asked as well.
+ * Balancers that fail or leave during the wait are dropped, and balancers that join are included.
  */
 export async function untilAcknowledged(
   node: string,
@@ -106,10 +115,13 @@ export async function untilAcknowledged(
   }
 }
 
-/** What each balancer of a member said in its last answer, and since when it says that. */
+/**
+ * The latest response of each balancer on a member, with the time at which it first reported that
+ * state.
+ */
 type Said = ReadonlyMap<string, DrainAnswer & { readonly since: Instant }>;
 
-/** By name; `names` are the balancers in the member's tag. */
+/** The queried members, by name. `names` lists the balancers in the member's tag. */
 type AskedMembers = Map<string, { readonly names: readonly string[]; said: Said }>;
 
 function renewed(before: AskedMembers, present: readonly BalancerMember[]): AskedMembers {
@@ -133,7 +145,8 @@ function acknowledgements(members: AskedMembers, wanted: Wanted, now: Instant): 
   const answers = [...members.values()].flatMap(({ said }) => [...said.values()]);
   const isServed = answers.some(({ state }) => state === "serving");
   return [...members].flatMap(([member, { names, said }]) => {
-    // A script need not know how the tag calls it; what the tag leaves out does no balancing.
+    // A script may respond under a name that is not in the tag. If any name does match, ignore the
+    // balancers that the tag omits, because they balance no traffic.
     const isNamed = said.size === 0 || names.some((one) => said.has(one));
     return (isNamed ? names : [...said.keys()]).map((balancer) => {
       const { state, inUse = 0, since = now } = said.get(balancer) ?? {};

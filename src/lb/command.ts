@@ -16,7 +16,7 @@ import { FileRefused, type Proxy, type ProxyDeps } from "./proxy.js";
 import { runProgram } from "./run-program.js";
 import { shortHash } from "./text-hash.js";
 
-/** What the last reload loaded. */
+/** State store key that records what the last reload loaded. */
 const key = "command";
 
 interface LastLoad {
@@ -25,8 +25,8 @@ interface LastLoad {
 }
 
 /**
- * Any program that reads a file. The driver takes it to serve what it was told to load last, unless its
- * `confirm` command says otherwise.
+ * Creates a driver for any program that reads a configuration file. The driver assumes that the
+ * program serves the last file it was asked to load, unless the `confirm` command fails.
  */
 export function openCommand(
   config: BalancerConfig,
@@ -36,7 +36,10 @@ export function openCommand(
   const { checkTimeout, file, reloadTimeout, template } = config;
   const { check, confirm, reload } = command;
   const names = config.pools.map(({ name }) => name);
-  /** What was loaded before a reload that failed: a roll-back loads that text again, with the servers of then. */
+  /**
+   * What was loaded before a failed reload. A rollback reloads that text, so it must record the
+   * same servers.
+   */
   let beforeFailure: LastLoad | undefined;
   return {
     async observe(): Promise<ProxyObservation> {
@@ -45,7 +48,8 @@ export function openCommand(
       if (confirm === undefined || version === undefined) return known;
       const denial = await run(confirm, reloadTimeout).catch(asFault);
       if (denial === undefined) return known;
-      // The program was restarted, or serves something else. That is no trouble: it is told anew.
+      // The program restarted or serves a different configuration. This is not an error; it
+      // triggers a reload.
       deps.log.debug({ reason: denial.message }, "not confirmed");
       return { ...known, process: "", servers: [] };
     },
@@ -86,7 +90,7 @@ export function openCommand(
       const servers =
         beforeFailure?.version === version ? beforeFailure.servers : servedBy(desired);
       beforeFailure ??= readLoaded(deps.notes.read(key));
-      // From here on it is unknown what it serves, until it said that all went well.
+      // The live state is unknown until the reload and confirm commands succeed.
       deps.notes.write(key, undefined);
       await run(withFileName(reload, file), reloadTimeout);
       if (confirm !== undefined) await run(confirm, reloadTimeout);
@@ -105,7 +109,10 @@ function withFileName(argv: readonly string[], file: string): string[] {
   return argv.map((word) => word.replaceAll("%f", () => file));
 }
 
-/** Its exit status is all that the program says of the file; without one it has said nothing. */
+/**
+ * Runs a command. A non-zero exit status means that the program rejected the file. A timeout or a
+ * missing exit status says nothing about the file.
+ */
 async function run(argv: readonly string[], timeout: Millis): Promise<undefined> {
   const { code, failure, timedOut } = await runProgram(argv, { timeout });
   if (failure === undefined) return;
@@ -128,7 +135,10 @@ function servedBy({ pools }: Desired): readonly ServedServer[] {
   );
 }
 
-/** Notes may be of another version: what cannot be read costs one reload. */
+/**
+ * Parses the stored record, which another version may have written. An unreadable record costs one
+ * extra reload.
+ */
 function readLoaded(value: unknown): LastLoad {
   const { version, servers } = isObject(value) ? value : {};
   if (typeof version !== "string" || !Array.isArray(servers)) return { servers: [] };

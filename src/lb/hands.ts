@@ -13,14 +13,17 @@ import { askService } from "./probe.js";
 import type { Proxy } from "./proxy.js";
 import { reasonLine } from "./values.js";
 
-/** Beyond the limits that proxies and their programs have themselves: nothing hangs for ever. */
+/**
+ * Outer timeouts, on top of those of the drivers and their programs, so that no task can hang
+ * forever.
+ */
 const askLimit: Millis = seconds(10);
 const checkSlack: Millis = seconds(5);
 
-/** A reload of another balancer of this process is waited for, but one that hangs only so long. */
+/** Maximum time to wait for another balancer in this process to finish its reload. */
 const turnLimit: Millis = seconds(2);
 
-/** What is used of a {@link ConfigStore}. */
+/** The subset of {@link ConfigStore} that the executor uses. */
 export type FileStore = Pick<
   ConfigStore,
   "read" | "stage" | "discard" | "commit" | "confirm" | "lastGood" | "restore"
@@ -32,7 +35,7 @@ type Hands = {
   ) => Promise<ReturnType<Tasks[Name]>>;
 };
 
-/** Reloads that go one after another. */
+/** Serialises the reloads of all balancers in this process. */
 export class ReloadTurns {
   readonly #host: Pick<LbHost, "after">;
   #last: Promise<unknown> = Promise.resolve();
@@ -49,17 +52,17 @@ export class ReloadTurns {
   }
 }
 
-/** What a balancer needs to change the file and the proxy. */
+/** The resources that a balancer needs to modify the configuration file and reload the proxy. */
 export interface Keeping {
   readonly store: FileStore;
-  /** A folder for this balancer alone. */
+  /** State directory that is private to this balancer. */
   readonly folder: string;
   readonly reloads: ReloadTurns;
 }
 
 /**
- * The only place where a balancer touches the world: each of its tasks, done with the proxy and the disk. Without
- * `keeping` it only looks.
+ * Creates the executor that runs a balancer's tasks against the proxy and the disk. All of the
+ * balancer's I/O goes through it. Without `writeAccess`, the executor is read-only.
  */
 export function handsOf(
   config: BalancerConfig,
@@ -112,7 +115,8 @@ function changingHands(
     read: async () => await store.read(),
     stage: async (text) => await store.stage(text),
     check: async (staged, text, current) => {
-      // What an operator wrote into the file is new to the proxy, although it is on the disk.
+      // Compare against the last known good text. Manual edits are on disk, but the proxy has not
+      // loaded them yet.
       const live = store.lastGood() ?? current;
       const limit = 2 * checkTimeout + checkSlack;
       await limited(proxy.check(staged, text, live), limit, "the check", host);
@@ -124,7 +128,7 @@ function changingHands(
       let good: string | undefined;
       const text = await store.restore((found, before) => {
         good = before;
-        // A file that a template makes is ours as a whole.
+        // A file that is rendered from a template is fully managed, so restore all of it.
         if (template !== undefined) return before;
         const names = pools.map(({ name }) => name);
         return proxy.withPartsOf?.(found, before) ?? withBlocksOf(found, before, names, { file });
@@ -145,8 +149,8 @@ function changingHands(
 }
 
 /**
- * What `work` resolves with, unless it takes longer than `limit`: then an OperatorError. For what has
- * limits of its own and must not hang everything else if they do not hold.
+ * Returns the result of `promise`, or throws OperatorError after `timeout`. This is a backstop for
+ * operations whose own timeouts fail.
  */
 async function limited<T>(
   work: Promise<T>,

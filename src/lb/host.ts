@@ -7,43 +7,46 @@ import type { PolicyOrder } from "./policy/decision.js";
 import type { askService } from "./probe.js";
 import type { Proxy, ProxyDeps } from "./proxy.js";
 
-/** All that the load balancer's part needs of the process around it. */
+/** The services that the load balancer needs from its host process. */
 export interface LbHost {
   readonly log: Log;
   now(): Instant;
-  /** ISO 8601 in UTC. */
+  /** Returns the current time as ISO 8601 in UTC. */
   wallClock(): string;
-  /** Runs `run` once after `delay`; the function that comes back takes it off. */
+  /** Calls `run` once after `delay`. Returns a function that cancels the timer. */
   after(delay: Millis, run: () => void): () => void;
-  /** Called after each round that changed something, failed for a new reason, or recovered. */
+  /**
+   * Called after each reconciliation that changed something, failed with a new error, or recovered.
+   */
   readonly noteRound?: (round: Applied) => void;
   /**
-   * Tells the cluster how we stand to the address that moves between balancers, in our tag `vip`.
-   * Without it there is no such address.
+   * Publishes this node's virtual IP claim in its `vip` tag. If absent, the virtual IP is disabled.
    */
   readonly claim?: (text: string) => void;
-  /** Instead of {@link openProxy}, for tests. */
+  /** Replaces {@link openProxy} in tests. */
   readonly proxies?: (config: BalancerConfig, deps: ProxyDeps) => Proxy;
-  /** Instead of {@link askService}, for tests. */
+  /** Replaces {@link runHealthCheck} in tests. */
   readonly probe?: typeof askService;
-  /** Called at each boundary between two steps, for tests that end the process there. */
+  /** Called after each task, so that crash tests can kill the process between tasks. */
   readonly checkpoint?: (name: string) => void;
 }
 
-/** What a balancer can be told. */
+/** An operator command for one balancer. */
 export type BalancerOrder = PolicyOrder | { readonly kind: "pause" | "resume" | "apply" };
 
-/** This node should hold the shared address; undefined: none is preferred any more. */
+/** Selects the node that should hold the virtual IP. An undefined `node` clears the preference. */
 type Preference = { readonly kind: "prefer"; readonly node: string | undefined };
 
-/** `balancer`: only for that one; without it for all. */
+/**
+ * An operator command. It applies to the named `balancer`, or to all balancers if none is named.
+ */
 export type LbOrder = (BalancerOrder | Preference) & { readonly balancer?: string | undefined };
 
-/** What would be done for a view, and nothing of it is. */
+/** The changes that a reconciliation would make for a cluster view, without applying them. */
 export interface Preview {
   readonly balancer: string;
   readonly file: string;
-  /** undefined: there is no file. */
+  /** Current contents of the file, or undefined if it does not exist. */
   readonly before: string | undefined;
   readonly after: string;
   readonly desired: Desired;
@@ -51,11 +54,14 @@ export interface Preview {
   readonly observation: ProxyObservation;
 }
 
-/** What one balancer says of a node that wants to stop. `unknown`: the proxy cannot be asked. */
+/**
+ * One balancer's drain state for a node that wants to stop. The state is `unknown` if the proxy is
+ * unreachable.
+ */
 export interface DrainAnswer {
   readonly balancer: string;
   readonly node: string;
   readonly state: "out" | "draining" | "serving" | "unknown";
-  /** Requests or sessions under way on it. */
+  /** Number of in-flight requests or sessions on the node. */
   readonly inUse: number;
 }

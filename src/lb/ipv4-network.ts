@@ -1,12 +1,15 @@
 import { parseIp } from "../base/address.js";
 
-/** A network of IPv4: its lowest address as a number. */
+/** An IPv4 network. `base` is the network address as a number. */
 export interface Ipv4Network {
   readonly base: number;
   readonly prefix: number;
 }
 
-/** Reads `172.31.72.100/24` as the network around that address; undefined if it is none of IPv4. */
+/**
+ * Parses CIDR notation such as `172.31.72.100/24` into the enclosing network. Returns undefined
+ * unless it is valid IPv4.
+ */
 export function parseNetwork(text: string): Ipv4Network | undefined {
   const [address = "", length = "", ...more] = text.split("/");
   const ip = parseIp(address);
@@ -21,7 +24,10 @@ export function isInNetwork(ip: string, { base, prefix }: Ipv4Network): boolean 
   return parseNetwork(`${ip}/${prefix}`)?.base === base;
 }
 
-/** One of the hosts of a network: the one at `share`, 0 to below 1, between the first and the last. */
+/**
+ * Returns the host address at `fraction` (from 0 up to but excluding 1) of the network's host
+ * range.
+ */
 export function hostIn({ base, prefix }: Ipv4Network, share: number): string {
   const size = 2 ** (32 - prefix);
   const hosts = Math.max(1, size - 2);

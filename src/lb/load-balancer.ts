@@ -19,16 +19,16 @@ import { canServe, TrackFile, trackValue } from "./report/track-file.js";
 import { InterfaceAddress } from "./vip/interface-address.js";
 import { VirtualIp } from "./vip/virtual-ip.js";
 
-/** How long others go before, for each balancer whose name sorts before; see {@link turnOf}. */
+/** Reload delay per balancer that sorts ahead of this one; see {@link staggerRank}. */
 const staggerStep: Millis = 500;
 
-/** How often a start looks whether the state folder is free. */
+/** Polling interval while waiting for the state directory lock at startup. */
 const folderLook: Millis = 50;
 
-/** If there are more balancers they share these turns, so that none waits too long. */
+/** Number of distinct stagger delays. Additional balancers share them, which bounds the delay. */
 const maxTurns = 4;
 
-/** Keeps the proxies of one configuration in step with the cluster. */
+/** Keeps the proxies of one configuration in sync with cluster membership. */
 export class LoadBalancer {
   readonly #config: LbConfig;
   readonly #host: LbHost;
@@ -38,7 +38,7 @@ export class LoadBalancer {
   readonly #balancers: readonly Balancer[];
   readonly #trackFile: TrackFile | undefined;
   readonly #virtualIp: VirtualIp | undefined;
-  /** The member that should hold the shared address. */
+  /** The member that the operator prefers as the holder of the virtual IP. */
   #preferred: string | undefined;
   #view: View | undefined;
 
@@ -70,10 +70,12 @@ export class LoadBalancer {
   }
 
   /**
-   * Takes the state folder, repairs what a crash left and watches from then on. Another process that has the folder
-   * is waited for until `patience` is over. Throws OperatorError if it has it still, or a file has no markers.
+   * Locks the state directory, recovers from an earlier crash and starts reconciling. Waits up to
+   * `lockTimeout` for another process to release the lock. Throws OperatorError if the lock is
+   * still held or a file has no markers.
    *
-   * One that is opened to `look` takes and writes nothing, so that it can {@link preview} beside the keeper.
+   * In "look" (read-only) mode it takes no lock and writes nothing, so {@link preview} can run
+   * alongside the managing process.
    */
   static async open(
     config: LbConfig,
@@ -98,18 +100,23 @@ export class LoadBalancer {
     }
   }
 
-  /** The balancers that change anything: no member has to wait for a dry run. */
+  /**
+   * Names of the balancers that apply changes. Dry-run balancers are excluded, because no member
+   * needs to wait for them.
+   */
   get names(): readonly string[] {
     const working = this.#config.balancers.filter(({ dryRun }) => !dryRun);
     return working.map(({ name }) => name);
   }
 
-  /** Whether a pool may have the own member: then one that is alone is a cluster too. */
+  /**
+   * Whether any pool can include the local member, in which case a single node counts as a cluster.
+   */
   get mayServeItself(): boolean {
     return this.#config.balancers.some(({ pools }) => pools.some((pool) => pool.includeSelf));
   }
 
-  /** Tells of the cluster as it is now; returns at once. */
+  /** Passes the current cluster view to all balancers. Does not wait for them to reconcile. */
   update(view: View): void {
     this.#view = view;
     const names = this.#config.balancers.map(({ name }) => name);
@@ -122,8 +129,8 @@ export class LoadBalancer {
   }
 
   /**
-   * Brings everything in step with one view, without warm-up; resolves then, when a balancer failed, or
-   * at the limit. `ok`: every balancer is in step.
+   * Reconciles every balancer with `view` once, skipping the warm-up. Resolves when all are in sync
+   * or have failed, or after `timeout`. `ok` is true if every balancer is in sync.
    */
   async once(view: View, limit: Millis): Promise<{ ok: boolean } & Pick<LbStatus, "balancers">> {
     this.#view = view;
@@ -137,7 +144,10 @@ export class LoadBalancer {
     return { ok, balancers };
   }
 
-  /** What would be done for `view`. Throws OperatorError when a file cannot be rendered. */
+  /**
+   * Returns the changes that would be made for `view`. Throws OperatorError if a file cannot be
+   * rendered.
+   */
   async preview(view: View): Promise<readonly Preview[]> {
     this.#view = view;
     const previews = [];
@@ -146,8 +156,8 @@ export class LoadBalancer {
   }
 
   /**
-   * Whether `node` may stop: one answer per balancer. Another balancer may not while it has the address
-   * that this one is about to take.
+   * Returns each balancer's drain state for `node`. A peer balancer is reported as "serving" while
+   * it holds the virtual IP that this node is about to take over.
    */
   drained(node: string): readonly DrainAnswer[] {
     const answers = this.#balancers.map((balancer) => balancer.drained(node));
@@ -155,7 +165,7 @@ export class LoadBalancer {
     return answers.map((answer) => ({ ...answer, state: "serving" }));
   }
 
-  /** Does what an operator asks for; says in one line what was done. Throws OperatorError. */
+  /** Executes an operator command and returns a one-line result. Throws OperatorError. */
   order(order: LbOrder): string {
     if (order.kind === "prefer") return this.#prefer(order.node);
     const named = this.#balancers.filter(
@@ -167,7 +177,8 @@ export class LoadBalancer {
     }
     const answers = named.map((balancer) => attempt(() => balancer.order(order)));
     const done = answers.filter((answer) => typeof answer === "string");
-    // A pool of one balancer means nothing to the others.
+    // A command can name a pool that only one balancer has, so fail only if every balancer rejects
+    // it.
     if (done.length === 0) throw answers[0];
     return done.join("; ");
   }
@@ -213,7 +224,10 @@ export class LoadBalancer {
     };
   }
 
-  /** Ends what runs and waits for it; the proxies go on as they are. */
+  /**
+   * Stops all balancers and waits for running tasks. The proxies keep serving their current
+   * configuration.
+   */
   async stop(): Promise<void> {
     await Promise.all([this.#virtualIp, ...this.#balancers].map((part) => part?.stop()));
     await this.#statusFile?.stop();
@@ -221,7 +235,8 @@ export class LoadBalancer {
     try {
       await this.#folder.close();
     } catch (error) {
-      // A full disk does not keep the process from ending: the lock of a process that is gone is none.
+      // A full disk must not block shutdown. The next process ignores a lock whose owner has
+      // exited.
       const fields = { folder: this.#folder.path, error: reasonOf(error) };
       this.#host.log.warn(fields, "lock not released");
     }
@@ -241,7 +256,10 @@ async function takeFolder(path: string, host: LbHost, end: Instant): Promise<Sta
   }
 }
 
-/** Without `reloads` the balancer only looks. */
+/**
+ * Opens the driver, state store and executor of one balancer. Without `reloads`, the balancer is
+ * read-only.
+ */
 async function openOwn(
   config: BalancerConfig,
   host: LbHost,
@@ -261,9 +279,9 @@ async function openOwn(
 }
 
 /**
- * How many balancers reload before this one, when all want to at the same time: by the names of their
- * members and their own, which all of them know by the tag `balancer`. So not all are disturbed at once,
- * and a file that is wrong is found by the first.
+ * Returns the number of balancers that reload before this one when all need to reload at once.
+ * Every node derives the same order from the member names and `balancer` tags. Staggering avoids
+ * disrupting all proxies together, and the first balancer acts as a canary for a bad file.
  */
 function turnOf(view: View, own: readonly string[], name: string): number {
   const known = view.members
@@ -278,7 +296,7 @@ function balancersOn(member: LbMember): readonly string[] {
   return (member.tags.get(balancerTag) ?? "").split(",").slice(0, maxTurns);
 }
 
-/** The proxy behind a balancer. Each kind is loaded when it is asked for. */
+/** Opens the driver for a balancer's proxy. Each driver module is loaded on demand. */
 export async function openProxy(config: BalancerConfig, deps: ProxyDeps): Promise<Proxy> {
   const { proxy } = config;
   if (proxy.kind === "haproxy") {

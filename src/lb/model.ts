@@ -3,42 +3,51 @@ import { compareTexts } from "../base/compare-texts.js";
 import type { Member } from "../base/member.js";
 import type { Instant, Millis } from "../base/units.js";
 
-/** A member of the cluster as the load balancer's part sees it: from the agent, or over its RPC. */
+/** A cluster member as seen by the load balancer, either in the agent or over RPC. */
 export interface LbMember extends Pick<Member, "name" | "status" | "tags"> {
-  /** As text, without brackets. */
+  /** IP address as a string, without brackets. */
   readonly ip: string;
-  /** With {@link ip} where only one member can be; undefined if it is not known. */
+  /**
+   * Gossip port, or undefined if unknown. Together with {@link ip} it is unique among live members.
+   */
   readonly gossipPort?: number;
-  /** A member suspects it, and that has not been refuted yet. Never known over RPC. */
+  /** Whether the member is suspect and has not refuted yet. Always false over RPC. */
   readonly suspected: boolean;
 }
 
-/** All that is known of the cluster at one instant. */
+/** A snapshot of cluster membership. */
 export interface View {
-  /** The name of the balancer's own member; empty if unknown. */
+  /** Name of the local member, or an empty string if unknown. */
   readonly self: string;
-  /** Every member that is remembered, in no particular order. */
+  /** All known members, in no particular order. */
   readonly members: readonly LbMember[];
-  /** What the agent thinks of itself; over RPC always well. */
+  /** Health of the local agent. Always reported as healthy over RPC. */
   readonly health: {
-    /** It hears no other member: what it thinks of others is worth nothing. */
+    /** Whether the agent can reach no peers, which makes its view of other members unreliable. */
     readonly isolated: boolean;
-    /** Lifeguard's local health, 0 (well) to 8: above 0 it is slow itself. */
+    /**
+     * Lifeguard's local health score, from 0 (healthy) to 8. A value above 0 means that the local
+     * agent is degraded.
+     */
     readonly awareness: number;
   };
-  /** It has joined the members it should join, or has none to join; a view before that is no view. */
+  /**
+   * Whether the agent has joined the cluster or has no seeds. The view is incomplete until then.
+   */
   readonly joined: boolean;
 }
 
 /**
- * What may be done with a server. `ready`: it gets requests. `drain`: it gets no new ones, those under
- * way end in peace, then it is out. `out`: it gets none from now on, and its sessions are ended, so
- * that they can be tried elsewhere.
+ * Administrative state of a server.
+ *
+ * A `ready` server receives requests. A server in `drain` receives no new requests and is removed
+ * once its in-flight requests finish. A server that is `out` is removed immediately and its
+ * sessions are closed, so that they can be retried elsewhere.
  */
 export type Admission = (typeof admissions)[number];
 export const admissions = ["ready", "drain", "out"] as const;
 
-/** Why a server is admitted as it is; told to people, by `lb status` and in the log. */
+/** The reason for a server's admin state, shown in `lb status` and in the log. */
 export type Cause = (typeof causes)[number];
 export const causes = [
   "alive",
@@ -56,38 +65,44 @@ export const causes = [
   "overridden",
 ] as const;
 
-/** A server that a pool should have. Its identity is node, ip and port: another address is another server. */
+/**
+ * A server in the desired state of a pool. It is identified by node, IP and port, so a changed
+ * address is a new server.
+ */
 export interface Server {
   readonly node: string;
-  /** As text, without brackets; checked. */
+  /** Validated IP address, without brackets. */
   readonly ip: string;
-  /** 1 to 65535. */
+  /** TCP port, from 1 to 65535. */
   readonly port: number;
-  /** 0 to 256; of those that are not ready what it would have. */
+  /** 0 to 256. For a server that is not ready, this is the weight it would have when ready. */
   readonly weight: number;
   readonly admission: Admission;
   readonly cause: Cause;
-  /** For templates; checked. */
+  /** Validated tags that templates may render. */
   readonly tags: ReadonlyMap<string, string>;
 }
 
 export interface Pool {
   readonly name: string;
-  /** Sorted by node, then ip, then port. A server that is not in the list is to go as in a drain. */
+  /** Sorted by node, IP and port. Any live server that is not listed is drained. */
   readonly servers: readonly Server[];
-  /** True until a member has served it: what others put in its place stays till then. */
+  /**
+   * True until the first member becomes ready in this pool. Pre-existing static servers are kept
+   * until then.
+   */
   readonly awaited?: boolean;
 }
 
-/** A member that matches a pool and cannot be in it. */
+/** A member that matches a pool's selector but was rejected from the pool. */
 export interface MemberRefusal {
   readonly pool: string;
   readonly node: string;
-  /** One line: what is wrong, and what would be right. */
+  /** One-line description of the problem and how to fix it. */
   readonly reason: string;
 }
 
-/** Something that keeps the pools from being what the members say, for now. */
+/** A safeguard that temporarily keeps a pool from following cluster membership. */
 export interface Hold {
   readonly pool: string;
   readonly kind:
@@ -98,96 +113,113 @@ export interface Hold {
     | "isolated"
     | "damped"
     | "no single primary";
-  /** The members whom it concerns, sorted. */
+  /** Names of the affected members, sorted. */
   readonly nodes: readonly string[];
-  /** One line: why, and what would end it. */
+  /** One-line explanation of the hold and what ends it. */
   readonly reason: string;
-  /** When it ends by itself; undefined if only a better view or an operator ends it. */
+  /**
+   * Time at which the hold expires, or undefined if only a membership change or an operator can end
+   * it.
+   */
   readonly until: Instant | undefined;
 }
 
-/** What a balancer should serve; equal views give equal ones. */
+/** The state that a balancer should serve. Equal cluster views produce equal desired states. */
 export interface Desired {
-  /** In the order of the configuration. */
+  /** The pools, in configuration order. */
   readonly pools: readonly Pool[];
-  /** 12 hex digits of a hash over {@link pools}: equal everywhere for equal pools. */
+  /** Hash of {@link pools} as 12 hex digits. Equal pools have the same version on every node. */
   readonly version: string;
   readonly refused: readonly MemberRefusal[];
   readonly holds: readonly Hold[];
-  /** True if nothing may be written or applied now: there is no view yet (warm-up). */
+  /**
+   * True during warm-up, when there is no stable cluster view and nothing may be written or
+   * applied.
+   */
   readonly frozen: boolean;
 }
 
-/** A server as the proxy has it. */
+/** A server as it exists in the running proxy. */
 export interface ServedServer {
   readonly pool: string;
-  /** What the proxy calls it: `s01`. */
+  /** The server's name in the proxy, such as `s01`. */
   readonly name: string;
-  /** Whose it is, if that is known; undefined for a free slot. */
+  /** The member that owns the server, or undefined if it is unknown or the slot is free. */
   readonly node: string | undefined;
   readonly ip: string;
   readonly port: number;
   readonly weight: number;
   readonly state: "ready" | "drain" | "maint";
-  /** What the proxy's own checks say; true if there are none. */
+  /** Result of the proxy's own health checks. True if the proxy has none. */
   readonly up: boolean;
-  /** Requests or sessions that are under way. */
+  /** Number of in-flight requests or sessions. */
   readonly inUse: number;
-  /** Connections to it that are kept for later requests. undefined: the proxy does not tell. */
+  /** Number of idle keep-alive connections, or undefined if the proxy does not report it. */
   readonly idle?: number;
-  /** How long ago it last began or ceased to serve. undefined: the proxy does not tell. */
+  /** Time since the server's last state change, or undefined if the proxy does not report it. */
   readonly unchangedFor?: Millis;
 }
 
-/** What the proxy said when it was asked. */
+/** The live state reported by the proxy. */
 export interface ProxyObservation {
-  /** Why it cannot be asked, in one line; undefined if it answered. All else is empty then. */
+  /** One-line error if the proxy is unreachable, in which case all other fields are empty. */
   readonly trouble: string | undefined;
-  /** Names the process that serves now: another one after each restart and each reload. Empty: not known. */
+  /** Identifies the serving process and changes with every restart and reload. Empty if unknown. */
   readonly process: string;
-  /** True if the file surely got its present content after the process began, which has loaded another one. */
+  /**
+   * True if the file is known to have changed after the process started, so the process runs an
+   * older configuration.
+   */
   readonly isOutdated?: boolean;
-  /** True if it cannot list its servers, as an HAProxy without a runtime socket. */
+  /** True if the proxy cannot list its servers, such as HAProxy without a runtime socket. */
   readonly isBlind?: boolean;
   /** Sorted by pool and name. */
   readonly servers: readonly ServedServer[];
-  /** Processes of earlier configurations that still serve their last connections. */
+  /** Number of workers from earlier configurations that are still finishing their connections. */
   readonly lingering: number;
 }
 
-/** One thing to be done with a proxy that runs. */
+/** A single change to a running proxy. */
 export interface Step {
-  /** For people, one line: `web/s03: drain (web3, suspected)`. */
+  /** One-line description, such as `web/s03: drain (web3, suspected)`. */
   readonly words: string;
-  /** Keeps requests from a server that is dead or may be: done before the file is written. */
+  /**
+   * Whether the step diverts traffic from a dead or suspect server. Urgent steps run before the
+   * file is written.
+   */
   readonly urgent: boolean;
-  /** What the proxy is told, if it is told by commands. */
+  /** The runtime API commands that implement the step, if the proxy has such an API. */
   readonly commands: readonly string[];
 }
 
-/** How to get from what is served to what should be. */
+/** The actions that bring the live state to the desired state. */
 export interface ProxyPlan {
-  /** In the order in which they must be done, the urgent ones first. */
+  /** The steps in execution order, with urgent steps first. */
   readonly steps: readonly Step[];
-  /** Why the file has to be loaded anew, in one line; undefined if it need not. */
+  /** One-line reason why a reload is required, or undefined if none is. */
   readonly reload: string | undefined;
-  /** What is under way and needs nothing but time, one line each: `web/s04: 3 requests under way`. */
+  /**
+   * Pending operations that only need time, one line each, such as `web/s04: 3 requests under way`.
+   */
   readonly waits: readonly string[];
-  /** When to look again because of {@link waits}. */
+  /** Delay after which to check on {@link waits} again. */
   readonly lookAgain: Millis | undefined;
 }
 
-/** The observation of a proxy that cannot be asked. */
+/** Returns the observation for an unreachable proxy. */
 export function unobserved(trouble: string): ProxyObservation {
   return { trouble, process: "", servers: [], lingering: 0 };
 }
 
-/** The order of servers in an observation. */
+/** Comparator for the servers in an observation. */
 export function byPoolAndName(one: ServedServer, other: ServedServer): number {
   return compareTexts(one.pool, other.pool) || compareTexts(one.name, other.name);
 }
 
-/** What makes a server of a pool the same one; none of its parts can contain the blank. */
+/**
+ * Returns the key that identifies a server within a pool. No component of the key can contain a
+ * space.
+ */
 export function serverKey({ node, ip, port }: Pick<ServedServer, "node" | "ip" | "port">): string {
   return `${node} ${ip} ${port}`;
 }
@@ -196,18 +228,23 @@ export function getsRequests({ admission, weight }: Server): boolean {
   return admission === "ready" && weight > 0;
 }
 
-/** Whether `one` gets less than `other`. */
+/** Returns true if `a` has a more restrictive admin state than `b`. */
 export function getsLess(one: Server, other: Server): boolean {
   return admissions.indexOf(one.admission) > admissions.indexOf(other.admission);
 }
 
-/** The servers of a pool by {@link serverKey}; none if there is no such pool. */
+/**
+ * Indexes a pool's servers by {@link serverKey}. Returns an empty map if the pool does not exist.
+ */
 export function serversIn(desired: Desired, pool: string): Map<string, Server> {
   const servers = desired.pools.find(({ name }) => name === pool)?.servers ?? [];
   return new Map(servers.map((server) => [serverKey(server), server]));
 }
 
-/** A member as the load balancer sees it, unless it is suspected: over RPC nothing is known of that. */
+/**
+ * Converts a member for the load balancer. `suspected` is always false, because RPC does not expose
+ * suspicion.
+ */
 export function lbMember({ address, name, status, tags }: Member): LbMember {
   const { ip, port: gossipPort } = address;
   return { name, ip: formatIp(ip), gossipPort, tags, status, suspected: false };

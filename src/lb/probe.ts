@@ -6,36 +6,45 @@ import type { Millis } from "../base/units.js";
 import { inTime } from "../system/timers.js";
 import type { ProbeQuestion } from "./policy/decision.js";
 
-/** Between two tries of one probe. */
+/** Delay between attempts of one health check. */
 const betweenTries: Millis = 50;
 
-/** `refused`: nothing listens there, which another try at once would not change. */
+/**
+ * Result of one attempt. "refused" means that nothing listens on the port, so an immediate retry is
+ * pointless.
+ */
 type TryResult = { readonly mark: string } | "silent" | "refused";
 
-/** More of what a service says of itself is not kept. */
+/** Longer service fingerprints are truncated. */
 const longestMark = 200;
 
-/** How a proxy speaks to the servers of a pool, beside the protocol itself. */
+/**
+ * The transport options (TLS, PROXY protocol) that the proxy uses to connect to a pool's servers.
+ * Health checks use the same options.
+ */
 export interface Manner {
-  /** With the name that it asks for, if any. */
+  /** TLS options with the SNI name, if any. Undefined for plain TCP. */
   readonly tls: { readonly name: string | undefined } | undefined;
-  /** The version of the PROXY protocol by whose header it says who the client is. */
+  /** Version of the PROXY protocol header to send, if any. */
   readonly proxyHeader: 1 | 2 | undefined;
 }
 
 export const plainly: Manner = { tls: undefined, proxyHeader: undefined };
 
-/** Such as a proxy's own checks send: the connection has no client. */
+/**
+ * PROXY protocol headers for a connection without a client, as sent by a proxy's own health checks.
+ */
 const localHeaders = {
   1: Buffer.from("PROXY UNKNOWN\r\n"),
   2: Buffer.from("0d0a0d0a000d0a515549540a20000000", "hex"),
 } as const;
 
 /**
- * What tells a service from others: its status and headers; empty if nothing does, undefined if it does not answer.
+ * Health-checks a service. Returns its fingerprint (HTTP status and identifying headers, or an
+ * empty string if there are none), or undefined if the check fails.
  *
- * An answer is a TCP connection, or a status below 500 for a path. A service that knows no such path, or wants to
- * know who asks, is well, and so is one that answers by another protocol.
+ * A TCP check passes if the connection succeeds. An HTTP check passes on any status below 500,
+ * including "not found" and "unauthorized", and also if the service responds in another protocol.
  */
 export async function askService(
   question: ProbeQuestion,
@@ -53,7 +62,7 @@ export async function askService(
 
 async function tryOnce({ ip, port, probe }: ProbeQuestion, manner: Manner): Promise<TryResult> {
   const { path, timeout } = probe;
-  // Before the time runs: loading takes a while.
+  // Import before the timeout starts, because loading the module is slow.
   const http = path === undefined ? undefined : await import("node:http");
   const socket = connect({ host: ip, port }).on("error", afterOutcome);
   const converse = async (): Promise<TryResult> => {
@@ -70,10 +79,13 @@ async function tryOnce({ ip, port, probe }: ProbeQuestion, manner: Manner): Prom
   return outcome;
 }
 
-/** An error that comes after the outcome changes nothing, and must not end the process. */
+/** Swallows errors that arrive after the result is known, so that they do not crash the process. */
 function afterOutcome(): void {}
 
-/** Begins as the proxy would. Whether the certificate is right is for the proxy to judge. */
+/**
+ * Sends the PROXY header and starts TLS as the proxy would. Certificate verification is left to the
+ * proxy.
+ */
 async function greet(socket: Socket, { proxyHeader, tls }: Manner): Promise<Socket> {
   if (proxyHeader !== undefined) socket.write(localHeaders[proxyHeader]);
   if (tls === undefined) return socket;
@@ -91,7 +103,8 @@ function markOf({ headers, statusCode = 500 }: IncomingMessage): TryResult {
 
 function outcomeOf(error: Error): TryResult {
   const code = systemCode(error);
-  // What was received is no HTTP; or it wants a certificate, as the proxy has one.
+  // The service is up if it responds in a protocol other than HTTP, or demands a client certificate
+  // that only the proxy has.
   if (code?.startsWith("HPE_") || /^ERR_SSL_.*ALERT/.test(code ?? "")) return { mark: "" };
   return code === "ECONNREFUSED" ? "refused" : "silent";
 }

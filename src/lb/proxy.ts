@@ -5,42 +5,49 @@ import type { Desired, ProxyObservation, ProxyPlan, Step } from "./model.js";
 import type { Manner } from "./probe.js";
 
 /**
- * The proxy tried to load its file and does not take it: its own verdict, and the only reason to roll back.
+ * Thrown when the proxy itself rejects the configuration file on reload. This is the only error
+ * that triggers a rollback.
  *
- * It goes on with what it had, but may end with its present process, so that it is given a good file at once.
+ * The proxy keeps serving its previous configuration but may not survive the exit of its current
+ * process, so a valid file is restored immediately.
  */
 export class FileRefused extends OperatorError {}
 
-/** The proxy is loading a file already, no matter who asked for that: it is told again when that is over. */
+/** Thrown when a reload is already in progress, whoever started it. The reload is retried later. */
 export class ProxyBusy extends OperatorError {}
 
 /**
- * The driver of one kind of proxy behind one configuration file: all that differs between HAProxy, nginx and others.
+ * Driver for one kind of proxy and one configuration file. It encapsulates all differences between
+ * HAProxy, nginx and other proxies.
  *
- * It promises to keep no opinion of what was done: each round asks the proxy what it serves, and plans from that. So
- * "nothing to do" after a round is the confirmation, and whatever was lost is found. What it cannot ask a proxy it keeps
- * in its notes.
+ * Drivers are level-triggered: each reconciliation observes the live state and plans from it. An
+ * empty plan therefore confirms success, and lost changes are detected. Facts that the proxy cannot
+ * report are kept in the state store.
  *
- * `observe`, `render`, `check`, `perform` and `reload` reach the proxy and the disk, may take a while, and change nothing
- * but for the last two. All else only thinks: it answers at once, from its arguments and what was observed last.
+ * `observe`, `render`, `check`, `perform` and `reload` do I/O, and only the last two change
+ * anything. The other methods are synchronous and use only their arguments and the latest
+ * observation.
  *
- * A pool of the configuration that is not in `desired.pools` is left as it is: its block of the file, and the
- * servers that the proxy has there.
+ * A configured pool that is missing from `desired.pools` is left untouched, both in the file and in
+ * the running proxy.
  */
 export interface Proxy {
   /**
-   * Asks the proxy what it serves. That it cannot be asked is an answer, never an exception. If only the
-   * process is asked for, the servers may be left out.
+   * Returns the proxy's live state. An unreachable proxy is reported in the result and never
+   * throws. If `only` is "process", the servers may be omitted.
    */
   observe(only?: "process"): Promise<ProxyObservation>;
 
-  /** How it speaks to the servers of a pool, by what was seen last. undefined: plainly. */
+  /**
+   * Returns the transport that the proxy uses for a pool, based on the latest observation. Plain
+   * TCP is assumed if the driver lacks this method.
+   */
   mannerOf?(pool: string): Manner;
 
   /**
-   * The whole new text of the file: what a cold start should load. `current` is the text on disk,
-   * undefined if there is no file. Throws OperatorError: no markers, a template that fails, a value
-   * that must not be there.
+   * Renders the complete configuration file, as a cold start should load it. `current` is the text
+   * on disk, or undefined if the file does not exist. Throws OperatorError for missing markers, a
+   * template error or a forbidden value.
    */
   render(
     current: string | undefined,
@@ -49,50 +56,64 @@ export interface Proxy {
   ): Promise<string>;
 
   /**
-   * The pools in whose place `text` has servers that get requests, no matter who wrote them; none of a file that a
-   * template makes. Throws OperatorError if it has no place for one.
+   * Returns the pools whose managed block in `text` contains enabled servers, regardless of who
+   * wrote them. Returns an empty set in template mode. Throws OperatorError if a pool has no block.
    */
   populated(text: string): ReadonlySet<string>;
 
-  /** `text` with our parts as they are in `other`. Only for a driver that writes more than the blocks of its pools. */
+  /**
+   * Returns `text` with its managed blocks copied from `source`. Only needed by drivers that manage
+   * blocks other than those of their pools.
+   */
   withPartsOf?(text: string, other: string): string;
 
   /**
-   * The text without what members may change in it by values that are known to be right. Texts of one
-   * shape are checked only once, since the checker takes longer than the change.
+   * Returns `text` without the already validated values that come from members. Texts with the same
+   * shape are validated only once, because validation takes longer than applying the change.
    */
   shape(text: string): string;
 
   /**
-   * Has the proxy's own checker look at the staged file, and tries what the checker does not: that new
-   * addresses can be bound. `live` is the text on disk now. Throws OperatorError with the checker's words.
+   * Validates the staged file with the proxy's own validator, and also checks that new listen
+   * addresses can be bound. `live` is the text currently on disk. Throws OperatorError with the
+   * validator's output.
    */
   check(staged: string, text: string, live: string | undefined): Promise<void>;
 
-  /** How to get from `observed` to `desired`; `text` is what the file should hold. Does nothing yet. */
+  /**
+   * Computes the actions that bring `observed` to `desired`, without applying them. `text` is the
+   * desired file contents.
+   */
   plan(now: Instant, desired: Desired, text: string, observed: ProxyObservation): ProxyPlan;
 
-  /** Carries out the steps of its plans, if any, in their order. Throws OperatorError if the proxy refuses or is away. */
+  /**
+   * Applies runtime steps in order. Throws OperatorError if the proxy rejects a step or is
+   * unreachable.
+   */
   perform?(steps: readonly Step[]): Promise<void>;
 
   /**
-   * Has the proxy load the file without losing a connection, and makes sure that it did: by its
-   * processes, not by an exit status. Throws {@link FileRefused} if the proxy does not take the file,
-   * {@link ProxyBusy} if it loads another, and any other OperatorError if it cannot be told, or not be seen
-   * whether it does: the file stays then, and it is tried again.
+   * Reloads the proxy without dropping connections, and verifies the result from its processes
+   * rather than from an exit status.
+   *
+   * Throws {@link ConfigRejectedError} if the proxy rejects the file, and {@link ProxyBusyError} if
+   * another reload is in progress. Any other OperatorError means that the reload could not be
+   * triggered or verified; the file is then kept and the reload is retried.
    */
   reload(desired: Desired, text: string): Promise<void>;
 }
 
-/** What lasts beyond the process, for a proxy's notes; lost notes cost at most a needless reload. */
+/**
+ * Key-value store that persists across restarts. Losing it costs at most one unnecessary reload.
+ */
 export interface Notes {
-  /** What was written last under `key`, or undefined. */
+  /** Returns the value last written under `key`, or undefined. */
   read(key: string): unknown;
-  /** `value` must be JSON. Never throws. */
+  /** Stores `value`, which must be JSON-serialisable. Never throws. */
   write(key: string, value: unknown): void;
 }
 
-/** What every kind of proxy is opened with. */
+/** Dependencies that every proxy driver receives. */
 export interface ProxyDeps {
   readonly log: Log;
   now(): Instant;

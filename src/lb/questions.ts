@@ -9,20 +9,23 @@ import type { LbStatus, VirtualIpStatus } from "./report/status.js";
 import { isHolding } from "./vip-claim.js";
 
 /**
- * The queries that a member with balancers answers: in lines of JSON, so that a script of plain Serf can
- * ask and answer them too.
+ * Names of the queries that a member with balancers responds to. Responses are JSON lines, so plain
+ * Serf handler scripts can send and respond to these queries too.
  */
 export const lbQuestions = ["lb-drained", "lb-status", "lb-order"] as const;
 
-/** Serf takes answers of up to 1,024 bytes, with its own part in them. */
+/** Maximum response payload. Serf limits a response to 1,024 bytes, including its own envelope. */
 const answerBytes = 1_000;
 
-/** A balancer in an answer to `lb-status`. */
+/** One balancer's entry in a response to `lb-status`. */
 export interface StatusAnswer {
   readonly balancer: string;
-  /** How versions are computed, `v` in the answer; those of two forms cannot be compared. undefined: the first. */
+  /**
+   * Revision of the version hash algorithm (`v` on the wire), or undefined for the first. Versions
+   * from different revisions are not comparable.
+   */
   readonly form?: number | undefined;
-  /** Of what is wanted and of what is served; null if unknown. */
+  /** Versions of the desired and the live state, or null if unknown. */
   readonly version: string | null;
   readonly applied: string | null;
   readonly ok: boolean;
@@ -30,30 +33,31 @@ export interface StatusAnswer {
   readonly reason: string | null;
 }
 
-/** The address that moves between balancers in an answer to `lb-status`. */
+/** The virtual IP entry in a response to `lb-status`. */
 interface AddressAnswer {
-  /** With its prefix. */
+  /** The address in CIDR notation. */
   readonly address: string;
   readonly holds: boolean;
   readonly state: string;
-  /** As far as the member knows; empty: none. */
+  /** The holder according to the responding member, or an empty string if there is none. */
   readonly holder: string;
 }
 
-/** One line of JSON in an answer to `lb-drained` or `lb-status`. */
+/** One JSON line in a response to `lb-drained` or `lb-status`. */
 type AnswerLine = DrainAnswer | AddressAnswer | StatusLine;
 
 type StatusLine = Omit<StatusAnswer, "form">;
 
 type Answerer = Pick<LoadBalancer, "drained" | "order" | "status">;
 
-/** What stands before the reason when an order could not be carried out. */
+/** Prefix of the response to a command that failed. */
 export const orderFailure = "error: ";
 
 /**
- * The answer to the query `name`; undefined if it is not for a balancer, or for none of these.
+ * Returns the response to the query `name`, or undefined if the query is not addressed to a local
+ * balancer.
  *
- * The payload is a stranger's: what is wrong with it is said in the answer.
+ * The payload is untrusted. Validation errors are returned in the response.
  */
 export function answerQuestion(
   balancer: Answerer,
@@ -74,7 +78,10 @@ export function answerQuestion(
   }
 }
 
-/** The node that is still served goes first: if not all fit, it is the ones that are done with it that go. */
+/**
+ * Order of drain responses. If they do not all fit, the balancers that have finished draining are
+ * omitted first.
+ */
 const urgency = ["serving", "unknown", "draining", "out"] as const;
 
 function drainedLines(answers: readonly DrainAnswer[]): string | undefined {
@@ -82,7 +89,7 @@ function drainedLines(answers: readonly DrainAnswer[]): string | undefined {
 }
 
 function statusLines({ balancers, virtualIp }: LbStatus): string | undefined {
-  // What is wrong goes first, and reasons are cut so that all have room.
+  // List failing balancers first, and truncate the reasons so that every line fits.
   const sorted = balancers.toSorted((one, other) => Number(one.ok) - Number(other.ok));
   const shares = sorted.length + (virtualIp === null ? 0 : 1);
   const room = Math.floor(answerBytes / Math.max(1, shares)) - 200;
@@ -108,7 +115,7 @@ function clipped(text: string, length: number): string {
   return text.length <= room ? text : `${text.slice(0, room - 3)}...`;
 }
 
-/** As many whole lines as an answer may have; undefined if there are none. */
+/** Serialises as many complete lines as fit in a response. Returns undefined if there are none. */
 function fitting(lines: readonly AnswerLine[]): string | undefined {
   let text = "";
   for (const line of lines) {
@@ -131,15 +138,18 @@ function carryOut(balancer: Answerer, text: string, now: Instant): string | unde
   }
 }
 
-/** An order as it is sent: `for` says in Go's form how long an override holds, since clocks differ. */
+/**
+ * Wire format of a command. An override's lifetime is sent as a Go duration in `for`, because
+ * clocks differ between nodes.
+ */
 export type SentOrder = LbOrder & { readonly until?: never; readonly for?: string };
 
-/** Whether an override can say this: an admission, or `none`, which takes it back. */
+/** Returns true if `value` is a valid override: an admin state, or "none" to clear the override. */
 export function isOverride(word: unknown): word is Admission | "none" {
   return word === "none" || admissions.some((one) => one === word);
 }
 
-/** Reads a {@link SentOrder}. Throws OperatorError. */
+/** Parses a {@link WireLbCommand}. Throws OperatorError if it is invalid. */
 export function parseOrder(text: string, now: Instant): LbOrder {
   const value = parseObject(text);
   if (value === undefined) throw new OperatorError("an order is an object of JSON");
@@ -187,7 +197,7 @@ function textField(value: Readonly<Record<string, unknown>>, key: string): strin
   throw new OperatorError(`${key} must be a text`);
 }
 
-/** What a member answered to `lb-drained`; lines that are none of that are passed over. */
+/** Parses a response to `lb-drained`, skipping malformed lines. */
 export function parseDrainAnswers(payload: Bytes): DrainAnswer[] {
   return jsonLines(payload).flatMap(({ balancer, node, state: word, inUse }) => {
     const state = urgency.find((one) => one === word);
@@ -196,7 +206,7 @@ export function parseDrainAnswers(payload: Bytes): DrainAnswer[] {
   });
 }
 
-/** What a member answered to `lb-status`; lines that are none of that are passed over. */
+/** Parses the balancer entries in a response to `lb-status`, skipping other lines. */
 export function parseStatusAnswers(payload: Bytes): StatusAnswer[] {
   return jsonLines(payload).flatMap(({ balancer, version, applied, ok, holds, reason, v }) => {
     if (typeof balancer !== "string" || typeof ok !== "boolean") return [];
@@ -208,7 +218,7 @@ export function parseStatusAnswers(payload: Bytes): StatusAnswer[] {
   });
 }
 
-/** What a member answered to `lb-status` of the address; undefined: it has none. */
+/** Parses the virtual IP entry in a response to `lb-status`. Returns undefined if there is none. */
 export function parseAddressAnswer(payload: Bytes): AddressAnswer | undefined {
   for (const { address, holds, state, holder } of jsonLines(payload)) {
     if (typeof address !== "string" || typeof holds !== "boolean") continue;

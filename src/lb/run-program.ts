@@ -9,35 +9,41 @@ import { inTime } from "../system/timers.js";
 import { oneLine } from "./values.js";
 
 export interface ProgramLimits {
-  /** Then it is ended by SIGKILL, with all that it started and that stayed in its process group. */
+  /** Time after which the program's whole process group is killed with SIGKILL. */
   readonly timeout: Millis;
   readonly cwd?: string;
-  /** The whole environment but the PATH; that of this process if it is not given. */
+  /** The complete environment, except for PATH. Defaults to that of this process. */
   readonly env?: Environment;
 }
 
 export interface ProgramResult {
-  /** undefined if it did not start or was ended by a signal. */
+  /** Exit code, or undefined if the program did not start or was killed by a signal. */
   readonly code: number | undefined;
   readonly signal: NodeJS.Signals | undefined;
   readonly timedOut: boolean;
-  /** What it wrote to stdout and stderr, or why it could not be started. */
+  /** Combined stdout and stderr, or the spawn error. */
   readonly output: string;
-  /** There is no such program. */
+  /** Whether the executable was not found. */
   readonly missing: boolean;
-  /** Why the run counts as failed, on one line with the program's own words; undefined if it ended with 0. */
+  /**
+   * One-line failure description that includes the program's output, or undefined if it exited with
+   * 0.
+   */
   readonly failure: string | undefined;
 }
 
-/** So much is kept of the beginning of a program's output, and as much of its end. */
+/** Number of bytes kept from each end of a program's output. */
 const keptBytes = 8 * 1024;
 
-/** How long pipes may stay open after the program's end: what it left behind may hold them. */
+/**
+ * How long the pipes may stay open after the program exits. Its child processes may still hold
+ * them.
+ */
 const pipeGrace: Millis = 250;
 
 /**
- * Runs a program to its end: its arguments as they are, nothing on its standard input. Never rejects. What it
- * leaves running on purpose (a proxy that went to the background) is not touched, unless the time was over.
+ * Runs a program to completion, without a shell and with an empty stdin. Never rejects. Processes
+ * that it leaves behind, such as a daemonised proxy, are killed only on timeout.
  */
 export async function runProgram(
   argv: readonly string[],
@@ -62,7 +68,9 @@ export async function runProgram(
   return { ...result, failure: runFailure(argv[0] ?? "", timeout, result) };
 }
 
-/** A process that hangs in the kernel does not even end by SIGKILL: it is not waited for. */
+/**
+ * Sends SIGKILL and waits only briefly, because a process in uninterruptible sleep does not exit.
+ */
 async function kill(child: Child): Promise<ChildEnd> {
   child.signal("SIGKILL");
   const end = await inTime(pipeGrace, child.ended);
@@ -70,12 +78,18 @@ async function kill(child: Child): Promise<ChildEnd> {
   return end ?? { status: null, signal: null };
 }
 
-/** Proxies are where the PATH of an ordinary user does not lead. */
+/**
+ * Appends the sbin directories, where proxies are installed but which an unprivileged user's PATH
+ * omits.
+ */
 function searchPath(): string {
   return [process.env.PATH ?? defaultPath, "/usr/local/sbin", "/usr/sbin"].join(":");
 }
 
-/** The first and the last bytes of an output: the first fault is at its beginning, the verdict at its end. */
+/**
+ * Keeps the head and the tail of a program's output. The first error is usually in the head and the
+ * summary in the tail.
+ */
 class CappedOutput {
   readonly #head = new OutputTail(keptBytes);
   readonly #tail = new OutputTail(keptBytes);
@@ -105,7 +119,7 @@ function runFailure(program: string, timeout: Millis, result: Omit<ProgramResult
   return `${name} ended with status ${result.code}${said}`;
 }
 
-/** The lines that say what is wrong, if any do; all of them otherwise. */
+/** Joins the lines that look like errors into one line, or all lines if none does. */
 function tellingLines(output: string): string {
   const lines = output.split("\n").filter((line) => line.trim() !== "");
   const faults = lines.filter((line) => /\b(alert|emerg|crit|error|fatal)\b/i.test(line));

@@ -1,31 +1,32 @@
 import { OperatorError } from "../base/errors.js";
 
 /**
- * Which members belong to a pool: every term must hold. Written `role=web,zone in (a|b),!lb=off,app`.
+ * Selects the members of a pool by their tags. All terms must match, as in `role=web,zone in
+ * (a|b),!lb=off,app`.
  */
 export interface Selector {
   readonly terms: readonly SelectorTerm[];
-  /** As the operator wrote it. */
+  /** The selector's source text. */
   readonly text: string;
 }
 
 interface SelectorTerm {
   readonly tag: string;
-  /** Any of these; undefined: the tag only has to be there. */
+  /** The accepted values, or undefined if the tag only has to exist. */
   readonly values: ReadonlySet<string> | undefined;
   readonly negated: boolean;
 }
 
 /**
- * Reads a selector. A term is `tag`, `tag=value`, `tag!=value` or `tag in (value|value)`, with `!` before
- * it to mean the opposite; `*` alone is every member. A value with blanks or `,|()"=` stands in quotes.
- * Throws OperatorError with the column.
+ * Parses a selector. A term is `tag`, `tag=value`, `tag!=value` or `tag in (value|value)`, and a
+ * leading `!` negates it. `*` alone matches every member. Values that contain whitespace or
+ * `,|()"=` must be quoted. Throws OperatorError with the column of a syntax error.
  */
 export function parseSelector(text: string): Selector {
   return new SelectorReader(text).read();
 }
 
-/** Whether a member with these tags belongs to the pool. */
+/** Returns true if `tags` satisfy every term of the selector. */
 export function selects(selector: Selector, tags: ReadonlyMap<string, string>): boolean {
   return selector.terms.every(({ tag, values, negated }) => {
     const value = tags.get(tag);
@@ -38,7 +39,10 @@ const tagPattern = /[A-Za-z0-9_.:/-]+/y;
 const bareValuePattern = /[^\s,|()"=!]+/y;
 const quotedValuePattern = /"((?:[^"\\]|\\["\\])*)"/y;
 
-/** It always stands before a token or at the end: blanks are passed with what precedes them. */
+/**
+ * Recursive-descent parser for selectors. Whitespace is skipped after each token, so the position
+ * is always at a token or at the end of the input.
+ */
 class SelectorReader {
   readonly #text: string;
   #at = 0;

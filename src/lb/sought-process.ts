@@ -1,10 +1,13 @@
 import { type Instant, type Millis, minutes, seconds } from "../base/units.js";
 import { entryOf, type ProcessEntry } from "../system/processes.js";
 
-/** The pause before the next search for a process that was not found doubles each time, up to the last. */
+/** Bounds of the exponential backoff between unsuccessful searches. */
 const [firstPause, lastPause]: readonly [Millis, Millis] = [seconds(1), minutes(1)];
 
-/** What is known of a process, for as long as it runs; then another one is looked for. A search may find none. */
+/**
+ * Finds a process and caches the result for as long as that process runs. Unsuccessful searches are
+ * retried with backoff.
+ */
 export class SoughtProcess<Known extends { readonly process: ProcessEntry | undefined }> {
   readonly #seek: () => Promise<Known>;
   readonly #now: () => Instant;
@@ -28,7 +31,7 @@ export class SoughtProcess<Known extends { readonly process: ProcessEntry | unde
     return this.#known;
   }
 
-  /** Ends the pause: something shows that the process is there by now. */
+  /** Allows an immediate search. Call this when there is evidence that the process has started. */
   seekAnew(): void {
     this.#pause = firstPause;
     this.#seekAt = Number.NEGATIVE_INFINITY;

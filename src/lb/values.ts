@@ -1,25 +1,24 @@
 import { formatIp, parseIp, unmapped } from "../base/address.js";
 import { reasonOf } from "../base/errors.js";
 
-/** A value that may stand where it is meant to stand, or one line that says why it may not. */
+/** Either a validated value or a one-line validation error. */
 export type Checked<T> =
   | { readonly fault: undefined; readonly value: T }
   | { readonly fault: string; readonly value?: undefined };
 
 /**
- * What a name may consist of in a comment, in a command on HAProxy's socket and in a path: there `;`,
- * a line's end and `\` would begin something else, `/` names a server in a backend. Serf's own names
- * are of these characters as well (`validate_node_names`), and no longer.
+ * Node names that are safe in a config comment, a runtime API command and a path. This excludes
+ * `;`, newlines and `\`, which are special there, and `/`, which separates backend and server.
+ * Serf's `validate_node_names` accepts no other characters and no longer names.
  */
 const nodeNamePattern = /^[A-Za-z0-9_][A-Za-z0-9._:-]{0,127}$/;
 
 /**
- * What a program writes for a value that it does not have. No member may say so itself, or a template
- * that is right would look broken (see file/template.ts).
+ * Matches what JavaScript prints for a missing value. Members may not use these strings, because a
+ * correct template would then fail the output check (see file/template.ts).
  */
 export const nothing = /\bundefined\b|\[object \w+\]|\bNaN\b/;
 
-/** The name of a member. */
 export function readNodeName(text: string): Checked<string> {
   if (nodeNamePattern.test(text)) {
     if (nothing.test(text)) return { fault: `the name ${quoted(text)} stands for no value` };
@@ -30,12 +29,13 @@ export function readNodeName(text: string): Checked<string> {
   };
 }
 
-/** An address that a connection can be made to, in its one canonical form and without brackets. */
+/** Validates a unicast IP address and returns its canonical form, without brackets. */
 export function readIp(text: string): Checked<string> {
   const ip = text.length > 64 ? undefined : parseIp(text);
   if (ip === undefined) return { fault: `${quoted(text)} is not an IP address` };
   const value = formatIp(ip);
-  // To connect to no address is to connect to oneself, or, in HAProxy, to where the client wanted to go.
+  // Reject the unspecified address too. It connects to the local host or, in HAProxy, to the
+  // client's original destination.
   const bytes = unmapped(ip);
   const [first = 0] = bytes;
   const multicast = bytes.length === 4 ? first >= 224 : first === 0xff;
@@ -45,17 +45,20 @@ export function readIp(text: string): Checked<string> {
   return { fault: undefined, value };
 }
 
-/** A port, 1 to 65535, in decimal digits. */
+/** Parses a decimal port number from 1 to 65535. */
 export function readPort(text: string): Checked<number> {
   return readNumber(text, "port", 1, 65_535);
 }
 
-/** A weight, 0 to 256, in decimal digits. */
+/** Parses a decimal weight from 0 to 256. */
 export function readWeight(text: string): Checked<number> {
   return readNumber(text, "weight", 0, 256);
 }
 
-/** Address, port and weight of a server that a file or a note tells of; undefined if one of them is wrong. */
+/**
+ * Parses a server's address, port and weight from a config file or saved state. Returns undefined
+ * if any of them is invalid.
+ */
 export function readServerValues(values: Readonly<Record<string, unknown>>) {
   const ip = readIp(String(values.ip)).value;
   const port = readPort(String(values.port)).value;
@@ -70,13 +73,19 @@ function readNumber(text: string, what: string, least: number, most: number): Ch
   return { fault: `the ${what} ${quoted(text)} must be a number from ${least} to ${most}` };
 }
 
-/** What ends or begins something in the file of a proxy or in a template, and what is not printed. */
+/**
+ * Matches non-printable characters, whitespace, and the metacharacters of proxy configs and
+ * templates.
+ */
 const unfit = /[\p{C}\p{Z}"'`#;\\{}$]/u;
 
-/** Bytes of a tag's value that a template may print. */
+/** Maximum length of a tag value that a template may render. */
 const maxTagLength = 256;
 
-/** The value of a tag for a template: one printable word, so that it can add nothing to a line. */
+/**
+ * Validates a tag value for use in templates. It must be a single printable token, so that it
+ * cannot inject configuration.
+ */
 export function readTag(text: string): Checked<string> {
   if (text.length > maxTagLength) {
     return { fault: `the value ${quoted(text)} is longer than ${maxTagLength} characters` };
@@ -87,10 +96,10 @@ export function readTag(text: string): Checked<string> {
   return { fault: `the value ${quoted(text)} must not contain ${quoted(found)}` };
 }
 
-/** Names of tags as a template can write them. */
+/** Tag names that a template can reference. */
 const tagNamePattern = /^[A-Za-z_][A-Za-z0-9_.-]{0,63}$/;
 
-/** Those tags that a template may print; what others say never reaches a file. */
+/** Returns only the tags that are safe to render. Other tags never reach a config file. */
 export function templateTags(tags: ReadonlyMap<string, string>): ReadonlyMap<string, string> {
   return new Map(
     [...tags].filter(
@@ -99,7 +108,7 @@ export function templateTags(tags: ReadonlyMap<string, string>): ReadonlyMap<str
   );
 }
 
-/** What an error says, in one line: the words of programs may be many. */
+/** Returns an error's message as one truncated line, because it may contain long program output. */
 export function reasonLine(thrown: unknown): string {
   const line = reasonOf(thrown)
     .replace(/\s*\n\s*/g, "; ")
@@ -107,16 +116,19 @@ export function reasonLine(thrown: unknown): string {
   return line.length > 1_000 ? `${line.slice(0, 1_000)}...` : line;
 }
 
-/** One printable line of at most `limit` characters, whatever `text` is: for logs and errors. */
+/**
+ * Sanitises arbitrary text for logs and errors: one printable line, truncated to `limit`
+ * characters.
+ */
 export function oneLine(text: string, limit = 200): string {
-  // Looking at all of what a member sent would take as long as it is.
+  // Slice first, so that the cost does not depend on the size of untrusted input.
   const start = text.slice(0, 4 * limit).trim();
   const line = start.replace(/[\r\n\t ]+/g, " ").replace(/[\p{C}\p{Zl}\p{Zp}]/gu, "?");
   const cut = [...line].slice(0, limit).join("");
   return cut.length < line.length || text.length > 4 * limit ? `${cut}...` : cut;
 }
 
-/** What others wrote, in a sentence of ours. */
+/** Sanitises and quotes untrusted text for use in a message. */
 export function quoted(text: string): string {
   return JSON.stringify(oneLine(text, 40));
 }

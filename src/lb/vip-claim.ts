@@ -1,36 +1,45 @@
 import { compareTexts } from "../base/compare-texts.js";
 
-/** The tag by which a balancer says how it stands to the address that moves. */
+/** The tag in which a balancer publishes its virtual IP claim. */
 export const claimTag = "vip";
 
 /**
- * `holds`: it has the address. `yields`: it has it, and would be glad to be rid of it. `ready`: it would
- * take it. `held`: it lost it lately, and takes it only if no other can. `unfit`: it cannot take it.
+ * The states that a balancer can publish. It has the address in `holds`, and in `yields` it wants
+ * to hand the address over. It can take over in `ready`, and in `held` only as a last resort, after
+ * a recent loss. It cannot take over in `unfit`.
  */
 const stands = ["holds", "yields", "ready", "held", "unfit"] as const;
 
 export type Stand = (typeof stands)[number];
 
-/** A stand, or what a balancer does between two: it tells the others nothing of that. */
+/** A claim state, or a local transitional state that is never published. */
 export type AddressState = Stand | "taking" | "dropping" | "waiting";
 
-/** What a balancer says of itself. */
+/** A balancer's published claim on a virtual IP. */
 export interface AddressClaim {
-  /** Without its prefix; several pairs of balancers may have one each. */
+  /**
+   * The address without its prefix length. Separate groups of balancers can each have their own.
+   */
   readonly address: string;
   readonly stand: Stand;
-  /** Of the member that has the address, or had it: each that takes it adds one to the highest it knows. */
+  /**
+   * The term in which this member last held the address. A new holder uses the highest known term
+   * plus one.
+   */
   readonly term: number;
 }
 
-/** A member can write what it likes: a higher term would leave no higher one for the others. */
+/**
+ * Upper bound on terms. Tags are untrusted, and a huge term would leave no higher one for other
+ * members.
+ */
 const highestTerm = 2 ** 40;
 
 export function formatClaim({ address, stand, term }: AddressClaim): string {
   return `${address} ${stand} ${term}`;
 }
 
-/** Reads what a member's tag says; undefined if it is no claim. */
+/** Parses a `vip` tag. Returns undefined if it is missing or malformed. */
 export function parseClaim(text: string | undefined): AddressClaim | undefined {
   const [address = "", word, number = "", ...more] = (text ?? "").split(" ");
   const stand = stands.find((one) => one === word);
@@ -39,7 +48,10 @@ export function parseClaim(text: string | undefined): AddressClaim | undefined {
   return term > highestTerm ? undefined : { address, stand, term };
 }
 
-/** The next that is free; the highest is never exceeded, where names decide. */
+/**
+ * Returns the term that follows the highest of `terms`. At `maxTerm` it saturates, and names break
+ * ties.
+ */
 export function termAfter(terms: readonly number[]): number {
   return Math.min(highestTerm, Math.max(0, ...terms) + 1);
 }
@@ -48,7 +60,7 @@ export function isHolding(state: AddressState): boolean {
   return state === "holds" || state === "yields";
 }
 
-/** Of several that have the address the first keeps it: the newest term, then the first name. */
+/** Orders competing holders with the winner first: by highest term, then by name. */
 export function compareClaims(
   one: { readonly name: string; readonly term: number },
   other: { readonly name: string; readonly term: number },

@@ -23,7 +23,7 @@ import {
   wrong,
 } from "./decode.js";
 
-/** At most so many faults are told at once. */
+/** Maximum number of errors that are reported at once. */
 const maxFaults = 50;
 
 type PoolKeys = DecodedKeys<typeof poolKeys>;
@@ -31,13 +31,14 @@ type CommonKeys = DecodedKeys<typeof balancerKeys>;
 
 const kinds = Object.keys(proxyKeys) as ProxyKind[];
 
-/** The key under which an agent's file has the same object. */
+/** The key that holds the load balancer configuration in an agent config file. */
 const section = "load_balancer";
 
 /**
- * Reads the file of `-lb`: one JSON object, alone or as the section `load_balancer` of an agent's file.
+ * Reads the file passed to `-lb`. It contains one JSON object, either on its own or as the
+ * `load_balancer` section of an agent config.
  *
- * Throws {@link OperatorError}, a line for each fault.
+ * Throws {@link OperatorError} with one line per error.
  */
 export function readLbConfig(path: string, warn?: Warn): LbConfig {
   const unread = `The load balancer's configuration ${path} cannot be read`;
@@ -53,10 +54,10 @@ export function readLbConfig(path: string, warn?: Warn): LbConfig {
 }
 
 /**
- * What a JSON value says about the load balancer, with the defaults for all that it does not say.
+ * Validates a JSON value as a load balancer configuration and applies defaults.
  *
- * `where` stands in front of each fault; relative paths in it begin at `folder`. Throws
- * {@link OperatorError} that names every fault in a line of its own, with its path in the JSON.
+ * Relative paths are resolved against `baseDir`. Throws {@link OperatorError} with one line per
+ * error, each prefixed with `source` and the JSON path.
  */
 export function decodeLbConfig(value: unknown, where: string, folder = process.cwd()): LbConfig {
   const faults: string[] = [];
@@ -87,7 +88,10 @@ function readConfig(value: unknown, place: ConfigPlace): Decoded<LbConfig> {
   return { ...top, balancers };
 }
 
-/** Two balancers, or two pools of one, must not be called the same nor write the same file. */
+/**
+ * Reports items that share a value of `field`. Balancer names, config files and a balancer's pool
+ * names must be unique.
+ */
 function refuseDoubles<Field extends string>(
   items: readonly Readonly<Record<Field, string>>[],
   field: Field,
@@ -120,7 +124,9 @@ const balancerKind: ValueKind<BalancerConfig> = {
   },
 };
 
-/** As it is said, or by the command that reloads, or by the file. */
+/**
+ * Returns the explicit `kind`, or infers it from the presence of `reload` or from the config file.
+ */
 function kindOf(value: JsonObject, place: ConfigPlace): Decoded<ProxyKind> {
   const given = present(value, "kind");
   if (given !== undefined) return oneOf(...kinds).read(given, place.key("kind"));
@@ -132,7 +138,7 @@ function kindOf(value: JsonObject, place: ConfigPlace): Decoded<ProxyKind> {
   return guessKind(resolve(place.folder, file)) ?? place.key("kind").refuse(fault);
 }
 
-/** Refuses the keys that no balancer has, and those of other kinds. */
+/** Reports unknown keys and keys that belong to another kind of proxy. */
 function refuseForeign(value: JsonObject, kind: ProxyKind, place: ConfigPlace): void {
   const own = ["kind", ...keyNames(balancerKeys), ...keyNames<unknown>(proxyKeys[kind])];
   const rest: Record<string, unknown> = {};
@@ -169,7 +175,8 @@ function balancerOf(
 
 function poolOf(pool: PoolKeys, place: ConfigPlace): Decoded<PoolConfig> {
   const { probe, select } = pool;
-  // The first value that members are selected by, or else the first tag.
+  // The default name comes from the first non-negated selector term: its value, or its tag if it
+  // has no value.
   const terms = select.terms.filter(({ negated }) => !negated);
   const name = pool.name ?? terms.flatMap(({ tag, values }) => [...(values ?? [tag])]).find(isWord);
   if (name === undefined) {
@@ -180,10 +187,13 @@ function poolOf(pool: PoolKeys, place: ConfigPlace): Decoded<PoolConfig> {
   return { ...pool, name, probe: probe && { path, timeout: probe.timeout, tries: probe.tries } };
 }
 
-/** As for all files of proxies. */
+/** The same size limit as for all proxy config files. */
 const mostBytes = 16 * 1024 * 1024;
 
-/** Which proxy a configuration file is for, by its content or else its name; undefined if neither tells. */
+/**
+ * Detects which proxy a config file is for, by its content or else by its name. Returns undefined
+ * if neither is conclusive.
+ */
 export function guessKind(file: string): ProxyKind | undefined {
   const kind = kindOfText(textIfReadable(file));
   if (kind !== undefined) return kind;
@@ -192,11 +202,16 @@ export function guessKind(file: string): ProxyKind | undefined {
   return name.includes("nginx") ? "nginx" : undefined;
 }
 
-/** A line that begins a section of HAProxy, or else a block of nginx, which has a brace. */
+/**
+ * Matches an HAProxy section header (captured in group 1) or the opening line of an nginx block.
+ */
 const headers =
   /^[ \t]*(?:(global|defaults|(?:frontend|backend|listen)[ \t]+[^\s{;]+)[^{;\n]*$|(?:events|http|stream|server|upstream[ \t]+[^\s{;]+)\s*\{)/gm;
 
-/** By what the first marker stands in; without one, by what the text begins with. */
+/**
+ * Detects the proxy kind from the section that contains the first marker or, without markers, from
+ * the first section.
+ */
 export function kindOfText(text: string): ProxyKind | undefined {
   const marker = text.search(/^[ \t]*# gossipd begin\b/m);
   const found = [...text.slice(0, marker < 0 ? undefined : marker).matchAll(headers)];
@@ -205,11 +220,14 @@ export function kindOfText(text: string): ProxyKind | undefined {
   return header[1] === undefined ? "nginx" : "haproxy";
 }
 
-/** Empty if the file cannot be read: the balancer reports that when it opens the file. */
+/**
+ * Returns an empty string if the file is unreadable. The balancer reports that error when it opens
+ * the file.
+ */
 function textIfReadable(path: string): string {
   try {
     const stats = statSync(path);
-    // A pipe would be waited for.
+    // Reading a FIFO would block.
     return stats.isFile() && stats.size <= mostBytes ? decodeAnyText(readFileSync(path)).text : "";
   } catch {
     return "";

@@ -21,19 +21,22 @@ import {
 } from "./config-kinds.js";
 import { list, object, optional, required, type Shape, standard } from "./decode.js";
 
-// Every key with its range, default and meaning. The reference in handlers/lb is made of these.
+// Defines every config key with its range, default and description. The reference in handlers/lb is
+// generated from these tables.
 
-/** At most so many proxies in one file, and pools in one proxy. */
+/** Maximum number of balancers per config file, and of pools per balancer. */
 export const maxBalancers = 64;
 const maxPools = 256;
 
-/** HAProxy needs memory for every server: 38 MB for 5,000. */
+/**
+ * Upper bound on servers per pool. HAProxy allocates memory for each server, about 38 MB per 5,000.
+ */
 const mostServers = 10_000;
 
 const tag = text("the name of a tag");
 const share = real("a share of the pool", 0, 1);
 
-/** Its type decides whether the path counts. */
+/** Health check keys. `path` applies only if `type` is "http". */
 export const probeKeys = {
   type: standard(oneOf("http", "tcp"), "http").describe(
     "`http`: the service answers a GET with a status below 500, or answers what is no HTTP. `tcp`: it takes a connection, which a process that hangs does as well. A service that says nothing to a GET, as PostgreSQL, needs the latter: otherwise suspicion and failure count alone.",
@@ -158,7 +161,7 @@ function defaultsOf<T>(shape: Shape<T>): T {
   return Object.fromEntries(pairs.map(([field, key]) => [field, key.fallback?.()])) as T;
 }
 
-/** What a balancer has whatever its proxy is. */
+/** Keys that are common to all kinds of proxy. */
 export const balancerKeys = {
   name: optional(word("a name"), "its `kind`").describe(
     "Unique in the cluster if you mean to ask for it: the status, the log and other members call it so.",
@@ -270,7 +273,7 @@ const commandKeys = {
   ),
 };
 
-/** The keys that stand beside those of every balancer, by its kind. */
+/** Additional balancer keys for each kind of proxy. */
 export const proxyKeys = { haproxy: haproxyKeys, nginx: nginxKeys, command: commandKeys };
 
 export const virtualIpKeys = {
@@ -298,7 +301,7 @@ export const virtualIpKeys = {
   ),
 };
 
-/** The outermost keys, but for the balancers themselves. */
+/** Top-level keys, except for `balancers`. */
 export const topKeys = {
   stateDir: standard(path("the path of a folder"), "/var/lib/gossipd/lb").describe(
     "Where the last good files, notes and the status are kept.",

@@ -6,7 +6,7 @@ import { parseNetwork } from "../ipv4-network.js";
 import { parseSelector } from "../selector.js";
 import { brief, list, refined, type ValueKind, wrong } from "./decode.js";
 
-/** What `false` turns off. */
+/** Extends a decoder to accept `false`, which disables the feature. */
 export function orOff<T>(kind: ValueKind<T>): ValueKind<T | undefined> {
   return {
     expects: `${kind.expects}, or false`,
@@ -14,7 +14,7 @@ export function orOff<T>(kind: ValueKind<T>): ValueKind<T | undefined> {
   };
 }
 
-/** What `true` turns on with all its defaults, and `false` off. */
+/** Extends a decoder to accept `true` (enabled with all defaults) and `false` (disabled). */
 export function orOn<T>(kind: ValueKind<T>): ValueKind<T | undefined> {
   return orOff({
     expects: `true, ${kind.expects}`,
@@ -22,12 +22,12 @@ export function orOn<T>(kind: ValueKind<T>): ValueKind<T | undefined> {
   });
 }
 
-/** Whole numbers; `what` is one of them: `a port`. */
+/** Decodes an integer from `min` to `max`. `label` names the value in errors, such as "a port". */
 export function integer(what: string, min: number, max: number): ValueKind<number> {
   return real(what, min, max, Number.isInteger);
 }
 
-/** Numbers with fractions, unless `isOne` refuses them. */
+/** Decodes a number from `min` to `max` that satisfies `isAllowed`. */
 export function real(
   what: string,
   min: number,
@@ -57,7 +57,7 @@ export const toggle: ValueKind<boolean> = {
     typeof value === "boolean" ? value : place.refuse(`${brief(value)} is neither true nor false`),
 };
 
-/** One of a few words. */
+/** Decodes one of a fixed set of strings. */
 export function oneOf<T extends string>(...words: readonly T[]): ValueKind<T> {
   const quoted = words.map((word) => `"${word}"`);
   const expects = `${quoted.slice(0, -1).join(", ")} or ${quoted.at(-1)}`;
@@ -70,7 +70,7 @@ export function oneOf<T extends string>(...words: readonly T[]): ValueKind<T> {
   };
 }
 
-/** A length of time in Go's form. */
+/** Decodes a duration in Go syntax, such as "1.5s". */
 export function duration(min: Millis, max: Millis = longestTimer): ValueKind<Millis> {
   const upTo = max === longestTimer ? "or more" : `to ${formatDuration(max)}`;
   const range = `${formatDuration(min)} ${upTo}`;
@@ -91,10 +91,13 @@ export function duration(min: Millis, max: Millis = longestTimer): ValueKind<Mil
   };
 }
 
-/** Long enough for any path, short enough for any line. */
+/** Maximum length of a string value, which is enough for any path. */
 const longestText = 4_096;
 
-/** One line of text without what a terminal or a configuration would act upon. */
+/**
+ * Decodes a single-line string. Control characters are rejected, because a terminal or a proxy
+ * config would interpret them.
+ */
 export function text(expects: string, { empty = false } = {}): ValueKind<string> {
   return {
     expects,
@@ -111,37 +114,43 @@ export function text(expects: string, { empty = false } = {}): ValueKind<string>
   };
 }
 
-/** The texts that pass a test; `fault` follows one that does not. */
+/**
+ * Restricts a string decoder to the values that satisfy `isValid`. The error is the value followed
+ * by `message`.
+ */
 function checked(kind: ValueKind<string>, isRight: (text: string) => boolean, fault: string) {
   return refined(kind, (value, place) =>
     isRight(value) ? value : place.refuse(`${brief(value)} ${fault}`),
   );
 }
 
-/** A word for names that stand in configurations, file names and tags. */
+/** Decodes an identifier that is safe in proxy configs, file names and tags. */
 export function word(what: string): ValueKind<string> {
   const expects = `${what} of letters, digits and . _ -, at most 64`;
   return checked(text(expects), isWord, `is no ${bare(expects)}`);
 }
 
-/** It begins with a letter, digit or `_`, so that it is neither a hidden file nor an option. */
+/**
+ * Returns true for a valid identifier. It must start with a letter, digit or `_`, so that it is
+ * neither a hidden file nor a command-line option.
+ */
 export function isWord(text: string): boolean {
   return /^\w[\w.-]{0,63}$/.test(text);
 }
 
-/** A path; a relative one begins at the folder of the configuration's file. */
+/** Decodes a path. Relative paths are resolved against the directory of the config file. */
 export function path(expects: string): ValueKind<string> {
   return refined(text(expects), (name, { folder }) => resolve(folder, name));
 }
 
-/** A path, or a plain name that is looked for in the PATH. */
+/** Decodes the path of an executable, or a bare name to look up in PATH. */
 export function program(expects: string): ValueKind<string> {
   return refined(text(expects), (name, { folder }) =>
     name.includes("/") ? resolve(folder, name) : name,
   );
 }
 
-/** A program and its arguments. */
+/** Decodes a command as an array of the program and its arguments. */
 export const argv: ValueKind<readonly string[]> = {
   expects: 'a program and its arguments: ["nginx", "-t"]',
   read: (value, place) => {
@@ -157,7 +166,7 @@ export const argv: ValueKind<readonly string[]> = {
   },
 };
 
-/** Two durations, of which the second is the upper one. */
+/** Decodes a `[min, max]` pair of durations. */
 export function bounds(kind: ValueKind<Millis>): ValueKind<readonly [Millis, Millis]> {
   const { read } = refined(list(kind, 2, 2), ([low = 0, high = 0], place) =>
     low <= high ? ([low, high] as const) : place.refuse("the first is longer than the second"),
@@ -176,7 +185,7 @@ export const serverOptions = checked(
   "has a # in it, which begins a comment",
 );
 
-/** Where the proxy itself answers, by HTTP. */
+/** Decodes an `http://` URL that the proxy itself serves. */
 export const url = checked(
   { ...text("a URL"), expects: 'a URL such as "http://127.0.0.1:8081/generation"' },
   (value) => URL.canParse(value) && new URL(value).protocol === "http:",

@@ -11,22 +11,24 @@ import type {
 } from "./config-keys.js";
 import type { DecodedKeys } from "./decode.js";
 
-// What each field means, its range and its default stand beside its key in the tables.
+// The description, range and default of each field are defined in config-keys.ts.
 
-/** What the section `load_balancer`, or the file of `-lb`, says; with defaults and checked. */
+/**
+ * The validated contents of the `load_balancer` section or the `-lb` file, with defaults applied.
+ */
 export type LbConfig = DecodedKeys<typeof topKeys> & {
   readonly balancers: readonly BalancerConfig[];
 };
 
-/** An address that one of several balancers has, elected by gossip. */
+/** Configuration of a virtual IP, whose holder the balancers elect through gossip. */
 export type VirtualIpConfig = DecodedKeys<typeof virtualIpKeys>;
 
-/** The address without its prefix. */
+/** Returns the virtual IP without its prefix length. */
 export function ipOf({ address }: Pick<VirtualIpConfig, "address">): string {
   return address.split("/")[0] ?? address;
 }
 
-/** One file of one proxy. */
+/** Configuration of one balancer, which manages one config file of one proxy. */
 export type BalancerConfig = Omit<DecodedKeys<typeof balancerKeys>, "name" | "pools"> & {
   readonly name: string;
   readonly proxy: ProxyConfig;
@@ -39,7 +41,7 @@ type ProxyOf<Kind extends ProxyKind> = DecodedKeys<(typeof proxyKeys)[Kind]> & {
 };
 export type HaproxyConfig = ProxyOf<"haproxy">;
 export type NginxConfig = ProxyOf<"nginx">;
-/** Any other program: a file is rendered, checked and loaded by commands. */
+/** Configuration of a generic proxy, whose file is validated and reloaded by external commands. */
 export type CommandConfig = ProxyOf<"command">;
 export type ProxyConfig = HaproxyConfig | NginxConfig | CommandConfig;
 
@@ -49,7 +51,7 @@ export type PoolConfig = Omit<DecodedKeys<typeof poolKeys>, "name" | "probe"> & 
 };
 
 export type ProbeConfig = Omit<DecodedKeys<typeof probeKeys>, "path" | "type"> & {
-  /** undefined: a TCP connection is enough. */
+  /** Path of the HTTP check, or undefined for a TCP check. */
   readonly path: string | undefined;
 };
 

@@ -1,18 +1,18 @@
 import { isObject, present } from "../../base/json-object.js";
 import { suggest } from "../../base/suggest.js";
 
-/** What a reader gives for a value that is not right; what is wrong was noted then. */
+/** Sentinel that a decoder returns for an invalid value, after it has recorded the error. */
 export const wrong: unique symbol = Symbol("wrong");
 
 export type Decoded<T> = T | typeof wrong;
 
 export type JsonObject = Readonly<Record<string, unknown>>;
 
-/** Where a value stands in a configuration, and where to note what is wrong with it. */
+/** The position of a value in the configuration. Also collects the validation errors. */
 export class ConfigPlace {
-  /** `balancers[0].pools`; empty for the whole. */
+  /** JSON path, such as `balancers[0].pools`. Empty for the root. */
   readonly path: string;
-  /** Relative paths begin here. */
+  /** Directory against which relative paths are resolved. */
   readonly folder: string;
   readonly #faults: string[];
 
@@ -31,7 +31,7 @@ export class ConfigPlace {
     return this.#inner(`${this.path}[${index}]`);
   }
 
-  /** Notes a fault, in one line: what is wrong, and what would be right. */
+  /** Records a one-line validation error at this location and returns `invalid`. */
   refuse(what: string): typeof wrong {
     this.#faults.push(this.path === "" ? what : `${this.path}: ${what}`);
     return wrong;
@@ -42,7 +42,7 @@ export class ConfigPlace {
   }
 }
 
-/** Anything of JSON on one line of bounded length. */
+/** Formats any JSON value as a short single line for error messages. */
 export function brief(value: unknown): string {
   if (Array.isArray(value)) return "a list";
   if (isObject(value)) return "an object";
@@ -50,35 +50,35 @@ export function brief(value: unknown): string {
   return whole.length <= 60 ? whole : `${whole.slice(0, 57)}...`;
 }
 
-/** A way to read values of one type. */
+/** Validates and converts JSON values of one type. */
 export interface ValueKind<T> {
-  /** What is right, for people: `a port, 1 to 65535`. */
+  /** Human-readable description of the valid values, such as `a port, 1 to 65535`. */
   readonly expects: string;
   read(value: unknown, place: ConfigPlace): Decoded<T>;
 }
 
-/** One key of an object: what may stand there, what counts if nothing does, and what it is for. */
+/** Definition of one config key: its decoder, default and documentation. */
 export interface ConfigKey<T> {
-  /** In JSON, if it is not the field's name in snake case. */
+  /** Name of the key in JSON, if it differs from the field name in snake case. */
   readonly name: string | undefined;
   readonly kind: ValueKind<T>;
-  /** What counts if the key is absent or null; undefined if it has to be there. */
+  /** Returns the default for an absent or null key. Undefined if the key is required. */
   readonly fallback: (() => T) | undefined;
-  /** For the reference: what happens without a key that has no default. */
+  /** Reference documentation for the behaviour when an optional key is omitted. */
   readonly otherwise?: string;
-  /** For the reference: what it is, in a sentence or two. */
+  /** Reference documentation for the key, in one or two sentences. */
   readonly meaning: string;
 }
 
-/** The keys of an object that becomes a `T`, one for each field. */
+/** The key definitions of an object that decodes to `T`, one per field. */
 export type Shape<T> = { readonly [Field in keyof T]-?: ConfigKey<T[Field]> };
 
-/** What becomes of an object with the keys of a shape. */
+/** The type that an object with these key definitions decodes to. */
 export type DecodedKeys<Keys> = {
   readonly [Field in keyof Keys]: Keys[Field] extends ConfigKey<infer T> ? T : never;
 };
 
-/** A key whose meaning is still to be said. */
+/** A key definition that still needs its description. */
 type NewKey<T> = { describe(meaning: string, name?: string): ConfigKey<T> };
 
 function newKey<T>(rest: Omit<ConfigKey<T>, "meaning" | "name">): NewKey<T> {
@@ -93,22 +93,24 @@ export function standard<T>(kind: ValueKind<T>, value: T): NewKey<T> {
   return newKey({ kind, fallback: () => value });
 }
 
-/** A key without a default of its own; `otherwise` says what happens without it. */
+/**
+ * Defines an optional key without a default. `whenOmitted` documents the behaviour in its absence.
+ */
 export function optional<T>(kind: ValueKind<T>, otherwise: string): NewKey<T | undefined> {
   return newKey({ kind, fallback: () => undefined, otherwise });
 }
 
-/** The name in JSON of `field` with this key. */
+/** Returns the JSON name of `field`. */
 export function keyName(field: string, { name }: Pick<ConfigKey<unknown>, "name">): string {
   return name ?? field.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
 }
 
-/** The names of all keys of a shape. */
+/** Returns the JSON names of all keys in a schema. */
 export function keyNames<T>(shape: Shape<T>): string[] {
   return Object.entries<ConfigKey<unknown>>(shape).map(([field, key]) => keyName(field, key));
 }
 
-/** Reads what `shape` describes from an object; ignores all other keys. */
+/** Decodes the keys in `schema` from an object and ignores all other keys. */
 export function readShape<T>(shape: Shape<T>, object: JsonObject, place: ConfigPlace): Decoded<T> {
   const fields: Record<string, unknown> = {};
   for (const [field, key] of Object.entries<ConfigKey<unknown>>(shape)) {
@@ -121,7 +123,10 @@ export function readShape<T>(shape: Shape<T>, object: JsonObject, place: ConfigP
   return Object.values(fields).includes(wrong) ? wrong : (fields as T);
 }
 
-/** Notes every key that is not among `known`, with the one that may have been meant. True if there is any. */
+/**
+ * Reports every key that is not in `known`, with a spelling suggestion. Returns true if there was
+ * any.
+ */
 export function refuseUnknown(
   object: JsonObject,
   known: readonly string[],
@@ -137,7 +142,7 @@ export function refuseUnknown(
   return unknown.length > 0;
 }
 
-/** An object with these keys and no others. */
+/** Decodes an object that has only the keys in `schema`. */
 export function object<T>(shape: Shape<T>): ValueKind<T> {
   return {
     expects: "an object",
@@ -149,7 +154,7 @@ export function object<T>(shape: Shape<T>): ValueKind<T> {
   };
 }
 
-/** A list of at least `min` and at most `max` items. */
+/** Decodes an array of `min` to `max` items. */
 export function list<T>(kind: ValueKind<T>, min: number, max: number): ValueKind<readonly T[]> {
   return {
     expects: `a list of ${min} to ${max}: ${kind.expects}`,
@@ -164,7 +169,7 @@ export function list<T>(kind: ValueKind<T>, min: number, max: number): ValueKind
   };
 }
 
-/** What `refine` makes of the values that `kind` reads. */
+/** Returns a decoder that passes the result of `decoder` through `refine`. */
 export function refined<From, To>(
   kind: ValueKind<From>,
   refine: (value: From, place: ConfigPlace) => Decoded<To>,

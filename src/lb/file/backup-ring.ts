@@ -2,17 +2,20 @@ import { join } from "node:path";
 import { type Disk, readBytes, replaceOwn } from "./disk.js";
 
 /**
- * Earlier contents of a file, oldest first, in a folder of their own: those that were confirmed as
- * `000012-good`, and those that were only found before they were replaced as `000013-found`. As many as
- * it was told, and always the one to go back to: the last good one, or the first if none is good.
+ * Keeps earlier versions of a file in a dedicated directory. Versions that the proxy loaded are
+ * named like `000012-good`, and unconfirmed versions that were about to be overwritten like
+ * `000013-found`.
+ *
+ * The ring retains the newest `capacity` versions plus the rollback target, which is the last good
+ * version or, if there is none, the oldest.
  */
 export class BackupRing {
   readonly #folder: string;
   readonly #capacity: number;
   readonly #disk: Disk;
-  /** Oldest first. */
+  /** File names of the backups, oldest first. */
   #names: readonly string[];
-  /** What was confirmed last; in memory, since every round asks for it. */
+  /** The last confirmed contents. They are cached, because every reconciliation reads them. */
   lastGood: Buffer | undefined;
 
   private constructor(folder: string, capacity: number, disk: Disk, names: readonly string[]) {
@@ -35,23 +38,26 @@ export class BackupRing {
     return ring;
   }
 
-  /** What came in last, confirmed or not. */
+  /** Returns the most recent backup, confirmed or not. */
   newest(): Promise<Buffer | undefined> {
     return this.#readOne(this.#names.at(-1));
   }
 
-  /** The content to go back to: the last good one, or else the first that was found, as no later one was confirmed. */
+  /**
+   * Returns the contents to roll back to: the last good version, or the oldest backup if none was
+   * confirmed.
+   */
   async refuge(): Promise<Buffer | undefined> {
     return this.lastGood ?? (await this.#readOne(this.#names[0]));
   }
 
-  /** Keeps what is about to be replaced, unless it is the last thing that came in. */
+  /** Backs up contents that are about to be overwritten, unless they equal the newest backup. */
   async keep(bytes: Buffer): Promise<void> {
     if ((await this.newest())?.equals(bytes)) return;
     await this.#add(bytes, "found");
   }
 
-  /** Keeps what was confirmed. */
+  /** Records contents as the last known good version. */
   async confirm(bytes: Buffer): Promise<void> {
     if (this.lastGood?.equals(bytes)) return;
     await this.#add(bytes, "good");

@@ -22,9 +22,9 @@ import {
 export interface StoreOptions {
   /** The proxy's configuration file. */
   readonly file: string;
-  /** A folder for this file alone: earlier contents and the journal; made if it is not there. */
+  /** Directory for this file's backups and journal. It is created if missing. */
   readonly folder: string;
-  /** How many earlier contents are kept. */
+  /** Number of backups to keep. */
   readonly backups: number;
   readonly disk?: Disk;
 }
@@ -32,21 +32,24 @@ export interface StoreOptions {
 interface Staged {
   readonly path: string;
   readonly bytes: Buffer;
-  /** It cannot be moved to its place: only the content of the file there can be replaced. */
+  /**
+   * Whether the staged file cannot be renamed over the target, which must then be overwritten in
+   * place.
+   */
   readonly inPlace: boolean;
 }
 
 /**
- * One configuration file on the disk: at any moment, also after a crash, it is a whole old one or a
- * whole new one, and what it was before is kept.
+ * Crash-safe storage for one configuration file. The file always holds either the complete old or
+ * the complete new contents, and earlier versions are backed up.
  *
- * It is replaced by a new file of the same owner and mode, through links. Where that is impossible, as
- * for a single file that is mounted into a container, its content is overwritten, and a journal lets
- * the next start complete what a crash interrupted. All methods throw OperatorError for what the disk
- * refuses; the file is then as it was.
+ * The file is replaced atomically, following symlinks and preserving owner and mode. Where that is
+ * impossible, such as for a single file that is bind-mounted into a container, it is overwritten in
+ * place, and a journal lets the next start finish an interrupted write. On I/O errors, all methods
+ * throw OperatorError and leave the file unchanged.
  */
 export class ConfigStore {
-  /** What the last run left half done and how it was put right, one line for the log; undefined if nothing. */
+  /** One-line log message if an interrupted write was repaired, otherwise undefined. */
   recovered: string | undefined;
   readonly #file: string;
   readonly #folder: string;
@@ -55,13 +58,13 @@ export class ConfigStore {
   readonly #disk: Disk;
   readonly #ring: BackupRing;
   #staged: Staged | undefined;
-  /** What the file held when it was read last: what the staged text was made from. */
+  /** Contents at the last read, on which the staged text is based. */
   #read: Buffer | undefined;
-  /** What was read last, which is not read again before it changes. */
+  /** Cached contents, which are valid until the file's change stamp differs. */
   #known: Readonly<{ stamp: string | undefined; bytes: Buffer; text: string }> | undefined;
-  /** What we wrote last: only what others wrote has to be kept. */
+  /** The contents that we last wrote. Only contents written by others need a backup. */
   #written: Buffer | undefined;
-  /** The store writes in the encoding that it read. */
+  /** Encoding detected at the last read, which writes preserve. */
   #encoding: Encoding = "utf8";
 
   private constructor(options: StoreOptions, disk: Disk, ring: BackupRing) {
@@ -73,7 +76,7 @@ export class ConfigStore {
     this.#ring = ring;
   }
 
-  /** Makes the folder, removes leftovers of a crash and completes what it interrupted. */
+  /** Creates the directory, removes stale temporary files and finishes an interrupted write. */
   static async open(options: StoreOptions): Promise<ConfigStore> {
     const { disk = realDisk, folder, file, backups } = options;
     try {
@@ -81,7 +84,7 @@ export class ConfigStore {
       const ring = await BackupRing.open(join(folder, "backups"), backups, disk);
       const store = new ConfigStore(options, disk, ring);
       await store.#removeLeftovers();
-      // If that fails now, each read tries again.
+      // If the replay fails now, every read retries it.
       await store.#completeRewrite().catch(() => {});
       return store;
     } catch (error) {
@@ -89,7 +92,7 @@ export class ConfigStore {
     }
   }
 
-  /** What the file holds, undefined if there is none. */
+  /** Returns the file's contents, or undefined if it does not exist. */
   async read(): Promise<string | undefined> {
     try {
       await this.#completeRewrite();
@@ -110,8 +113,9 @@ export class ConfigStore {
   }
 
   /**
-   * Writes the text beside the file, where the checker can read it, and gives the path. Its name begins
-   * with a dot, so that no `include *` finds it. In a folder that is read-only it is in ours instead.
+   * Writes `text` to a staging file for validation and returns its path. The staging file is a
+   * dotfile next to the target, so `include *` does not match it. If that directory is read-only,
+   * the state directory is used instead.
    */
   async stage(text: string): Promise<string> {
     const bytes = encodeFileText({ text, encoding: this.#encoding });
@@ -136,15 +140,15 @@ export class ConfigStore {
     }
   }
 
-  /** Removes what was staged and is not wanted. */
+  /** Removes the staged file. */
   async discard(): Promise<void> {
     this.#staged = undefined;
     await this.#removeLeftovers();
   }
 
   /**
-   * Puts what was staged in its place; what was there is kept. Throws without a change if another program
-   * changed the file since it was read.
+   * Backs up the current file and replaces it with the staged one. Throws without changing anything
+   * if another program modified the file since it was read.
    */
   async commit(): Promise<void> {
     const staged = this.#staged;
@@ -167,7 +171,10 @@ export class ConfigStore {
     this.#staged = undefined;
   }
 
-  /** The proxy serves what was read or committed last: that is the last good content from now on. */
+  /**
+   * Records the last read or committed contents as known good. Call this once the proxy has loaded
+   * them.
+   */
   async confirm(): Promise<void> {
     try {
       if (this.#read !== undefined) await this.#ring.confirm(this.#read);
@@ -176,16 +183,18 @@ export class ConfigStore {
     }
   }
 
-  /** What was confirmed last, by this process or an earlier one. */
+  /** Returns the last known good contents, which may come from an earlier run. */
   lastGood(): string | undefined {
     const good = this.#ring.lastGood;
     return good === undefined ? undefined : decodeAnyText(good).text;
   }
 
   /**
-   * Puts the last good content back, or what was found first if there is none, and gives it; undefined
-   * if nothing is known. `merge` says what of it the text that is there now gets: all, if it is not given.
-   * What another program wrote meanwhile is kept.
+   * Rolls the file back to the last good version, or to the oldest backup if none was confirmed.
+   * Returns the restored text, or undefined if there is no backup.
+   *
+   * `merge` combines the current text with the backup; by default the backup replaces it entirely.
+   * Changes by other programs are backed up first.
    */
   async restore(
     merge = (_text: string, good: string): string => good,
@@ -215,7 +224,7 @@ export class ConfigStore {
     }
   }
 
-  /** Where the file really is; links may be changed at any time. */
+  /** Resolves symlinks on every call, because they can change at any time. */
   #target(): Promise<string> {
     return behindLinks(this.#disk, this.#file);
   }
@@ -223,7 +232,7 @@ export class ConfigStore {
   async #removeLeftovers(): Promise<void> {
     const target = await this.#target().catch(() => this.#file);
     for (const path of [stagedBeside(target), this.#stagedAway, temporaryOf(this.#journal)]) {
-      // In a folder that is read-only there are none.
+      // Ignore errors: a read-only directory contains no leftovers.
       await this.#disk.rm(path, { force: true }).catch(() => {});
     }
   }
@@ -246,7 +255,10 @@ export class ConfigStore {
     await this.#removeLeftovers();
   }
 
-  /** Overwrites the content; if that fails, `before` is there again, or the journal still is. */
+  /**
+   * Overwrites the file in place. On failure, either `before` is restored or the journal remains
+   * for a later replay.
+   */
   async #rewrite(target: string, bytes: Buffer, before: Buffer): Promise<void> {
     const file = await this.#disk.open(target, "r+").catch(async (error) => {
       await this.#endRewrite();
@@ -270,7 +282,7 @@ export class ConfigStore {
     await syncFolder(this.#disk, this.#folder);
   }
 
-  /** Does again what a crash, or a disk that failed, may have left half done. */
+  /** Finishes an in-place write that a crash or an I/O error interrupted. */
   async #completeRewrite(): Promise<void> {
     const intended = await readBytes(this.#disk, this.#journal);
     if (intended === undefined) return;
@@ -292,7 +304,10 @@ function stagedBeside(target: string): string {
   return join(dirname(target), `.${basename(target)}.gossipd-staged`);
 }
 
-/** A new file cannot be made there, but the one that is there may be ours to write. */
+/**
+ * Error codes for a directory in which we cannot create files. The existing file may still be
+ * writable.
+ */
 const folderIsNotOurs: ReadonlySet<string> = new Set(["EACCES", "EPERM", "EROFS"]);
 
 async function overwrite(file: FileHandle, content: Buffer, oldLength: number): Promise<void> {

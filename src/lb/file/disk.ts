@@ -6,17 +6,20 @@ import { systemCode, systemFault } from "../../base/system-texts.js";
 import { decodeAnyText } from "../../files/file-text.js";
 
 /**
- * What is used of a disk. Not its blocking functions: a disk that takes a second to sync must not keep
- * the agent from answering probes. Tests make each of them fail.
+ * The file system operations in use, injectable so that tests can make each one fail. All are
+ * asynchronous, because a slow fsync must not stop the agent from acking probes.
  */
 export type Disk = typeof realDisk;
 
 export const realDisk = { mkdir, open, readdir, readlink, realpath, rename, rm, stat };
 
-/** No file that is read here is larger, however it came there. */
+/** Maximum size of any file that this module reads. */
 const maxFileBytes = 16 * 1024 * 1024;
 
-/** For `catch`: lets one error of the system pass as undefined, and throws all others again. */
+/**
+ * Returns a `catch` handler that maps the system error `code` to undefined and rethrows all other
+ * errors.
+ */
 export function ignoreCode(code: string): (thrown: unknown) => undefined {
   return (thrown) => {
     if (systemCode(thrown) !== code) throw thrown;
@@ -25,35 +28,43 @@ export function ignoreCode(code: string): (thrown: unknown) => undefined {
 
 export const ignoreMissing = ignoreCode("ENOENT");
 
-/** An error of the disk in the operator's words: `cannot write FILE: no space left on device`. */
+/**
+ * Wraps a system error in an OperatorError, such as `cannot write FILE: no space left on device`.
+ */
 export function diskError(what: string, thrown: unknown, more = ""): OperatorError {
   if (thrown instanceof OperatorError) return thrown;
   if (systemCode(thrown) === undefined) throw thrown;
   return new OperatorError(`${what}: ${systemFault(thrown)}${more}`, { cause: thrown });
 }
 
-/** What a file holds, undefined if there is none. Throws for what is no ordinary file. */
+/**
+ * Returns a file's contents, or undefined if it does not exist. Throws if the path is not a regular
+ * file.
+ */
 export async function readBytes(disk: Disk, path: string): Promise<Buffer | undefined> {
   const stats = await disk.stat(path).catch(ignoreMissing);
   if (stats === undefined) return undefined;
-  // A pipe would be waited for.
+  // Reading a FIFO would block.
   if (!stats.isFile()) throw new OperatorError(`${path} is not an ordinary file`);
   if (stats.size > maxFileBytes) throw new OperatorError(`${path} is larger than 16 MiB`);
   const file = await disk.open(path, "r").catch(ignoreMissing);
   return file?.readFile().finally(() => file.close());
 }
 
-/** Times of files go in steps of some milliseconds. */
+/** Upper bound on the granularity of file timestamps, in milliseconds. */
 const stepOfTimes = 100;
 
-/** Tells whether a file has changed; undefined if that was so lately that another change may have the same time. */
+/**
+ * Returns a stamp that changes whenever the file does. Returns undefined if the file changed so
+ * recently that another change could get the same timestamp.
+ */
 export function stampOf(stats: Stats | undefined): string | undefined {
   if (stats === undefined || Date.now() - stats.ctimeMs < stepOfTimes) return undefined;
   const { dev, ino, size, ctimeMs } = stats;
   return `${dev} ${ino} ${size} ${ctimeMs}`;
 }
 
-/** The file behind a link, so that the link stays, even if that file is not there. */
+/** Resolves a symlink, even a dangling one, so that writes replace the target and not the link. */
 export async function behindLinks(disk: Disk, path: string): Promise<string> {
   const real = await disk.realpath(path).catch(ignoreMissing);
   if (real !== undefined) return real;
@@ -62,8 +73,8 @@ export async function behindLinks(disk: Disk, path: string): Promise<string> {
 }
 
 /**
- * Writes a new file and makes sure that it is on the disk; whatever had the name is gone before. Gives
- * false if it could not be made `owner`'s.
+ * Creates and fsyncs a file, removing any existing file first. Returns false if its ownership could
+ * not be changed to `owner`.
  */
 export async function writeNew(
   disk: Disk,
@@ -88,7 +99,10 @@ export async function writeNew(
   }
 }
 
-/** Replaces a file of our own, mode 0600: a crash leaves the old one or the new one. */
+/**
+ * Atomically replaces a private file (mode 0600). A crash leaves either the old or the new
+ * contents.
+ */
 export async function replaceOwn(disk: Disk, path: string, bytes: Uint8Array): Promise<void> {
   const temporary = temporaryOf(path);
   try {
@@ -101,12 +115,18 @@ export async function replaceOwn(disk: Disk, path: string, bytes: Uint8Array): P
   await syncFolder(disk, dirname(path));
 }
 
-/** Where {@link replaceOwn} writes first; what lies there after a crash means nothing. */
+/**
+ * Returns the temporary path that {@link writePrivateFile} uses. A file left there by a crash can
+ * be deleted.
+ */
 export function temporaryOf(path: string): string {
   return resolve(dirname(path), `.${basename(path)}.tmp`);
 }
 
-/** So that a new name outlasts a crash; where folders cannot be opened or synced, it may not. */
+/**
+ * Fsyncs a directory so that a rename survives a crash. This is best effort, because some systems
+ * cannot open or sync directories.
+ */
 export async function syncFolder(disk: Disk, path: string): Promise<void> {
   try {
     const folder = await disk.open(path, "r");
@@ -116,14 +136,14 @@ export async function syncFolder(disk: Disk, path: string): Promise<void> {
   }
 }
 
-/** A file as it was read. */
+/** The contents and modification time of a file at the time it was read. */
 export interface SeenText {
   readonly text: string;
-  /** When it came to its place as it is, as wall-clock time. */
+  /** Wall-clock time at which the file was last modified or moved into place. */
   readonly modified: number;
 }
 
-/** A file that is looked at often, and read only when it has changed. */
+/** A frequently polled file that is re-read only when it has changed. */
 export class KnownText {
   readonly path: string;
   #stamp: string | undefined;
@@ -133,7 +153,7 @@ export class KnownText {
     this.path = path;
   }
 
-  /** undefined if there is no such file. Throws OperatorError if it cannot be read. */
+  /** Returns undefined if the file does not exist. Throws OperatorError if it is unreadable. */
   async read(): Promise<SeenText | undefined> {
     try {
       const stats = await realDisk.stat(this.path);
@@ -141,7 +161,7 @@ export class KnownText {
       if (stamp !== undefined && stamp === this.#stamp) return this.#seen;
       const bytes = await readBytes(realDisk, this.path);
       this.#stamp = stamp;
-      // Copies may bring the time of another file along, but not that of their making.
+      // A copy can preserve the source's mtime, but not its ctime.
       const modified = Math.max(stats.mtimeMs, stats.ctimeMs);
       this.#seen = bytes && { text: decodeAnyText(bytes).text, modified };
       return this.#seen;

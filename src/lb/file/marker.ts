@@ -1,33 +1,33 @@
 import { OperatorError } from "../../base/errors.js";
 
-/** The lines of a file between two marker lines: what gossipd owns of it. */
+/** The lines between a begin and an end marker, which gossipd manages. */
 export interface MarkedBlock {
-  /** The pool's name, or that of another part. */
+  /** Name of the pool, or of another managed block such as `generation`. */
   readonly name: string;
-  /** The number of the line with the begin marker, from 1. */
+  /** 1-based line number of the begin marker. */
   readonly line: number;
-  /** What stands before the begin marker on its line. */
+  /** Indentation of the begin marker. */
   readonly indent: string;
-  /** The lines in between, with their indentation, without line ends. */
+  /** The lines between the markers, with indentation and without line endings. */
   readonly lines: readonly string[];
 }
 
 export interface MarkerOptions {
-  /** Named in errors. */
+  /** File name to use in error messages. */
   readonly file?: string;
-  /** Parts that need not be there, besides the pools. */
+  /** Names of additional blocks that may be absent. */
   readonly optional?: readonly string[];
 }
 
-/** The two lines that a file must have for a pool. */
+/** Returns the begin and end marker lines for a block. */
 export function markersOf(name: string): readonly [begin: string, end: string] {
   return [`# gossipd begin ${name}`, `# gossipd end ${name}`];
 }
 
 /**
- * The blocks of these pools, in the order of the file. If there is one pool, its markers may stand
- * without a name. Blocks of other names are foreign text. Throws OperatorError if a pool has none, or
- * markers do not come in pairs.
+ * Returns the managed blocks of `pools` in file order. With a single pool, the markers may omit the
+ * name. Blocks with other names are ignored. Throws OperatorError if a pool has no block or the
+ * markers are unbalanced.
  */
 export function findBlocks(
   text: string,
@@ -41,9 +41,9 @@ export function findBlocks(
 }
 
 /**
- * The text with new lines in the blocks of these pools and every other byte as it was. The lines come
- * without indentation and line ends: they get those of the begin marker's line. Throws as
- * {@link findBlocks}.
+ * Replaces the contents of the given blocks and preserves every other byte. The new lines take
+ * their indentation and line ending from the begin marker. Throws in the same cases as {@link
+ * findBlocks}.
  */
 export function replaceBlocks(
   text: string,
@@ -68,7 +68,10 @@ export function replaceBlocks(
   return [...parts, text.slice(kept)].join("");
 }
 
-/** `text` with the lines in these pools' blocks as they are in `other`. Throws as {@link findBlocks}. */
+/**
+ * Returns `text` with the blocks of `pools` copied from `source`. Throws in the same cases as
+ * {@link findBlocks}.
+ */
 export function withBlocksOf(
   text: string,
   other: string,
@@ -84,10 +87,12 @@ export function withBlocksOf(
 
 interface Marker {
   readonly isBegin: boolean;
-  /** Empty if it has none. */
+  /** Name of the block, or an empty string for an unnamed marker. */
   readonly name: string;
   readonly indent: string;
-  /** The number of its line, from 1, and where in the text that line and the next begin. */
+  /**
+   * 1-based line number. `start` and `next` are the offsets of this line and the following line.
+   */
   readonly line: number;
   readonly start: number;
   readonly next: number;
@@ -101,7 +106,10 @@ interface Located {
 
 const markerLine = /^([ \t]*)# gossipd (begin|end)(?:[ \t]+(\S+))?[ \t]*$/;
 
-/** Looks at the lines alone that may be markers: a file has megabytes of others. */
+/**
+ * Yields the markers in `text`. Only candidate lines are parsed, because a file can be megabytes
+ * long.
+ */
 function* markersIn(text: string): Generator<Marker> {
   let number = 1;
   let counted = 0;
@@ -119,7 +127,7 @@ function* markersIn(text: string): Generator<Marker> {
   }
 }
 
-/** All blocks of a text, by their names. */
+/** Pairs the begin and end markers in `text` and returns the pairs by name. */
 function pairsIn(text: string, file: string): ReadonlyMap<string, Located> {
   const found = new Map<string, Located>();
   let open: Marker | undefined;
@@ -135,7 +143,10 @@ function pairsIn(text: string, file: string): ReadonlyMap<string, Located> {
   throw new OperatorError(`${file}, line ${open.line}: ${begin} without ${end} after it`);
 }
 
-/** Why a marker is out of place. `open` began the block around it, `earlier` has the same name. */
+/**
+ * Returns an error message if the marker is misplaced. `open` is the begin marker of the enclosing
+ * block, and `earlier` is a previous block with the same name.
+ */
 function whyMisplaced(
   { isBegin, name }: Marker,
   open?: Marker,
@@ -158,7 +169,7 @@ function quotedMarkers(name: string): readonly [begin: string, end: string] {
   return [`"${begin.trim()}"`, `"${end.trim()}"`];
 }
 
-/** Those of the blocks that are asked for, in the order of the file. */
+/** Returns the marker pairs of the requested blocks, in file order. */
 function locate(text: string, pools: readonly string[], options: MarkerOptions): Located[] {
   const { file = "the file", optional = [] } = options;
   const found = pairsIn(text, file);
@@ -187,7 +198,10 @@ function locate(text: string, pools: readonly string[], options: MarkerOptions):
   return picked.sort((one, other) => one.begin.start - other.begin.start);
 }
 
-/** What is written must be found again, or the next change would hit foreign lines. */
+/**
+ * Rejects generated lines that contain a newline or a marker. They would shift the block
+ * boundaries, so the next update would overwrite unmanaged lines.
+ */
 function refuseMarker(name: string, line: string): void {
   if (!/[\r\n]/.test(line) && !markerLine.test(line)) return;
   throw new OperatorError(

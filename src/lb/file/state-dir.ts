@@ -10,19 +10,19 @@ import { processRuns } from "../report/read-status.js";
 import { shortHash } from "../text-hash.js";
 import { diskError, ignoreCode, ignoreMissing, readBytes, realDisk, replaceOwn } from "./disk.js";
 
-/** What is kept in another form is as good as lost: it is made anew. */
+/** Format version of the state files. Files in any other format are discarded and rebuilt. */
 const format = 1;
 
 /**
- * The folder in which the load balancer keeps what must outlast the process; of one process at a time.
- * All that is in it can be lost: it is made anew from the members and from what the proxies serve.
+ * The directory that holds the load balancer's persistent state, locked by one process at a time.
+ * All of the state can be rebuilt from cluster membership and the live proxies.
  */
 export class StateDir {
   readonly path: string;
-  /** undefined: only to read. */
+  /** Releases the lock. Undefined in read-only mode. */
   readonly #unlock: (() => Promise<void>) | undefined;
   readonly #log: Log;
-  /** The notes that are being written; at most one write per balancer. */
+  /** Pending writes, at most one per state store. */
   readonly #writing = new Map<Notes, Promise<void>>();
 
   private constructor(path: string, log: Log, unlock?: () => Promise<void>) {
@@ -31,7 +31,10 @@ export class StateDir {
     this.#log = log;
   }
 
-  /** Makes the folder for its owner alone and takes it. Throws StateInUseError or another OperatorError. */
+  /**
+   * Creates the directory with mode 0700 and locks it. Throws StateInUseError or another
+   * OperatorError.
+   */
   static async open(path: string, log: Log): Promise<StateDir> {
     try {
       await mkdir(path, { recursive: true, mode: 0o700 });
@@ -42,30 +45,33 @@ export class StateDir {
     }
   }
 
-  /** Reads what is there beside the process that has the folder, and keeps nothing. */
+  /** Opens the directory without locking it. Nothing is written to disk. */
   static look(path: string, log: Log): StateDir {
     return new StateDir(path, log);
   }
 
   /**
-   * What is kept of a balancer: notes, and a folder for earlier contents of its file, see ConfigStore. Another file
-   * under the same name is another balancer: what was written and served in one says nothing of the other.
+   * Returns a balancer's state store and its backup directory (see ConfigStore). A balancer with
+   * the same name but a different file gets separate state, because the old state does not apply to
+   * the new file.
    */
   async balancer(name: string, file: string): Promise<{ notes: Notes; folder: string }> {
-    // Names of balancers are the operator's, not the network's.
+    // Balancer names come from the configuration, never from the network.
     const kept = async (key: string) => ({
       notes: await this.notes(`notes-${encodeURIComponent(key)}`),
       folder: join(this.path, `file-${encodeURIComponent(key)}`),
     });
     const first = await kept(name);
     const known = first.notes.read("file");
-    // No balancer can be called like that.
+    // This key cannot collide with a balancer name, because names cannot contain spaces.
     if (known !== undefined && known !== file) return kept(`${name} ${shortHash(file)}`);
     first.notes.write("file", file);
     return first;
   }
 
-  /** What an earlier run kept in a file; undefined if there is none, or it is not readable. */
+  /**
+   * Loads a value saved by an earlier run. Returns undefined if the file is missing or unreadable.
+   */
   async #recall(path: string): Promise<unknown> {
     try {
       const bytes = await readBytes(realDisk, path);
@@ -79,7 +85,7 @@ export class StateDir {
     return undefined;
   }
 
-  /** Keeps a JSON value for the next run, or says in the log that it cannot. */
+  /** Saves a JSON value for the next run. Failures are only logged. */
   async #remember(path: string, value: unknown): Promise<void> {
     const bytes = Buffer.from(`${JSON.stringify({ format, value })}\n`);
     await replaceOwn(realDisk, path, bytes).catch((thrown: unknown) => {
@@ -88,7 +94,10 @@ export class StateDir {
     });
   }
 
-  /** The notes of one balancer's proxy, written behind: one write at a time, and one more if there is news. */
+  /**
+   * Opens a write-behind state store. One write is in flight at a time, and changes made during it
+   * are coalesced into the next write.
+   */
   async notes(name: string): Promise<Notes> {
     const path = join(this.path, `${name}.json`);
     const kept = await this.#recall(path);
@@ -113,34 +122,36 @@ export class StateDir {
     return notes;
   }
 
-  /** Waits until all is written, and releases the folder. */
+  /** Flushes pending writes and releases the lock. */
   async close(): Promise<void> {
     for (const writing of this.#writing.values()) await writing;
     await this.#unlock?.();
   }
 }
 
-/** The state folder is another process's. */
+/** Thrown when another process holds the lock on the state directory. */
 export class StateInUseError extends OperatorError {}
 
-/** Each other process that takes the lock at the same time ends one try. */
+/** Maximum number of lock attempts. Each concurrent contender can make one attempt fail. */
 const maxTries = 100;
 
-/** Each lock of this process has a draft of its own. */
+/** Gives each lock in this process a unique temporary file name. */
 let drafts = 0;
 
 /**
- * Holds a folder for one process. The lock of a process that is gone is taken over, also if another one
- * has its number by now.
+ * Locks a directory for this process. A stale lock is taken over, even if its PID has been reused.
  *
- * The file `lock-N` with the highest N names the owner. To take the lock is to make the next
- * one; only then are the earlier ones removed, so no process can remove one that is newer than it knows.
+ * The `lock-N` file with the highest N identifies the owner. A process acquires the lock by
+ * creating the next file and only then removes the older ones, so it never removes a lock that is
+ * newer than its own.
  *
- * Gives the function that releases it. Throws {@link StateInUseError} if a process that runs has it.
+ * Returns a function that releases the lock. Throws {@link StateInUseError} if a running process
+ * holds it.
  */
 async function lockFolder(folder: string): Promise<() => Promise<void>> {
   drafts += 1;
-  // It gets its name with its content: an empty lock would look free.
+  // Write the contents first and hard-link the file into place, because an empty lock file would
+  // look released.
   const draft = join(folder, `.lock-${process.pid}-${drafts}`);
   const started = (await birthOf(process.pid)) ?? "";
   await writeFile(draft, JSON.stringify({ pid: process.pid, started }), { mode: 0o600 });
@@ -159,7 +170,7 @@ async function lockFolder(folder: string): Promise<() => Promise<void>> {
         await rm(join(folder, `lock-${other}`), { force: true });
       }
       return async () => {
-        // The file stays: were it removed, its number could be given twice.
+        // Keep the file, so that its number is never reused.
         await writeFile(draft, "{}", { mode: 0o600 });
         await rename(draft, path);
       };
@@ -170,7 +181,10 @@ async function lockFolder(folder: string): Promise<() => Promise<void>> {
   throw new OperatorError(`cannot take ${folder}: others take it all the time`);
 }
 
-/** The number after the newest lock, whose owner is gone. */
+/**
+ * Returns the next lock number. Throws StateInUseError if the owner of the newest lock is still
+ * running.
+ */
 async function freeNumber(folder: string): Promise<number> {
   const newest = Math.max(0, ...(await numbersIn(folder)));
   const text = await readFile(join(folder, `lock-${newest}`), "utf8").catch(ignoreMissing);
@@ -185,7 +199,10 @@ async function numbersIn(folder: string): Promise<number[]> {
   return names.filter((name) => /^lock-\d{1,15}$/.test(name)).map((name) => Number(name.slice(5)));
 }
 
-/** `started` tells it apart from a later process with its number; empty where the system does not say. */
+/**
+ * Returns true if the lock owner is still running. `started` guards against PID reuse, and is empty
+ * on systems that do not report start times.
+ */
 async function runs(pid: number, started: unknown): Promise<boolean> {
   const start = await birthOf(pid);
   if (start !== undefined) return start === started;

@@ -14,38 +14,44 @@ import { diskError } from "./disk.js";
 import { markersOf } from "./marker.js";
 
 export interface TemplateQuestion {
-  /** The path of the template. */
+  /** Path of the template file. */
   readonly template: string;
   readonly desired: Desired;
-  /** The lines that the proxy's part makes for each pool: what `{% servers "web" %}` writes. */
+  /** The driver's server lines for each pool, which `{% servers "web" %}` outputs. */
   readonly lines: ReadonlyMap<string, readonly string[]>;
-  /** Changes when a line does. */
+  /** A hash that changes whenever a server line changes. */
   readonly generation?: string;
 }
 
-/** Bounds of one rendering, as the agent does nothing else meanwhile: characters, milliseconds, pieces of output. */
+/**
+ * LiquidJS limits in characters, milliseconds and output items. They are needed because rendering
+ * blocks the event loop.
+ */
 const parseLimit = 1_048_576;
 const renderLimit = 1_000;
 const memoryLimit = 4_000_000;
 
-/** Tags and outputs of one template; LiquidJS takes minutes to read some hundred thousand. */
+/**
+ * Maximum number of tags and outputs per template. LiquidJS takes minutes to parse several hundred
+ * thousand.
+ */
 const maxTags = 10_000;
 
 /**
- * The text of a configuration file from a LiquidJS template and what templates may know:
+ * Renders a configuration file from a LiquidJS template. Templates can use these variables:
  *
- *   pools[]      name, servers[], others[]
- *   servers[]    name, node, addr, port, weight, state, tags: those that get requests
- *   others[]     the same of those that get no new ones (state drain, maint)
- *   addresses[]  host, ip of all that get requests
- *   self, version, generation
+ * - `pools[]`: name, servers[], others[]
+ * - `servers[]` (ready servers): name, node, addr, port, weight, state, tags
+ * - `others[]` (state drain or maint): the same fields
+ * - `addresses[]` (all ready servers): host, ip
+ * - `self`, `version`, `generation`
  *
- * Beside Liquid's own filters there are `bracket` (an IPv6 address in brackets), `host_port`
- * (`{{ s | host_port }}`) and `quote` (a word in double quotes); `{% servers "web" %}` writes the lines
- * that marker mode would write, between their markers. Nothing is left out in silence: a variable or
- * filter that is not known is an error. Equal pools give equal texts: there are no dates and no chance.
+ * The extra filters are `bracket` (brackets an IPv6 address), `host_port` (`{{ s | host_port }}`)
+ * and `quote` (double-quotes a value). `{% servers "web" %}` outputs the same managed block as
+ * marker mode. Unknown variables and filters are errors. Output is deterministic, because the date
+ * and random filters are removed.
  *
- * Throws OperatorError with the template's line.
+ * Throws OperatorError with the line number in the template.
  */
 export async function renderTemplate(question: TemplateQuestion): Promise<string> {
   const { template } = question;
@@ -54,7 +60,7 @@ export async function renderTemplate(question: TemplateQuestion): Promise<string
   const engine = await makeEngine(question, files);
   let output: unknown;
   try {
-    // Not its asynchronous twin, which takes six times as long: parts are small files beside it.
+    // The asynchronous renderer is six times slower, and partials are small local files.
     output = engine.renderSync(engine.parse(text, template), modelOf(question));
   } catch (error) {
     const fault = faultIn(template, files, error).replace(
@@ -87,7 +93,10 @@ function readTemplate(path: string): string {
   }
 }
 
-/** `files` takes the path of each part that is read, by its text. */
+/**
+ * Creates the Liquid engine. It records each partial that it reads in `files`, which maps contents
+ * to path.
+ */
 async function makeEngine({ template, lines }: TemplateQuestion, files: Map<string, string>) {
   const { Liquid, Value } = await lateModule(() => import("liquidjs"));
   const folder = dirname(resolve(template));
@@ -138,7 +147,10 @@ async function makeEngine({ template, lines }: TemplateQuestion, files: Map<stri
   return engine;
 }
 
-/** What stands before a tag on its line, if it is only indentation. */
+/**
+ * Returns the indentation before a tag, or an empty string if other text precedes the tag on its
+ * line.
+ */
 function indentBefore(token: TagToken): string {
   const before = token.input.slice(0, token.begin);
   return /(?:^|\n)([ \t]*)$/.exec(before)?.[1] ?? "";
@@ -154,7 +166,10 @@ function printableWord(filter: string, value: unknown): string {
   );
 }
 
-/** The files of the template's folder, and none outside, also by no link. */
+/**
+ * Returns a Liquid file system that is confined to the template's directory, including through
+ * symlinks.
+ */
 function templatesOf(folder: string, files: Map<string, string>) {
   const never = (): never => {
     throw new InvariantError("templates are rendered without waiting");
@@ -204,7 +219,10 @@ function serverModel({ node, ip: addr, port, weight, admission, tags: all }: Ser
   return { name: node, node, addr, port, weight, state, tags };
 }
 
-/** Which member lacks the tag that a template wants, and what to do about it: one member stops all others. */
+/**
+ * Returns a hint that names a member without the tag that the template references. One such member
+ * breaks rendering for all.
+ */
 function lackOf({ pools }: Desired, fault: string): string {
   const [, tag] = /undefined variable: .*?\btags\.([A-Za-z_][\w.-]*)$/.exec(fault) ?? [];
   if (tag === undefined) return "";
@@ -221,7 +239,7 @@ function liquidMessage(thrown: unknown): string {
   return oneLine(reasonOf(original ?? thrown)).replace(/, (file:.*, )?line:.*$/, "");
 }
 
-/** Where the fault is and what it is, without Liquid's excerpt of the lines around it. */
+/** Formats a template error with its file and line, without Liquid's source excerpt. */
 function faultIn(template: string, files: ReadonlyMap<string, string>, thrown: unknown): string {
   if (!(thrown instanceof Error) || !("token" in thrown)) {
     return `the template ${template}: ${oneLine(reasonOf(thrown))}`;
@@ -229,15 +247,15 @@ function faultIn(template: string, files: ReadonlyMap<string, string>, thrown: u
   const { token } = thrown as LiquidError;
   const [line] = token.getPosition();
   const words = liquidMessage(thrown);
-  // Not all of Liquid's tokens know their file, but all know its text.
+  // Some Liquid tokens lack a file name, but all carry their source text.
   const file = files.get(token.input) ?? token.file ?? template;
   return `${file === template ? template : `${template} (in ${basename(file)})`}, line ${line}: ${words}`;
 }
 
 /**
- * Looks at what a template made, whatever it was made from: no control characters, nothing that stands
- * for a value that was not there, and on each line of a server an address. Throws OperatorError with
- * the line.
+ * Validates rendered output. It must contain no control characters and no missing-value
+ * placeholders, and every server line needs a valid address. Throws OperatorError with the line
+ * number.
  */
 function refuseOutput(text: string, template: string): void {
   for (const [index, line] of text.split("\n").entries()) {
@@ -258,14 +276,20 @@ function faultOfLine(line: string): string | undefined {
   return address === undefined ? undefined : addressFault(address);
 }
 
-/** Of nginx's `server ADDRESS ...;` and of HAProxy's `server NAME ADDRESS ...`; undefined if the line is neither. */
+/**
+ * Extracts the address from nginx's `server ADDRESS ...;` or HAProxy's `server NAME ADDRESS ...`.
+ * Returns undefined for other lines.
+ */
 function serverAddressIn(code: string): string | undefined {
   if (!/^server(\s|;|$)/.test(code) || /^server\s*\{/.test(code)) return undefined;
   const [, first = "", second = ""] = code.replace(/;$/, "").trim().split(/\s+/);
   return code.endsWith(";") ? first : second;
 }
 
-/** Addresses of members are literal; the operator may also write a name, a path or a variable. */
+/**
+ * Validates a server address. Members always have literal IPs, but operators may also use host
+ * names, socket paths or variables.
+ */
 function addressFault(address: string): string | undefined {
   const bare = address.replace(/^(ipv[46]|tcp[46]?|udp[46]?|stream\+\w+)@/, "");
   if (/^(unix:|unix@|uxst@|abns@|fd@|sockpair@|\/|\$|"\$)/.test(bare)) return undefined;
@@ -278,7 +302,10 @@ function addressFault(address: string): string | undefined {
   return /^[\w.:-]+$/.test(host) ? undefined : "an address that is none";
 }
 
-/** HAProxy also takes an IPv6 address without brackets: what follows the last colon is the port then. */
+/**
+ * Splits an address into host and port. HAProxy also accepts IPv6 without brackets, with the port
+ * after the last colon.
+ */
 function split(address: string): { readonly host: string; readonly port: string | undefined } {
   const [, bracketed, port] = /^\[([^\]]*)\](?::(.*))?$/.exec(address) ?? [];
   if (bracketed !== undefined) return { host: bracketed, port };

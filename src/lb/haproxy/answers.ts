@@ -1,35 +1,35 @@
 import { canonicalIp } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
 
-/** A field of the answer to `show info`. */
+/** Returns a field from the output of `show info`. */
 export function fieldOf(info: string, name: string): string | undefined {
   return new RegExp(`^${name}: (.*)$`, "m").exec(info)?.[1];
 }
 
 /**
- * `pid@start` of the process that answered `show info`: another one after every restart and every reload. The
- * start keeps processes apart in containers, where each is number 1 or 7 again.
+ * Returns `pid@start` from the output of `show info`. The value changes with every restart and
+ * reload. The start time distinguishes processes in containers, where the same low PIDs recur.
  */
 export function processOf(info: string): string {
   const pid = fieldOf(info, "Pid");
   if (pid === undefined) {
     throw new OperatorError(`no answer of HAProxy's to "show info": ${info.slice(0, 80)}`);
   }
-  // Without a start, as before 2.5, the number has to do.
+  // HAProxy before 2.5 reports no start time, so the PID alone identifies the process.
   return `${pid}@${fieldOf(info, "Start_time_sec") ?? ""}`;
 }
 
 /**
- * The bits of `srv_admin_state` that keep a server from all requests: maintenance set by a command (1),
- * inherited from a tracked server (2), and by lack of an address (32). 4 only says that the file has
- * `disabled`, and stays when the server is made ready. 64 (no name known) comes with 32.
+ * The `srv_admin_state` bits that mean maintenance: forced by a command (1), inherited from a
+ * tracked server (2), or caused by a missing address (32). Bit 4 only records `disabled` in the
+ * config and stays set after the server is enabled. Bit 64 (no host name) always comes with 32.
  */
 export const maintenanceBits = 0x01 | 0x02 | 0x20;
 
-/** Drain set by a command (8), or inherited (16). */
+/** The `srv_admin_state` bits that mean drain: forced by a command (8) or inherited (16). */
 export const drainBits = 0x08 | 0x10;
 
-/** Where the servers in an answer to `show servers state` are; `name` is `BACKEND/NAME`. */
+/** Parses the server addresses from `show servers state`. Each `name` is `BACKEND/NAME`. */
 export function serverPlacesIn(answer: string) {
   return stateRows(answer, ["be_name", "srv_name", "srv_addr", "srv_port"]).map((row) => ({
     backend: row.be_name,
@@ -39,7 +39,10 @@ export function serverPlacesIn(answer: string) {
   }));
 }
 
-/** `show servers state`: a version, the columns' names after `#`, then words between spaces. Throws OperatorError. */
+/**
+ * Parses `show servers state`: a version line, a `#` header and space-separated rows. Throws
+ * OperatorError for any other output.
+ */
 export function stateRows<Column extends string>(
   answer: string,
   wanted: readonly Column[],
@@ -53,7 +56,10 @@ export function stateRows<Column extends string>(
   return pickColumns(lines, header.slice(2), " ", wanted);
 }
 
-/** `show stat`: comma-separated, the columns' names after `#`, some cells in quotes. None of another answer. */
+/**
+ * Parses the CSV output of `show stat`, which has a `#` header and may have quoted cells. Returns
+ * no rows for any other output.
+ */
 export function statRows<Column extends string>(
   answer: string,
   wanted: readonly Column[],
@@ -63,7 +69,7 @@ export function statRows<Column extends string>(
   return pickColumns(lines.map(withoutQuotes), header.slice(2), ",", wanted);
 }
 
-/** A comma that stood in quotes is a NUL until the cells are apart. */
+/** Removes CSV quoting. Quoted commas become NUL until the line has been split. */
 function withoutQuotes(line: string): string {
   if (!line.includes('"')) return line;
   return line.replace(/"((?:[^"]|"")*)"/g, (_, words: string) =>
@@ -71,10 +77,13 @@ function withoutQuotes(line: string): string {
   );
 }
 
-/** Cells by the names of their columns; empty if there is none. */
+/** A row's cells by column name. Missing cells are empty strings. */
 type AnswerRow<Column extends string> = Readonly<Record<Column, string>>;
 
-/** A line has up to a hundred cells, of which a handful is read in each look: from the nearer end. */
+/**
+ * Extracts the wanted columns. Rows have up to a hundred cells and each poll needs only a few, so
+ * each cell is located from the nearer end of the line.
+ */
 function pickColumns<Column extends string>(
   lines: readonly string[],
   header: string,

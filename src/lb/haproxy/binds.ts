@@ -3,27 +3,27 @@ import { OperatorError } from "../../base/errors.js";
 import { tryListening } from "../../system/listeners.js";
 import type { Directive } from "./config-text.js";
 
-/** `bind` lines, in the order of their file. */
+/** A list of `bind` directives in file order. */
 export type Binds = readonly Directive[];
 
 /** One TCP address of a `bind` line. */
 export interface ListenAddress {
-  /** An address or a name; `0.0.0.0` and `::` are all of the machine's. */
+  /** IP address or host name. `0.0.0.0` and `::` are wildcards. */
   readonly host: string;
   readonly port: number;
   readonly line: number;
-  /** `::` without IPv4 beside it. */
+  /** Whether `::` excludes IPv4. */
   readonly ipv6Only: boolean;
 }
 
-/** Of one range; a line with more is tried no further. */
+/** Maximum number of ports that are tested per port range. */
 const mostOfRange = 256;
 
-/** Addresses of other kinds, and lines whose options make an address mean something else elsewhere. */
+/** Address families and `bind` options that cannot be tested with a plain TCP listen. */
 const untried = /^(unix|abns|abnsz|fd|sockpair|udp[46]?|quic[46]|uxst|rhttp)@|^\//;
 const elsewhere = ["transparent", "interface", "namespace"];
 
-/** What HAProxy would listen on by this line, as far as we can try it. */
+/** Returns the testable TCP addresses of a `bind` directive. */
 export function bindAddresses({ words, line }: Directive): readonly ListenAddress[] {
   if (words.slice(2).some((word) => elsewhere.includes(word))) return [];
   const ipv6Only = !words.includes("v4v6");
@@ -43,17 +43,20 @@ export function bindAddresses({ words, line }: Directive): readonly ListenAddres
   });
 }
 
-/** The line without its number: two of one form listen in the same way. */
+/**
+ * Returns a position-independent key for a `bind` directive. Directives with equal keys listen
+ * identically.
+ */
 export function formOf({ words }: Directive): string {
   return words.join(" ");
 }
 
-/** A line of that form, wherever it stood. */
+/** Inverse of {@link formatBind}. The line number is lost. */
 export function parseForm(form: string): Directive {
   return { line: 0, words: form.split(" ") };
 }
 
-/** Those of `lines` that `others` do not have; of equal ones as many as there are more. */
+/** Returns the multiset difference of `lines` and `excluded`. */
 export function notAmong(lines: Binds, others: Binds): Binds {
   const left = others.map(formOf);
   return lines.filter((line) => {
@@ -64,8 +67,9 @@ export function notAmong(lines: Binds, others: Binds): Binds {
 }
 
 /**
- * The lines by which HAProxy listens: those of `live`, which was loaded last as far as is known, and those of `next`
- * that its owner had it load since. The ports at which it `listens` tell that, if the system shows them.
+ * Returns the `bind` directives that are in effect: those in `live` (the last configuration known
+ * to be loaded), plus those in `next` that the operator has loaded since. The process's
+ * `listeningPorts`, if available, show which ones those are.
  */
 export function bindsInForce(live: Binds, next: Binds, listens?: ReadonlySet<number>): Binds {
   const portsOf = (bind: Directive): readonly number[] =>
@@ -75,7 +79,7 @@ export function bindsInForce(live: Binds, next: Binds, listens?: ReadonlySet<num
     portsOf(bind).length > 0 && portsOf(bind).every(is);
   return [
     ...live.filter((bind) => !isEach(bind, (port) => listens?.has(port) === false)),
-    // The ports do not show whether only the options of a line have changed.
+    // Listening ports cannot reveal a change that affects only the options of a directive.
     ...next.filter((bind) =>
       isEach(bind, (port) => listens?.has(port) === true && !before.has(port)),
     ),
@@ -83,8 +87,8 @@ export function bindsInForce(live: Binds, next: Binds, listens?: ReadonlySet<num
 }
 
 /**
- * Refuses a text that listens elsewhere than HAProxy does: members never change that, so it is a mistake in a
- * template, and a costly one.
+ * Rejects a configuration whose `bind` directives differ from the live ones. Membership never
+ * changes them, so a difference indicates a costly template error.
  */
 export function refuseBindChanges(next: Binds, live: Binds, file: string): void {
   const [change] = [
@@ -102,9 +106,9 @@ function quotedBind(bind: Directive): string {
 }
 
 /**
- * Listens for a moment on what is new in `next`, to see whether HAProxy could. Its checker does not try, and a reload
- * with an address that another program has costs 2 s in which every connection is refused. HAProxy listens
- * by `live` already. Throws OperatorError.
+ * Briefly listens on each address that is in `next` but not in `live`, to verify that HAProxy can
+ * bind it. `haproxy -c` does not test this, and a reload with an occupied address refuses all
+ * connections for 2 s. Throws OperatorError.
  */
 export async function tryBinds(next: Binds, live: Binds, file: string): Promise<void> {
   const held = live.flatMap(bindAddresses);
@@ -120,8 +124,8 @@ export async function tryBinds(next: Binds, live: Binds, file: string): Promise<
 }
 
 /**
- * The errors that HAProxy would meet as well. A lack of rights (to a port below 1024) is none of them: its
- * master may have those rights.
+ * Listen errors that HAProxy would also hit. Permission errors (ports below 1024) are excluded,
+ * because its master may be privileged.
  */
 const faultTexts: Readonly<Record<string, string>> = {
   EADDRINUSE: "another program has it",
@@ -131,7 +135,10 @@ const faultTexts: Readonly<Record<string, string>> = {
   EINVAL: "it is no address to listen on",
 };
 
-/** HAProxy itself has it: a new process shares it with the old one. */
+/**
+ * Returns true if the addresses overlap. A new HAProxy process can share such an address with the
+ * old one.
+ */
 function overlaps(one: ListenAddress, other: ListenAddress): boolean {
   const isAny = (host: string): boolean => host === "0.0.0.0" || host === "::";
   return (

@@ -9,10 +9,12 @@ import type { ConfigText } from "./config-text.js";
 import { configCheckErrorCode } from "./replies.js";
 import type { AroundHaproxy } from "./start.js";
 
-/** An error shows so many of the checker's lines; the others repeat them. */
+/**
+ * Maximum number of validator lines to include in an error. Later lines are usually repetitions.
+ */
 const mostLines = 3;
 
-/** Asks HAProxy itself whether the text in `staged` is right for its file. Throws OperatorError with its words. */
+/** Validates the `staged` file with `haproxy -c`. Throws OperatorError with HAProxy's output. */
 export async function checkHaproxy(
   around: AroundHaproxy,
   binary: string,
@@ -43,11 +45,14 @@ export async function checkHaproxy(
   });
 }
 
-/** Lines that only say that there were others. */
+/** Matches summary lines that add no detail. */
 const verdicts =
   /^config : (Error\(s\) found in configuration file|Fatal errors found in configuration)/;
 
-/** The checker's own lines that say what is wrong, with the name of the real file in them. */
+/**
+ * Summarises the alerts in the validator's output, replacing the staging path with the real file
+ * name.
+ */
 export function alertsIn(output: string, staged: string, file: string): string {
   const lines = output.split("\n").filter((line) => line.trim() !== "");
   const alerts = lines.flatMap((line) => {
@@ -65,9 +70,11 @@ export function alertsIn(output: string, staged: string, file: string): string {
 }
 
 /**
- * How many file descriptors the new text needs: what the running process found for its own, as its answer to
- * `show info` tells, and the difference. A connection needs two (the client's and the server's), a check and a listener
- * one each. undefined: `info` does not tell, or HAProxy fits itself into what it may have.
+ * Estimates the file descriptors that the `next` configuration needs, from the running process's
+ * `show info` plus the difference between the configurations. Each connection needs two, and each
+ * check or listener needs one.
+ *
+ * Returns undefined if `info` lacks the values, or if HAProxy will adapt to the available limit.
  */
 export function neededDescriptors(info: string, live: ConfigText, next: ConfigText) {
   const { maxconn } = next;
@@ -84,18 +91,21 @@ function fixedPart(text: ConfigText): number {
   return checks.filter(Boolean).length + text.binds.length;
 }
 
-/** CAP_SYS_RESOURCE: with it the limit can be raised, up to what the kernel has at all. */
+/** Bit mask of CAP_SYS_RESOURCE, which allows raising the hard limit up to the kernel maximum. */
 const raiseLimits = 1n << 24n;
 
-/** How many files a master may open at most; undefined if that is not known. */
+/** Returns the maximum number of files that the master may open, or undefined if unknown. */
 export async function descriptorsAllowed(master: number): Promise<number | undefined> {
   if (((maskOf(master, "CapEff") ?? 0n) & raiseLimits) === 0n) return openFilesLimit(master)?.hard;
-  // If the kernel's limit is not known, HAProxy itself finds the lack when it loads the file.
+  // If the kernel limit is unknown, HAProxy detects a shortage itself on reload.
   const most = await procText("sys/fs/nr_open");
   return most === undefined ? undefined : Number(most);
 }
 
-/** Throws OperatorError if so many are not to be had: HAProxy would not start with that file. */
+/**
+ * Throws OperatorError if `needed` exceeds `limit`, because HAProxy would fail to start with that
+ * file.
+ */
 export function checkDescriptors(
   needed: number | undefined,
   limit: number | undefined,

@@ -2,29 +2,29 @@ import { canonicalIp } from "../../base/address.js";
 import type { Manner } from "../probe.js";
 import { type ConfigText, type Directive, directivesOf, type Section } from "./config-text.js";
 
-/** A server of the file, of gossipd or of its owner. */
+/** A server declared in the config file, whether managed or not. */
 export interface ConfigServer {
-  /** Of its file, from 1. */
+  /** 1-based line number in the file that declares the server. */
   readonly line: number;
   readonly backend: string;
   readonly name: string;
-  /** As it is written, without brackets: an address or a name. */
+  /** IP address or host name as written, without brackets. */
   readonly host: string;
-  /** In its canonical form; undefined if {@link host} is a name. */
+  /** Canonical IP address, or undefined if {@link host} is a name. */
   readonly ip: string | undefined;
-  /** 0 if there is none: then it is the one that the client asked for. */
+  /** The port, or 0 if omitted, in which case HAProxy uses the client's destination port. */
   readonly port: number;
   readonly weight: number | undefined;
-  /** HAProxy's own checks, each needing a file descriptor. */
+  /** Whether HAProxy's health check and agent check are enabled. Each needs a file descriptor. */
   readonly checked: boolean;
   readonly agentChecked: boolean;
   readonly disabled: boolean;
 }
 
-/** Of one `server-template`; more are not looked at. */
+/** Maximum number of servers that are expanded from one `server-template`. */
 const mostOfTemplate = 10_000;
 
-/** Every server of the file, with what it has from `default-server` lines before it. */
+/** Returns all servers in the configuration, with preceding `default-server` options applied. */
 export function serversOf(config: ConfigText): readonly ConfigServer[] {
   return config.backends.flatMap((section) => {
     let defaults = defaultServerWords(section.defaults);
@@ -36,12 +36,12 @@ export function serversOf(config: ConfigText): readonly ConfigServer[] {
   });
 }
 
-/** What the `default-server` lines of a section say. */
+/** Returns the options from a section's `default-server` lines. */
 export function defaultServerWords(section: Section | undefined): readonly string[] {
   return directivesOf(section, "default-server").flatMap(({ words }) => words.slice(1));
 }
 
-/** Whether an option is on: of `KEYWORD` and `no-KEYWORD` the last counts. */
+/** Returns true if an option is enabled. The last of `KEYWORD` and `no-KEYWORD` wins. */
 function isOn(words: readonly string[], keyword: string, opposite = `no-${keyword}`): boolean {
   return words.lastIndexOf(keyword) > words.lastIndexOf(opposite);
 }
@@ -79,10 +79,14 @@ function readWhere(where: string): Pick<ConfigServer, "host" | "ip" | "port"> {
   return { host, ip: canonicalIp(host), port: Number(port) };
 }
 
-/** How HAProxy speaks to a server with these options; of those that contradict each other the last counts. */
+/**
+ * Derives the health check transport from a server's options. The last of any conflicting options
+ * wins.
+ */
 export function mannerWith(options: string): Manner {
   const words = options.split(/\s+/);
-  // A name that depends on the request is none that could be asked for without one.
+  // Only a constant SNI name can be used, because a health check has no client request to derive
+  // one from.
   const [, name] =
     /(?:^| )(?:check-sni (\S+)|sni str\(([^)]+)\))/.exec(options)?.filter(Boolean) ?? [];
   const isSecond = words.some((word) => word.startsWith("send-proxy-v2") && isOn(words, word));

@@ -3,73 +3,77 @@ import type { Environment } from "../../system/process-group.js";
 import { findBlocks } from "../file/marker.js";
 import { parseServerLines, type ServerLine } from "./server-lines.js";
 
-/** A line of the file that says something. */
+/** A config line that is neither blank nor a comment. */
 export interface Directive {
-  /** From 1. */
+  /** 1-based line number. */
   readonly line: number;
-  /** At least one; quotes and variables are resolved. */
+  /** The tokens of the line (at least one), with quotes and variables resolved. */
   readonly words: readonly string[];
 }
 
 export interface Section {
-  /** `global`, `defaults`, `frontend`, `backend`, `listen` or another one. */
+  /** The section type, such as `global`, `defaults`, `frontend`, `backend` or `listen`. */
   readonly keyword: string;
   readonly name: string;
-  /** False: it stands in another file, and the numbers of its lines are that file's. */
+  /** Whether the section is in the managed file. If not, its line numbers refer to another file. */
   readonly isOwn: boolean;
-  /** That of its header, from 1. */
+  /** 1-based line number of the section header. */
   readonly line: number;
   readonly directives: readonly Directive[];
-  /** The `defaults` section that it inherits from. */
+  /** The `defaults` section that this section inherits from. */
   readonly defaults: Section | undefined;
 }
 
-/** Where a pool lives in the file. */
+/** The location of a pool's servers in the config file. */
 export interface PoolPlace {
   readonly pool: string;
   readonly section: Section;
   readonly lines: readonly ServerLine[];
-  /** The numbers of the lines that are its own, from 1. */
+  /** 1-based numbers of the lines that belong to the pool. */
   readonly numbers: ReadonlySet<number>;
-  /** Between markers: then all of the lines are ours. */
+  /** Whether the pool is delimited by markers, in which case all of its lines are managed. */
   readonly marked: boolean;
 }
 
-/** Whatever stands first on one of our lines and is one of these begins a section. */
+/** Keywords that start a section when they are the first token of a line. */
 const sectionKeywords: ReadonlySet<string> = new Set(
   `backend cache crt-store defaults fcgi-app frontend global http-errors listen log-forward log-profile
    mailers peers program resolvers ring traces userlist`.split(/\s+/),
 );
 
-/** What gives a file its meaning beside its text. */
+/** The other files and the environment that affect how HAProxy interprets a config file. */
 export interface ConfigSurroundings {
-  /** The texts of the files that HAProxy loads before this one, and after it. */
+  /** Contents of the files that HAProxy loads before and after this one. */
   readonly before: readonly string[];
   readonly after: readonly string[];
-  /** Those of HAProxy's process, which may be others than ours. */
+  /** Environment of the HAProxy process, which may differ from ours. */
   readonly variables: Environment;
 }
 
 /**
- * What concerns us of an HAProxy file: its sections and lines, read as HAProxy reads words, and the sections
- * of the files beside it. No full parser: conditions (`.if`) are passed over, so that all branches count, and
- * nothing is checked: that is the checker's part.
+ * The sections and directives of an HAProxy config file and of the files loaded with it, tokenised
+ * as HAProxy does.
+ *
+ * This is not a full parser. Conditionals (`.if`) are ignored, so all branches count, and
+ * validation is left to `haproxy -c`.
  */
 export class ConfigText {
   readonly text: string;
   readonly surroundings: Partial<ConfigSurroundings>;
   readonly sections: readonly Section[];
-  /** As they were asked for last. */
+  /** Memoises the last call to `locatePools`. */
   #places: { readonly pools: readonly string[]; readonly found: readonly PoolPlace[] } | undefined;
 
-  /** By default HAProxy loads this text alone, with our own variables. */
+  /**
+   * By default, assumes that HAProxy loads only this text, with the environment of this process.
+   */
   constructor(text: string, surroundings: Partial<ConfigSurroundings> = {}) {
     this.text = text;
     this.surroundings = surroundings;
     this.sections = readSections(text, surroundings);
   }
 
-  /** The path of the runtime socket: the first one that lets us change something, or else the first. */
+  /** Path of the first admin-level runtime socket, or else of the first runtime socket. */
   get statsSocket(): string | undefined {
     const sockets = this.global("stats")
       .filter(({ words }) => words[1] === "socket")
@@ -80,7 +84,10 @@ export class ConfigText {
     return (sockets.find(({ level }) => level === "admin") ?? sockets[0])?.path;
   }
 
-  /** Where HAProxy reads the state of servers when it starts; undefined: nowhere. */
+  /**
+   * Path of the server state file that HAProxy reads at startup, or undefined if none is
+   * configured.
+   */
   get stateFile(): string | undefined {
     const name = this.global("server-state-file").at(-1)?.words[1];
     if (name === undefined || name.startsWith("/")) return name;
@@ -88,7 +95,7 @@ export class ConfigText {
     return base === undefined ? name : `${base}/${name}`;
   }
 
-  /** Where a master writes its process id. */
+  /** Path of the master's PID file. */
   get pidFile(): string | undefined {
     return this.global("pidfile").at(-1)?.words[1];
   }
@@ -98,22 +105,21 @@ export class ConfigText {
     return Number.isSafeInteger(count) ? count : undefined;
   }
 
-  /** Every `bind` line of the file itself, in its order. */
+  /** The `bind` directives of the managed file, in order. */
   get binds(): readonly Directive[] {
     return this.sections
       .filter(({ isOwn, keyword }) => isOwn && (keyword === "frontend" || keyword === "listen"))
       .flatMap((section) => directivesOf(section, "bind"));
   }
 
-  /** Every section that can have servers. */
+  /** The `backend` and `listen` sections. */
   get backends(): readonly Section[] {
     return this.sections.filter(({ keyword }) => keyword === "backend" || keyword === "listen");
   }
 
   /**
-   * The servers of these pools and the sections that they stand in. A pool is between its markers, or,
-   * in a file without them, all of the backend that is called like it. Throws OperatorError if it is
-   * nowhere, or where no server can be.
+   * Locates each pool by its markers or, in a file without markers, as the whole backend of the
+   * same name. Throws OperatorError if a pool is missing or lies outside a backend.
    */
   places(pools: readonly string[], file: string): readonly PoolPlace[] {
     if (this.#places?.pools !== pools) this.#places = { pools, found: this.#find(pools, file) };
@@ -133,7 +139,7 @@ export class ConfigText {
     return places.sort((one, other) => pools.indexOf(one.pool) - pools.indexOf(other.pool));
   }
 
-  /** The lines of the section `global` that begin with a keyword. */
+  /** Returns the directives in the `global` sections that start with `keyword`. */
   global(keyword: string): readonly Directive[] {
     const globals = this.sections.filter((section) => section.keyword === "global");
     return globals.flatMap((section) => directivesOf(section, keyword));
@@ -162,12 +168,14 @@ export class ConfigText {
   }
 }
 
-/** The lines of a section that begin with a keyword. */
+/** Returns the directives in a section that start with `keyword`. */
 export function directivesOf(section: Section | undefined, keyword: string): readonly Directive[] {
   return section?.directives.filter(({ words }) => words[0] === keyword) ?? [];
 }
 
-/** The last directive of a section that begins with a keyword, or of the defaults for it. */
+/**
+ * Returns the last directive with `keyword` in a section, falling back to its `defaults` section.
+ */
 export function settingOf(section: Section, keyword: string): Directive | undefined {
   return directivesOf(section, keyword).at(-1) ?? directivesOf(section.defaults, keyword).at(-1);
 }
@@ -176,13 +184,13 @@ export function headerOf({ keyword, name }: Section): string {
   return `${keyword} ${name}`.trimEnd();
 }
 
-/** The path of an address of a UNIX socket in the file system; undefined if it is another one. */
+/** Returns the file system path of a UNIX socket address, or undefined for other address types. */
 export function unixPath(address: string): string | undefined {
   const path = address.replace(/^unix@/, "");
   return path.startsWith("/") || path !== address ? path : undefined;
 }
 
-/** As one text: what a file defines counts in all that are loaded after it. */
+/** Parses all files in load order, because definitions in one file apply to the later files. */
 function readSections(own: string, surroundings: Partial<ConfigSurroundings>): Section[] {
   const { before = [], after = [], variables = process.env } = surroundings;
   const sections: Section[] = [];
@@ -207,7 +215,7 @@ function readSections(own: string, surroundings: Partial<ConfigSurroundings>): S
   return sections;
 }
 
-/** The one that it names by `from`, or the last one before it. */
+/** Returns the `defaults` section named by `from`, or else the most recent one. */
 function defaultsOf(sections: readonly Section[], rest: readonly string[]): Section | undefined {
   const all = sections.filter(({ keyword }) => keyword === "defaults");
   const from = rest[0] === "from" ? rest[1] : undefined;
@@ -223,25 +231,28 @@ function setVariable(words: readonly string[], known: Record<string, string | un
   }
 }
 
-/** Bounds what one line can make us look at. */
+/** Longer lines are truncated, which bounds the parsing cost. */
 const longestLine = 64 * 1024;
 
-/** `$NAME` or `${NAME}`, with `${NAME-default}` as HAProxy 2.4 and later know it. */
+/** Matches `$NAME`, `${NAME}` and, as in HAProxy 2.4 and later, `${NAME-default}`. */
 const variable = /\$(?:([A-Za-z_]\w*)|\{([A-Za-z_.]\w*)(?:\[\*\])?(?:-([^}]*))?\})/.source;
 
-/** A part of a word that is not taken as it is: a sign behind `\`, or a text in single or in double quotes. */
+/** Matches a backslash escape or a single- or double-quoted string. */
 const quoting = new RegExp(String.raw`\\(.)|'([^']*)'?|"((?:\\.|${variable}|[^"])*)"?`, "gs");
 const wordOrComment = new RegExp(String.raw`(?:${quoting.source}|[^\s#])+|#.*`, "gs");
 
-/** What is replaced in double quotes: one of three signs behind `\`, or a variable. */
+/**
+ * Matches the substitutions inside double quotes: an escaped quote, backslash or dollar sign, or a
+ * variable.
+ */
 const inDoubleQuotes = new RegExp(String.raw`\\(["\\$])|${variable}`, "g");
 
 const escapes: Readonly<Record<string, string>> = { n: "\n", r: "\r", t: "\t" };
 
 /**
- * The words of a line as HAProxy reads them (its manual, section 2.2): between white space, with quotes
- * and `\` resolved and without a comment; variables are replaced in double quotes and nowhere else.
- * What does not end (a quote) ends with the line. `${LIST[*]}` stays one word.
+ * Tokenises a line as HAProxy does (configuration manual, section 2.2). Resolves quotes and
+ * escapes, strips comments, and expands variables only inside double quotes. An unterminated quote
+ * ends at the end of the line. `${LIST[*]}` stays a single token.
  */
 export function expandWords(line: string, variables: Environment): readonly string[] {
   const expand = (_: string, sign?: string, bare?: string, braced = "", otherwise = ""): string =>
@@ -252,6 +263,6 @@ export function expandWords(line: string, variables: Environment): readonly stri
   };
   const all = line.slice(0, longestLine).match(wordOrComment) ?? [];
   const words = all.filter((word) => !word.startsWith("#"));
-  // Hardly any of a file's thousands of lines has something to resolve.
+  // Fast path: very few of a file's thousands of lines contain quotes or escapes.
   return /['"\\]/.test(line) ? words.map((word) => word.replace(quoting, unquote)) : words;
 }

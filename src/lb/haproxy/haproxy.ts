@@ -41,15 +41,17 @@ import { AroundHaproxy } from "./start.js";
 import { discardStates, filterStates, stateTargets, writeStates } from "./state-filter.js";
 
 /**
- * The note of what the process that serves has loaded, since HAProxy cannot be asked for that. It shows whether
- * the file has to be loaded anew, also after a start of ours, and when another program loaded it last.
+ * State store key that records what the serving process has loaded, which HAProxy cannot report. It
+ * determines whether a reload is needed, including after a gossipd restart or an external reload.
  */
 const loadedKey = "haproxy loaded";
 
-/** A round looks at two texts, the old one and the new one. */
+/**
+ * Size of the parse and validation caches. A reconciliation uses two texts, the old and the new.
+ */
 const keptTexts = 4;
 
-/** HAProxy behind its one configuration file. */
+/** Proxy driver for HAProxy, managing one configuration file. */
 export class Haproxy implements Proxy {
   readonly #config: BalancerConfig;
   readonly #settings: HaproxyConfig;
@@ -58,22 +60,22 @@ export class Haproxy implements Proxy {
   readonly #file: KnownText;
   readonly #around: AroundHaproxy;
   readonly #running: RunningHaproxy;
-  /** Texts that were parsed; at most {@link keptTexts}, the newest last. */
+  /** LRU cache of parsed texts, with at most {@link maxCachedTexts} entries. */
   readonly #parsed = new Map<string, ConfigText>();
-  /** Hashes of the shapes of texts, which are asked for in each look. */
+  /** Cache of shape hashes, which every poll needs. */
   readonly #shapes = new WeakMap<ConfigText, string>();
-  /** Hashes of shapes that were found right; at most {@link keptTexts}. */
+  /** Hashes of the shapes that passed validation, at most {@link maxCachedTexts}. */
   #checked: readonly string[] = [];
-  /** The file as it was seen last. */
+  /** The config file as last read from disk. */
   #disk: ConfigText | undefined;
-  /** Where the pools were seen last. */
+  /** The last known locations of the pools. */
   #seen: readonly PoolPlace[] = [];
-  /** Kept, since each probe of each member asks for one. */
+  /** Memoised, because every health check of every member needs the transport. */
   readonly #mannerAt = oncePer((place: PoolPlace) => {
     const options = optionsIn(this.#config, place.pool, place, this.#deps.notes);
     return mannerWith(`${serverDefaultsOf(place)} ${options}`);
   });
-  /** The process that was seen last. */
+  /** ID of the last observed serving process. */
   #process = "";
   #drains: Drains = new Map();
 
@@ -94,7 +96,8 @@ export class Haproxy implements Proxy {
       const config = seen && this.#parse(seen.text);
       this.#disk = config;
       const places = this.#placesIn(config);
-      // If the file has lost its markers, HAProxy still serves what it loaded: the earlier places count.
+      // If the markers were removed from the file, HAProxy still serves what it loaded, so keep the
+      // previous locations.
       if (places.length > 0) this.#seen = places;
       const observed = await this.#running.observe(config, only === "process" ? [] : this.#seen);
       if (observed.process !== this.#process) this.#around.lookAnew();
@@ -145,7 +148,7 @@ export class Haproxy implements Proxy {
       );
     }
     const text = replaceBlocks(config.text, texts, { file });
-    // Throws unless the markers stand in backends.
+    // `locatePools` throws unless the markers are inside backends.
     const places = config.places(this.#pools, file);
     if (this.#kindOf(config) === "slots") refuseSharedBackends(places, file);
     return text;
@@ -242,12 +245,12 @@ export class Haproxy implements Proxy {
     return config;
   }
 
-  /** Where the pools are; nowhere, in a file that lacks one of them. */
+  /** Returns the locations of all pools, or an empty array if any pool is missing from the file. */
   #placesIn(config: ConfigText | undefined): readonly PoolPlace[] {
     return unlessFault(() => config?.places(this.#pools, this.#config.file)) ?? [];
   }
 
-  /** Whether and how servers are changed at run time; if not, by loading the file anew. */
+  /** Returns how servers are updated: in slots, dynamically, or ("named") only by a reload. */
   #kindOf(config: ConfigText | undefined): LineKind {
     const { mode, socket } = this.#settings;
     if (mode === "reload") return "named";
@@ -274,7 +277,10 @@ export class Haproxy implements Proxy {
     });
   }
 
-  /** Why the process that serves has to load this text; undefined if it has done so already. */
+  /**
+   * Returns why the serving process needs a reload, or undefined if it has already loaded this
+   * configuration.
+   */
   #staleness(config: ConfigText, { process }: ProxyObservation): string | undefined {
     const { failedReloads } = this.#running;
     if (failedReloads > 0) {
@@ -288,18 +294,21 @@ export class Haproxy implements Proxy {
   }
 
   /**
-   * Whether the file is newer than a process of which it is not known what it has loaded. One that began after the
-   * file was written has loaded it, also if another program started it.
+   * Returns true if the file was modified after a process with an unknown configuration started. A
+   * process that started after the last write is recorded as having loaded the file, whoever
+   * started it.
    */
   #isNewer(config: ConfigText, modified: number, { process }: ProxyObservation): boolean {
     if (this.#loadedBy(process) !== undefined) return false;
-    // The start comes in whole seconds: in that second itself it cannot be told.
+    // The start time has one-second resolution, so the order is ambiguous within that second.
     const started = 1_000 * Number(process.split("@")[1] || Number.NaN);
     if (modified < started) this.#remember(config, process);
     return modified >= started + 1_000;
   }
 
-  /** The hash of the shape that a process has loaded, and the forms of its `bind` lines, if they are known. */
+  /**
+   * Returns the shape hash and `bind` directives that `process` has loaded, if they were recorded.
+   */
   #loadedBy(process: string): { shape: string; binds: readonly string[] } | undefined {
     const note = this.#deps.notes.read(loadedKey);
     const { shape, binds } = isObject(note) && note.process === process ? note : {};
@@ -312,7 +321,7 @@ export class Haproxy implements Proxy {
     this.#deps.notes.write(loadedKey, { process, shape, binds: config.binds.map(formOf) });
   }
 
-  /** HAProxy's own checker says whether it understands what is in `staged`. */
+  /** Validates the `staged` file with `haproxy -c` and caches the result by shape. */
   async #checkWords(staged: string, next: ConfigText): Promise<void> {
     const binary = this.#settings.binary ?? this.#around.start.program ?? "haproxy";
     await checkHaproxy(this.#around, binary, staged, this.#config.checkTimeout);
@@ -320,8 +329,9 @@ export class Haproxy implements Proxy {
   }
 
   /**
-   * Checks a text that another program wrote. Its new `bind` lines are those that the process has not loaded: the
-   * file has changed, and does not tell where HAProxy listens.
+   * Validates a text that another program may have written. New `bind` directives are determined
+   * against what the process loaded, because the changed file no longer shows where HAProxy
+   * listens.
    */
   async #reexamine(next: ConfigText): Promise<void> {
     const { file } = this.#config;
@@ -330,7 +340,10 @@ export class Haproxy implements Proxy {
     if (binds !== undefined) await tryBinds(next.binds, binds.map(parseForm), file);
   }
 
-  /** A failure here does not stop the reload: the new process then takes every server for well. */
+  /**
+   * Writes the server state file for the new process. A failure does not block the reload; the new
+   * process then assumes that all servers are up.
+   */
   async #handStatesOver(path: string, next: ConfigText, desired: Desired): Promise<void> {
     try {
       const answers = await this.#running.stats(this.#disk)?.ask(["show servers state"]);

@@ -13,18 +13,20 @@ import { classifyReply } from "./replies.js";
 import type { ServerLine } from "./server-lines.js";
 import type { MasterSocket, RuntimeSocket } from "./sockets.js";
 
-/** Where a pool lives in HAProxy's file. */
+/** The backend and server lines of a pool in the HAProxy config. */
 export interface RuntimePool {
   readonly pool: string;
-  /** The `backend` or `listen` section around its markers. */
+  /** Name of the `backend` or `listen` section that contains the pool's markers. */
   readonly backend: string;
-  /** The pool's server lines in the file: they say whose a slot is. */
+  /** The pool's server lines in the file, which record the owner of each slot. */
   readonly lines: readonly ServerLine[];
-  /** Servers of the backend that are not between the pool's markers: none of ours. */
+  /** Names of the backend's unmanaged servers, which are outside the pool's markers. */
   readonly foreign?: ReadonlySet<string>;
 }
 
-/** Asks a running HAProxy for all that concerns the pools, in one batch. Never throws OperatorError. */
+/**
+ * Reads the live state of `pools` from the runtime API in one batch. Never throws OperatorError.
+ */
 export async function observeHaproxy(
   socket: RuntimeSocket,
   pools: readonly RuntimePool[],
@@ -36,13 +38,13 @@ export async function observeHaproxy(
   }
 }
 
-/** The commands whose answers {@link readObservation} reads. */
+/** Returns the runtime API commands whose responses {@link parseObservation} expects. */
 export function questionsAbout(pools: readonly RuntimePool[]): readonly string[] {
   const about = (name: string) => [`show servers state ${name}`, `show stat ${name} 4 -1`];
   return ["show info", ...backendsOf(pools).flatMap(about)];
 }
 
-/** Throws OperatorError if HAProxy does not answer as one does that has these pools. */
+/** Builds an observation from runtime API responses. Throws OperatorError if they are malformed. */
 export function readObservation(
   pools: readonly RuntimePool[],
   answers: readonly string[],
@@ -64,7 +66,7 @@ export function readObservation(
     return (byBackend.get(pool.backend) ?? [])
       .filter(({ name }) => !elsewhere.has(name) && pool.foreign?.has(name) !== true)
       .map((server) => {
-        // A slot is whose the file says it is, unless it has another address.
+        // The file determines a slot's owner, unless the live address differs from the file's.
         const line = lines.get(server.name);
         const node = line?.ip === server.ip && line.port === server.port ? line.node : undefined;
         return { ...server, pool: pool.pool, node };
@@ -74,7 +76,10 @@ export function readObservation(
   return { trouble: undefined, process, servers: servers.sort(byPoolAndName), lingering: 0 };
 }
 
-/** Addresses as HAProxy tells them, which are the same in each look; at most {@link mostAddresses}. */
+/**
+ * Cache of canonical IP addresses, which rarely change between polls. Bounded by {@link
+ * maxCachedAddresses}.
+ */
 const addresses = new Map<string, string | undefined>();
 const mostAddresses = 10_000;
 
@@ -98,7 +103,10 @@ const stateColumns = [
 
 const statColumns = ["svname", "scur", "qcur", "used_conn_cur", "srv_icur"] as const;
 
-/** What the two answers for a backend say; none if it has no such backend. */
+/**
+ * Parses a backend's servers from `show servers state` and `show stat`. Returns none if the backend
+ * does not exist.
+ */
 function servedInBackend(backend: string, state: string, stat: string): readonly ServedServer[] {
   if (classifyReply(state) === "backend-not-found") return [];
   const stats = new Map(statRows(stat, statColumns).map((row) => [row.svname, row]));
@@ -119,8 +127,9 @@ function servedInBackend(backend: string, state: string, stat: string): readonly
       weight: Number(row.srv_uweight),
       state: (admin & maintenanceBits) === 0 ? inService : "maint",
       up: row.srv_op_state !== "0",
-      // Sessions count in every mode. Used connections alone would not do: none is counted in TCP mode
-      // or with `http-reuse never` (measured). Both, since the one ends a moment before the other.
+      // Sessions are counted in every mode, whereas used connections stay at 0 in TCP mode and with
+      // `http-reuse never` (measured). Take the maximum, because one counter drops slightly before
+      // the other.
       inUse: Math.max(stat("scur"), stat("used_conn_cur")) + stat("qcur"),
       idle: stat("srv_icur"),
       unchangedFor: 1_000 * Number(row.srv_time_since_last_change),
@@ -132,14 +141,17 @@ function backendsOf(pools: readonly RuntimePool[]): readonly string[] {
   return [...new Set(pools.map(({ backend }) => backend))];
 }
 
-/** So many old workers are asked, the newest ones; the governor keeps their number down. */
+/**
+ * Only this many of the newest old workers are queried. The reload throttle keeps their number low.
+ */
 const mostAsked = 8;
 
 /**
- * What is seen, with what processes of earlier configurations have under way on servers that get no new
- * requests: they are asked through their master. The process that serves knows nothing of that, and so
- * would let a server stop in the middle of a download that began before a reload. (They cannot be told
- * to drain: `Proxy is disabled.` is all they answer to that, measured on 2.6.)
+ * Adds the in-flight sessions of old workers to the servers that are not ready, querying the
+ * workers through the master. The current worker does not see those sessions, so a server could
+ * otherwise stop during a download that started before a reload.
+ *
+ * Old workers cannot be drained: they only reply `Proxy is disabled.` (measured on 2.6).
  */
 export async function withOldWorkers(
   seen: ProxyObservation,
@@ -151,7 +163,7 @@ export async function withOldWorkers(
   if (pids.length === 0 || !seen.servers.some(isLeaving)) return seen;
   const counts = new Map<string, number>();
   for (const pid of pids.slice(-mostAsked)) {
-    // It may have ended since its master named it.
+    // The worker may have exited since the master listed it.
     const keys = (await sessionsOf(master, pid).catch(ignoreFault)) ?? [];
     for (const key of keys) counts.set(key, (counts.get(key) ?? 0) + 1);
   }
@@ -164,7 +176,10 @@ export async function withOldWorkers(
   return { ...seen, servers };
 }
 
-/** Backend and address of each session of one process: the names of its servers may be others. */
+/**
+ * Returns the backend and server address of each session in a worker. Server names are not used,
+ * because they can differ between workers.
+ */
 async function sessionsOf(master: MasterSocket, pid: number): Promise<readonly string[]> {
   const sessions = await master.ask(`@!${pid} show sess`);
   const busy = [...sessions.matchAll(/ be=(\S+) srv=(?!<none> )(\S+) /g)];

@@ -8,41 +8,43 @@ import { namedLines, parseServerLine, type ServerLine, shapeOfSlot } from "./ser
 import { assignSlots } from "./slots.js";
 
 /**
- * How members get into the file: into slots, or each with a line of its own. The name on a `dynamic` line changes
- * with its options, so a running process that has the name has the options too; that on a `named` line does not.
+ * How members are represented in the file: in pre-allocated slots, or with one line each. A
+ * `dynamic` server's name changes with its options, so a matching name implies matching options. A
+ * `named` server's name does not.
  */
 export type LineKind = "slots" | "dynamic" | "named";
 
 export interface LinesQuestion {
   readonly config: BalancerConfig;
-  /** Where the pools are in the file now; none of those that are not in it yet. */
+  /** Current locations of the pools. Pools that are not in the file yet are omitted. */
   readonly places: readonly PoolPlace[];
-  /** What the running process has; undefined if it cannot be asked. */
+  /** The live servers, or undefined if HAProxy is unreachable. */
   readonly served: readonly ServedServer[] | undefined;
   readonly kind: LineKind;
   readonly slots: number;
-  /** The file is going to be loaded anew anyway. */
+  /** Whether a reload is pending anyway, so that surplus slots can be removed. */
   readonly mayShrink: boolean;
   readonly notes: Notes;
 }
 
-/** Clients' sessions may keep connections to a server's former address for about so long. */
+/** Approximate time for which client sessions may keep connections to a slot's previous address. */
 const slotRest = 60_000;
 
-/** The lines between the markers of a pool. */
+/** Returns the server lines for a pool's managed block. */
 export function linesOfPool(pool: Pool, question: LinesQuestion): readonly ServerLine[] {
   const { config, kind, notes, places, slots, mayShrink } = question;
   const place = places.find((one) => one.pool === pool.name);
   const setting = (keyword: string) => place && settingOf(place.section, keyword)?.words;
   const lines = place?.lines ?? [];
   const options = optionsIn(config, pool.name, place, notes);
-  // A server that is added at run time can have no cookie: with one, each member would need a reload.
+  // Servers added at run time cannot have a cookie, so cookies would force a reload for every
+  // member.
   if (kind === "dynamic") return namedLines(pool.servers, options, true, lines, options);
-  // Clients are bound to servers by cookies whose values are on the lines.
+  // With cookie persistence, each server line needs its own cookie value.
   const sticky =
     setting("cookie")?.includes("dynamic") === false && !/(^|\s)cookie\s/.test(options);
   if (kind === "named") {
-    // With a consistent hash every balancer should build the same ring, by ids.
+    // Consistent hashing uses server IDs, so stable IDs give every balancer the same ring.
     const withIds = setting("hash-type")?.[1] === "consistent";
     return namedLines(pool.servers, options, withIds, lines, "", sticky);
   }
@@ -52,9 +54,9 @@ export function linesOfPool(pool: Pool, question: LinesQuestion): readonly Serve
 }
 
 /**
- * What a pool's servers have on their lines, beside what is each one's own. If the configuration does not say it, it
- * is what the lines of the block have in common, or had before it became empty, or else the other servers of the
- * section. So servers that speak TLS or want a PROXY header have successors that are spoken to in the same way.
+ * Returns the options that all servers in a pool share. Unless configured, they are inferred from
+ * the block's current lines, from its lines before it became empty, or from the section's other
+ * servers. New servers thus inherit settings such as TLS or the PROXY protocol.
  */
 export function optionsIn(
   config: BalancerConfig,
@@ -63,7 +65,7 @@ export function optionsIn(
   notes: Notes,
 ): string {
   const given = config.pools.find(({ name }) => name === pool)?.serverOptions;
-  // A template adds its own to them.
+  // In template mode, the template supplies any other options.
   if (given !== undefined || config.template !== undefined || place === undefined)
     return given ?? "";
   const key = `options of ${pool}`;
@@ -79,11 +81,11 @@ export function optionsIn(
 function commonOptions(lines: readonly ServerLine[]): string {
   const options = new Set(lines.map((line) => line.options.replace(/(^| )cookie \S+/, "").trim()));
   const [first = ""] = options;
-  // A `#` in quotes would be taken for the comment with the member's name.
+  // A quoted `#` would be mistaken for the trailing comment that holds the member name.
   return options.size === 1 && !first.includes("#") ? first : "";
 }
 
-/** The section's servers outside the pool, without its backups. */
+/** Returns the section's non-backup servers that are outside the pool. */
 function othersIn({ section, numbers }: PoolPlace): readonly ServerLine[] {
   const needsQuotes = (word: string): boolean => /[\s"'#\\$]/.test(word);
   return directivesOf(section, "server")
@@ -92,12 +94,15 @@ function othersIn({ section, numbers }: PoolPlace): readonly ServerLine[] {
     .filter(({ options }) => !/(^| )backup\b/.test(options));
 }
 
-/** The words of the `default-server` lines that the servers of a pool have. */
+/** Returns the `default-server` options that apply to a pool. */
 export function serverDefaultsOf({ section }: PoolPlace): string {
   return [section.defaults, section].flatMap(defaultServerWords).join(" ");
 }
 
-/** The slots of every pool are called alike, and HAProxy wants one name per server of a backend. */
+/**
+ * Rejects pools that share a backend in slot mode. All pools use the same slot names, and HAProxy
+ * requires unique names within a backend.
+ */
 export function refuseSharedBackends(places: readonly PoolPlace[], file: string): void {
   for (const [index, { pool, section }] of places.entries()) {
     const other = places.slice(0, index).find((one) => one.section === section);
@@ -108,7 +113,10 @@ export function refuseSharedBackends(places: readonly PoolPlace[], file: string)
   }
 }
 
-/** The text without all that the runtime socket can change as well. */
+/**
+ * Returns `text` without the values that the runtime API can change. Texts with the same shape need
+ * no reload.
+ */
 export function shapeOf(text: string, places: readonly PoolPlace[], kind: LineKind): string {
   const numbers = new Set(places.flatMap((place) => [...place.numbers]));
   return text
@@ -116,15 +124,16 @@ export function shapeOf(text: string, places: readonly PoolPlace[], kind: LineKi
     .flatMap((line, index) => {
       const server = numbers.has(index + 1) ? parseServerLine(line) : undefined;
       if (server === undefined) return [line];
-      // What can be added and deleted does not make a shape at all.
+      // Dynamic servers can be added and deleted at run time, so they are not part of the shape.
       return kind === "slots" ? [shapeOfSlot(server)] : [];
     })
     .join("\n");
 }
 
 /**
- * The lines of a pool with their owners. Lines that gossipd made say whose they are; in those of a
- * template without that, a member is known by its address, and what has no member is foreign.
+ * Returns a pool's server lines with their owners. Generated lines name their owner. Template lines
+ * that do not are matched to a member by address, and lines without a match are unmanaged and
+ * omitted.
  */
 export function ownedLines(place: PoolPlace, pool: Pool): readonly ServerLine[] {
   if (place.marked) return place.lines;

@@ -2,14 +2,23 @@ import { readFile } from "node:fs/promises";
 import { OperatorError } from "../../base/errors.js";
 import { childrenOf, entryOf, type ProcessEntry } from "../../system/processes.js";
 
-/** The processes of one HAProxy, as the system tells them; needed where there is no master socket. */
+/**
+ * An HAProxy master and its workers according to the process table. Used when there is no master
+ * socket.
+ */
 export interface ProcessFamily {
   readonly master: number;
-  /** The newest first: that is the one that serves, unless a reload is just failing. */
+  /**
+   * Worker PIDs, newest first. The newest worker is the serving one, except during a failing
+   * reload.
+   */
   readonly workers: readonly number[];
 }
 
-/** The family of a worker or of a master; undefined if the system does not tell, or it has no master. */
+/**
+ * Returns the process tree that contains `pid`, or undefined if it is unavailable or HAProxy runs
+ * without a master.
+ */
 export async function haproxyFamilyOf(pid: number): Promise<ProcessFamily | undefined> {
   const own = await entryOf(pid);
   if (own === undefined || !isHaproxy(own)) return undefined;
@@ -20,8 +29,8 @@ export async function haproxyFamilyOf(pid: number): Promise<ProcessFamily | unde
 }
 
 /**
- * The master process named by a pid file. Throws OperatorError if that is not a master of HAProxy: the
- * signal that has a master load its file ends any other process.
+ * Returns the PID in a PID file. Throws OperatorError unless it is an HAProxy master, because the
+ * reload signal would terminate any other process.
  */
 export async function masterOf(pidFile: string): Promise<number> {
   const text = await readFile(pidFile, "utf8").catch((error: NodeJS.ErrnoException) => {
@@ -39,7 +48,7 @@ export async function masterOf(pidFile: string): Promise<number> {
   return await masterAt(Number(pid), `${pidFile} names`);
 }
 
-/** The process itself, if it is a master of HAProxy. Throws OperatorError otherwise. */
+/** Returns `pid` if it is an HAProxy master, and throws OperatorError otherwise. */
 export async function masterAt(pid: number, source = "HAProxy runs as"): Promise<number> {
   const own = await entryOf(pid);
   if (own !== undefined && !isHaproxy(own)) {
@@ -55,13 +64,13 @@ export async function masterAt(pid: number, source = "HAProxy runs as"): Promise
   return pid;
 }
 
-/** The newest first. */
+/** Returns the PIDs of a master's workers, newest first. */
 async function workersOf(master: number): Promise<readonly number[]> {
   const workers = (await childrenOf(master)).filter(isHaproxy);
   return workers.map(({ pid }) => pid).reverse();
 }
 
-/** Also `haproxy-2.8` and the like. */
+/** Also matches versioned names such as `haproxy-2.8`. */
 export function isHaproxy({ name }: Pick<ProcessEntry, "name">): boolean {
   return name.startsWith("haproxy");
 }

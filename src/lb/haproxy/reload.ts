@@ -14,34 +14,37 @@ import type { PlannedPool } from "./runtime-slot.js";
 import type { ServerLine } from "./server-lines.js";
 import type { MasterSocket, MasterState, RuntimeSocket } from "./sockets.js";
 
-/** The ways to an HAProxy that is to load its file. */
+/** Options for reloading HAProxy. */
 interface ReloadPaths {
-  /** Named in errors. */
+  /** File name to use in error messages. */
   readonly file: string;
-  /** Its socket, or the number of its process. */
+  /** The master socket, or the master's PID. */
   readonly master: MasterSocket | number;
-  /** The one of the new file. */
+  /** The runtime socket of the new configuration. */
   readonly stats: RuntimeSocket | undefined;
   readonly timeout: Millis;
   readonly now: () => Instant;
 }
 
-/** How often the driver checks whether a reload is through. */
+/** Polling interval while waiting for a reload to complete. */
 const pollInterval: Millis = 20;
 
-/** How long a master may be away before it counts as gone. */
+/** How long the master may be unreachable before it is considered down. */
 const masterGrace: Millis = 500;
 
-/** A master that loads a file gives no answer: one question must not take all of the time. */
+/**
+ * Timeout of one master socket request. The master does not respond during a reload, so one request
+ * must not use up the whole reload timeout.
+ */
 const questionTimeout: Millis = 500;
 
-/** How soon the balancer checks again whether something has ended that no command can hasten. */
+/** Polling interval for drains that no command can speed up. */
 const lookAgain: Millis = 250;
 
 /**
- * Has HAProxy load its file and makes sure that another process serves now. Throws OperatorError if none
- * does, and that must not be left so: a master whose last reload failed ends with its worker, so another file
- * has to be loaded at once.
+ * Reloads HAProxy and verifies that a new worker is serving. Throws OperatorError otherwise. After
+ * a failed reload the master exits when its worker does, so the caller must load a valid file
+ * immediately.
  */
 export async function reloadHaproxy(paths: ReloadPaths): Promise<void> {
   const { master, now, stats, timeout } = paths;
@@ -51,7 +54,8 @@ export async function reloadHaproxy(paths: ReloadPaths): Promise<void> {
       ? await bySignal(paths, master, end)
       : await byMaster(paths, master, end);
   if (stats === undefined) return;
-  // The new process must be reached by its own socket as well: that of the old one may linger for a moment.
+  // Wait until the new worker responds on the runtime socket, which may briefly still reach the old
+  // worker.
   for (;;) {
     const { process, trouble } = await observeHaproxy(stats, []);
     if (process.startsWith(`${worker}@`)) return;
@@ -65,7 +69,8 @@ export async function reloadHaproxy(paths: ReloadPaths): Promise<void> {
 
 async function byMaster(paths: ReloadPaths, master: MasterSocket, end: Instant): Promise<number> {
   const before = await awaitMasterState(paths, master, Math.min(end, paths.now() + masterGrace));
-  // Before 2.7 nothing is answered, and the connection may well break: what counts is what follows.
+  // Before 2.7 the master sends no response and may reset the connection, so rely on the polling
+  // below.
   const answer = await master.ask("reload", paths.timeout).catch(() => "");
   const reply = classifyReply(answer);
   if (reply === "reload-in-progress") {
@@ -90,7 +95,10 @@ async function byMaster(paths: ReloadPaths, master: MasterSocket, end: Instant):
   throw unseen(paths, `no new process within ${paths.timeout} ms: ${what}`);
 }
 
-/** Asks until `end`: a master is away for a moment after each reload, also after one by another program. */
+/**
+ * Retries until `deadline`, because the master is briefly unreachable after every reload, including
+ * external ones.
+ */
 async function awaitMasterState(paths: ReloadPaths, master: MasterSocket, end: Instant) {
   for (;;) {
     try {
@@ -103,11 +111,13 @@ async function awaitMasterState(paths: ReloadPaths, master: MasterSocket, end: I
 }
 
 /**
- * By SIGUSR2, which has no answer. Since 3.1 a new process is no sign of success, as it reads the file itself:
- * what counts is that the old one is told to stop, and ceases to listen.
+ * Reloads with SIGUSR2, which gives no feedback. Since 3.1 the new worker parses the file itself,
+ * so its existence does not prove success. The reload has succeeded once the old workers stop
+ * listening.
  */
 async function bySignal(paths: ReloadPaths, master: number, end: Instant): Promise<number> {
-  // A master that starts itself anew ignores the signal for a moment, as when a rollback follows a failed reload.
+  // The master ignores the signal while it re-executes, for example when a rollback follows a
+  // failed reload.
   while (ignores(master, "SIGUSR2") && paths.now() < end) await sleep(pollInterval);
   const before = (await haproxyFamilyOf(master))?.workers ?? [];
   const past = await waitingWith(master);
@@ -122,7 +132,8 @@ async function bySignal(paths: ReloadPaths, master: number, end: Instant): Promi
   let tried: number | undefined;
   while (paths.now() < end) {
     await sleep(pollInterval);
-    // This comes before the look at the workers: a master that waits again has started any new worker by then.
+    // Read the wait state before the workers. A master that is waiting again has already forked any
+    // new worker.
     const waiting = await waitingWith(master);
     const workers = (await haproxyFamilyOf(master))?.workers ?? [];
     const fresh = workers.find((pid) => !before.includes(pid));
@@ -137,19 +148,21 @@ async function bySignal(paths: ReloadPaths, master: number, end: Instant): Promi
   throw unseen(paths, `process ${before[0] ?? "?"} still serves after ${paths.timeout} ms`);
 }
 
-/** Whether no earlier process takes connections any more. */
+/** Returns true if no old worker accepts connections any more. */
 async function haveStopped(old: readonly number[], fresh: number): Promise<boolean> {
   const listening = await Promise.all(old.map(isListening));
   if (listening.includes(true)) return false;
   if (!listening.includes(undefined)) return true;
-  // The system hides their sockets from us. A new process that cannot load the file ends within a second.
+  // Their sockets are not visible to us. A new worker that cannot load the file exits within a
+  // second, so use its age instead.
   const started = await startedAt(fresh);
   return started !== undefined && Date.now() - started > seconds(1);
 }
 
 /**
- * A master from 2.5 to 3.0 starts itself anew to read a file, and once more to wait, whether that went well or not.
- * Gives the list of processes that it handed to itself then, which differs after each reload; undefined if it does not wait.
+ * From 2.5 to 3.0, the master re-executes once to parse the config and again to enter wait mode,
+ * whether or not parsing succeeded. Returns the process list that it passed to itself, which
+ * differs after each reload, or undefined if it is not in wait mode.
  */
 async function waitingWith(master: number): Promise<string | undefined> {
   const { HAPROXY_MWORKER_WAIT_ONLY: waits, HAPROXY_PROCESSES: processes = "" } =
@@ -161,7 +174,10 @@ function refused({ file }: ReloadPaths, what: string): FileRefused {
   return new FileRefused(`HAProxy did not load ${file}: ${what}`);
 }
 
-/** HAProxy may still load the file, or have done so: this error is no verdict on the file. */
+/**
+ * Creates the error for an unverified reload. HAProxy may still load the file or may have loaded
+ * it, so this does not trigger a rollback.
+ */
 function unseen({ file }: ReloadPaths, what: string): OperatorError {
   return new OperatorError(`HAProxy has not been seen to load ${file}: ${what}`);
 }
@@ -172,8 +188,8 @@ function waitMode(state: Pick<MasterState, "master" | "worker" | "failed">): str
 }
 
 /**
- * The plan for an HAProxy that is changed by its file alone: whatever is not as in the file is a reload.
- * Without a runtime socket no server is seen, and only `stale` tells.
+ * Plans for an HAProxy that is updated only through its file, where any difference needs a reload.
+ * Without a runtime socket no servers are visible, and only `stale` can trigger a reload.
  */
 export function planReload(
   pools: readonly PlannedPool[],

@@ -10,13 +10,16 @@ import { haproxyFamilyOf, masterAt, masterOf } from "./process-table.js";
 import { MasterSocket, type MasterState, RuntimeSocket } from "./sockets.js";
 import type { AroundHaproxy } from "./start.js";
 
-/** The processes of an HAProxy, by every way to them that there is. Holds no connection. */
+/**
+ * Inspects a running HAProxy through its runtime socket, master socket or the process table. Keeps
+ * no connection open.
+ */
 export class RunningHaproxy {
   readonly #settings: HaproxyConfig;
   readonly #log: Log;
   readonly #around: AroundHaproxy;
   #masterState: MasterState | undefined;
-  /** How often in a row the master did not answer. */
+  /** Number of consecutive failed requests to the master. */
   #silences = 0;
 
   constructor(settings: HaproxyConfig, log: Log, around: AroundHaproxy) {
@@ -25,7 +28,7 @@ export class RunningHaproxy {
     this.#around = around;
   }
 
-  /** undefined if HAProxy has none that is known. */
+  /** The master socket, or undefined if none is known. */
   get master(): MasterSocket | undefined {
     const { masterSocket, pidFile } = this.#settings;
     const found = pidFile === undefined ? this.#around.start.masterSocket : undefined;
@@ -33,18 +36,20 @@ export class RunningHaproxy {
     return path === undefined ? undefined : new MasterSocket(path, this.#settings.socketTimeout);
   }
 
-  /** How many reloads in a row have failed when the master was asked last; 0 if it cannot be. */
+  /**
+   * Number of consecutive failed reloads that the master last reported, or 0 if it is unreachable.
+   */
   get failedReloads(): number {
     return this.#masterState?.failed ?? 0;
   }
 
-  /** The runtime socket of a configuration; undefined if it has none. */
+  /** Returns the runtime socket for a configuration, or undefined if it has none. */
   stats(config: ConfigText | undefined): RuntimeSocket | undefined {
     const path = this.#settings.socket ?? config?.statsSocket;
     return path === undefined ? undefined : new RuntimeSocket(path, this.#settings.socketTimeout);
   }
 
-  /** The master that a signal reaches. Throws OperatorError if it is not known, or there is none. */
+  /** Returns the PID of the master to signal. Throws OperatorError if it cannot be found. */
   async masterProcess(config: ConfigText | undefined): Promise<number> {
     const { pidFile, process } = this.#around.start;
     const named = this.#settings.pidFile;
@@ -56,7 +61,7 @@ export class RunningHaproxy {
     );
   }
 
-  /** What HAProxy serves; if it cannot be asked, the observation says why. */
+  /** Returns the live state, or an observation with an error if HAProxy is unreachable. */
   async observe(
     config: ConfigText | undefined,
     places: readonly PoolPlace[],
@@ -75,7 +80,7 @@ export class RunningHaproxy {
     }
   }
 
-  /** Throws OperatorError if a process with the `next` text would lack file descriptors. */
+  /** Throws OperatorError if the `next` configuration would exceed the file descriptor limit. */
   async checkDescriptors(live: ConfigText, next: ConfigText): Promise<void> {
     const asked = this.stats(live)?.ask(["show info"]);
     const [info = ""] = (await asked?.catch(() => undefined)) ?? [];
@@ -84,7 +89,9 @@ export class RunningHaproxy {
     checkDescriptors(neededDescriptors(info, live, next), limit, this.#around.file);
   }
 
-  /** By the runtime socket; without one only which process serves can be seen. */
+  /**
+   * Observes through the runtime socket. Without one, only the serving process can be identified.
+   */
   async #ask(
     config: ConfigText | undefined,
     places: readonly PoolPlace[],
@@ -106,8 +113,9 @@ export class RunningHaproxy {
   }
 
   /**
-   * A silent master is no trouble until a file has to be loaded, but the log says so once. A master is away for a
-   * moment after each reload: then its last answer counts.
+   * Queries the master. An unreachable master matters only for reloads, so it is just logged once.
+   * The first failure returns the previous state, because the master is briefly unreachable after
+   * each reload.
    */
   async #askMaster(): Promise<MasterState | undefined> {
     try {

@@ -8,25 +8,28 @@ import type { RuntimeSocket } from "./sockets.js";
 
 type Socket = Pick<RuntimeSocket, "ask" | "path">;
 
-/** Gives a server, `BACKEND/NAME`, another address. */
+/** Returns the command that changes the address of the server `name`, given as `BACKEND/NAME`. */
 export function addressCommand(name: string, ip: string, port: number): string {
   return `set server ${name} addr ${ip} port ${port}`;
 }
 
 const isAddress = (command: string): boolean => /^set server \S+ addr /.test(command);
 
-/** How long HAProxy may take to carry an address out; then the server has to wait for another round. */
+/**
+ * Maximum time to wait for an address change to take effect. After that, the server waits for the
+ * next reconciliation.
+ */
 const longestMove: Millis = 500;
 
 /**
- * Carries steps out in one batch. `process` is the one that they are for: in another one, which loaded something
- * else, the names of slots mean something else. Throws OperatorError if HAProxy refuses one of the commands; those
- * after it have run all the same, and the next round sees what has become of it all.
+ * Runs `steps` in one batch. `process` is the worker that they were planned for, because slot names
+ * may mean something else in another worker. Throws OperatorError if HAProxy rejects a command.
+ * Later commands still run, and the next reconciliation observes the result.
  *
- * From 2.9 on HAProxy gives servers their addresses a moment after it took the command, when all of its threads
- * have halted. A server that is made ready at once gets requests at its former address until then (measured: in
- * one of 300 changes under load). So there the addresses go first, and what else is to be done with these servers
- * follows when they are seen there.
+ * Since 2.9, HAProxy applies an address change asynchronously, once all of its threads have paused.
+ * A server that is enabled immediately would receive requests at its old address (measured in 1 of
+ * 300 changes under load). On those versions, addresses are set first and a server's other commands
+ * wait until its new address is visible.
  */
 export async function performSteps(
   socket: Socket,
@@ -52,7 +55,7 @@ export async function performSteps(
   throw new OperatorError(`runtime socket ${socket.path} refused ${refused[0]}${others}`);
 }
 
-/** What was refused, with HAProxy's words. */
+/** Returns the rejected commands, each with the first line of HAProxy's response. */
 function refusalsIn(commands: readonly string[], answers: readonly string[]): string[] {
   return commands.flatMap((command, index) => {
     const answer = answers[index] ?? "";
@@ -66,7 +69,10 @@ function movesLate(info: string): boolean {
   return major > 2 || (major === 2 && minor >= 9);
 }
 
-/** Gives servers their addresses; `waiting` are the commands whose servers are not seen there by the limit. */
+/**
+ * Sets server addresses and polls until they take effect. `waiting` lists the commands that have
+ * not taken effect by the timeout.
+ */
 async function move(
   socket: Socket,
   commands: readonly string[],
@@ -88,14 +94,15 @@ async function move(
 }
 
 /**
- * Whether an answer means that it was done. Success is silence, except where
- * HAProxy says what it did.
+ * Returns true if `response` indicates success. Most commands succeed with an empty response, and a
+ * few print a confirmation.
  */
 export function isConsent(command: string, answer: string): boolean {
   if (answer === "") return true;
   if (isAddress(command)) return answer.split(", ").every((words) => addressNews.test(words));
   if (command.startsWith("add server ")) return classifyReply(answer) === "server-added";
-  // One that still has connections is tried again, as long as it is there.
+  // A server that still has connections is not an error. The deletion is retried for as long as the
+  // server exists.
   if (command.startsWith("del server ")) {
     const code = classifyReply(answer);
     return code === "server-deleted" || code === "server-busy";
@@ -104,9 +111,9 @@ export function isConsent(command: string, answer: string): boolean {
 }
 
 /**
- * Up to 2.8 both the address and the port are told of, changed or not, and later only what has changed:
- * `IP changed from '10.0.0.1' to '10.0.0.2', no need to change the port by 'stats socket command'`. A server that
- * is there already has `nothing changed`.
+ * Matches the success messages of `set server addr`. Up to 2.8 HAProxy reports both address and
+ * port, and later versions report only what changed: `IP changed from '10.0.0.1' to '10.0.0.2', no
+ * need to change the port by 'stats socket command'`. A no-op returns `nothing changed`.
  */
 const addressNews =
   /^(IP changed from|port changed from|no need to change the (addr|port)|nothing changed)\b/;

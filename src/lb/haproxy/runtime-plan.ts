@@ -14,22 +14,25 @@ import {
 } from "./runtime-slot.js";
 import type { ServerLine } from "./server-lines.js";
 
-/** Since when servers are being emptied, by pool, name and address. At most one per server of a pool. */
+/**
+ * The time at which each server started draining, keyed by pool, name and address. At most one
+ * entry per server.
+ */
 export type Drains = ReadonlyMap<string, Instant>;
 
 export interface RuntimePlan extends ProxyPlan {
-  /** To be given to the next call, if this plan is carried out. */
+  /** Pass this to the next `planSlots` call if the plan is applied. */
   readonly drains: Drains;
 }
 
 /**
- * How to get from the servers that HAProxy has to what the text and the desired pools say.
+ * Plans the runtime API commands that bring the live servers to the desired state.
  *
- * Each round looks only at what is and says the next steps, so that nothing depends on a step before
- * having been seen. A server leaves by drain, then maintenance once nothing is under way, and only
- * then its slot may get another address: a slot in service is never given one, since the connections
- * that HAProxy keeps to the former address would go on being used. A server that
- * was added is deleted in the same way, and only without a connection.
+ * Each call derives the next steps from the observed state alone, so no step depends on having seen
+ * an earlier one. A server is removed by draining it and setting it to maintenance once it is idle.
+ * Only then can its slot get a new address, because HAProxy would otherwise keep reusing its
+ * connections to the old one. Dynamic servers are deleted the same way, once they have no
+ * connections.
  */
 export function planSlots(
   now: Instant,
@@ -50,7 +53,7 @@ export function planSlots(
   };
 }
 
-/** Its `lookAgain` is infinite if nothing is under way. */
+/** Plans one pool. The returned recheck delay is infinite if nothing is pending. */
 function planPool(
   now: Instant,
   pool: PlannedPool,
@@ -93,8 +96,8 @@ function planPool(
 }
 
 /**
- * Drains that must wait: with them the pool would have no server that gets requests, although it is
- * to have some. A server that has to be out at once is never held back.
+ * Returns the drains to defer because they would leave the pool without a serving server although
+ * it should have one. Immediate removals are never deferred.
  */
 function heldBack(
   pool: PlannedPool,
@@ -108,9 +111,9 @@ function heldBack(
 }
 
 /**
- * Admissions come before removals, so that the pool is never empty in between; in an exclusive pool
- * removals come first, so that there are never two primaries. Urgent steps are done before the file is
- * written, so those that must not come after them become urgent too.
+ * Orders the actions. Additions precede removals so that the pool is never empty. In an exclusive
+ * pool removals come first, so that there are never two primaries. Urgent steps run before the file
+ * is written, so actions that must not follow them become urgent too.
  */
 function inOrder(
   pool: PlannedPool,
@@ -129,14 +132,17 @@ function inOrder(
   }));
 }
 
-/** Drains are held back and no server is on its way in: a slot could only become free by a gap. */
+/**
+ * Returns a reload reason if drains are deferred and no server is about to become ready. No slot
+ * could then be freed without an outage.
+ */
 function deadlockOf({ pool }: PlannedPool, slots: readonly Slot[]): string | undefined {
   const isComing = ({ served, wish }: Slot) => wish.kind === "ready" && served.state !== "ready";
   if (slots.some(isComing)) return undefined;
   return `${pool}: the only servers that are ready must change their addresses`;
 }
 
-/** Slots that the process does not have. */
+/** Returns a reload reason if the file has slots that the running process lacks. */
 function lackOf({ pool, lines }: PlannedPool, missing: readonly ServerLine[]): string | undefined {
   const homeless = missing.filter((line) => line.node !== undefined && !line.disabled).length;
   if (homeless > 0) {
@@ -146,7 +152,7 @@ function lackOf({ pool, lines }: PlannedPool, missing: readonly ServerLine[]): s
   return `${pool}: ${missing.length} of ${lines.length} slots of the file are not in the running process`;
 }
 
-/** Servers that cannot be added with the options that they should have. */
+/** Returns a reload reason if a server has an option that `add server` does not support. */
 function whyNotAdded(pool: PlannedPool, missing: readonly ServerLine[]): string | undefined {
   const defaults = pool.dynamic?.defaults ?? "";
   const [option] = missing.flatMap((line) => refusedOption(line, defaults) ?? []);
@@ -162,7 +168,7 @@ function isRemoval({ kind }: SlotAction): boolean {
   return kind === "stop" || kind === "cut";
 }
 
-/** Whether a server that gets requests is left. */
+/** Returns true if a server still receives traffic after `removals`. */
 function servesAfter(removals: readonly SlotAction[], slots: readonly Slot[]): boolean {
   const gone = new Set(removals.map(({ slot }) => slot));
   return slots.some((slot) => givesService(slot.served) && !gone.has(slot));
@@ -172,7 +178,10 @@ function givesService(server: ServedServer): boolean {
   return server.state === "ready" && server.weight > 0;
 }
 
-/** Often at first, when most drains end, and less often later; and at the limit. */
+/**
+ * Returns the polling delay for a drain. It starts short, when most drains finish, grows with
+ * `age`, and never overshoots `limit`.
+ */
 function pollAfter(age: Millis, limit: Millis): Millis {
   const pause = Math.min(Math.max(age / 20, 20), 250);
   return age < limit ? Math.max(1, Math.min(pause, limit - age)) : pause;

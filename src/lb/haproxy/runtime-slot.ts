@@ -7,42 +7,48 @@ import { addressCommand } from "./runtime-perform.js";
 import { namePattern, placeholder, type ServerLine } from "./server-lines.js";
 import { slotNumber } from "./slots.js";
 
-/** A pool with what should become of it; `lines` are those of the text that the file should hold. */
+/** A pool and its desired state. `lines` come from the desired file contents. */
 export interface PlannedPool extends RuntimePool {
   readonly desired: Pool;
-  /** At most one server may be ready at any moment. */
+  /** Whether at most one server may be ready at a time. */
   readonly exclusive: boolean;
-  /** Requests under way on a draining server are ended then. */
+  /** Time after which the in-flight requests of a draining server are terminated. */
   readonly drainLimit: Millis;
-  /** Given if servers come by `add server` and go by `del server`; undefined: they come and go in slots. */
+  /** Set if servers are managed with `add server` and `del server`. Undefined in slot mode. */
   readonly dynamic?: {
-    /** The words of the `default-server` lines that servers of the file have. */
+    /** The `default-server` options that apply to the servers in the file. */
     readonly defaults: string;
   };
 }
 
-/** What should become of a slot. All but `ready` end in maintenance, at the address of the line. */
+/**
+ * The target state of a slot. Every kind except `ready` ends in maintenance, at the address given
+ * in the file.
+ */
 type SlotWish =
   | { readonly kind: "ready"; readonly server: Server }
   | { readonly kind: "drain" | "out"; readonly why: string; readonly urgent: boolean };
 
-/** A server of the running process, or one that is to be added, and what the text says about it. */
+/** A live server, or a server that is about to be added, together with its target state. */
 export interface Slot {
   readonly served: ServedServer;
-  /** Given if the process does not have it yet: `served` is what it will be then. */
+  /**
+   * The commands that add the server, if the process does not have it yet. `live` then describes it
+   * as it will be once added.
+   */
   readonly addition: readonly string[] | undefined;
-  /** To be deleted when it has been emptied. */
+  /** Whether the server is deleted after draining. */
   readonly passing: boolean;
   readonly wish: SlotWish;
   readonly ip: string;
   readonly port: number;
-  /** The member or address that it concerns, for messages. */
+  /** The member name or address to use in messages. */
   readonly who: string;
 }
 
 /**
- * The servers of the running process that are ours: those in the text, and those called as only we
- * call servers.
+ * Returns the managed slots of a pool: live servers that are in the file or follow gossipd's naming
+ * scheme, plus dynamic servers that must be added.
  */
 export function slotsOf(pool: PlannedPool, served: readonly ServedServer[]): readonly Slot[] {
   const lines = new Map(pool.lines.map((line) => [line.name, line]));
@@ -61,7 +67,8 @@ export function slotsOf(pool: PlannedPool, served: readonly ServedServer[]): rea
     const member = line === undefined ? undefined : members.get(serverKey(line));
     const wish = wishFor(line, member);
     const ends = pool.exclusive && wish.kind === "drain";
-    // In an exclusive pool only the primary may have sessions: writes to a former one are lost.
+    // In an exclusive pool only the primary may have sessions, because writes to a former primary
+    // are lost.
     const hard = ends && (successor !== undefined || member === undefined);
     const { ip, port } = line ?? (server.state === "maint" ? server : placeholder);
     const who = line?.node ?? server.node ?? `${server.ip}:${server.port}`;
@@ -99,8 +106,8 @@ function wishFor(line: ServerLine | undefined, member: Server | undefined): Slot
 }
 
 /**
- * What `add server` refuses, in HAProxy 2.6 (measured); later versions take some of it. A server with
- * one of these can only come by the file.
+ * Options that `add server` rejects in HAProxy 2.6 (measured); later versions accept some of them.
+ * A server with any of these options needs a reload.
  */
 const refusedKeywords: ReadonlySet<string> = new Set([
   ...["cookie", "init-addr", "init-state", "log-proto", "max-reuse", "namespace", "no-check"],
@@ -108,29 +115,29 @@ const refusedKeywords: ReadonlySet<string> = new Set([
 ]);
 
 /**
- * Without these a server that was added gets a new connection for every request: 0 of its connections
- * are used again in 2.6.
+ * Connection pool defaults for dynamic servers. Without them, HAProxy 2.6 opens a new connection
+ * for every request.
  */
 const pooling = [
   ["pool-purge-delay", "5s"],
   ["pool-max-conn", "-1"],
 ] as const;
 
-/** What can stand in a file, in quotes, and not in a command. */
+/** Matches text that is valid in a config file, when quoted, but not in a runtime API command. */
 const unfit = /[^\x21-\x7e]|[;\\#"']|<</;
 
-/** The option of a line that `add server` refuses; undefined if there is none. */
+/** Returns the first option of a line that `add server` does not support, or undefined. */
 export function refusedOption(line: ServerLine, defaults: string): string | undefined {
   return optionWords(line, defaults).find((word) => refusedKeywords.has(word) || unfit.test(word));
 }
 
 /**
- * The commands that add a server, in maintenance and with its checks at work. `defaults` are the words
- * of the `default-server` lines that it would have in the file: `add server` ignores those.
+ * Returns the commands that add a server in maintenance with its checks enabled. `defaults` are the
+ * `default-server` options, which `add server` does not inherit.
  *
- * Its id is given: HAProxy up to 2.8 places a server on the ring of a consistent hash before it has one
- * of its own. Its checks begin before it is made ready: the other way round its health begins
- * at -1 of 3 (measured).
+ * The ID is set explicitly, because HAProxy up to 2.8 places a server on the consistent hash ring
+ * before assigning an ID. Checks are enabled before the server becomes ready, because its health
+ * counter otherwise starts at -1 of 3 (measured).
  */
 function additionOf(backend: string, line: ServerLine, defaults: string): readonly string[] {
   const name = `${backend}/${line.name}`;
@@ -145,14 +152,18 @@ function additionOf(backend: string, line: ServerLine, defaults: string): readon
   return commands;
 }
 
-/** A weight in the defaults does not count: the line's own comes after it. */
+/**
+ * Returns the default options followed by the line's own. A default weight has no effect, because
+ * the line's weight comes after it.
+ */
 function optionWords({ options }: ServerLine, defaults: string): readonly string[] {
   return `${defaults} ${options}`.split(/\s+/).filter((word) => word !== "");
 }
 
 /**
- * `admit`: begins to give it requests. `stop`: gives it no new ones. `cut`: ends those under way as
- * well. `end` and `tidy` concern one that gets no new ones: what is under way ends; there is nothing.
+ * The next action for a slot. `admit` starts sending it traffic, `stop` stops new requests, and
+ * `cut` also closes its sessions. `end` and `tidy` apply to a server that already gets no new
+ * requests: `end` closes its remaining sessions, and `tidy` updates an idle server.
  */
 export interface SlotAction {
   readonly kind: "admit" | "weight" | "stop" | "cut" | "end" | "tidy" | "delete";
@@ -164,18 +175,21 @@ export interface SlotAction {
 
 type SlotVerdict = SlotAction | { kind: "done" } | { kind: "wait"; why: string };
 
-/** A server that could not be deleted yet is tried again. */
+/** Delay before retrying a `del server` that failed. */
 const deleteAgainAfter: Millis = 20;
 
-/** Sessions are told to end again if they did not. */
+/** Delay before repeating `shutdown sessions` if sessions remain. */
 export const endAgainAfter: Millis = 1_000;
 
-/** How long what is under way on a server that gets no requests any more may go on. */
+/** Returns how long in-flight requests may continue on a server that is out of rotation. */
 export function patienceWith(pool: PlannedPool, { wish }: Slot): Millis {
   return wish.kind === "out" ? endAgainAfter : pool.drainLimit;
 }
 
-/** What comes next for a slot that has been emptying for `age`; `known`: that began in an earlier round. */
+/**
+ * Returns the next action for a slot that has been draining for `age`. `wasDraining` is true if the
+ * drain started in an earlier plan.
+ */
 export function nextFor(pool: PlannedPool, slot: Slot, age: Millis, known: boolean): SlotVerdict {
   const { served, wish } = slot;
   const name = `${pool.backend}/${served.name}`;
@@ -186,13 +200,13 @@ export function nextFor(pool: PlannedPool, slot: Slot, age: Millis, known: boole
     urgent = false,
   ): SlotAction => ({ kind, slot, what, commands, urgent });
   const stays = served.ip === slot.ip && served.port === slot.port;
-  // In maintenance this also closes the connections that requests left behind (measured): without any
-  // under way none is left that leads to the former address.
+  // Changing the address in maintenance also closes idle connections (measured), so an idle slot
+  // keeps no connection to its old address.
   const address = addressCommand(name, slot.ip, slot.port);
   const isFree = served.state === "maint" && served.inUse === 0 && !slot.passing;
   if (wish.kind === "ready" && (stays || isFree)) {
     const { weight, cause } = wish.server;
-    // Never in percent: of a slot that began with weight 0 that is 0 for ever.
+    // Always set an absolute weight. A percentage of a slot's initial weight of 0 stays 0.
     const weigh = served.weight === weight ? [] : [`set server ${name} weight ${weight}`];
     const who = `${slot.who}, ${cause}`;
     if (served.state !== "ready") {
@@ -201,7 +215,7 @@ export function nextFor(pool: PlannedPool, slot: Slot, age: Millis, known: boole
       return act("admit", `ready (${who})`, [...arrive, ...weigh, ready]);
     }
     if (weigh.length === 0) return { kind: "done" };
-    // One with weight 0 gets nothing, but for what is bound to it.
+    // A server with weight 0 receives only persistent (sticky) traffic.
     const kind = weight === 0 ? "stop" : served.weight === 0 ? "admit" : "weight";
     return act(kind, `weight ${weight} (${who})`, weigh, cause === "suspected");
   }
@@ -233,8 +247,9 @@ export function nextFor(pool: PlannedPool, slot: Slot, age: Millis, known: boole
 }
 
 /**
- * HAProxy deletes a server only without a connection, and connections that requests left behind after
- * the maintenance began are closed only on the way into it, a moment later.
+ * Plans the deletion of a dynamic server. HAProxy deletes only servers without connections, and it
+ * closes idle connections only shortly after a transition into maintenance. Any that remain are
+ * purged by repeating that transition.
  */
 function removal(name: string, slot: Slot, age: Millis, known: boolean): SlotVerdict {
   if (known && age < deleteAgainAfter) return { kind: "wait", why: "to be deleted" };
@@ -245,7 +260,7 @@ function removal(name: string, slot: Slot, age: Millis, known: boolean): SlotVer
   return { kind: "delete", slot, what: `${what} (${slot.who})`, commands, urgent: false };
 }
 
-/** Whether it gets no new requests, and the time runs that those under way may take. */
+/** Returns true if the slot gets no new requests and its drain timer is running. */
 export function isEmptying({ served, wish, ip, port, passing }: Slot): boolean {
   if (served.state === "ready") return false;
   if (served.state === "maint" && served.inUse === 0) return passing;

@@ -6,36 +6,39 @@ import { type Server, serverKey } from "../model.js";
 import { shortHash } from "../text-hash.js";
 import { readNodeName, readPort, readWeight } from "../values.js";
 
-/** A `server` line that gossipd wrote, or may have written. */
+/** A parsed `server` line in the format that gossipd writes. */
 export interface ServerLine {
   readonly name: string;
-  /** In its canonical form, without brackets. */
+  /** Canonical IP address, without brackets. */
   readonly ip: string;
   readonly port: number;
-  /** For consistent hashing; undefined: by its place in the file. */
+  /** Server ID for consistent hashing. If undefined, HAProxy numbers the server by its position. */
   readonly id: number | undefined;
-  /** undefined: none on the line. */
+  /** The weight, or undefined if the line has none. */
   readonly weight: number | undefined;
-  /** As the pool's configuration has them. */
+  /** The remaining server options, as configured for the pool. */
   readonly options: string;
-  /** A cold start gives it no request. */
+  /** Whether the server starts in maintenance. */
   readonly disabled: boolean;
-  /** Whose it is, from the comment at the end; undefined for a free slot. */
+  /** The owning member, taken from the trailing comment. Undefined for a free slot. */
   readonly node: string | undefined;
-  /** Whose a free slot was last, if that matters. */
+  /** The previous owner of a free slot. Tracked only for sticky backends. */
   readonly former?: string | undefined;
 }
 
 /**
- * Where a free slot points: nothing listens there without the right to low ports. It is in maintenance
- * anyway.
+ * Address of a free slot. Only a privileged process could listen there, and the slot is in
+ * maintenance anyway.
  */
 export const placeholder = { ip: "127.0.0.1", port: 1 } as const;
 
-/** Longer lines are none of ours; bounds what a file can make us look at. */
+/** Longer lines are treated as unmanaged, which bounds the parsing cost. */
 const longestLine = 4_096;
 
-/** All before a line's comment. A `#` begins that unless it is escaped or quoted, even in the middle of a word. */
+/**
+ * Matches a line up to its comment. Any unescaped, unquoted `#` starts a comment, even inside a
+ * token.
+ */
 const beforeComment = /^(?:\\.|'[^']*'?|"(?:\\.|[^"])*"?|[^#])*/s;
 
 export function renderServerLine(line: ServerLine): string {
@@ -52,8 +55,8 @@ export function renderServerLine(line: ServerLine): string {
 }
 
 /**
- * Reads a `server` line, or undefined if it is none, or has no address that members can have. Whatever
- * people did to the line is read as HAProxy would, as far as it concerns us.
+ * Parses a `server` line, interpreting manual edits as HAProxy would. Returns undefined for other
+ * lines and for servers without a literal IP address and port.
  */
 export function parseServerLine(text: string): ServerLine | undefined {
   if (text.length > longestLine) return undefined;
@@ -90,23 +93,26 @@ export function parseServerLine(text: string): ServerLine | undefined {
   };
 }
 
-/** All of the lines that are `server` lines; of several with one name the first. */
+/** Parses all `server` lines. If a name occurs more than once, the first line wins. */
 export function parseServerLines(lines: readonly string[]): readonly ServerLine[] {
   const servers = lines.flatMap((line) => parseServerLine(line) ?? []);
   return [...groupBy(servers, ({ name }) => name).values()].map(([first]) => first);
 }
 
-/** A line without all that the runtime socket changes as well: lines of one shape need no reload. */
+/**
+ * Returns a line without the values that the runtime API can change. Lines with the same shape need
+ * no reload.
+ */
 export function shapeOfSlot(line: ServerLine): string {
   return `server ${line.name} ${line.options}`.trimEnd();
 }
 
-/** By `value` clients are bound to the server. */
+/** Appends a persistence cookie with `value` to server options. */
 export function withCookie(options: string, value: string): string {
   return `${options} cookie ${value}`.trimStart();
 }
 
-/** The line that a member has in a slot, or under a name of its own. */
+/** Builds the server line for a member in the given slot or under the given name. */
 export function lineOfServer(
   server: Server,
   place: Pick<ServerLine, "name" | "id" | "options">,
@@ -116,12 +122,13 @@ export function lineOfServer(
 }
 
 /**
- * Lines with names that say whose they are, for pools without slots: the node's name and a few hex
- * digits that stand for all that makes the server, so that another address is another server. With
- * ids if they are asked for: from a hash of the node's name, so that every balancer builds the same
- * ring. `taken` are names and ids that servers in service have, by identity.
- * Another `salt` gives all servers other names, so that HAProxy replaces them. If the backend is
- * `sticky`, each line has a cookie that is its member's for ever.
+ * Builds one line per server, for pools without slots. Each name is the node name plus a hash of
+ * the server's identity, so a new address yields a new server. Changing `salt` renames all servers,
+ * which makes HAProxy replace them.
+ *
+ * With `withIds`, IDs are derived from the node name so that every balancer builds the same hash
+ * ring, and servers in `existing` keep theirs. With `sticky`, each line gets a cookie that is
+ * stable for its member.
  */
 export function namedLines(
   servers: readonly Server[],
@@ -145,13 +152,13 @@ export function namedLines(
       ids.add(id);
       given.add(id);
     }
-    // The cookie is the same on every balancer, and nothing that clients could read.
+    // The hash is the same on every balancer and hides the node name from clients.
     const own = sticky ? withCookie(options, shortHash(server.node)) : options;
     return lineOfServer(server, { name, id, options: own });
   });
 }
 
-/** What `namedLines` makes of a server: `web1-3fa2`. */
+/** Matches the names that `buildNamedLines` generates, such as `web1-3fa2`. */
 export const namePattern = /^[A-Za-z0-9._:-]+-[0-9a-f]{4,}$/;
 
 function freeName(server: Server, salt: string, names: ReadonlySet<string>): string {
@@ -163,7 +170,7 @@ function freeName(server: Server, salt: string, names: ReadonlySet<string>): str
   }
 }
 
-/** Positive and within 31 bits, as HAProxy wants it. */
+/** Returns an unused ID. HAProxy requires a positive 31-bit integer. */
 function freeId(node: string, ids: ReadonlySet<number>): number {
   let id = Math.max(1, hash("sha256", node, "buffer").readUInt32BE(0) & 0x7fff_ffff);
   while (ids.has(id)) id = id >= 0x7fff_ffff ? 1 : id + 1;

@@ -2,42 +2,43 @@ import type { Millis } from "../../base/units.js";
 import { type Pool, type ServedServer, type Server, serverKey } from "../model.js";
 import { lineOfServer, placeholder, type ServerLine, withCookie } from "./server-lines.js";
 
-/** More in one pool than this cost more than they help: 5,000 free ones take 37 MB. */
+/** Maximum number of slots per pool. Slots cost memory: 5,000 free ones take 37 MB. */
 const mostSlots = 5_000;
 
 export interface SlotQuestion {
   readonly pool: Pool;
-  /** What is between the pool's markers now, also what its owner wrote; see parseServerLines. */
+  /**
+   * The current lines of the pool's managed block, including manual edits; see parseServerLines.
+   */
   readonly lines: readonly ServerLine[];
-  /** The pool's servers in the running process; undefined if it cannot be asked, or does not run. */
+  /** The pool's live servers, or undefined if HAProxy is unreachable or not running. */
   readonly served: readonly ServedServer[] | undefined;
-  /** Free slots at first. */
+  /** Initial number of slots. */
   readonly slots: number;
-  /** What follows address and weight on each line. */
+  /** Options that follow the address and weight on each line. */
   readonly options: string;
-  /** True if the file is going to be loaded anew anyway: only then slots may become fewer. */
+  /** Whether a reload is pending anyway. Slots are removed only in that case. */
   readonly mayShrink: boolean;
   /**
-   * A slot that ceased to serve more recently is not given to another server. Needed where the sessions
-   * of clients keep connections of their own to servers (`http-reuse never`): those lead to the former
-   * address, and no counter shows them (measured). 0 if not: even so the one longest unused is taken.
+   * Minimum time that a slot must be unused before it is reassigned. This is needed with
+   * `http-reuse never`, where client sessions keep private connections to the old address that no
+   * counter shows (measured). Otherwise it is 0, and the longest unused slot is still preferred.
    */
   readonly rest: Millis;
   /**
-   * Clients are bound to servers by cookies: each slot has one of its own, and a member that comes back gets its
-   * former slot if that is free.
+   * Whether the backend uses cookie persistence. Each slot then has its own cookie, and a returning
+   * member gets its previous slot if that is free.
    */
   readonly sticky?: boolean;
 }
 
 /**
- * Gives every server of the pool a slot, and every slot a line: the new text between the markers.
+ * Assigns a slot to every server in the pool and returns one line per slot.
  *
- * A server keeps its slot for as long as it is in the pool: the file is the memory, and where it
- * is lost, the running process is. A slot whose server is gone keeps its address, disabled, until
- * nothing is under way on it any more: only then another may have it, so that no request ever goes to
- * the former address. There are more slots when they run out, and fewer only when
- * the file is loaded anew in any case.
+ * A server keeps its slot while it is in the pool. Assignments are read from the file, or from the
+ * running process if the file has lost them. The slot of a removed server stays disabled at its
+ * address until it is idle, so that no request reaches the old address after reassignment. Slots
+ * are added when they run out, and removed only when a reload is pending anyway.
  */
 export function assignSlots(question: SlotQuestion): readonly ServerLine[] {
   const { pool, options, sticky = false } = question;
@@ -52,14 +53,15 @@ export function assignSlots(question: SlotQuestion): readonly ServerLine[] {
   const unused = slots.filter((slot) => !kept.has(slot.number));
   const free = unused.filter((slot) => slot.free).sort(bestFirst);
   if (sticky) free.sort((one, other) => Number(isAwaited(one)) - Number(isAwaited(other)));
-  // If the process does not answer, the slots of gone servers count as free, or there would be ever more.
-  // That is safe: the plan empties a slot before it gives it another address.
+  // If HAProxy is unreachable, treat the slots of removed servers as free, or the slot count would
+  // grow without bound. This is safe, because the runtime plan drains a slot before changing its
+  // address.
   if (question.served === undefined) free.push(...unused.filter((slot) => !slot.free));
   const homeless = pool.servers.filter((server) => !homes.has(serverKey(server)));
   const numbers = new Set(slots.map((slot) => slot.number));
   const busy = unused.filter((slot) => !slot.free).map((slot) => slot.number);
   const count = pool.servers.length;
-  // Slots for all servers, with some to spare.
+  // Enough slots for all servers, plus spares.
   const enough = Math.max(question.slots, withSpares(count));
   if (slots.length === 0) grow(numbers, enough);
   else if (homeless.length > free.length) {
@@ -96,7 +98,7 @@ export function assignSlots(question: SlotQuestion): readonly ServerLine[] {
   });
 }
 
-/** Servers of the pool that have no slot: those beyond the greatest number of slots. */
+/** Returns the members that got no slot because the pool exceeds the slot limit. */
 export function withoutSlot(pool: Pool, lines: readonly ServerLine[]): readonly string[] {
   const homes = new Set(lines.map(serverKey));
   return pool.servers.filter((server) => !homes.has(serverKey(server))).map(({ node }) => node);
@@ -106,7 +108,7 @@ function slotName(number: number): string {
   return `s${String(number).padStart(2, "0")}`;
 }
 
-/** The number of a slot by its name; undefined if no slot is called so. */
+/** Parses a slot name such as `s01`. Returns undefined for any other name. */
 export function slotNumber(name: string): number | undefined {
   const number = Number(/^s(\d{2,4})$/.exec(name)?.[1]);
   return number >= 1 && number <= mostSlots && slotName(number) === name ? number : undefined;
@@ -114,14 +116,14 @@ export function slotNumber(name: string): number | undefined {
 
 interface KnownSlot extends Pick<ServerLine, "ip" | "port" | "weight" | "node"> {
   readonly number: number;
-  /** The member that has it, or had it last. */
+  /** The member that owns the slot or owned it last. */
   readonly former: string | undefined;
-  /** Another server may have it. */
+  /** Whether the slot can be assigned to another server. */
   readonly free: boolean;
   readonly unchangedFor: Millis;
 }
 
-/** The slots of the text, and those that only the process has. */
+/** Returns the slots in the file, plus those that exist only in the running process. */
 function knownSlots({ pool, lines, served, rest }: SlotQuestion): readonly KnownSlot[] {
   const running = new Map(served?.map((server) => [server.name, server]));
   const slots = new Map<number, KnownSlot>();
@@ -141,7 +143,7 @@ function knownSlots({ pool, lines, served, rest }: SlotQuestion): readonly Known
     if (number === undefined || slots.has(number)) continue;
     const { ip, port, weight, unchangedFor = Number.POSITIVE_INFINITY } = server;
     const node = pool.servers.find((one) => one.ip === ip && one.port === port)?.node;
-    // One that no member needs may have been left out on purpose.
+    // Skip idle slots without an owner, which may have been removed from the file on purpose.
     if (node === undefined && isUnused(server, 0)) continue;
     slots.set(number, { number, ip, port, weight, node, former: node, free: false, unchangedFor });
   }
@@ -153,19 +155,19 @@ function isUnused(server: ServedServer, rest: Millis): boolean {
   return state === "maint" && inUse === 0 && unchangedFor >= rest;
 }
 
-/** The longest unused, and of those equally long unused the first. */
+/** Sorts the longest unused slot first, then by slot number. */
 function bestFirst(one: KnownSlot, other: KnownSlot): number {
   if (one.unchangedFor !== other.unchangedFor)
     return one.unchangedFor > other.unchangedFor ? -1 : 1;
   return ascending(one.number, other.number);
 }
 
-/** Its last member may come back. */
+/** Returns true if the slot had an owner, which may return. */
 function isAwaited({ former }: KnownSlot): boolean {
   return former !== undefined;
 }
 
-/** Adds numbers that are not used yet, the lowest first. */
+/** Adds the lowest unused slot numbers until there are `size`. */
 function grow(numbers: Set<number>, wanted: number): void {
   for (let number = 1; numbers.size < Math.min(wanted, mostSlots); number += 1) numbers.add(number);
 }
@@ -174,7 +176,7 @@ function withSpares(count: number): number {
   return Math.max(count + 4, Math.ceil(count * 1.5));
 }
 
-/** Takes the last ones away that are not in use, if there are twice as many as needed. */
+/** Removes trailing unused slots if there are more than twice as many as needed. */
 function shrink(numbers: Set<number>, enough: number, inUse: ReadonlySet<number>): void {
   if (numbers.size <= 2 * enough) return;
   for (const number of [...numbers].sort(ascending).reverse()) {

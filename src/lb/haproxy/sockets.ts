@@ -5,7 +5,7 @@ import { systemCode } from "../../base/system-texts.js";
 import type { Millis } from "../../base/units.js";
 import { schedule } from "../../system/timers.js";
 
-/** What to do about a socket that is not there, and about one that may not be used. */
+/** Hints for the errors caused by a missing socket or by insufficient permissions. */
 const hints = {
   runtime: {
     missing: 'start HAProxy, or give the path of its "stats socket" line',
@@ -30,7 +30,10 @@ function troubleOf({ code, message }: NodeJS.ErrnoException, kind: SocketKind): 
   return code === "ECONNREFUSED" ? "nobody listens there: has HAProxy stopped?" : message;
 }
 
-/** A connection that ends with its `outcome`. `lack` says what has not come, if the time runs out. */
+/**
+ * Opens a connection that is destroyed once `outcome` settles. `describeMissing` supplies the
+ * timeout message.
+ */
 function connect(kind: SocketKind, path: string, timeout: Millis, lack: () => string) {
   const socket = createConnection({ path }).setEncoding("utf8");
   const { promise, resolve, reject } = deferred();
@@ -47,37 +50,39 @@ function connect(kind: SocketKind, path: string, timeout: Millis, lack: () => st
   return { socket, outcome, succeed: resolve, fail };
 }
 
-/** What follows every answer once `prompt` was said; no line of an answer begins so. */
+/**
+ * The delimiter that follows every response in interactive mode. No response line starts with it.
+ */
 const prompt = "\n> ";
 
-/** Ends a batch whose answers are longer: 5,000 servers take about 3 MB. */
+/** Maximum total size of the responses to one batch. 5,000 servers take about 3 MB. */
 const longestAnswers = 64 * 1024 * 1024;
 
 /**
- * HAProxy's runtime API on its `stats socket`.
+ * Client for HAProxy's runtime API on the `stats socket`.
  *
- * Every batch has a connection of its own: one that is held over a reload keeps talking to the old
- * worker, and its commands are lost without a word.
+ * Each batch uses a new connection. A connection that is kept across a reload stays with the old
+ * worker, where its commands are silently lost.
  *
- * Without a prompt answers cannot be told apart for certain: each is followed by one newline, most
- * end with one of their own as well, but not all do (`Server deleted.`), and success is often empty.
- * After the command `prompt` each answer, empty or not, is followed by `\n> `, so that they can be
- * counted. It also keeps the connection open, so that commands may come one per line: in HAProxy
- * they run in one go exactly like those joined by `;`, yet no line ever gets too long.
+ * Batches run in interactive mode (`prompt`), because responses cannot otherwise be delimited
+ * reliably: success is often empty, and some responses (`Server deleted.`) lack a trailing newline.
+ * In that mode every response ends with a prompt. The connection also stays open, so commands can
+ * be sent one per line. HAProxy runs them just like commands joined by `;`, and no line gets too
+ * long.
  */
 export class RuntimeSocket {
   readonly path: string;
   readonly #timeout: Millis;
 
-  /** `timeout` is the limit of a whole batch. */
+  /** `timeout` applies to a whole batch. */
   constructor(path: string, timeout: Millis) {
     this.path = path;
     this.#timeout = timeout;
   }
 
   /**
-   * Runs the commands one after the other and gives an answer for each, without the white space
-   * around it. Throws OperatorError if there is no answer to every one of them.
+   * Runs `commands` in order and returns one trimmed response for each. Throws OperatorError if any
+   * response is missing.
    */
   async ask(commands: readonly string[]): Promise<readonly string[]> {
     if (commands.length === 0) return [];
@@ -107,7 +112,9 @@ export class RuntimeSocket {
   }
 }
 
-/** Values are checked where they come in; this is the last guard before HAProxy runs them. */
+/**
+ * Last line of defence against command injection. Values are already validated where they enter.
+ */
 function checkCommand(command: string): void {
   assert(
     /^[\x20-\x7e]+$/.test(command) && !/[;\\#]|<</.test(command),
@@ -115,25 +122,27 @@ function checkCommand(command: string): void {
   );
 }
 
-/** What HAProxy's master says of its processes. */
+/** The process state that HAProxy's master reports. */
 export interface MasterState {
   readonly master: number;
-  /** How often it was reloaded, whether that went well or not. */
+  /** Total number of reloads, successful or not. */
   readonly reloads: number;
-  /** How many reloads have failed since the last one that went well. Above 0 it is in wait mode. */
+  /**
+   * Number of failed reloads since the last successful one. Above 0, the master is in wait mode.
+   */
   readonly failed: number;
-  /** The process that serves; undefined for the moment in which there is none. */
+  /** PID of the current worker, or undefined in the brief moment when there is none. */
   readonly worker: number | undefined;
-  /** Those of earlier configurations, with their last connections. */
+  /** PIDs of the old workers that are still finishing their connections. */
   readonly lingering: readonly number[];
 }
 
-/** Ends an answer that is longer. */
+/** Maximum size of one response from the master. */
 const longestAnswer = 4 * 1024 * 1024;
 
 /**
- * The socket of HAProxy's master process (`-S`). Every question has a connection of its own: a reload
- * closes them all.
+ * Client for HAProxy's master socket (`-S`). Each request uses a new connection, because a reload
+ * closes all of them.
  */
 export class MasterSocket {
   readonly path: string;
@@ -144,7 +153,7 @@ export class MasterSocket {
     this.#timeout = timeout;
   }
 
-  /** Throws OperatorError if there is no answer, or none that we understand. */
+  /** Runs `show proc`. Throws OperatorError if the response is missing or malformed. */
   async state(timeout = this.#timeout): Promise<MasterState> {
     const answer = await this.ask("show proc", timeout);
     const state = parseProcesses(answer);
@@ -156,13 +165,16 @@ export class MasterSocket {
     return state;
   }
 
-  /** What it answers to one command until it closes the connection. Throws OperatorError. */
+  /**
+   * Sends one command and returns everything received until the master closes the connection.
+   * Throws OperatorError.
+   */
   async ask(command: string, timeout = this.#timeout): Promise<string> {
     assert(/^[\x20-\x7e]+$/.test(command), `not one plain command: ${JSON.stringify(command)}`);
     let answer = "";
     const lack = (): string => "no answer";
     const { socket, outcome, succeed, fail } = connect("master", this.path, timeout, lack);
-    // The master keeps a connection open until our side of it is closed (measured, 2.6).
+    // The master keeps the connection open until we half-close it (measured on 2.6).
     socket.once("connect", () => socket.end(`${command}\n`));
     socket.once("end", succeed);
     socket.on("data", (part: string) => {
@@ -175,8 +187,8 @@ export class MasterSocket {
 }
 
 /**
- * Reads `show proc`. The columns before 2.5 are others (a relative number more, no failures); then the
- * number of failures is not known and taken for 0.
+ * Parses the output of `show proc`. Versions before 2.5 have an extra relative PID column and no
+ * failure count, which is then taken as 0.
  */
 export function parseProcesses(answer: string): MasterState | undefined {
   let section = "";

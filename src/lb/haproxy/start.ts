@@ -17,28 +17,38 @@ import { type ConfigSurroundings, unixPath } from "./config-text.js";
 import { isHaproxy } from "./process-table.js";
 
 /**
- * How HAProxy was started: what its file means, and what it can be told, depends on that.
+ * How HAProxy was launched, which determines how its config is interpreted and how it can be
+ * controlled.
  *
- * Paths are as this process sees them, also those of an HAProxy in another container.
+ * Paths are as seen from this process, even if HAProxy runs in another container.
  */
 export interface HaproxyStart {
-  /** The process that loads files: the master, if there is one. undefined: none runs that can be seen. */
+  /**
+   * The process that loads the config (the master, if there is one), or undefined if none is
+   * visible.
+   */
   readonly process: ProcessEntry | undefined;
-  /** Its program; undefined if that is unknown, or runs only where it is. */
+  /** Path of the executable, or undefined if it is unknown or in another container. */
   readonly program?: string | undefined;
-  /** What relative paths are relative to. */
+  /** Working directory, against which relative paths are resolved. */
   readonly folder: string;
-  /** The files and folders that it loads, in their order. */
+  /** The config files and directories, in load order. */
   readonly configurations: readonly string[];
   readonly masterSocket?: string | undefined;
   readonly pidFile?: string | undefined;
   readonly variables: Environment;
 }
 
-/** By these variables a master hands over to its successor. A checker that had them would take itself for one. */
+/**
+ * Environment variables that a master passes to itself on re-exec. They would make `haproxy -c`
+ * behave like a master.
+ */
 const handedOver = /^HAPROXY_(MWORKER|PROCESSES$|LOAD_SUCCESS$)/;
 
-/** How the HAProxy that loads `file` was started; if none does, how Debian's package would start it. */
+/**
+ * Finds how the HAProxy that loads `file` was launched. If none is running, assumes the defaults of
+ * the Debian package.
+ */
 export async function findStart(file: string): Promise<HaproxyStart> {
   const loads = async (start: HaproxyStart) => (await filesOf(start, file)).own >= 0;
   const all = (await allProcesses()).filter(isHaproxy);
@@ -51,20 +61,22 @@ export async function findStart(file: string): Promise<HaproxyStart> {
   return (await loads(debian)) ? debian : unknownStart(file);
 }
 
-/** What the driver assumes if it finds nothing: HAProxy loads this file alone. */
+/** Returns the fallback assumption that HAProxy loads only `file`. */
 function unknownStart(file: string): HaproxyStart {
   const folder = process.cwd();
   return { process: undefined, folder, configurations: [file], variables: process.env };
 }
 
-/** All files that it loads, in their order, and which of them is `file`: -1 if none is. */
+/** Returns all config files in load order. `own` is the index of `file` among them, or -1. */
 async function filesOf({ configurations }: HaproxyStart, file: string) {
   const files = (await Promise.all(configurations.map(filesAt))).flat();
   const sames = await Promise.all(files.map((path) => isSameFile(path, file)));
   return { files, own: sames.indexOf(true) };
 }
 
-/** undefined if it has ended, or has no command line. */
+/**
+ * Reads the launch details of a process. Returns undefined if it has exited or has no command line.
+ */
 async function startOfHaproxy(entry: ProcessEntry): Promise<HaproxyStart | undefined> {
   const { pid } = entry;
   const [words, cwd = "/", program, isHere = true, variables = process.env] = await Promise.all([
@@ -74,9 +86,9 @@ async function startOfHaproxy(entry: ProcessEntry): Promise<HaproxyStart | undef
     sharesPaths(pid),
     variablesOf(pid),
   ]);
-  // A checker of the same file comes and goes.
+  // Ignore short-lived `haproxy -c` processes.
   if (words === undefined || words.includes("-c")) return undefined;
-  // Files of another container are seen by way of the process.
+  // Files in another container are reached through /proc/PID.
   const places = isHere
     ? { root: "", folder: cwd }
     : { root: `/proc/${pid}/root`, folder: `/proc/${pid}/cwd` };
@@ -97,7 +109,10 @@ async function debianStart(): Promise<HaproxyStart> {
   return { ...start, masterSocket, process: undefined, variables: { ...process.env, ...settings } };
 }
 
-/** `places`: where its root and its working folder are seen from here. */
+/**
+ * Resolves the paths in a command line. `mounts` gives the process's root and working directory as
+ * seen from this process.
+ */
 function readStart(words: readonly string[], places: { root: string; folder: string }) {
   const line = readCommandLine(words);
   const placeIn = (folder: string, path: string): string =>
@@ -112,7 +127,7 @@ function readStart(words: readonly string[], places: { root: string; folder: str
   };
 }
 
-/** Of a folder HAProxy loads what ends with `.cfg`, sorted, and nothing that begins with a dot. */
+/** Expands a config directory as HAProxy does: its `*.cfg` files, sorted and without dotfiles. */
 async function filesAt(path: string): Promise<readonly string[]> {
   const names = await readdir(path).catch(() => undefined);
   if (names === undefined) return [path];
@@ -126,17 +141,17 @@ async function isSameFile(one: string, other: string): Promise<boolean> {
   return first !== undefined && first.dev === second?.dev && first.ino === second.ino;
 }
 
-/** Options that take the next word. */
+/** Command-line options that take an argument. */
 const withValue = new Set(["-C", "-L", "-N", "-S", "-cc", "-f", "-m", "-n", "-p", "-x"]);
 
-/** Reads the words behind the program's name as HAProxy does (its management guide, section 3). */
+/** Parses HAProxy's command-line arguments (management guide, section 3). */
 export function readCommandLine(words: readonly string[]) {
   const configurations: string[] = [];
   const last = new Map<string, string>();
   const rest = words.values();
   for (const word of rest) {
     if (word === "--") configurations.push(...rest);
-    // The process ids behind -sf and -st are no options, and nothing that concerns us.
+    // The PIDs after -sf and -st are not options and are skipped.
     const value = withValue.has(word) ? rest.next().value : undefined;
     if (value === undefined) continue;
     if (word === "-f") configurations.push(value);
@@ -152,8 +167,8 @@ export function readCommandLine(words: readonly string[]) {
 }
 
 /**
- * The command line of Debian's unit, with what `/etc/default/haproxy` sets: for a time in which no HAProxy
- * runs that could be asked.
+ * Returns the command line of Debian's systemd unit with the overrides from `/etc/default/haproxy`.
+ * Used while HAProxy is not running.
  */
 export function debianCommandLine(settings: Readonly<Record<string, string>>): readonly string[] {
   const {
@@ -164,7 +179,7 @@ export function debianCommandLine(settings: Readonly<Record<string, string>>): r
   return ["-f", CONFIG, "-p", PIDFILE, ...EXTRAOPTS.split(/\s+/).filter(Boolean)];
 }
 
-/** The variables of a file for systemd's `EnvironmentFile=`, as far as people use it for HAProxy. */
+/** Parses the subset of systemd's `EnvironmentFile=` syntax that is commonly used for HAProxy. */
 export function readSettings(text: string): Readonly<Record<string, string>> {
   const pairs = text.split(/\r?\n/).flatMap((line) => {
     const [, name, value = ""] = /^\s*(?:export\s+)?([A-Za-z_]\w*)=(.*?)\s*$/.exec(line) ?? [];
@@ -174,11 +189,17 @@ export function readSettings(text: string): Readonly<Record<string, string>> {
   return Object.fromEntries(pairs);
 }
 
-/** Knows how the HAProxy behind a file was started and what it loads beside that, and sees when either changes. */
+/**
+ * Tracks how HAProxy was launched and which other config files it loads, and detects changes to
+ * either.
+ */
 export class AroundHaproxy {
-  /** As the last {@link look} saw it. */
+  /** The launch details as of the last {@link refresh}. */
   start: HaproxyStart;
-  /** As the last {@link look} saw them; the same object for as long as nothing in it changes. */
+  /**
+   * The config context as of the last {@link refresh}. The object is replaced only when its
+   * contents change.
+   */
   surroundings: ConfigSurroundings = { before: [], after: [], variables: process.env };
   readonly file: string;
   readonly #sought: SoughtProcess<HaproxyStart>;
@@ -191,7 +212,7 @@ export class AroundHaproxy {
     this.start = unknownStart(file);
   }
 
-  /** All that HAProxy loads, with another file in the place of its own. */
+  /** Returns all config files in load order, with `staged` substituted for the managed file. */
   filesWith(staged: string): readonly string[] {
     return this.#files.map(({ path }, index) => (index === this.#own ? staged : path));
   }
@@ -199,13 +220,13 @@ export class AroundHaproxy {
   async look(): Promise<void> {
     this.start = await this.#sought.find();
     const { files, own } = await filesOf(this.start, this.file);
-    // If our file was removed, it keeps its place among the others.
+    // If the managed file was removed, keep its position in the list.
     if (own >= 0 || this.#files.length === 0) {
       this.#own = Math.max(own, 0);
       const known = new Map(this.#files.map((one) => [one.path, one]));
       this.#files = files.map((path) => known.get(path) ?? new KnownText(path));
     }
-    // HAProxy's own checker names a file that cannot be read.
+    // Unreadable files are ignored here, because `haproxy -c` reports them.
     const textOf = async (one: KnownText) => (await one.read().catch(() => undefined))?.text ?? "";
     const texts = await Promise.all(
       this.#files.map((one, index) => (index === this.#own ? "" : textOf(one))),
@@ -218,7 +239,7 @@ export class AroundHaproxy {
     if (!isDeepStrictEqual(surroundings, this.surroundings)) this.surroundings = surroundings;
   }
 
-  /** Another process answers than before: it may have been started in another way. */
+  /** Call this when the serving process changes, because it may have been launched differently. */
   lookAnew(): void {
     this.#sought.seekAnew();
   }

@@ -7,23 +7,24 @@ import { type ConfigServer, serversOf } from "./config-servers.js";
 import type { ConfigText } from "./config-text.js";
 import type { PlannedPool } from "./runtime-slot.js";
 
-/** A server of the new file, and what is known of what should become of it. */
+/** A server in the new config file, with its desired admin state. */
 export interface StateTarget extends ConfigServer {
-  /** undefined: none of ours, whatever was done to it stays. */
+  /** Undefined for an unmanaged server, whose runtime state is preserved. */
   readonly admission: Admission | undefined;
 }
 
-/** `disabled` in the file that the dumped process had read. */
+/** The `srv_admin_state` bit for `disabled` in the config that the old process loaded. */
 const configured = 0x04;
 
 /**
- * What of `show servers state` the process after a reload may believe; undefined if that is nothing.
+ * Filters a `show servers state` dump down to what the new process may safely load. Returns
+ * undefined if nothing remains.
  *
- * HAProxy matches by backend and name alone, and then the file of states beats the new configuration
- * (all measured on 2.6): a server whose address was changed keeps its old one, one that is `disabled`
- * by now comes back if it was enabled at run time, and one that was in maintenance stays DOWN for ever
- * if nothing checks it. So a line passes only if its address and port are those of the new file, and
- * for our servers the administrative part becomes what it should be, not what it was.
+ * HAProxy matches servers by backend and name only, and the state file overrides the new config
+ * (all measured on 2.6). A server whose address changed keeps the old one, a newly `disabled`
+ * server comes back if it was enabled at run time, and an unchecked server that was in maintenance
+ * stays DOWN forever. A row is therefore kept only if its address and port match the new file, and
+ * managed servers get their desired admin state.
  */
 export function filterStates(dump: string, targets: readonly StateTarget[]): string | undefined {
   const [version, header = "", ...rows] = dump.split("\n");
@@ -51,7 +52,10 @@ function isSameServer(cell: CellReader, { host, ip, port }: StateTarget): boolea
   return canonicalIp(cell("srv_addr")) === ip;
 }
 
-/** The cells to be replaced; undefined if the file alone should say how the server begins. */
+/**
+ * Returns the cells to override, or undefined to drop the row so that the config alone determines
+ * the server's state.
+ */
 function changesFor(
   cell: CellReader,
   target: StateTarget,
@@ -69,7 +73,8 @@ function changesFor(
       return { srv_admin_state: "0", ...weight };
     case "drain":
       if (isInMaintenance) return undefined;
-      // Bit 4 tells HAProxy that the file says `disabled` and a command has said otherwise since.
+      // Bit 4 tells HAProxy that the config says `disabled` and that a runtime command has
+      // overridden it.
       return {
         srv_admin_state: String((admin & drainBits) | 0x08 | (target.disabled ? configured : 0)),
         ...weight,
@@ -80,8 +85,8 @@ function changesFor(
 }
 
 /**
- * Writes the file from which HAProxy takes the state of servers when it starts: health above all, so that a
- * server that is known to be down gets no request after a reload. Throws OperatorError.
+ * Writes the server state file that HAProxy reads at startup. It mainly preserves health, so that
+ * servers known to be down get no requests after a reload. Throws OperatorError.
  */
 export async function writeStates(path: string, states: string | undefined): Promise<void> {
   if (states === undefined) return discardStates(path);
@@ -92,8 +97,9 @@ export async function writeStates(path: string, states: string | undefined): Pro
 }
 
 /**
- * The file is there only while a reload is under way. Left behind, it would tell a start of next week what
- * was so today, and HAProxy would believe it: addresses and all. Throws OperatorError if it stays.
+ * Removes the server state file, which must exist only during a reload. A later restart would
+ * otherwise load stale state, including addresses. Throws OperatorError if a non-empty file
+ * remains.
  */
 export async function discardStates(path: string): Promise<void> {
   await rm(path, { force: true }).catch(async (error: unknown) => {
@@ -104,7 +110,9 @@ export async function discardStates(path: string): Promise<void> {
   });
 }
 
-/** What should become of each server of the file, for the states that a new process takes over. */
+/**
+ * Returns every server in the config with its desired admin state, for {@link filterServerStates}.
+ */
 export function stateTargets(config: ConfigText, pools: readonly PlannedPool[]): StateTarget[] {
   const admissions = new Map<string, Admission>();
   for (const { backend, desired, lines } of pools) {

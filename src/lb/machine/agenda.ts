@@ -2,24 +2,24 @@ import { type TimerCallback, TimerQueue, type Timers } from "../../base/timers.j
 import { type Instant, longestTimer } from "../../base/units.js";
 import type { LbHost } from "../host.js";
 
-/** Later than any instant. */
+/** A deadline that never arrives. */
 export const never: Instant = Number.POSITIVE_INFINITY;
 
 type AgendaHost = Pick<LbHost, "after" | "now">;
 
-/** Something that a balancer does again and again, and that knows itself when. */
+/** A recurring job that computes its own next due time. */
 interface Duty {
   due(now: Instant): Instant;
   run(now: Instant): void;
 }
 
-/** The one timer of a balancer, and all that waits for it. */
+/** Multiplexes a balancer's periodic jobs, one-shot timers and waiters onto a single host timer. */
 export class Agenda implements Timers {
   isStopped = false;
   readonly #host: AgendaHost;
   readonly #timers = new TimerQueue();
   readonly #duties: Duty[] = [];
-  /** At most one per call from outside. */
+  /** Pending `waitUntil` calls, at most one per external caller. */
   readonly #waits = new Set<{ isOver(): boolean; goOn(): void }>();
   #takeOff: () => void = () => {};
 
@@ -27,7 +27,7 @@ export class Agenda implements Timers {
     this.#host = host;
   }
 
-  /** Duties that are due together run in the order in which they were added. */
+  /** Adds a job. Jobs that are due at the same time run in the order in which they were added. */
   add(duty: Duty): void {
     this.#duties.push(duty);
   }
@@ -37,7 +37,7 @@ export class Agenda implements Timers {
     this.arm();
   }
 
-  /** Resolves when an input leaves `isSo` true, at the latest at `end`. */
+  /** Resolves when `predicate` is true after an input has been handled, or at `deadline`. */
   until(end: Instant, isSo: () => boolean): Promise<void> {
     return new Promise((goOn) => {
       this.#waits.add({ isOver: () => this.#host.now() >= end || isSo(), goOn });
@@ -45,7 +45,10 @@ export class Agenda implements Timers {
     });
   }
 
-  /** Ends every input: callers whose wait is over go on, and the timer is set for what is due first. */
+  /**
+   * Resolves the waiters that are done and sets the timer for the earliest deadline. Must be called
+   * after every input.
+   */
   arm(): void {
     for (const wait of this.#waits) {
       if (!wait.isOver()) continue;

@@ -10,24 +10,27 @@ import { unservedIn, unservedText, waitingIn } from "../report/unserved.js";
 import type { Round, RoundResult, SyncParts } from "./round.js";
 import type { Sync } from "./sync.js";
 
-/** Characters of a cause or a failure in the chronicle; the log and the status have all of it. */
+/**
+ * Maximum length of a cause or error in the event history. The log and the status have the full
+ * text.
+ */
 const maxWords = 250;
 
-/** The status names so many waiting members. */
+/** Maximum number of waiting members that the status lists. */
 const mostWaits = 100;
 
-/** What the balancer knows besides, for its status. */
+/** The reconcile loop's scheduling state, for the status. */
 export interface Situation {
   readonly isPaused: boolean;
   readonly isRunning: boolean;
-  /** When what is under way is looked at again. */
+  /** Time at which pending operations are next rechecked. */
   readonly lookAt: Instant;
   readonly reconcileAt: Instant;
 }
 
-/** Remembers how rounds ended and tells it: in the log, in the audit, and as the status. */
+/** Reports reconciliation results to the log, the audit log and the status. */
 export class BalancerReport {
-  /** What the last round came to. */
+  /** The result of the last reconciliation. */
   result: RoundResult | undefined;
   readonly #parts: SyncParts;
   readonly #sync: Sync;
@@ -36,13 +39,16 @@ export class BalancerReport {
   readonly #refusals = new RefusalLog();
   readonly #waits = new RefusalLog();
   #damped: Decision["damped"] = [];
-  /** What each node got when the chronicle was told last; as many as the proxy has servers. */
+  /**
+   * Each node's live servers at the last history event, used to detect changes. Bounded by the
+   * proxy's server count.
+   */
   #shares: ReadonlyMap<string, string> = new Map();
-  /** When a round last ended in another condition than the one before it. */
+  /** Time at which the balancer's condition last changed. */
   #since: string;
   #last: LastRound | undefined;
   #appliedAt: string | undefined;
-  /** The holds that the log was told of, by pool and kind. */
+  /** The holds that have already been logged, by pool and kind. */
   #held: ReadonlySet<string> = new Set();
 
   constructor(parts: SyncParts, sync: Sync, audit: Pick<Audit, "add">) {
@@ -81,7 +87,7 @@ export class BalancerReport {
     host.noteRound?.(this.#applied(round, error));
   }
 
-  /** Tells what keeps the pools from being what the members say, when it begins. */
+  /** Logs new holds, rejected members and waiting members after a policy decision. */
   decided({ damped, desired }: Decision): void {
     const { log } = this.#parts.host;
     const balancer = this.#parts.config.name;
@@ -162,7 +168,7 @@ export class BalancerReport {
   #applied(round: Round, error: string | null): Applied {
     const { applied, steering } = this.#sync;
     const nodes = this.#takeChanged(steering.observed);
-    // A server that failed was taken out before the round.
+    // A failed server may have been evicted before the reconciliation started.
     const way = round.way === "none" && nodes.length > 0 ? "runtime" : round.way;
     return {
       kind: "applied",
@@ -177,7 +183,10 @@ export class BalancerReport {
     };
   }
 
-  /** The nodes whose share has changed since the last call, sorted. None while the proxy cannot be asked. */
+  /**
+   * Returns the sorted names of the nodes whose live servers changed since the last call. Returns
+   * none while the proxy is unreachable.
+   */
   #takeChanged(observed: ProxyObservation | undefined): readonly string[] {
     if (observed === undefined || observed.trouble !== undefined) return [];
     const before = this.#shares;
@@ -237,21 +246,28 @@ function resultWord({ didSomething }: Round, { kind }: RoundResult): LastRound["
   return kind === "confirmed" && didSomething ? kind : "nothing to do";
 }
 
-/** The log does not name a member again for so long, whatever it says meanwhile. */
+/** Minimum interval between log lines about the same member. */
 const repeatPause: Millis = minutes(1);
 
-/** The log names at most so many in one {@link repeatPause}: a member can make up any number of names. */
+/**
+ * Maximum number of members to log per {@link logInterval}, because a peer can invent any number of
+ * names.
+ */
 const mostTold = 100;
 
 /**
- * Which refusals the log has to tell: each once, and again when its reason became another one, so that
- * a member that changes its tags all the time cannot fill the disk. The status always has all of them.
+ * Rate-limits log lines about rejected members. Each rejection is logged once, and again only if
+ * its reason changes, so a member that keeps changing its tags cannot fill the disk. The status
+ * always lists all rejections.
  */
 export class RefusalLog {
-  /** By pool and name; those that are refused, and those told of within the last {@link repeatPause}. */
+  /**
+   * Logged rejections by pool and name. An entry is kept while the member is rejected, and for at
+   * least {@link logInterval}.
+   */
   readonly #told = new Map<string, { readonly at: Instant; readonly reason: string }>();
 
-  /** Those of `refused` that the log has to name now. */
+  /** Returns the rejections that should be logged now, and marks them as logged. */
   take(now: Instant, refused: readonly MemberRefusal[]): readonly MemberRefusal[] {
     const present = new Set(refused.map(refusalKey));
     let recent = 0;

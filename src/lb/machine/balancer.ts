@@ -12,31 +12,38 @@ import { ServiceProber } from "./prober.js";
 import { type BalancerParts, Rounds, type Shared } from "./rounds.js";
 import { begin } from "./work.js";
 
-/** Views that come closer together are decided upon together; below what a person or a budget notices. */
+/**
+ * Minimum interval between policy decisions. View updates within it are coalesced, and the delay is
+ * too short to notice.
+ */
 const decisionGap: Millis = 5;
 
-/** A balancer rests so many times as long as its last decision took: a pool of thousands leaves time for all else. */
+/**
+ * The cooldown after a decision is this multiple of its duration, so that very large pools do not
+ * starve the event loop.
+ */
 const decisionRest = 4;
 
-/** The balancer saves what the policy remembers at most so often, and at most so late. */
+/** Minimum interval between saves of the policy state, and also the maximum delay of a save. */
 const saveGap: Millis = 250;
 
-/** Services that a preview asks are waited for at most so long. */
+/** Maximum time that a preview waits for health check results. */
 const previewPatience: Millis = 2_000;
 
 const ordered = "an operator's order";
 
-/** What is wanted before the first decision. */
+/** The desired state before the first decision. */
 const undecided: Desired = { pools: [], version: "", refused: [], holds: [], frozen: true };
 
-/** What one balancer has for itself alone. */
+/** The resources that belong to a single balancer. */
 export type Own = Pick<BalancerParts, "proxy" | "notes" | "carryOut">;
 
 /**
- * The machine around one proxy. It decides what is to be served, and hands each decision to its {@link Rounds}.
+ * The controller for one proxy. It computes the desired state and passes each decision to its
+ * {@link ReconcileLoop}.
  *
- * It does no I/O. In come views of the cluster, orders, time, and what became of its tasks; out go the tasks
- * and the instant at which it wants to be woken.
+ * The class does no I/O. Its inputs are cluster views, operator commands, time and task results.
+ * Its outputs are tasks and its next wake-up time.
  */
 export class Balancer {
   readonly config: BalancerConfig;
@@ -48,9 +55,9 @@ export class Balancer {
   #policy: Policy;
   #view: View | undefined;
   #decideAt = never;
-  /** Before that it does not decide again, unless an operator wants it. */
+  /** Earliest time of the next decision. Operator commands bypass it. */
   #restsUntil: Instant = Number.NEGATIVE_INFINITY;
-  /** The cause of a decision that waits for the end of that rest; undefined: none does. */
+  /** The cause of a decision that is waiting for the cooldown to end, or undefined if none is. */
   #putOff: string | undefined;
   #saveAt = never;
   #savedAt: Instant = Number.NEGATIVE_INFINITY;
@@ -75,7 +82,7 @@ export class Balancer {
     this.#agenda.arm();
   }
 
-  /** `stagger`: how long other balancers go before with reloads. */
+  /** Sets a new cluster view. `stagger` delays reloads so that other balancers go first. */
   update(view: View, stagger: Millis): void {
     this.#view = view;
     this.#parts.governor.stagger = stagger;
@@ -110,7 +117,9 @@ export class Balancer {
     return { balancer: this.config.name, node, ...record.drained(node) };
   }
 
-  /** Resolves when the proxy is in step with `view`, a round has failed, or it is `until`. */
+  /**
+   * Resolves when the proxy is in sync with `view`, a reconciliation fails, or `deadline` passes.
+   */
   async once(view: View, until: Instant): Promise<void> {
     const before = this.#rounds.result;
     this.#rounds.isPaused = false;
@@ -125,7 +134,10 @@ export class Balancer {
     });
   }
 
-  /** What would be done for `view`; nothing is. Rejects with OperatorError when the file cannot be rendered. */
+  /**
+   * Returns the changes that would be made for `view`. Rejects with OperatorError if the file
+   * cannot be rendered.
+   */
   async preview(view: View): Promise<Preview> {
     this.#takeAtOnce(view);
     await this.#agenda.until(this.#shared.host.now() + previewPatience, () => this.#isDecided);
@@ -145,12 +157,12 @@ export class Balancer {
     return this.#rounds.status();
   }
 
-  /** Every probe has its answer, and the last decision knew all of them. */
+  /** Whether all health checks have a result and the last decision included them. */
   get #isDecided(): boolean {
     return !this.#prober.isOpen && this.#putOff === undefined;
   }
 
-  /** Without the warm-up: the caller knows that the view is whole. */
+  /** Applies a view without the warm-up. The caller guarantees that the view is complete. */
   #takeAtOnce(view: View): void {
     const settled = { settleTime: 0, settleLimit: 0 };
     if (this.#view === undefined) this.#policy = this.#recall(settled);
@@ -189,7 +201,7 @@ export class Balancer {
     this.#agenda.arm();
   }
 
-  /** With what an earlier process remembered. */
+  /** Creates the policy from the state that an earlier process saved, if any. */
   #recall(settle: SettleConfig): Policy {
     const kept = this.#parts.notes.read("policy");
     if (!isObject(kept) || typeof kept.at !== "string") return new Policy(this.config, settle);
@@ -198,8 +210,8 @@ export class Balancer {
   }
 
   /**
-   * Not in each of many rounds that follow each other, but soon after the last: a server that is admitted and
-   * not remembered would be taken out by a restart that hears of no member.
+   * Saves the policy state, throttled with a trailing save. The last change must be saved, or a
+   * restart with no reachable members would remove a server that was just added.
    */
   #saveMemory(): void {
     const { host } = this.#shared;

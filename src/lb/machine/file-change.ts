@@ -8,24 +8,27 @@ import { retryPause } from "./governor.js";
 import type { Round, SyncParts } from "./round.js";
 import { ask, type Work } from "./work.js";
 
-/** A text that could not be loaded is not tried again for so long, if nothing else changes. */
+/** How long a text that failed to load is not retried. */
 const rejectedFor: Millis = seconds(60);
 
-/** So many shapes of texts are known to be right; the oldest is forgotten first. */
+/** Size of the LRU cache of validated config shapes. */
 const maxShapes = 20;
 
-/** The half of a round that is about the file: checked, replaced, put back, and what is known of it. */
+/**
+ * The file side of reconciliation. Validates, replaces and restores the config file and tracks its
+ * on-disk state.
+ */
 export class FileChange {
-  /** As it was read or written last. */
+  /** The file's contents as last read or written. */
   text: string | undefined;
-  /** The version that it was written for. */
+  /** The desired state version that the file was written for. */
   version: string | undefined;
   isChecking = false;
   readonly #parts: SyncParts;
   readonly #shapes = new Map<string, true>();
-  /** A hash of what we wrote, or found and left as it was. */
+  /** Hash of the contents that we last wrote or accepted unchanged. */
   #own: string | undefined;
-  /** A hash of what the proxy was seen to serve. */
+  /** Hash of the contents that the proxy was last confirmed to serve. */
   #confirmed: string | undefined;
   #rejected: Readonly<{ hash: string; until: Instant; reason: string }> | undefined;
   #refusals = 0;
@@ -36,12 +39,15 @@ export class FileChange {
     this.version = notedText(parts.notes.read("written"));
   }
 
-  /** The file was seen to be served as it is. */
+  /** Whether the proxy is confirmed to serve the current contents. */
   get isConfirmed(): boolean {
     return this.#own === this.#confirmed;
   }
 
-  /** A desired state, by default the newest, as far as the file lets us. */
+  /**
+   * Returns `desired` (by default the latest) without the pools whose static servers must be
+   * preserved for now.
+   */
   allowed(desired = this.#parts.desired): Desired {
     return takingOver(desired, this.text, this.#parts.proxy, this.#parts.notes);
   }
@@ -55,7 +61,10 @@ export class FileChange {
     this.text = yield* ask("read");
   }
 
-  /** Has `text` checked and writes it, unless the file has it already. Throws if it is not written. */
+  /**
+   * Validates and writes `text`, unless the file already contains it. Throws if it cannot be
+   * written.
+   */
   *put(round: Round, desired: Desired, text: string): Work<void> {
     if (text !== this.text) {
       yield* this.#prepare(text);
@@ -68,7 +77,10 @@ export class FileChange {
     noteTaken(desired, this.#parts.notes);
   }
 
-  /** A text that another program wrote is not loaded unseen, and none that the proxy refused a moment ago. */
+  /**
+   * Ensures that `text` is valid before a reload, even if another program wrote it. Throws if the
+   * proxy recently rejected it.
+   */
   *ensureChecked(text: string): Work<void> {
     this.#refuseAgain(text);
     if (this.#shapes.has(this.#shapeOf(text))) return;
@@ -108,13 +120,13 @@ export class FileChange {
     if (rejected.hash === textHash(text)) throw new OperatorError(rejected.reason);
   }
 
-  /** It is not tried again for a while. */
+  /** Blocks retries of `text` for `backoff`, at most {@link rejectionTtl}. */
   #reject(text: string, reason: string, pause: Millis): void {
     const until = this.#parts.host.now() + Math.min(pause, rejectedFor);
     this.#rejected = { hash: textHash(text), until, reason };
   }
 
-  /** A template makes the whole file: what an operator wrote there by hand would be gone. */
+  /** Backs up manual edits in template mode, where rendering overwrites the whole file. */
   *#keepEdited(): Work<void> {
     const { config, host } = this.#parts;
     const text = this.text;
@@ -128,15 +140,15 @@ export class FileChange {
     }
   }
 
-  /** This process serves what is in the file. */
+  /** Records that `process` serves the current contents. */
   *confirm(process: string): Work<void> {
     this.#parts.notes.write("process", process);
     if (!this.isConfirmed) yield* this.#keepGood(this.#own);
   }
 
   /**
-   * A process that was not seen before has loaded the file that is there: what the proxy serves is true, however it
-   * came there.
+   * Assumes that a newly observed process has loaded the current file, and records the file as
+   * known good, whoever wrote it.
    */
   *accept(process: string): Work<void> {
     const { notes } = this.#parts;
@@ -147,7 +159,10 @@ export class FileChange {
     yield* this.#keepGood(hash);
   }
 
-  /** The round does not fail if the disk takes no copy. */
+  /**
+   * Saves the file as the last known good version. A failure is logged and does not fail the
+   * reconciliation.
+   */
   *#keepGood(hash: string | undefined): Work<void> {
     try {
       yield* ask("confirm");
@@ -158,15 +173,15 @@ export class FileChange {
     }
   }
 
-  /** The proxy refuses to load `text`. */
+  /** Records that the proxy rejected `text` on reload. */
   reject(text: string, reason: string): void {
     this.#reject(text, reason, rejectedFor);
     this.#shapes.delete(this.#shapeOf(text));
   }
 
   /**
-   * Puts our part of the file back as it was when the proxy took it; what others wrote stays. Says whether the
-   * whole is now as it was. Throws if the disk does not let it.
+   * Rolls the managed blocks back to the last known good version and keeps unmanaged edits. Returns
+   * true if the whole file now equals that version. Throws on I/O errors.
    */
   *restore(): Work<boolean> {
     const { isWhole, text } = yield* ask("restore");
@@ -175,7 +190,10 @@ export class FileChange {
     return isWhole;
   }
 
-  /** How another program or the operator changed what is ours in the file, in one line; undefined: not at all. */
+  /**
+   * Returns a one-line description of external changes to the managed content, or undefined if
+   * there are none.
+   */
   *differs(
     desired: Desired,
     observed: ProxyObservation,
@@ -197,7 +215,7 @@ export class FileChange {
     return "the file was edited by hand";
   }
 
-  /** undefined if it cannot be rendered: the next round says why. */
+  /** Returns undefined if rendering fails. The next reconciliation reports the error. */
   *#rendered(text: string, desired: Desired, observed: ProxyObservation): Work<string | undefined> {
     try {
       return yield* ask("render", text, desired, observed);
@@ -219,9 +237,9 @@ function notedText(value: unknown): string | undefined {
 }
 
 /**
- * What of `desired` may be done to the file as it is. A pool that no member has served yet is left alone if there
- * are servers in its place that are not ours: an operator who puts the markers around them wants them to serve
- * until then.
+ * Removes from `desired` the pools that have had no ready member yet and whose block still contains
+ * static servers, and adds a "takeover" hold for each. An operator who puts markers around existing
+ * servers expects them to serve until a member is ready.
  */
 export function takingOver(
   desired: Desired,
@@ -232,7 +250,7 @@ export function takingOver(
   const awaited = desired.pools.filter((pool) => pool.awaited === true);
   if (awaited.length === 0 || text === undefined || desired.frozen) return desired;
   const taken = takenIn(notes);
-  // None if the file has no place for a pool: the round that writes it says so.
+  // If a pool has no block, the write reports that error later.
   const populated = unlessFault(() => proxy.populated(text)) ?? new Set();
   const kept = awaited.filter(({ name }) => populated.has(name) && !taken.includes(name));
   if (kept.length === 0) return desired;
@@ -249,7 +267,7 @@ export function takingOver(
   };
 }
 
-/** What is in the place of these pools is ours from now on. */
+/** Records that gossipd manages the blocks of these pools from now on. */
 function noteTaken({ pools }: Desired, notes: Notes): void {
   const taken = takenIn(notes);
   const fresh = pools.map(({ name }) => name).filter((name) => !taken.includes(name));

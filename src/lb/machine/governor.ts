@@ -1,50 +1,61 @@
 import type { Instant, Millis } from "../../base/units.js";
 import type { GovernorConfig } from "../config/config.js";
 
-/** So many changed servers within {@link Governor}'s window are a storm: reloads become rare. */
+/**
+ * More server changes than this within the storm window count as a storm, during which reloads are
+ * limited further.
+ */
 const stormChanges = 20;
 
-/** The window of a storm, in gaps between reloads; in a storm at most two reloads begin in it. */
+/**
+ * Length of the storm window, as a multiple of `reloadGap`. During a storm, at most two reloads
+ * start per window.
+ */
 const windowGaps = 5;
 
-/** How often old workers are looked at while a reload waits for them. */
+/** Polling interval while a reload waits for old workers to exit. */
 const lingeringLook: Millis = 500;
 
-/** Changes within the window of a storm are counted in so many sums. */
+/** Number of buckets in the sliding window that counts changes. */
 const maxBuckets = 50;
 
 const longAgo: Instant = Number.NEGATIVE_INFINITY;
 
-/** Until when a reload has to wait, and why, in one line for people. */
+/** The time until which a reload is delayed, with a one-line reason. */
 export interface Delay {
   readonly at: Instant;
   readonly because: string;
 }
 
 /**
- * Decides when changes become rounds, and when a round may reload; pure, time is an argument.
+ * Debounces reconciliations and rate-limits reloads. It has no side effects and takes the time as
+ * an argument.
  *
- * The first change after a quiet time goes at once, those that follow wait for each other. Reloads
- * cost more (old workers stay, nginx closes idle connections): a gap between them that doubles while
- * they fail, few of them in a storm, and none while old workers pile up.
+ * The first change after a quiet period runs immediately, and later changes are debounced. Reloads
+ * are more expensive, because old workers linger and nginx closes idle connections. They have a
+ * minimum interval with exponential backoff on failure, a stricter limit during a storm of changes,
+ * and are postponed while too many old workers exist.
  */
 export class Governor {
-  /** How long other balancers go before with their reloads, so that not all reload at the same time. */
+  /** Delay before this balancer reloads, so that balancers do not all reload at the same time. */
   stagger: Millis = 0;
   readonly #config: GovernorConfig;
-  /** 0 to 0.2: stretches the gap, so that two balancers drift apart. */
+  /** Factor from 0 to 0.2 that stretches the reload interval, to desynchronise balancers. */
   readonly #jitter: number;
-  /** Changes that no round has taken yet; `atOnce`: the first came after a quiet time. */
+  /**
+   * Changes that have not been reconciled yet. `isLeadingEdge` is true if the first came after a
+   * quiet period.
+   */
   #waiting: { first: Instant; last: Instant; atOnce: boolean } | undefined;
   #isRunning = false;
   #ended: Instant = longAgo;
   #failures = 0;
   #retryAt: Instant | undefined;
-  /** When reloads began: the last two. */
+  /** Start times of the last two reloads. */
   #reloads: readonly [Instant, Instant] = [longAgo, longAgo];
   #reloadFailures = 0;
   #wantedSince: Instant | undefined;
-  /** At most {@link maxBuckets}, none older than the window. */
+  /** Change counts within the storm window, in at most {@link maxBuckets} buckets. */
   #storm: { readonly at: Instant; count: number }[] = [];
 
   constructor(config: GovernorConfig, name: string) {
@@ -52,13 +63,16 @@ export class Governor {
     this.#jitter = jitterOf(name);
   }
 
-  /** When the next round is due, at `now` or later; undefined if nothing waits. */
+  /**
+   * Returns when the next reconciliation is due (no earlier than `now`), or undefined if none is
+   * pending.
+   */
   next(now: Instant): Instant | undefined {
     const due = [this.#changeDue(), this.#retryAt].filter((at) => at !== undefined);
     return due.length === 0 ? undefined : Math.max(now, Math.min(...due));
   }
 
-  /** `servers`: how many the change touches. */
+  /** Records a change that affects `servers` servers. */
   changed(now: Instant, servers = 1): void {
     const { quiet } = this.#config;
     const atOnce = !this.#isRunning && now >= this.#ended + quiet;
@@ -66,14 +80,14 @@ export class Governor {
     this.#count(now, servers);
   }
 
-  /** A round begins and takes all that waits. */
+  /** Called when a reconciliation starts. It consumes all pending changes. */
   begin(): void {
     this.#isRunning = true;
     this.#waiting = undefined;
     this.#retryAt = undefined;
   }
 
-  /** The round ended; one that failed is tried again, later and later. */
+  /** Called when a reconciliation ends. A failure schedules a retry with exponential backoff. */
   end(now: Instant, succeeded: boolean): void {
     this.#isRunning = false;
     this.#ended = now;
@@ -82,9 +96,10 @@ export class Governor {
   }
 
   /**
-   * What a reload has to wait for; undefined: it may begin now.
+   * Returns how long and why a reload must wait, or undefined if it can start now.
    *
-   * `isUrgent`: a server that is dead gets requests until then, so neither others nor old workers are waited for.
+   * `isUrgent` means that a dead server receives traffic until the reload, so the stagger and the
+   * old worker limit are skipped.
    */
   reloadDelay(now: Instant, lingering: number, isUrgent = false): Delay | undefined {
     this.#wantedSince ??= now;
@@ -102,7 +117,6 @@ export class Governor {
     return undefined;
   }
 
-  /** A reload begins. */
   reloading(now: Instant): void {
     this.#reloads = [this.#reloads[1], now];
     this.#wantedSince = undefined;
@@ -112,7 +126,7 @@ export class Governor {
     this.#reloadFailures = succeeded ? 0 : Math.min(this.#reloadFailures + 1, 30);
   }
 
-  /** No reload is needed any more. */
+  /** Called when the proxy is in sync and no reload is needed any more. */
   settled(): void {
     this.#wantedSince = undefined;
   }
@@ -157,12 +171,15 @@ export class Governor {
   }
 }
 
-/** The pause before the next try: `first`, doubled for each of the `earlier` failures in a row, up to `longest`. */
+/**
+ * Returns the exponential backoff delay: `initial`, doubled for each of the previous consecutive
+ * `failures`, capped at `max`.
+ */
 export function retryPause([first, longest]: readonly [Millis, Millis], earlier: number): Millis {
   return Math.min(longest, first * 2 ** Math.min(earlier, 30));
 }
 
-/** 0 to 0.2, always the same for a name (FNV-1a). */
+/** Returns a deterministic jitter from 0 to 0.2, based on the FNV-1a hash of `name`. */
 function jitterOf(name: string): number {
   let hash = 0x811c9dc5;
   for (let index = 0; index < name.length; index += 1) {

@@ -9,33 +9,33 @@ import {
 import { retryPause } from "./governor.js";
 import type { CarryOut } from "./work.js";
 
-/** A service that answered is asked again after so long, while the question stands. */
+/** Interval between checks of a healthy service. */
 const refresh: Millis = seconds(2);
 
-/** A service that did not is asked again sooner, see {@link retryPause}. */
+/** Backoff range for rechecking an unhealthy service; see {@link retryBackoff}. */
 const retry: readonly [Millis, Millis] = [250, seconds(1)];
 
-/** An answer from before the question came up counts if it is not older. */
+/** Maximum age of a cached result that is reused when a target is watched again. */
 const freshFor: Millis = 500;
 
-/** An answer that the policy no longer asks for is forgotten then. */
+/** Time after which the result for an unwatched target is evicted. */
 const keptFor: Millis = seconds(10);
 
-/** So many probes run at once, the others wait. */
+/** Maximum number of concurrent checks. Additional checks are queued. */
 const maxRunning = 50;
 
-/** So many services are asked for at most; those beyond stay unknown. */
+/** Maximum number of tracked services. The result for any further service stays "unknown". */
 const maxServices = 10_000;
 
 interface ProbedService {
   readonly question: ProbeQuestion;
   answer: ProbeAnswer;
-  /** Of the last answer that was a yes. */
+  /** Fingerprint from the last successful check. */
   mark: string;
   at: Instant;
   isAsked: boolean;
   failures: number;
-  /** When it is to be asked again. */
+  /** Time at which the next check is due. */
   next: Instant;
 }
 
@@ -45,14 +45,14 @@ export interface ProberParts {
   now(): Instant;
   readonly timers: Timers;
   readonly carryOut: CarryOut;
-  /** Called after an answer that differs from the one before. */
+  /** Called when a service's result changes. */
   readonly onChange: () => void;
 }
 
-/** Finds out whether services answer, as long as the policy wants to know. */
+/** Periodically health-checks the services that the policy requests. */
 export class ServiceProber implements ProbeAnswers {
   readonly #parts: ProberParts;
-  /** At most {@link maxServices}. */
+  /** Tracked services by health check key, at most {@link maxServices}. */
   readonly #services = new Map<string, ProbedService>();
   readonly #waiting = new Set<ProbedService>();
   readonly #running = new Set<ProbedService>();
@@ -70,12 +70,14 @@ export class ServiceProber implements ProbeAnswers {
     return this.#services.get(keyOfQuestion(question))?.mark;
   }
 
-  /** Whether something is asked that has no answer yet. */
+  /** Whether any watched service has no result yet. */
   get isOpen(): boolean {
     return [...this.#services.values()].some((one) => one.isAsked && one.answer === "unknown");
   }
 
-  /** All that is to be known from now on; what was asked before and is not here is dropped. */
+  /**
+   * Replaces the set of watched services. Services that are not in `targets` are no longer checked.
+   */
   ask(questions: readonly ProbeQuestion[]): void {
     const now = this.#parts.now();
     const asked = new Set(questions.map(keyOfQuestion));
@@ -102,7 +104,7 @@ export class ServiceProber implements ProbeAnswers {
     this.#begin(service);
   }
 
-  /** Whether its answer is one to a question that comes up now. */
+  /** Returns true if the service's result is recent enough to use. */
   #counts({ at, isAsked }: ProbedService): boolean {
     return isAsked || this.#parts.now() - at <= freshFor;
   }
@@ -125,7 +127,7 @@ export class ServiceProber implements ProbeAnswers {
     const { now, onChange, timers } = this.#parts;
     this.#running.delete(service);
     service.at = now();
-    // Those that the policy no longer asks for take no turn.
+    // Start queued checks. Services that are no longer watched do not take a slot.
     for (const next of this.#waiting) {
       if (this.#running.size >= maxRunning) break;
       this.#waiting.delete(next);
@@ -136,7 +138,7 @@ export class ServiceProber implements ProbeAnswers {
     if (!service.isAsked) return;
     service.next = service.at + (answers ? refresh : retryPause(retry, service.failures));
     service.failures = answers ? 0 : service.failures + 1;
-    // First, since a new timer ends the input.
+    // Notify first, because setting a timer makes the scheduler treat the input as fully handled.
     if (service.answer !== before) onChange();
     timers.at(service.next, (then) => {
       if (then >= service.next) this.#begin(service);

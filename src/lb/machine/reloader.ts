@@ -9,16 +9,16 @@ import type { Round, SyncParts } from "./round.js";
 import type { Steered, Steering } from "./steering.js";
 import { ask, type Work } from "./work.js";
 
-/** A proxy that loads a file already is told again after this. */
+/** Delay before retrying when another reload is in progress. */
 const busyPause: Millis = seconds(1);
 
-/** Has the proxy load its file when the governor allows it, and puts back a file that the proxy refuses. */
+/** Reloads the proxy when the throttle allows it, and rolls back a file that the proxy rejects. */
 export class Reloader {
   isReloading = false;
   readonly #parts: SyncParts;
   readonly #file: FileChange;
   readonly #steering: Steering;
-  /** What a failed roll-back still owes. */
+  /** The next step of an unfinished rollback. */
   #owes: "restore" | "reload" | undefined;
 
   constructor(parts: SyncParts, file: FileChange, steering: Steering) {
@@ -27,7 +27,10 @@ export class Reloader {
     this.#steering = steering;
   }
 
-  /** Has the file loaded, if that may be now; otherwise says when, and what is waited for. */
+  /**
+   * Reloads the proxy if the throttle allows it. Otherwise returns how long and why the reload must
+   * wait.
+   */
   *reload(round: Round, seen: Steered, reason: string, text: string): Work<Delay | undefined> {
     const { goal, observed, plan } = seen;
     const { config, counters, governor, host } = this.#parts;
@@ -47,7 +50,8 @@ export class Reloader {
     } catch (error) {
       if (error instanceof ProxyBusy) return { at: host.now() + busyPause, because: error.message };
       counters.reloadFailures += 1;
-      // If the proxy was not reached, or not seen to load the file, the file may still be right.
+      // Roll back only on an explicit rejection. After an unreachable proxy or an unverified
+      // reload, the file may still be valid.
       if (error instanceof FileRefused) yield* this.#rollBack(round, goal, text, reasonOf(error));
       throw error;
     }
@@ -70,8 +74,8 @@ export class Reloader {
   }
 
   /**
-   * A proxy that waits for a good file may end at any moment, so it gets one at once: if it was our part that it
-   * refuses. What others wrote is theirs to mend.
+   * Restores the managed blocks immediately, because a proxy whose reload failed may exit at any
+   * time. Errors in unmanaged lines are left for the operator to fix.
    */
   *#rollBack(round: Round, goal: Desired, text: string, reason: string): Work<void> {
     const { counters, host, config } = this.#parts;
@@ -89,7 +93,7 @@ export class Reloader {
     }
   }
 
-  /** Ends a roll-back, if one is open. */
+  /** Completes an unfinished rollback, if there is one. */
   *payDebts(desired: Desired): Work<void> {
     if (this.#owes === "restore") {
       this.#owes = (yield* this.#file.restore()) ? "reload" : undefined;
@@ -101,7 +105,7 @@ export class Reloader {
   }
 }
 
-/** Whether the proxy gives requests to a server that is to be out at once. */
+/** Returns true if the proxy still sends requests to a server whose desired state is `out`. */
 export function servesDead(desired: Desired, { servers }: ProxyObservation): boolean {
   return desired.pools.some(({ name, servers: wanted }) =>
     wanted.some(

@@ -7,7 +7,7 @@ import type { BalancerCounters, LastRound } from "../report/status.js";
 import type { Delay, Governor } from "./governor.js";
 import type { Task } from "./work.js";
 
-/** What the rounds of one balancer work with. */
+/** State and dependencies that the reconciliation components of one balancer share. */
 export interface SyncParts {
   readonly config: BalancerConfig;
   /** The driver's methods that do no I/O. */
@@ -16,35 +16,35 @@ export interface SyncParts {
   readonly counters: BalancerCounters;
   readonly host: Pick<LbHost, "log" | "noteRound" | "now" | "wallClock">;
   readonly notes: Notes;
-  /** The newest desired state: each decision replaces it, also in the middle of a round. */
+  /** The latest desired state. Every decision replaces it, even during a reconciliation. */
   desired: Desired;
 }
 
-/** What a round came to. */
+/** The outcome of one reconciliation. */
 export type RoundResult =
-  /** There is no view yet. */
+  /** The warm-up has not finished. */
   | { readonly kind: "frozen" }
-  /** The proxy serves what it should; {@link waits} need nothing but time. */
+  /** The proxy is in sync. Anything in {@link waits} only needs time. */
   | ({ readonly kind: "confirmed" } & Pick<ProxyPlan, "waits" | "lookAgain">)
-  /** Something has to be done later: a reload that may not begin yet. */
+  /** A reload is required but throttled. */
   | ({ readonly kind: "waiting"; readonly what: string } & Delay)
-  /** Nothing may be done: what would be. */
+  /** Dry run. `changes` lists what would be done. */
   | { readonly kind: "dry run"; readonly what: readonly string[] }
   | { readonly kind: "failed"; readonly reason: string };
 
 const maxSummary = 20;
 
-/** What one round does, for status, log and audit. */
+/** Records the actions of one reconciliation for the status, the log and the audit log. */
 export class Round {
   readonly cause: string;
-  /** At most {@link maxSummary} lines. */
+  /** Descriptions of the actions taken, at most {@link maxSummaryLines}. */
   readonly summary: string[] = [];
-  /** Milliseconds by what was to be done. */
+  /** Time spent per task type, in milliseconds. */
   readonly durations: Partial<Record<Task["do"], Millis>> = {};
   took: Millis = 0;
   version = "";
   wrote = false;
-  /** The heaviest of what was done to the proxy. */
+  /** The most disruptive method that was used to update the proxy. */
   way: LastRound["way"] = "none";
   rollback: string | undefined;
 
@@ -52,7 +52,7 @@ export class Round {
     this.cause = cause;
   }
 
-  /** Whether anything was changed. */
+  /** Whether the run changed the file or the proxy. */
   get didSomething(): boolean {
     return this.wrote || this.way !== "none" || this.rollback !== undefined;
   }
@@ -81,7 +81,7 @@ export class Round {
   }
 }
 
-/** To a tenth of a millisecond. */
+/** Rounds a duration to a tenth of a millisecond. */
 export function rounded(span: Millis): Millis {
   return Math.round(span * 10) / 10;
 }

@@ -11,32 +11,38 @@ import { Round, type RoundResult, rounded, type SyncParts } from "./round.js";
 import { Sync } from "./sync.js";
 import { begin, type CarryOut, type Work } from "./work.js";
 
-/** A proxy's own wish to be looked at again is not followed faster. */
+/** Lower bound on the recheck delay that a driver can request. */
 const shortestLook: Millis = 20;
 
-/** How often a balancer looks at what is under way if the proxy has no such wish. */
+/** Recheck delay for pending operations if the driver requests none. */
 const usualLook: Millis = 500;
 
-/** What a balancer shares with the others of its process. */
+/** Dependencies that all balancers in a process share. */
 export interface Shared {
   readonly config: LbConfig;
   readonly host: Pick<LbHost, "after" | "log" | "noteRound" | "now" | "wallClock">;
-  /** Only to look: nothing is done by itself. */
+  /** "keep" manages the proxy. "look" is read-only and starts no jobs by itself. */
   readonly purpose: "keep" | "look";
   readonly audit: Pick<Audit, "add">;
-  /** The balancer's status has changed. */
+  /** Called when the balancer's status changes. */
   readonly changed: () => void;
 }
 
-/** What the parts of one balancer share. */
+/** State and dependencies that all components of one balancer share. */
 export interface BalancerParts extends SyncParts {
   readonly carryOut: CarryOut;
 }
 
-/** Visits of different kinds may overlap, two of one kind never. */
+/**
+ * The kinds of job: reconciliation ("round"), dead server eviction ("rescue") and drift check
+ * ("watch"). Jobs of different kinds may overlap, but two of the same kind never do.
+ */
 type ProxyVisit = "round" | "rescue" | "watch";
 
-/** When a balancer goes to its proxy: for a round, for a rescue beside it, and for a look between two rounds. */
+/**
+ * Schedules a balancer's reconciliations, the evictions that run alongside them, and the drift
+ * checks between them.
+ */
 export class Rounds {
   readonly sync: Sync;
   readonly running = new Set<ProxyVisit>();
@@ -46,17 +52,17 @@ export class Rounds {
   readonly #agenda: Agenda;
   readonly #report: BalancerReport;
   readonly #ended: () => void;
-  /** Of the round that the governor has next. */
+  /** The cause to record for the next reconciliation. */
   #cause = "start";
   #isRescueWanted = false;
-  /** When to look at what is under way, */
+  /** When to recheck pending operations, such as drains. */
   #lookAt = never;
-  /** whether all is as it was left, */
+  /** When to check for drift. */
   #watchAt: Instant;
-  /** and when to have a round although nothing calls for one. */
+  /** When to run the next periodic reconciliation. */
   #reconcileAt: Instant;
 
-  /** `ended` is called after each round. */
+  /** `onRunEnd` is called after each reconciliation. */
   constructor(parts: BalancerParts, shared: Shared, agenda: Agenda, ended: () => void) {
     const { audit, host, purpose } = shared;
     this.#parts = parts;
@@ -71,12 +77,15 @@ export class Rounds {
     agenda.add({ due: (now) => this.#due(now), run: (now) => this.#beginDue(now) });
   }
 
-  /** What the last round came to. */
+  /** The result of the last reconciliation. */
   get result(): RoundResult | undefined {
     return this.#report.result;
   }
 
-  /** Takes a decision. A server that is to get less does not wait for the round. */
+  /**
+   * Applies a policy decision. Servers that lose traffic are evicted immediately, without waiting
+   * for the reconciliation.
+   */
   want(now: Instant, decision: Decision, cause: string): void {
     const before = this.#parts.desired;
     const { desired } = decision;
@@ -89,21 +98,21 @@ export class Rounds {
     if (lessens && !desired.frozen) this.#rescue();
   }
 
-  /** Asks the governor for a round. */
+  /** Requests a reconciliation, subject to the throttle's debounce. */
   hasten(cause: string): void {
     this.#cause = cause;
     this.#parts.governor.changed(this.#shared.host.now(), 0);
     this.#agenda.arm();
   }
 
-  /** Begins a round, unless one is under way. */
+  /** Starts a reconciliation unless one is already running. */
   pass(cause = this.#cause): void {
     if (this.running.has("round")) return;
     const { config, host } = this.#shared;
     const round = new Round(cause);
     const began = host.now();
     this.#parts.governor.begin();
-    // If the checker takes long, drains go on beside it.
+    // Keep drains progressing even if config validation is slow.
     this.#lookAt = began + usualLook;
     const carryOut: CarryOut = (task, done) => {
       const start = host.now();
@@ -142,7 +151,7 @@ export class Rounds {
     return Math.min(round, this.#lookAt, this.#reconcileAt, this.#watchAt);
   }
 
-  /** What is most urgent of all that is due. */
+  /** Starts the most urgent job that is due. */
   #beginDue(now: Instant): void {
     const isDue = (at = never): boolean => !this.isPaused && at <= now;
     const last = this.result?.kind;
@@ -151,7 +160,7 @@ export class Rounds {
       if (this.sync.isBusy) this.#rescue();
     } else if (isDue(this.#parts.governor.next(now))) this.pass();
     else if (isDue(this.#lookAt) && last === "failed") {
-      // The next try comes later and later; what is under way does not wait for it.
+      // Retries back off, but drains must not wait for them.
       this.#lookAt = never;
       this.#rescue();
     } else if (isDue(this.#lookAt)) {
@@ -161,7 +170,10 @@ export class Rounds {
     } else this.#watch(now);
   }
 
-  /** At most one at a time; what comes meanwhile makes one more. */
+  /**
+   * Starts an eviction. Requests that arrive while one is running are coalesced into a single
+   * rerun.
+   */
   #rescue(): void {
     if (this.isPaused || this.#agenda.isStopped) return;
     this.#isRescueWanted = this.running.has("rescue");
@@ -173,7 +185,7 @@ export class Rounds {
     });
   }
 
-  /** Looks whether all is as it was left, and asks for a round if not. */
+  /** Checks for drift and requests a reconciliation if there is any. */
   #watch(now: Instant): void {
     this.#watchAt = now + this.#shared.config.watchInterval;
     if (this.running.has("watch")) return;
@@ -202,7 +214,7 @@ export class Rounds {
     });
   }
 
-  /** When to look at what no round could end. */
+  /** Returns when to recheck the drains that continue outside a reconciliation. */
   #soon(): Instant | undefined {
     const { lookAgain } = this.sync.steering;
     if (lookAgain === undefined) return undefined;
@@ -219,12 +231,17 @@ export class Rounds {
   }
 }
 
-/** The same for two desired states if the second leaves nothing to do that the first did not. */
+/**
+ * Returns a key that is equal for two desired states if switching between them requires no work.
+ */
 function workOf({ frozen, pools, version }: Desired): string {
   return [version, frozen, ...pools.map(({ awaited }) => awaited)].join();
 }
 
-/** How many servers differ between two desired states, and whether one of them gets less than before. */
+/**
+ * Counts the servers that differ between two desired states, and reports whether any was removed or
+ * restricted.
+ */
 function serverChanges(before: Desired, after: Desired) {
   let servers = 0;
   let lessens = false;

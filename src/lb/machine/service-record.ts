@@ -3,31 +3,41 @@ import { type Desired, getsRequests, type ProxyObservation } from "../model.js";
 import type { Work } from "./work.js";
 
 /**
- * Which nodes may get requests, so that no node stops under its last ones.
+ * Tracks which nodes may still receive requests, so that no node stops with requests in flight.
  *
- * The last observation is not enough. A change takes effect before it is observed. And after a reload the old process
- * goes on with its connections by its own old idea of the pool, and does not say which servers it uses.
+ * The latest observation is not sufficient. A change takes effect before it is observed, and after
+ * a reload the old workers keep serving their connections with the old pool, without reporting
+ * which servers they use.
  */
 export class ServiceRecord {
-  /** The newest observation in which the proxy said what it serves, and whether that is the newest of all. */
+  /** The latest successful observation. `#isKnown` is false if a later observation failed. */
   #last: ProxyObservation | undefined;
   #isKnown = false;
-  /** Observations are numbered as they begin, since a slow one may end after a later one. */
+  /** Observations get a sequence number when they start, because they can complete out of order. */
   #begun = 0;
   #newest = 0;
-  /** Changes that only an observation with a number above `after` shows. */
+  /** Changes that are reflected only by observations with a sequence number above `after`. */
   #unseen: { readonly nodes: readonly string[]; after: number }[] = [];
-  /** At most as many as the pools had servers since the last time without old workers. */
+  /**
+   * Nodes that old workers may still use. Bounded by the servers that the pools have had since
+   * there were last no old workers.
+   */
   readonly #oldOnes = new Set<string>();
-  /** For a proxy that lists no servers: the nodes of the file that it loaded, and of those it was told to load since. */
+  /**
+   * For a proxy that cannot list its servers, the nodes in the file that it loaded and in any
+   * reloads attempted since.
+   */
   #assumed: { readonly loaded: readonly string[]; readonly tried: Set<string> } | undefined;
 
-  /** Whether the proxy was changed since its servers were observed. */
+  /** Whether the proxy has been changed since its servers were last observed. */
   get isBehind(): boolean {
     return this.#unseen.length > 0;
   }
 
-  /** Does `work`, which changes the proxy towards `goal`: wholly, or in part if it fails. */
+  /**
+   * Runs `operation`, which moves the proxy towards `goal`, and tracks the change. A failed
+   * operation may have been applied in part.
+   */
   *change(goal: Desired, work: Work<unknown>): Work<void> {
     const change = { nodes: admittedBy(goal), after: Number.POSITIVE_INFINITY };
     this.#unseen.push(change);
@@ -39,7 +49,9 @@ export class ServiceRecord {
     }
   }
 
-  /** An observation begins; gives the number for {@link note}. */
+  /**
+   * Returns the sequence number for a new observation, to be passed to {@link recordObservation}.
+   */
   begin(): number {
     this.#begun += 1;
     return this.#begun;
@@ -49,7 +61,7 @@ export class ServiceRecord {
     if (number < this.#newest) return;
     this.#newest = number;
     this.#unseen = this.#unseen.filter(({ after }) => after >= number);
-    // A program that is being reloaded says nothing: what it served before still counts.
+    // A command driver reports no process during a reload, so keep the previous observation.
     if (this.isBehind && observed.trouble === undefined && observed.process === "") return;
     this.#isKnown = observed.trouble === undefined && observed.process !== "";
     if (!this.#isKnown) return;
@@ -58,19 +70,19 @@ export class ServiceRecord {
         if (node !== undefined && (state !== "maint" || inUse > 0)) this.#oldOnes.add(node);
       }
     }
-    // In the middle of a reload the new process may be seen before the old one is counted.
+    // During a reload, the new worker may be observed before the previous one is counted as old.
     if (observed.lingering === 0 && !this.isBehind) this.#oldOnes.clear();
     this.#last = observed;
   }
 
-  /** The process that was observed has loaded the file that was written for `desired`. */
+  /** Records that the observed process has loaded the file written for `desired`. */
   confirm(desired: Desired, { isBlind, lingering }: ProxyObservation): void {
     const { loaded = [], tried = [] } = this.#assumed ?? {};
     if (lingering > 0) for (const node of [...loaded, ...tried]) this.#oldOnes.add(node);
     this.#assumed = isBlind ? { loaded: admittedBy(desired), tried: new Set() } : undefined;
   }
 
-  /** Whether `node` may stop. */
+  /** Returns the drain state of `node` and its number of in-flight requests. */
   drained(node: string): Pick<DrainAnswer, "state" | "inUse"> {
     const observed = this.#last;
     if (observed === undefined || !this.#isKnown) return { state: "unknown", inUse: 0 };
@@ -81,7 +93,8 @@ export class ServiceRecord {
     }
     const own = observed.servers.filter((server) => server.node === node);
     const old = this.#oldOnes.has(node) ? observed.lingering : 0;
-    // A proxy that knows which old workers use it has counted them already.
+    // Take the maximum, because a driver that can inspect old workers has already included their
+    // sessions.
     const inUse = Math.max(
       old,
       own.reduce((sum, server) => sum + server.inUse, 0),

@@ -14,10 +14,15 @@ import type { Round, SyncParts } from "./round.js";
 import { ServiceRecord } from "./service-record.js";
 import { ask, Turn, type Work } from "./work.js";
 
-/** Between rounds a proxy is asked for no more servers than this: a pool of 1,000 every ten seconds. */
+/**
+ * Rate limit for listing servers during drift checks. A pool of 1,000 servers is listed every ten
+ * seconds.
+ */
 const serversPerSecond = 100;
 
-/** One step: what was seen, what is to be done by that, and what of it was done. */
+/**
+ * The result of one observe, plan and apply cycle. `steps` are the planned steps that were applied.
+ */
 export interface Steered {
   readonly goal: Desired;
   readonly observed: ProxyObservation;
@@ -26,22 +31,28 @@ export interface Steered {
 }
 
 /**
- * Asks the running proxy what it serves, and changes that.
+ * Observes the running proxy and updates it through its runtime API.
  *
- * Two things run beside each other: rounds, one at a time, and rescues, which take dead servers out. Both change the
- * proxy step by step, in turns, from an observation made in that turn and never past the newest desired state:
- * so neither undoes what the other did.
+ * Reconciliations and dead server evictions run concurrently. Each update takes a mutex, observes
+ * the proxy afresh and is clamped to the latest desired state, so neither can undo the other's
+ * changes.
  */
 export class Steering {
-  /** What the proxy serves; the same object until that changes, undefined before it was asked. */
+  /**
+   * The live state, or undefined before the first observation. The object is replaced only when the
+   * state changes.
+   */
   observed: ProxyObservation | undefined;
-  /** The process that a round saw last; undefined after a start and after a reload of ours. */
+  /**
+   * The process that the last reconciliation observed. Undefined after startup and after our own
+   * reloads.
+   */
   process: string | undefined;
-  /** The last round failed, and no other has begun. */
+  /** Whether the last reconciliation failed and no new one has started. */
   hasFailed = false;
   /**
-   * When what is under way wants to be looked at, although no round could end it: drains go on while the
-   * checker hangs, a file is refused, or a reload has to wait.
+   * Delay after which to recheck pending drains outside a reconciliation. Drains continue while
+   * validation hangs, a file is rejected or a reload is throttled.
    */
   lookAgain: Millis | undefined;
   readonly record = new ServiceRecord();
@@ -49,7 +60,7 @@ export class Steering {
   readonly #file: FileChange;
   readonly #turn = new Turn();
   #observedAt: Instant = 0;
-  /** The version that the last rescue was for. */
+  /** The desired state version of the last eviction. */
   #rescued: string | undefined;
 
   constructor(parts: SyncParts, file: FileChange) {
@@ -58,9 +69,9 @@ export class Steering {
   }
 
   /**
-   * Takes out at once what must get no requests any more, by the socket, whatever a round is doing;
-   * while one waits for the checker, or after one that failed, everything that needs no other file.
-   * Does nothing if another rescue has done it for `seen`, also one that is still under way now. Never throws.
+   * Immediately applies the urgent runtime steps, regardless of any running reconciliation. During
+   * validation or after a failed reconciliation, applies every step that needs no file change. Does
+   * nothing if another eviction, even one still in progress, covers `seen`. Never throws.
    */
   *rescue(round?: Round, seen?: { version: string; process: string }): Work<void> {
     const isDone = (): boolean =>
@@ -82,18 +93,24 @@ export class Steering {
       this.#rescued = goal.version;
     } catch (error) {
       const fields = { balancer: config.name, error: reasonOf(error) };
-      // A round tells of its own failure, and of a proxy that is away.
+      // A failed reconciliation or an unreachable proxy has already been logged.
       const isTold = this.hasFailed || this.observed?.trouble !== undefined;
       host.log[isTold ? "debug" : "warn"](fields, "server not taken out at once");
     }
   }
 
-  /** One step of a round towards `planned`, which it set out for. */
+  /**
+   * Runs one update cycle towards `planned`, the desired state that the reconciliation started
+   * with.
+   */
   *step(round: Round, planned: Desired): Work<Steered> {
     return yield* this.#turn.take(this.#stepNow(() => true, round, planned));
   }
 
-  /** Looks what the proxy serves, plans for the file as it is, and does what may be done now. */
+  /**
+   * Observes the proxy, plans against the current file, and applies the steps that `shouldApply`
+   * accepts.
+   */
   *#stepNow(isDoable: (step: Step) => boolean, round?: Round, planned?: Desired): Work<Steered> {
     const observed = yield* this.observe();
     if (observed.trouble !== undefined) throw new OperatorError(observed.trouble);
@@ -117,12 +134,15 @@ export class Steering {
     return this.#parts.proxy.plan(this.#parts.host.now(), desired, text, observed);
   }
 
-  /** What was done just now is not seen yet. */
+  /** Sets the recheck delay. Steps that were just applied still have to be verified. */
   lookAfter({ steps, lookAgain }: Pick<ProxyPlan, "steps" | "lookAgain">): void {
     this.lookAgain = steps.length > 0 ? this.#parts.config.governor.quiet : lookAgain;
   }
 
-  /** Between rounds. Of a large pool mostly only whether the same processes are still there. */
+  /**
+   * Observes the proxy for a drift check. For large pools, this usually only checks that the
+   * process is unchanged.
+   */
   *glance(): Work<ProxyObservation> {
     if (this.#needsServers()) return yield* this.observe();
     const number = this.record.begin();
@@ -136,7 +156,7 @@ export class Steering {
   #needsServers(): boolean {
     const servers = this.observed?.servers ?? [];
     if (servers.length <= serversPerSecond || this.record.isBehind) return true;
-    // A member that is out may ask whether it is drained, and gets no old answer.
+    // A draining member may query its drain state and must not get a stale response.
     if (servers.some(({ node, state }) => node !== undefined && state !== "ready")) return true;
     return this.#parts.host.now() >= this.#observedAt + seconds(servers.length / serversPerSecond);
   }
@@ -155,9 +175,9 @@ export class Steering {
 }
 
 /**
- * `planned` without what `newest` does not want any more: so that a round that began earlier never gives
- * requests to a server that was taken out meanwhile. Nothing is added; the version stays that of the
- * file.
+ * Restricts `planned` to what `newest` still allows, so that a reconciliation in progress never
+ * re-enables a server that has been removed since it started. Adds no servers and keeps the version
+ * of `planned`, which is that of the file.
  */
 function tempered(planned: Desired, newest: Desired): Desired {
   if (planned.version === newest.version) return planned;
@@ -173,10 +193,10 @@ function tempered(planned: Desired, newest: Desired): Desired {
   return { ...planned, pools };
 }
 
-/** What the status tells of a server. */
+/** The server fields that appear in the status. */
 const told = ["name", "pool", "node", "ip", "port", "weight", "state", "up", "inUse"] as const;
 
-/** Whether the proxy serves the same as before, as far as the status tells of it. */
+/** Returns true if two observations are equal in all fields that the status shows. */
 function servesSame(one: ProxyObservation, other: ProxyObservation): boolean {
   return (
     one.trouble === other.trouble &&

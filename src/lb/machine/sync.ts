@@ -8,26 +8,28 @@ import type { Round, RoundResult, SyncParts } from "./round.js";
 import { type Steered, Steering } from "./steering.js";
 import { ask, type Work } from "./work.js";
 
-/** A round looks at most so often whether the proxy has taken its steps: servers by the thousand come in several steps. */
+/**
+ * Maximum number of update cycles per reconciliation. Adding thousands of servers takes several.
+ */
 const maxLooks = 40;
 
-/** A round plans the same steps at most so often; then the proxy counts as one that refuses them. */
+/** Maximum number of times that the same plan is tried before the reconciliation fails. */
 const maxSame = 2;
 
 /**
- * Brings one proxy from what it serves to what it should serve, as a transaction: the file first, then the
- * proxy, then a look whether it really is so; what fails is rolled back.
+ * Reconciles one proxy with the desired state as a transaction: it writes the file, updates the
+ * proxy, verifies the result and rolls back on failure.
  */
 export class Sync {
   readonly file: FileChange;
   readonly steering: Steering;
-  /** The version that the proxy was last seen to serve wholly. */
+  /** The desired state version that the proxy was last confirmed to serve in full. */
   applied: string | undefined;
   readonly #parts: SyncParts;
   readonly #reloader: Reloader;
   #isPassing = false;
   #isWaiting = false;
-  /** What was wanted, written and served when nothing was to be done. */
+  /** The desired, on-disk and live state at the last check that found nothing to do. */
   #quiet: readonly unknown[] = [];
   #hasDrifted = false;
 
@@ -38,18 +40,20 @@ export class Sync {
     this.#reloader = new Reloader(parts, this.file, this.steering);
   }
 
-  /** A part of the round is under way that takes long and changes no server. */
+  /**
+   * Whether the reconciliation is in a slow phase (validation or reload) that updates no servers.
+   */
   get isBusy(): boolean {
     return this.#reloader.isReloading || this.file.isChecking;
   }
 
-  /** Forgets what was tried in vain: an operator says that it may work now. */
+  /** Clears cached failures so that they are retried, at the operator's request. */
   forgive(): void {
     this.#quiet = [];
     this.file.forgive();
   }
 
-  /** One round. Never throws. */
+  /** Runs one reconciliation. Never throws. */
   *pass(round: Round): Work<RoundResult> {
     const { config, counters, desired, host } = this.#parts;
     counters.passes += 1;
@@ -65,7 +69,8 @@ export class Sync {
       if (!(error instanceof OperatorError)) {
         host.log.error({ balancer: config.name, error }, "round of the balancer broke");
       }
-      // What the old file allows is done all the same: a fault in the new one holds up no server that goes.
+      // Still apply what the old file allows, so that an error in the new file does not block
+      // server removals.
       yield* this.steering.rescue(round);
       return { kind: "failed", reason: reasonLine(error) };
     } finally {
@@ -74,8 +79,8 @@ export class Sync {
   }
 
   /**
-   * Looks whether all is as it was left; says in one line what is not, unless a round began meanwhile,
-   * which sees for itself. Never throws.
+   * Returns a one-line description of any drift. Returns undefined if a reconciliation has started
+   * in the meantime, because that detects drift itself. Never throws.
    */
   *look(): Work<string | undefined> {
     try {
@@ -88,7 +93,10 @@ export class Sync {
     }
   }
 
-  /** What a round would do now. Throws OperatorError when the file cannot be rendered. */
+  /**
+   * Returns what a reconciliation would do now. Throws OperatorError if the file cannot be
+   * rendered.
+   */
   *preview(): Work<Preview> {
     const { name: balancer, file } = this.#parts.config;
     yield* this.file.read();
@@ -134,7 +142,7 @@ export class Sync {
     return { kind: "dry run", what };
   }
 
-  /** Changes the proxy until it is seen to serve what it should. */
+  /** Updates the proxy repeatedly until an observation shows that it is in sync. */
   *#apply(round: Round, desired: Desired, text: string): Work<RoundResult> {
     const planned = new Map<string, number>();
     for (let look = 0; look < maxLooks; look += 1) {
@@ -170,7 +178,10 @@ export class Sync {
     return { kind: "confirmed", waits: plan.waits, lookAgain: plan.lookAgain };
   }
 
-  /** What is not as it was left, in one line; counted and logged once until all is well again. */
+  /**
+   * Returns a one-line description of any drift. Drift is counted and logged only once until the
+   * proxy is back in sync.
+   */
   *#differs(observed: ProxyObservation): Work<string | undefined> {
     if (observed.trouble !== undefined) return observed.trouble;
     const { config, counters, host } = this.#parts;
@@ -181,7 +192,7 @@ export class Sync {
     if (observed.process !== known) what ??= "another process of the proxy serves";
     if (what === undefined && isSettled) {
       what = this.#strays(desired, observed);
-      // Lines of others that are not loaded yet are work, but no drift.
+      // Unmanaged edits that are not loaded yet need a reconciliation, but do not count as drift.
       if (!this.file.isConfirmed) return what;
     }
     if (what === undefined || this.#hasDrifted) return what;
@@ -201,7 +212,7 @@ export class Sync {
     return undefined;
   }
 
-  /** Nothing has changed since a look found nothing to do. */
+  /** Returns true if nothing has changed since the last check that found nothing to do. */
   #isQuiet(desired: Desired): boolean {
     const looked = [desired, this.file.text, this.steering.observed];
     return looked.every((one, index) => one === this.#quiet[index]);

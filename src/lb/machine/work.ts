@@ -2,38 +2,44 @@ import type { Desired, ProxyObservation, Step } from "../model.js";
 import type { ProbeQuestion } from "../policy/decision.js";
 
 /**
- * All that a balancer can want of the world: what it gives with it, and what comes of it. Each can fail with an
- * OperatorError, but for `observe` and `probe`, for which that is an answer too.
+ * The I/O operations that a balancer can request, with their arguments and results. Each can fail
+ * with an OperatorError, except `observe` and `probe`, which report failure in their result.
  */
 export interface Tasks {
-  /** Asks the proxy what it serves. */
+  /** Returns the proxy's live state. */
   observe(only?: "process"): ProxyObservation;
   perform(steps: readonly Step[]): void;
-  /** Has the proxy load the file, as {@link Proxy.reload} does. */
+  /** Reloads the proxy; see {@link ProxyDriver.reload}. */
   reload(desired: Desired, text: string): void;
-  /** The configuration file as it is; undefined if there is none. */
+  /** Returns the contents of the config file, or undefined if it does not exist. */
   read(): string | undefined;
-  /** The text that the file should have in place of `current`. */
+  /** Renders the contents that should replace `current`. */
   render(current: string | undefined, desired: Desired, observed: ProxyObservation): string;
-  /** Writes a text beside the file, and gives its path. */
+  /** Writes `text` to a staging file and returns its path. */
   stage(text: string): string;
-  /** Has the checker look at what was staged; `current` is in the file. */
+  /** Validates the staged file. `current` is the text of the live file. */
   check(staged: string, text: string, current: string | undefined): void;
-  /** Removes what was staged. */
+  /** Removes the staged file. */
   discard(): void;
-  /** Puts what was staged in the place of the file. */
+  /** Replaces the config file with the staged file. */
   write(): void;
-  /** Remembers the file that was read or written last as a good one. */
+  /** Records the last read or written contents as known good. */
   confirm(): void;
-  /** Puts our part of the file back as it was in the good one; `isWhole`: there was no other difference. */
+  /**
+   * Restores the managed blocks from the last known good file. `isWhole` is true if the result
+   * equals that file.
+   */
   restore(): { readonly text: string; readonly isWhole: boolean };
-  /** Keeps a copy of what an operator wrote, and gives its path. */
+  /** Backs up a manually edited file and returns the backup's path. */
   keep(text: string): string;
-  /** What tells a service from others by its answer, empty if nothing does; undefined if it does not answer. */
+  /**
+   * Health-checks a service. Returns its fingerprint, which may be empty, or undefined if the check
+   * fails.
+   */
   probe(question: ProbeQuestion): string | undefined;
 }
 
-/** One thing to be done, as a value. */
+/** A request for one I/O operation, represented as data. */
 export type Task = {
   readonly [Name in keyof Tasks]: {
     readonly do: Name;
@@ -43,28 +49,28 @@ export type Task = {
 
 export type TaskOutcome = { readonly value: unknown } | { readonly error: unknown };
 
-/** Has a task done and calls `done` once, later. */
+/** Runs a task and calls `done` exactly once, asynchronously. */
 export type CarryOut = (task: Task, done: (outcome: TaskOutcome) => void) => void;
 
-/** Waits for something inside the balancer: calls `goOn` once, later. */
+/** Suspends a coroutine on an internal condition. Calls `resume` exactly once, later. */
 type Wait = (goOn: () => void) => void;
 
 /**
- * Work that needs the world and does no I/O: it yields a task, and goes on with what came of it. So it reads like an
- * async function, and a test can give it any answers at any time.
+ * A sans-IO coroutine. It yields tasks and is resumed with their results, so it reads like an async
+ * function while tests control every result and its timing.
  */
 export type Work<T> = Generator<Task | Wait, T, unknown>;
 
-/** Within {@link Work}: what comes of a task; throws if it fails. */
+/** Yields a task from a {@link Coroutine} and returns its result. Throws if the task fails. */
 export function* ask<Name extends keyof Tasks>(
   name: Name,
   ...given: Parameters<Tasks[Name]>
 ): Work<ReturnType<Tasks[Name]>> {
-  // What carries tasks out has the same table.
+  // The cast is safe, because the executor is typed by the same `Tasks` interface.
   return (yield { do: name, given } as Task) as ReturnType<Tasks[Name]>;
 }
 
-/** Begins work, which goes on with each outcome until it ends, or throws. */
+/** Drives a coroutine until it returns or throws, passing its tasks to `execute`. */
 export function begin<T>(
   work: Work<T>,
   carryOut: CarryOut,
@@ -90,7 +96,7 @@ function thrown(error: unknown): never {
   throw error;
 }
 
-/** Lets one piece of work at a time pass, in the order of asking. */
+/** A FIFO mutex for coroutines. */
 export class Turn {
   #isTaken = false;
   readonly #waiting: (() => void)[] = [];

@@ -9,7 +9,7 @@ import { exchanged } from "./includes.js";
 
 export interface NginxCheck {
   readonly binary: string;
-  /** The file that is to be replaced, and the one that is to replace it. */
+  /** The live file. `staged` is its proposed replacement. */
   readonly file: string;
   readonly staged: string;
   readonly mainFile: string;
@@ -17,10 +17,12 @@ export interface NginxCheck {
 }
 
 /**
- * Has nginx test the whole configuration with the staged file in the place of the live one, which is
- * not touched. A staged main file beside the live one is tested as it is. Otherwise a private folder
- * gets a main file whose includes lead to the staged one, and links to all that lies beside the live
- * main file, for what is named relative to it. Throws OperatorError with nginx's words.
+ * Runs `nginx -t` on the whole configuration with the staged file substituted for the live one,
+ * which is not modified.
+ *
+ * A staged main file in the same directory is tested directly. Otherwise a temporary directory gets
+ * a copy of the main file whose includes lead to the staged file, plus symlinks to its siblings so
+ * that relative paths resolve. Throws OperatorError with nginx's output.
  */
 export async function checkNginx(question: NginxCheck): Promise<void> {
   await testStaged(question).catch((error: NodeJS.ErrnoException) => {
@@ -77,7 +79,8 @@ async function test(question: NginxCheck, mainFile: string): Promise<void> {
   const argv = [binary, "-t", "-q", "-c", mainFile];
   const { failure } = await runProgram(argv, { timeout });
   if (failure === undefined) return;
-  // The staged file will be gone when the operator reads this.
+  // Report the real file name, because the staged file is deleted before the operator sees the
+  // error.
   const words = failure.replaceAll(staged, file).replace(/\d\S+ \S+ (\[\w+\]) \d+#\d+: /g, "$1 ");
   throw new OperatorError(`nginx refuses the file: ${words}`);
 }

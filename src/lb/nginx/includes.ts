@@ -3,24 +3,25 @@ import { basename, dirname, join, resolve } from "node:path";
 import { OperatorError } from "../../base/errors.js";
 import { behindLinks, readBytes, realDisk } from "../file/disk.js";
 
-/** No configuration includes more deeply; also ends circles. */
+/** Maximum include depth. Also breaks include cycles. */
 const maxDepth = 10;
 
-/** A file and all that it includes, as far as that leads to the one that is to be exchanged. */
+/** Describes the substitution of one included file for another. */
 interface FileExchange {
-  /** The file that is included somewhere. */
+  /** The included file to replace. */
   readonly file: string;
-  /** What is to be read in its place. */
+  /** The file to include instead. */
   readonly by: string;
-  /** Writes a private copy and gives its path. */
+  /** Writes `text` to a temporary file and returns its path. */
   copy(text: string): Promise<string>;
-  /** What relative paths are relative to: the folder of the main file, wherever they stand. */
+  /** Directory of the main file. nginx resolves all relative includes against it. */
   readonly root: string;
 }
 
 /**
- * The text of a configuration with each `include` that leads to `file` written out, so that it leads to
- * the other one; undefined if none does. Files on the way there are copied, all else is read where it is.
+ * Rewrites every `include` that leads to `substitution.file` so that it leads to the replacement.
+ * Intermediate files are copied, and all others are included in place. Returns undefined if no
+ * include leads to the file.
  */
 export async function exchanged(
   text: string,
@@ -50,7 +51,7 @@ async function replacement(path: string, exchange: FileExchange, depth: number) 
   return copy === undefined ? undefined : exchange.copy(copy);
 }
 
-/** The files that a pattern stands for, as glob(7) has it: sorted, none with a dot in front. */
+/** Expands a glob(7) pattern. The result is sorted, and wildcards do not match dotfiles. */
 async function expand(pattern: string): Promise<readonly string[]> {
   if (!/[*?[]/.test(pattern)) return [pattern];
   const folders = await expand(dirname(pattern));
@@ -74,7 +75,7 @@ function globPattern(glob: string): RegExp {
   return new RegExp(`^${glob.startsWith(".") ? "" : "(?!\\.)"}${body}$`);
 }
 
-/** Whether a main file is the `wanted` one, or includes it. */
+/** Returns true if `mainFile` is the `target` file or includes it. */
 export async function loadsFile(mainFile: string, wanted: string): Promise<boolean> {
   const main = await behindLinks(realDisk, mainFile);
   if (main === wanted) return true;

@@ -15,17 +15,17 @@ import { behindLinks, KnownText, realDisk } from "../file/disk.js";
 import { runProgram } from "../run-program.js";
 import { loadsFile } from "./includes.js";
 
-/** Where an nginx has its things. */
+/** The paths and master process of an nginx installation. */
 export interface Installation {
   readonly binary: string;
   readonly mainFile: string;
-  /** Its master, where that is seen; otherwise the file with its number. */
+  /** PID of the master if it is visible, otherwise the path of its PID file. */
   readonly master: number | string;
-  /** undefined: it logs elsewhere. */
+  /** Path of the error log, or undefined if nginx does not log to a file. */
   readonly errorLog: string | undefined;
 }
 
-/** What an nginx was built with. */
+/** The compile-time default paths of an nginx binary. */
 interface Build {
   readonly prefix: string;
   readonly mainFile: string;
@@ -33,23 +33,24 @@ interface Build {
   readonly errorLog: string;
 }
 
-/** A process of nginx, told apart from a later one with the same number by {@link id}. */
+/** An nginx worker process. {@link id} distinguishes it from a later process with the same PID. */
 export interface Worker {
   readonly pid: number;
   readonly id: string;
-  /** A configuration that was replaced: it only finishes what it began. */
+  /** Whether this is an old worker that is only finishing its connections. */
   readonly finishes: boolean;
 }
 
-/** The processes of an nginx that runs. */
+/** The master and workers of a running nginx. */
 export interface NginxProcesses {
   readonly master: Pick<Worker, "pid" | "id">;
   readonly workers: readonly Worker[];
 }
 
 /**
- * Finds the main file, the master and the error log: as configured, as the nginx was started that runs, as the
- * main file says, or as the program was built. `text` is the content of `file`.
+ * Finds the main file, the master and the error log. The sources, in order of precedence, are
+ * gossipd's configuration, the running nginx's command line, the main file and the compile-time
+ * defaults. `text` is the contents of `file`.
  */
 export async function findInstallation(
   config: Partial<Omit<NginxConfig, "kind">>,
@@ -83,25 +84,28 @@ export async function findInstallation(
   return { binary, mainFile, master: inPrefix(pidFile), errorLog };
 }
 
-/** The first word after a directive, if it begins a line. */
+/** Returns the first argument of the first directive `name` that starts a line. */
 function directive(text: string, name: string): string | undefined {
   const [, bare, quoted] =
     new RegExp(`^[ \\t]*${name}\\s+(?:([^\\s;"']+)|["']([^"']*)["'])`, "m").exec(text) ?? [];
   return bare ?? quoted;
 }
 
-/** By program: its answer stays the same until it is replaced. */
+/** Caches the result of `nginx -V` per binary. */
 const builds = new Map<string, Promise<Build | undefined>>();
 
 async function knownBuild(binary: string, timeout: Millis): Promise<Build | undefined> {
   const build = builds.get(binary) ?? readBuild(binary, timeout);
   builds.set(binary, build);
-  // It may be installed later.
+  // Do not cache a failure, because nginx may be installed later.
   build.catch(() => builds.delete(binary));
   return build;
 }
 
-/** `nginx -V`; undefined if it tells nothing. Throws OperatorError if there is no such program. */
+/**
+ * Parses the output of `nginx -V`. Returns undefined if it is unusable, and throws OperatorError if
+ * the binary does not exist.
+ */
 async function readBuild(binary: string, timeout: Millis): Promise<Build | undefined> {
   const result = await runProgram([binary, "-V"], { timeout });
   if (result.missing) throw new OperatorError(`${result.failure}: set binary`);
@@ -117,17 +121,17 @@ async function readBuild(binary: string, timeout: Millis): Promise<Build | undef
   };
 }
 
-/** How a running nginx was started, as far as that changes what a file means. */
+/** The launch details of a running nginx that affect how its config is interpreted. */
 export interface NginxStart {
-  /** Its master; undefined: none was found. */
+  /** The master process, or undefined if none was found. */
   readonly process: ProcessEntry | undefined;
-  /** undefined: another one is in its place by now. */
+  /** Path of the executable, or undefined if it has been replaced since launch. */
   readonly program: string | undefined;
-  /** Its main file; undefined: not known. */
+  /** Path of the main config file, or undefined if unknown. */
   readonly mainFile: string | undefined;
 }
 
-/** The nginx whose main file is this one, or includes it. */
+/** Finds the running nginx whose main file is `file` or includes it. */
 export async function findNginx(file: string, timeout: Millis): Promise<NginxStart> {
   const wanted = await behindLinks(realDisk, file);
   for (const entry of await allProcesses()) {
@@ -138,12 +142,16 @@ export async function findNginx(file: string, timeout: Millis): Promise<NginxSta
   return { process: undefined, program: undefined, mainFile: undefined };
 }
 
-/** undefined if it is no master of an nginx on this very system. */
+/**
+ * Returns the launch details of a process, or undefined unless it is an nginx master that shares
+ * our file system.
+ */
 async function startOfMaster(process: ProcessEntry, timeout: Millis) {
   if (!process.name.startsWith("nginx")) return undefined;
   const { pid } = process;
   const title = (await processTitle(pid)) ?? "";
-  // The title holds the command line: `nginx: master process /usr/sbin/nginx -c /srv/nginx.conf`.
+  // The process title contains the command line: `nginx: master process /usr/sbin/nginx -c
+  // /srv/nginx.conf`.
   const [, words] = /^nginx: master process \S+(.*)/.exec(title) ?? [];
   const [program, isHere] = await Promise.all([linkOf(pid, "exe"), sharesPaths(pid)]);
   if (words === undefined || isHere !== true) return undefined;
@@ -160,15 +168,15 @@ export function serving(workers: readonly Worker[]): readonly Worker[] {
   return workers.filter(({ finishes }) => !finishes);
 }
 
-/** The master and its workers; undefined if there is no such process, or it is no nginx. */
+/** Returns the master and its workers, or undefined if `master` does not exist or is not nginx. */
 export async function nginxProcesses(master: number): Promise<NginxProcesses | undefined> {
   const [title, entry] = await Promise.all([processTitle(master), entryOf(master)]);
-  // Its number may be another one's by now.
+  // The PID may have been reused.
   if (entry === undefined || !title?.includes("nginx")) return undefined;
   const workers: Worker[] = [];
   for (const { pid, id } of await childrenOf(master)) {
     const childTitle = await processTitle(pid);
-    // Others are the keepers of caches, a new master, and children that have no title yet.
+    // Skip cache processes, a new master, and children that have not set their title yet.
     if (!childTitle?.startsWith("nginx: worker process")) continue;
     workers.push({ pid, id, finishes: childTitle.includes("shutting down") });
   }

@@ -5,17 +5,19 @@ import { type Manner, plainly } from "../probe.js";
 import { shortHash } from "../text-hash.js";
 import { readNodeName, readServerValues } from "../values.js";
 
-/** An upstream without a server is an error in the whole file. */
+/** nginx rejects the whole config if an upstream has no servers. */
 const placeholderLine = "server 127.0.0.1:1 down;";
 
-/** nginx has no checks of its own: a server that does not answer is left alone for a moment. */
+/** nginx has no active health checks, so use passive checks that briefly skip a failing server. */
 const defaultOptions = "max_fails=1 fail_timeout=2s";
 
 /**
- * The lines of a pool's `upstream` block, without indentation. Only servers that get requests have one.
- * nginx knows no drain and refuses weight 0, but a worker that a reload left behind finishes its requests,
- * also to servers whose lines are gone. Those servers do not stay as `down`: each change of a line is a
- * reload, and a member that drains is about to leave.
+ * Returns the unindented lines of a pool's `upstream` block, one for each server that receives
+ * traffic.
+ *
+ * nginx has no drain state and rejects weight 0, but old workers finish their requests to removed
+ * servers after a reload. Draining servers are removed rather than marked `down`, because they are
+ * about to leave and every change costs a reload.
  */
 export function poolLines(pool: Pool, options: string): readonly string[] {
   const lines = pool.servers
@@ -29,12 +31,18 @@ function serverLine({ ip, port, weight, node }: Server, options: string): string
   return `server ${formatHostPort(ip, port)}${weightWord} ${options}; # ${node}`;
 }
 
-/** 12 hex digits that change when a line does: what the generation location answers. */
+/**
+ * Returns a hash of all server lines as 12 hex digits. The generation location responds with this
+ * value.
+ */
 export function generationOf(lines: ReadonlyMap<string, readonly string[]>): string {
   return shortHash(JSON.stringify(sortedByKey(lines)));
 }
 
-/** A server as nginx serves it, which calls it by its address; undefined if a value is none of a member. */
+/**
+ * Builds a live server, named by its address as in nginx. Returns undefined if any value is
+ * invalid.
+ */
 export function servedServer(
   pool: string,
   values: Readonly<Record<string, unknown>>,
@@ -49,7 +57,7 @@ export function servedServer(
 const memberLine =
   /^\s*server\s+(\[[0-9a-fA-F:.]+\]|[0-9.]+):(\d{1,5})(\s[^;#]*)?;\s*(?:#\s*(\S+)\s*)?$/;
 
-/** The servers of a pool's lines that are not down. */
+/** Parses a pool's server lines, skipping those marked `down`. */
 export function parseLines(pool: string, lines: readonly string[]): readonly ServedServer[] {
   return lines.flatMap((line) => {
     const [, host = "", port, rest = "", node = ""] = memberLine.exec(line) ?? [];
@@ -60,16 +68,16 @@ export function parseLines(pool: string, lines: readonly string[]): readonly Ser
   });
 }
 
-/** A server that an `upstream` block has by its address or name, and that is not down. */
+/** A TCP server in an `upstream` block that is not marked `down`. */
 interface UpstreamServer {
   readonly line: number;
-  /** As it is written: `10.0.0.1:8080`. */
+  /** The address as written, such as `10.0.0.1:8080`. */
   readonly name: string;
   readonly host: string;
   readonly port: number;
 }
 
-/** The `upstream` blocks of a text, those of its owner included. */
+/** Parses all `upstream` blocks in `text`, whether managed or not. */
 export function upstreamsOf(text: string): readonly { name: string; servers: UpstreamServer[] }[] {
   const upstreams: { name: string; servers: UpstreamServer[] }[] = [];
   let servers: UpstreamServer[] | undefined;
@@ -92,8 +100,9 @@ export function upstreamsOf(text: string): readonly { name: string; servers: Ups
 }
 
 /**
- * How nginx speaks to the servers of a pool by a text that has its upstream, and what passes requests there: a
- * `proxy_pass` with https, or in a stream's server one beside `proxy_ssl on` and `proxy_protocol on`.
+ * Derives a pool's health check transport from the directive that proxies to its upstream: the
+ * scheme of `proxy_pass` or `grpc_pass` or, in a stream server, `proxy_ssl on` and `proxy_protocol
+ * on`.
  */
 export function mannerIn(text: string, pool: string): Manner {
   const upstream = escaped(upstreamOf(text, pool));
@@ -112,7 +121,10 @@ export function mannerIn(text: string, pool: string): Manner {
   };
 }
 
-/** The name of the upstream around the pool's markers; without markers both have one name. */
+/**
+ * Returns the name of the upstream that contains the pool's markers, or the pool name if there are
+ * no markers.
+ */
 function upstreamOf(text: string, pool: string): string {
   const begin = new RegExp(`^[ \\t]*# gossipd begin(?:[ \\t]+${escaped(pool)})?[ \\t]*\\r?$`, "m");
   const marker = text.search(begin);
@@ -124,7 +136,7 @@ function escaped(text: string): string {
   return text.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&");
 }
 
-/** The lines of the block `upstream POOL` of a text that a template made. */
+/** Returns the lines of the `upstream POOL` block in template output. */
 export function upstreamLines(text: string, pool: string): readonly string[] {
   const lines = text.split("\n").map((line) => line.trim());
   const begin = lines.findIndex((line) =>

@@ -4,31 +4,32 @@ import type { Notes } from "../proxy.js";
 import { serving, type Worker } from "./installation.js";
 import { servedServer } from "./lines.js";
 
-/** What some workers have loaded. */
+/** The configuration that one generation of workers has loaded. */
 export interface Loaded {
-  /** What tells it apart, see {@link generationOf}; undefined if that is not known. */
+  /** Hash of the configuration (see {@link computeGeneration}), or undefined if unknown. */
   readonly generation: string | undefined;
-  /** {@link Worker.id}. */
+  /** The {@link NginxWorker.id} of each worker. */
   readonly workers: readonly string[];
   readonly servers: readonly ServedServer[];
-  /** True if the file surely changed after they started; never noted. */
+  /** True if the file is known to have changed after the workers started. Never persisted. */
   readonly isOutdated?: boolean;
 }
 
-/** As many reloads as may have workers that still finish; beyond that the oldest are forgotten. */
+/** Maximum number of old worker generations to track. The oldest are dropped first. */
 const maxEarlier = 32;
 
 const key = "nginx";
 
 /**
- * What nginx serves: it cannot tell, but a worker keeps what it was started with. So what each reload
- * loaded is noted with the workers that it started, also of those that only finish.
+ * Tracks which configuration each generation of nginx workers has loaded. nginx cannot report this,
+ * but a worker keeps the configuration that it started with, so each reload is recorded with the
+ * workers that it created.
  */
 export class LoadedByWorkers {
   readonly #notes: Notes;
-  /** What was noted last, also if other workers serve now. */
+  /** The most recent record, even if different workers serve now. */
   last: Loaded | undefined;
-  /** At most {@link maxEarlier}. */
+  /** Records of old generations, at most {@link maxOldGenerations}. */
   #earlier: readonly Loaded[];
 
   constructor(notes: Notes) {
@@ -40,15 +41,15 @@ export class LoadedByWorkers {
   }
 
   /**
-   * What the serving workers have loaded, if that was noted. A reload replaces all workers, so one known worker
-   * is enough: those that took the place of a crashed one have loaded the same.
+   * Returns the configuration of the active workers, if it was recorded. One known worker suffices,
+   * because a reload replaces all workers and a respawned worker gets the same configuration.
    */
   of(workers: readonly Worker[]): Loaded | undefined {
     const isNoted = serving(workers).some(({ id }) => this.last?.workers.includes(id));
     return isNoted ? this.last : undefined;
   }
 
-  /** Notes what the workers that serve have loaded. */
+  /** Records the configuration that the active workers have loaded. */
   note(loaded: Loaded): void {
     if (this.last !== undefined && this.last.workers.join() !== loaded.workers.join()) {
       this.#earlier = [...this.#earlier, this.last].slice(-maxEarlier);
@@ -58,8 +59,8 @@ export class LoadedByWorkers {
   }
 
   /**
-   * The servers that only the finishing workers have: each worker may still have something under way there.
-   * nginx does not tell how much, so they count as one for each worker.
+   * Returns the servers that only old workers still use. nginx does not report their in-flight
+   * requests, so each old worker counts as one.
    */
   lingering(workers: readonly Worker[], served: readonly ServedServer[]): readonly ServedServer[] {
     const finishing = new Set(workers.filter(({ finishes }) => finishes).map(({ id }) => id));
@@ -89,7 +90,10 @@ function identity(server: ServedServer): string {
   return `${server.pool} ${serverKey(server)}`;
 }
 
-/** Notes may be of another version, or damaged: what cannot be read is as good as lost. */
+/**
+ * Parses a stored record, which may be corrupt or from another version. Returns undefined if it is
+ * unreadable.
+ */
 function readLoaded(value: unknown): Loaded | undefined {
   const { generation, workers, servers } = isObject(value) ? value : {};
   if (!Array.isArray(workers) || !Array.isArray(servers)) return undefined;

@@ -34,28 +34,31 @@ import { generationOf, mannerIn, parseLines, poolLines, upstreamLines } from "./
 import { type Loaded, LoadedByWorkers } from "./loaded.js";
 import { confirmGeneration, reloadNginx } from "./reload.js";
 
-/** The block for the location that tells which configuration answers. */
+/** Name of the managed block in the location that reports the live config generation. */
 const generationBlock = "generation";
 
-/** By so much the times of a file and of a process may be off. */
+/** Tolerance when comparing file timestamps with process start times. */
 const clockSlack: Millis = 100;
 
-/** While old workers finish: how often they are looked at. */
+/** Polling interval while old workers finish their connections. */
 const lookAgain: Millis = 200;
 
-/** nginx: every change is a change of the file and a reload. */
+/** Proxy driver for nginx, where every change needs a file write and a reload. */
 export class Nginx implements Proxy {
   readonly #config: BalancerConfig;
   readonly #nginx: NginxConfig;
   readonly #pools: readonly string[];
   readonly #loaded: LoadedByWorkers;
-  /** What the workers had loaded at each observation, which has no field for that. */
+  /** The loaded configuration for each observation, which `ProxyObservation` has no field for. */
   readonly #found = new WeakMap<ProxyObservation, Loaded>();
   readonly #sought: SoughtProcess<NginxStart>;
   readonly #file: KnownText;
-  /** The file as it was seen last. */
+  /** The config file as last read from disk. */
   #text = "";
-  /** By pool, as {@link #text} says; asked for with each probe of each member. */
+  /**
+   * Transports by pool, derived from {@link #text}. Cached, because every health check of every
+   * member needs one.
+   */
   readonly #manners = new Map<string, Manner>();
 
   constructor(config: BalancerConfig, nginx: NginxConfig, deps: ProxyDeps) {
@@ -131,7 +134,7 @@ export class Nginx implements Proxy {
   shape(text: string): string {
     if (this.#config.template !== undefined) return text;
     const blocks = new Map([...this.#pools, generationBlock].map((name) => [name, []] as const));
-    // Without its markers it is of a shape of its own.
+    // A text without valid markers is its own shape.
     return unlessFault(() => replaceBlocks(text, blocks, { optional: [generationBlock] })) ?? text;
   }
 
@@ -185,7 +188,10 @@ export class Nginx implements Proxy {
     );
   }
 
-  /** What tells apart what this text makes nginx serve; of a text with markers only what is ours. */
+  /**
+   * Returns a hash that identifies a configuration. In marker mode, it covers only the managed
+   * blocks.
+   */
   #generation(text: string): string {
     if (this.#config.template !== undefined) return shortHash(text);
     return generationOf(this.#linesOf(text));
@@ -197,7 +203,7 @@ export class Nginx implements Proxy {
   }
 
   #servers(text: string): readonly ServedServer[] {
-    // A template may have written the markers as well.
+    // A template can also output markers.
     const isMarked = this.#config.template === undefined || text.includes("# gossipd begin ");
     if (isMarked) return [...this.#linesOf(text)].flatMap(([pool, own]) => parseLines(pool, own));
     return this.#pools.flatMap((pool) => parseLines(pool, upstreamLines(text, pool)));
@@ -213,14 +219,17 @@ export class Nginx implements Proxy {
     return loaded;
   }
 
-  /** What workers have loaded that another program started: the file, if it was not changed since. */
+  /**
+   * Infers what externally started workers have loaded. It is the current file if that has not
+   * changed since they started.
+   */
   async #lookedUp(processes: NginxProcesses, text: string): Promise<Loaded> {
     const starts = await Promise.all(serving(processes.workers).map(({ pid }) => startedAt(pid)));
     const first = Math.min(...starts.map((start) => start ?? 0));
-    // Not the time of the content: that of a file that was moved to its place is older.
+    // Use ctime, because a file that was renamed into place keeps its older mtime.
     const { ctimeMs } = await stat(this.#config.file).catch(() => ({ ctimeMs: Number.NaN }));
-    // The master reads the file first; names, certificates and a taken port may then hold its workers up for
-    // seconds. That matters if the file has other servers than were loaded before.
+    // The master reads the file first, and DNS lookups, certificates or an occupied port can delay
+    // the workers by seconds. Allow for that if the servers differ from those loaded before.
     const isAsBefore = this.#loaded.last?.generation === this.#generation(text);
     const slack = clockSlack + (isAsBefore ? 0 : this.#config.reloadTimeout);
     if (starts.length > 0 && first > ctimeMs + slack) return this.#note(processes, text);
@@ -253,12 +262,15 @@ export class Nginx implements Proxy {
   }
 }
 
-/** The content of a file, nothing if there is none. */
+/** Returns a file's contents, or an empty string if it does not exist. */
 async function textOrEmpty(file: KnownText): Promise<string> {
   return (await file.read())?.text ?? "";
 }
 
-/** Another text after each restart and reload, also of another program; not for a worker that crashed. */
+/**
+ * Returns an ID that changes with every restart and reload, including external ones, but not when a
+ * crashed worker is respawned.
+ */
 function nameOf({ master, workers }: NginxProcesses, loaded: Loaded): string {
   const present = serving(workers).map(({ id }) => id);
   const ids = loaded.workers.length > 0 ? loaded.workers : present.sort();

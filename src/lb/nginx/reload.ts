@@ -9,27 +9,31 @@ import { FileRefused } from "../proxy.js";
 import { oneLine, quoted } from "../values.js";
 import { type NginxProcesses, nginxProcesses, serving } from "./installation.js";
 
-/** How often the processes are looked at. */
+/** Polling interval for the process table during a reload. */
 const lookEvery: Millis = 20;
 
-/** How much of the log is read after a reload, bytes. */
+/** Maximum number of error log bytes to read after a reload. */
 const logBytes = 64 * 1024;
 
-/** So many answers in a row: for a moment both generations of workers accept. */
+/**
+ * Number of consecutive matching responses required, because old and new workers briefly accept
+ * connections together.
+ */
 const enough = 5;
 
-/** Longer answers are not ours, bytes. */
+/** Maximum size of a response from the generation location. */
 const longestAnswer = 4_096;
 
-/** How long one answer may take, and how long to wait after a wrong one. */
+/** Timeout of one generation request, and the delay after a response that does not match. */
 const patience: Millis = 1_000;
 const pause: Millis = 20;
 
 /**
- * Tells the master to load the file, and waits until new workers serve and the old ones only finish.
- * Gives the new ones. That is the only sign: a file that it cannot load, or an address that another
- * program has, is only a line in its log, and the old workers go on. Throws
- * OperatorError with that line.
+ * Sends SIGHUP to the master, waits until all active workers are new, and returns the new
+ * processes.
+ *
+ * New workers are the only sign of success. If the file is invalid or an address is occupied, nginx
+ * only logs an error and keeps the old workers. Throws OperatorError with that log line.
  */
 export async function reloadNginx(
   before: NginxProcesses,
@@ -37,7 +41,7 @@ export async function reloadNginx(
   limit: Millis,
 ): Promise<NginxProcesses> {
   const { pid, id } = before.master;
-  // The log may come into being with the reload, or be closed to us.
+  // The log may not exist yet or may be unreadable.
   const logged = errorLog === undefined ? undefined : await stat(errorLog).catch(() => undefined);
   const emergencies = () => emergenciesIn(errorLog, logged?.size).catch(() => []);
   try {
@@ -57,7 +61,7 @@ export async function reloadNginx(
     const workers = serving(now.workers);
     if (workers.length > 0 && workers.every((worker) => !old.has(worker.id))) return now;
     const lines = await emergencies();
-    // nginx tries a bind again for some seconds.
+    // Bind failures are not final, because nginx retries them for a few seconds.
     if (lines.some((line) => !/ bind\(\) to .* failed /.test(line))) {
       throw new FileRefused(`nginx did not load the file and goes on as before${await said()}`);
     }
@@ -69,13 +73,13 @@ export async function reloadNginx(
   }
 }
 
-/** The emergencies that nginx has logged behind the byte `start`. */
+/** Returns the `[emerg]` lines that nginx logged after byte offset `start`. */
 async function emergenciesIn(path: string | undefined, start = 0): Promise<readonly string[]> {
   if (path === undefined) return [];
   const file = await open(path, "r");
   try {
     const { size } = await file.stat();
-    // It was rotated, or cut.
+    // Start from the beginning if the log was rotated or truncated.
     const position = size < start ? 0 : start;
     const buffer = Buffer.alloc(Math.min(logBytes, size - position));
     const { bytesRead } = await file.read({ buffer, position });
@@ -86,7 +90,7 @@ async function emergenciesIn(path: string | undefined, start = 0): Promise<reado
   }
 }
 
-/** The first and the last emergency, for the end of a sentence. */
+/** Formats the first and last `[emerg]` lines as a suffix for an error message. */
 function complaintOf(emergencies: readonly string[]): string {
   const lines = emergencies.map((line) => line.replace(/^.*?\[emerg\] (\d+#\d+: )?/, ""));
   if (lines.length === 0) return "; its error log says why, or nothing does";
@@ -94,8 +98,8 @@ function complaintOf(emergencies: readonly string[]): string {
 }
 
 /**
- * Asks a location on connections of their own until it answers with a generation of `text` five times
- * in a row. Throws OperatorError with the last other answer if that has not happened after `limit`.
+ * Polls the generation URL over fresh connections until five consecutive responses match `text`.
+ * Throws OperatorError with the last mismatch after `timeout`.
  */
 export async function confirmGeneration(url: string, text: string, limit: Millis): Promise<void> {
   const end = performance.now() + limit;
@@ -116,7 +120,7 @@ export async function confirmGeneration(url: string, text: string, limit: Millis
   }
 }
 
-/** Whether it shows 12 hex digits that are in the text. */
+/** Returns true if `response` contains a generation (12 hex digits) that also occurs in `text`. */
 function isOf(text: string, answer: string): boolean {
   return (answer.match(/\b[0-9a-f]{12}\b/g) ?? []).some((generation) => text.includes(generation));
 }

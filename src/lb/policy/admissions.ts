@@ -21,34 +21,37 @@ import {
   type PoolEntry,
 } from "./pool-entries.js";
 
-/** The servers of a shared pool in one decision, without those that leave as planned. */
+/**
+ * A shared pool's servers, classified for one decision. Servers that are leaving gracefully are
+ * excluded.
+ */
 export interface Census {
-  /** Sorted by key. */
+  /** Servers whose members are alive, sorted by key. */
   readonly alive: readonly PoolEntry[];
-  /** The group calls them failed, but their services answer. */
+  /** Servers whose members are failed according to gossip, but whose health checks pass. */
   readonly disputed: readonly Lost[];
-  /** How many those two are together. */
+  /** Number of alive and disputed servers. */
   readonly present: number;
-  /** Servers that failed, vanished or are refused now, and that are not in dispute. */
+  /** Servers whose members failed, vanished or are now rejected, excluding the disputed ones. */
   readonly lost: readonly Lost[];
 }
 
 /**
- * Lifeguard's awareness above which not even a probe of our own counts against a suspect. One silent
- * member makes it 3 without any fault of ours: so many helpers could not say that they tried (memberlist
- * state.go, probeNode).
+ * Lifeguard awareness score above which suspicion is ignored even if our health check fails. One
+ * unresponsive member can raise the score to 3 on a healthy node, because each missing nack counts
+ * (memberlist state.go, probeNode).
  */
 const mostAwareness = 3;
 
 /**
- * Lists which servers a shared pool serves, and how, after it has judged its losses. Returns whether one is ready, and
- * not only for want of a better one.
+ * Adds a shared pool's servers to the desired state with their admin states, after failures have
+ * been evaluated. Returns true if any server is ready other than as a last resort.
  */
 export function admit(look: Look, entries: PoolEntries, { alive, disputed }: Census): boolean {
   const held = entries.held();
   for (const { endpoint } of held) enlist(look, endpoint, "ready", "held");
   for (const { endpoint } of disputed) {
-    // A member that was held out is not let in by failing once more.
+    // Failing again must not put a flap-damped member back into rotation.
     const isDamped = look.damping.until(look.now, endpoint.node) !== undefined;
     if (isDamped) enlist(look, endpoint, "drain", "damped");
     else enlist(look, lighter(endpoint), "ready", "disputed");
@@ -58,7 +61,7 @@ export function admit(look: Look, entries: PoolEntries, { alive, disputed }: Cen
   return admitAlive(look, alive, entries.floor, held.length + disputed.length) || held.length > 0;
 }
 
-/** A server that failed and is not held is out, until its sessions are ended for sure. */
+/** Keeps a failed, released server listed as out until its sessions have certainly been closed. */
 function listDead(look: Look, entry: Lost): void {
   const { phase, reason, releasedAt } = entry.loss;
   const end = releasedAt + lingerFor(look.pool);
@@ -68,7 +71,7 @@ function listDead(look: Look, entry: Lost): void {
   enlist(look, entry.endpoint, spared === undefined ? "out" : "drain", "failed");
 }
 
-/** Members that want to be out, or that the operator wants out. */
+/** Adds the members that asked to be out of rotation or that the operator has overridden. */
 function listPlanned(look: Look): void {
   for (const [key, candidate] of look.candidates.byKey) {
     const wish = wishUnder(look, candidate);
@@ -79,7 +82,10 @@ function listPlanned(look: Look): void {
   }
 }
 
-/** Living members are ready, unless they are not proven yet, flap or are suspected. `others` are served besides. */
+/**
+ * Marks alive members as ready unless they are unverified, flap-damped or suspect. `otherServers`
+ * is the number of held and disputed servers.
+ */
 function admitAlive(
   look: Look,
   alive: readonly PoolEntry[],
@@ -90,7 +96,7 @@ function admitAlive(
   const pending = new Set(alive.filter((entry) => isPending(look, entry)));
   const proven = alive.filter((entry) => !pending.has(entry));
   const damped = dampedOf(look, proven, floor);
-  // A server that may not answer is better than none.
+  // An unverified server is better than an empty pool.
   const isDesperate = proven.length - damped.size + others === 0;
   const ready = (isDesperate ? alive : proven).filter((entry) => !damped.has(entry));
   const suspended = suspectsOf(look, ready);
@@ -113,12 +119,15 @@ function admitAlive(
   return serves;
 }
 
-/** Whether a new server's service has not answered yet. An answer that never comes admits it. */
+/**
+ * Returns true if a new server has not passed its first health check yet. If no result arrives in
+ * time, the server is admitted.
+ */
 function isPending(look: Look, entry: PoolEntry): boolean {
   if (entry.admitted || entry.forced) return false;
   const service = serviceAt(look, entry.endpoint);
   if (service === undefined) return false;
-  // One yes is enough: the service is not asked again after it.
+  // One successful check is enough, and no further checks are requested.
   if (look.probes.answer(service) === "yes") {
     entry.admitted = true;
     entry.mark = look.probes.mark?.(service) || undefined;
@@ -131,7 +140,10 @@ function isPending(look: Look, entry: PoolEntry): boolean {
   return look.now < end;
 }
 
-/** A new server that was asked a moment ago: its answer will be here before a round could list it. */
+/**
+ * Returns true if a new server's first check has only just started. Listing it as pending would be
+ * wasted work, because the result will arrive first.
+ */
 function isJustAsked(look: Look, { askedSince, endpoint, listed }: PoolEntry): boolean {
   const service = serviceAt(look, endpoint);
   if (listed || service === undefined || askedSince === undefined) return false;
@@ -141,7 +153,9 @@ function isJustAsked(look: Look, { askedSince, endpoint, listed }: PoolEntry): b
   return true;
 }
 
-/** Servers that flap, the worst first, and no more than leaves enough. */
+/**
+ * Selects the flapping servers to suppress, worst first, without going below the panic threshold.
+ */
 function dampedOf(look: Look, proven: readonly PoolEntry[], floor: Floor): ReadonlySet<PoolEntry> {
   const { damping, deadlines, now } = look;
   const flapping = proven.flatMap((entry) => {
@@ -162,21 +176,22 @@ function dampedOf(look: Look, proven: readonly PoolEntry[], floor: Floor): Reado
 }
 
 /**
- * The `ready` servers that are taken out because their members are suspected.
+ * Selects the `ready` servers to take out of rotation because their members are suspect.
  *
- * Never more than the share `maxSuspects` of them, rounded down; of two or more one may go all the same, or small
- * pools would gain nothing; one always stays, whatever is suspected. Those that are out already come
- * first, so that a new suspicion moves only its own member.
+ * The limit is the fraction `maxSuspects`, rounded down. It is at least one in a pool of two or
+ * more, so that small pools benefit too, and one server always remains. Servers that are already
+ * suspended take precedence, so that a new suspicion affects only its own member.
  */
 function suspectsOf(look: Look, ready: readonly PoolEntry[]): ReadonlySet<PoolEntry> {
   const { awareness, candidates, isolated } = look;
   const { maxSuspects, onSuspect, probe } = look.pool;
-  // An agent that is slow or alone finds all others silent.
+  // An isolated or degraded agent suspects everyone, so its suspicions are unreliable.
   if (onSuspect === "none" || isolated) return new Set();
   const isUnwell = awareness > (probe === undefined ? 0 : mostAwareness);
   const suspects = ready.filter((entry) => {
     if (entry.forced || candidates.byKey.get(entry.endpoint.key)?.suspected !== true) return false;
-    // The silence of the very member that is out makes us doubt ourselves: that does not bring it back.
+    // The suspended member may itself be the cause of our raised awareness score, so keep it
+    // suspended.
     if (isUnwell && !entry.suspended) return false;
     if (probe === undefined) return true;
     const answer = inquire(look, serviceAt(look, entry.endpoint));
@@ -189,13 +204,13 @@ function suspectsOf(look: Look, ready: readonly PoolEntry[]): ReadonlySet<PoolEn
   return new Set(suspects.slice(0, mostSuspects(ready.length, maxSuspects)));
 }
 
-/** How many of `ready` servers suspicion may take out. */
+/** Returns how many of `ready` servers may be suspended on suspicion. */
 export function mostSuspects(ready: number, share: number): number {
   if (ready < 2 || share <= 0) return 0;
   return Math.min(ready - 1, Math.max(1, Math.floor(share * ready + 1e-9)));
 }
 
-/** With a tenth of its weight, but never without any. */
+/** Returns the endpoint with a tenth of its weight. A non-zero weight stays at least 1. */
 function lighter(endpoint: Endpoint): Endpoint {
   const { weight } = endpoint;
   return { ...endpoint, weight: Math.min(weight, Math.max(1, Math.round(weight / 10))) };

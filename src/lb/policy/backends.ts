@@ -15,53 +15,63 @@ import {
   templateTags,
 } from "../values.js";
 
-/** Where requests for a member go. */
+/** The address and weight of a member's service. */
 export interface Endpoint extends Omit<Server, "admission" | "cause"> {
-  /** Its {@link serverKey}. */
+  /** The endpoint's {@link serverKey}. */
   readonly key: string;
 }
 
 /**
- * What a member wants for itself, by its status and its tag `state`. `left`: it is leaving. A weight of
- * 0 is `draining`, which is what proxies make of it.
+ * The state that a member requests through its status and its `state` tag. `left` includes members
+ * that are still leaving. A weight of 0 counts as `draining`, as it does in the proxies.
  */
 export type Wish = "ready" | "draining" | "maintenance" | "starting" | "left" | "failed";
 
-/** A member that matches a pool and whose values are all right. */
+/** A member that matches a pool's selector and passes validation. */
 export interface Candidate extends Endpoint {
   readonly wish: Wish;
-  /** Another member has its address: whatever answers there, it is not this one. */
+  /**
+   * Whether another member has taken over this member's address, so that any response there comes
+   * from the other member.
+   */
   readonly evicted: boolean;
   readonly suspected: boolean;
-  /** The address is the member's own, not one that it only names in a tag. */
+  /** Whether the service is at the member's own IP address, rather than at one set by a tag. */
   readonly atHome: boolean;
-  /** Where its agent listens at the same address; undefined: not known, or elsewhere. */
+  /**
+   * The agent's gossip port, or undefined if it is unknown or the service is at a different IP
+   * address.
+   */
   readonly agentPort: number | undefined;
-  /** Of an exclusive pool: the number in its epoch tag; undefined if it has none. */
+  /** In an exclusive pool, the value of the member's epoch tag, or undefined if it has none. */
   readonly epoch: number | undefined;
 }
 
 /**
- * Why a member has no candidate where it had one: it left, its tags match no more, its values are
- * refused, another member has its address now, it is at another address, or the group does not know it.
+ * Why a member is no longer a candidate at its previous address: it left, its tags no longer match,
+ * it failed validation, another member took the address, it moved, it failed, or the cluster no
+ * longer knows it.
  */
 type Whereabouts = "left" | "unmatched" | "refused" | "replaced" | "moved" | "failed" | "vanished";
 
-/** A member, and what is the same of it for every pool: checked once, when it is first asked for. */
+/** A member with lazily validated values that all pools share. */
 interface RosterMember {
   readonly member: LbMember;
   readonly isSelf: boolean;
   readonly evicted: boolean;
   node?: Checked<string>;
   ip?: Checked<string>;
-  /** Those that a template may print. */
+  /** The tags that are safe to render in templates. */
   tags?: ReadonlyMap<string, string>;
 }
 
-/** The members of a view in one order, whatever order they came in; one per name. */
+/** The members of a view in a deterministic order, one per name. */
 type MembersByName = ReadonlyMap<string, RosterMember>;
 
-/** `evicted`: the names of those whose address another member has. */
+/**
+ * Indexes the members of a view by name. `evicted` names those whose address another member has
+ * taken over.
+ */
 export function rosterOf({ members, self }: View, evicted?: ReadonlySet<string>): MembersByName {
   const sorted = [...members].sort(
     (one, other) =>
@@ -73,7 +83,7 @@ export function rosterOf({ members, self }: View, evicted?: ReadonlySet<string>)
   for (const member of sorted) {
     if (member.status === "none" || byName.has(member.name)) continue;
     const isEvicted = evicted?.has(member.name) ?? false;
-    // The group finds it dead in a moment.
+    // Treat an evicted member as failed now. The failure detector will confirm it shortly.
     const isDead = isEvicted && member.status === "alive";
     const judged: LbMember = isDead ? { ...member, status: "failed" } : member;
     byName.set(member.name, { member: judged, isSelf: member.name === self, evicted: isEvicted });
@@ -81,21 +91,21 @@ export function rosterOf({ members, self }: View, evicted?: ReadonlySet<string>)
   return byName;
 }
 
-/** At most so many refusals of one pool are told one by one. */
+/** Maximum number of rejected members that are reported individually per pool. */
 const maxRefusals = 100;
 
-/** What the members of a view are to one pool. */
+/** The members of a view that are eligible for one pool, and those that were rejected. */
 export class Candidates {
-  /** In the order of names. */
+  /** The candidates by server key, sorted by name. */
   readonly byKey = new Map<string, Candidate>();
   readonly refused: MemberRefusal[] = [];
   /** The nodes in `refused` whose port is missing, invalid or used by another member. */
   readonly portRejections = new Set<string>();
   readonly #pool: PoolConfig;
   readonly #roster: MembersByName;
-  /** What {@link whereabouts} says of members that match. */
+  /** The {@link absenceReason} of each member that matches the selector. */
   readonly #fates = new Map<string, "moved" | "replaced" | "refused">();
-  /** Addresses of members that are alive. */
+  /** Service addresses of the alive candidates. */
   readonly #taken = new Set<string>();
 
   constructor(pool: PoolConfig, roster: MembersByName) {
@@ -109,12 +119,12 @@ export class Candidates {
     this.refused.splice(maxRefusals, more, { pool: pool.name, node: "", reason });
   }
 
-  /** Whether a member that is alive is at this address. */
+  /** Returns true if an alive candidate has this address and port. */
   isTaken(endpoint: Endpoint): boolean {
     return this.#taken.has(addressKey(endpoint));
   }
 
-  /** What became of a member that has no candidate at the address where it had one. */
+  /** Returns why `node` is no longer a candidate at its previous address. */
   whereabouts(node: string): Whereabouts {
     const status = this.#roster.get(node)?.member.status;
     if (status === undefined) return "vanished";
@@ -131,13 +141,16 @@ export class Candidates {
       if (!selects(select, tags)) continue;
       const read = readCandidate(this.#pool, one);
       if (read.fault === undefined) matching.push(read.value);
-      // The operator need not know what is wrong with a dead member.
+      // Validation errors of members that are not alive are not worth reporting.
       else if (status === "alive") this.#refuse(name, read.fault, !hasValidPort(this.#pool, tags));
     }
     return matching;
   }
 
-  /** One living server per address and port; of dead ones it is open which was there last. */
+  /**
+   * Keeps one alive candidate per address and port. Dead candidates may share an address, because
+   * the last owner is unknown.
+   */
   #dedupe(candidates: readonly Candidate[]): readonly Candidate[] {
     const holders = new Map<string, Candidate>();
     for (const one of candidates.filter(isAlive)) {
@@ -155,7 +168,7 @@ export class Candidates {
     });
   }
 
-  /** Until the pool is full; a member that failed takes no place. */
+  /** Accepts candidates up to `maxServers`. Failed members do not count towards the limit. */
   #fill(candidates: readonly Candidate[]): void {
     const { maxServers } = this.#pool;
     const full = `the pool is full: max_servers is ${maxServers}, the first by name are in it`;
@@ -184,7 +197,7 @@ function hasValidPort({ port, portTag }: PoolConfig, tags: LbMember["tags"]): bo
   return (text === undefined ? port : readPort(text).value) !== undefined;
 }
 
-/** A member as a server of `pool`, or all that is wrong with its values. */
+/** Validates a member as a server of `pool`. Returns the candidate or all validation errors. */
 function readCandidate(pool: PoolConfig, one: RosterMember): Checked<Candidate> {
   const { evicted, member } = one;
   const { addressTag, portTag, weightTag, exclusive } = pool;
@@ -209,7 +222,7 @@ function readCandidate(pool: PoolConfig, one: RosterMember): Checked<Candidate> 
   const weight = tagged(weightTag, readWeight) ?? pool.weight;
   const epoch = exclusive && tagged(exclusive.epochTag, readEpoch);
   for (const tag of pool.requiredTags) {
-    // In most places of a file an empty word is a mistake.
+    // Treat an empty tag as missing, because an empty token breaks most config lines.
     if (member.tags.get(tag)) tagged(tag, readTag);
     else faults.push(`it has no tag ${tag}, and the pool requires it`);
   }
@@ -241,7 +254,10 @@ function readCandidate(pool: PoolConfig, one: RosterMember): Checked<Candidate> 
   };
 }
 
-/** An address goes to the member that lives there, then to one that serves there, then to the first by name. */
+/**
+ * Ranks candidates that share an address. A member at its own IP address wins, then a ready member.
+ * Ties go to the first by name.
+ */
 function claimOf({ atHome, wish }: Candidate): number {
   return (atHome ? 2 : 0) + (wish === "ready" ? 1 : 0);
 }
@@ -259,7 +275,7 @@ function readEpoch(text: string): Checked<number> {
   return { fault: `${quoted(text)} must be a whole number of up to 15 digits` };
 }
 
-/** What becomes of a member in a pool, by its status and its tags. */
+/** Derives a member's requested state from its status, tags and weight. */
 export function wishOf({ status, tags }: LbMember, weight: number): Wish {
   if (status === "failed") return "failed";
   if (status !== "alive") return "left";

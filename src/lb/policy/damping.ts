@@ -8,29 +8,31 @@ import { objectsIn } from "./memory.js";
 
 interface Penalty {
   readonly value: number;
-  /** When it had this value. */
+  /** Time at which the penalty had `value`. */
   readonly at: Instant;
-  /** Held out until then. */
+  /** Time until which the member is suppressed, or undefined if it is not. */
   readonly until: Instant | undefined;
 }
 
-/** More members with a penalty are not remembered: the longest unchanged is forgiven first. */
+/** Maximum number of penalties to track. The least recently updated is evicted first. */
 const maxMembers = 4_096;
 
-/** A penalty below this is forgotten. */
+/** Penalties below this value are discarded. */
 const negligible = 0.05;
 
-/** Members that come and go are held out, the longer the more often they do (as BGP damps its routes). */
+/**
+ * Suppresses flapping members with an exponentially decaying penalty, like BGP route flap damping.
+ */
 export class Damping {
   readonly #config: DampingConfig | undefined;
-  /** In the order of their last loss; at most {@link maxMembers}. */
+  /** Penalties ordered by most recent failure, at most {@link maxMembers}. */
   readonly #penalties = new Map<string, Penalty>();
 
   constructor(config: DampingConfig | undefined) {
     this.#config = config;
   }
 
-  /** A member was lost, and not as planned. */
+  /** Adds a penalty for an unplanned failure of `node`. */
   lose(now: Instant, node: string): void {
     const config = this.#config;
     if (config === undefined) return;
@@ -42,18 +44,18 @@ export class Damping {
     setNewest(this.#penalties, node, { value, at: now, until }, maxMembers);
   }
 
-  /** Until when a member is held out; undefined: it is not. */
+  /** Returns the time until which `node` is suppressed, or undefined if it is not. */
   until(now: Instant, node: string): Instant | undefined {
     const until = this.#penalties.get(node)?.until;
     return until !== undefined && now < until ? until : undefined;
   }
 
-  /** True if it had a penalty. */
+  /** Clears the penalty of `node`. Returns true if it had one. */
   forgive(node: string): boolean {
     return this.#penalties.delete(node);
   }
 
-  /** Sorted by name. */
+  /** Returns the members that have a penalty, sorted by name, and discards negligible penalties. */
   members(now: Instant): readonly DampedMember[] {
     const members: DampedMember[] = [];
     for (const [node, penalty] of sortedByKey(this.#penalties)) {
@@ -73,7 +75,7 @@ export class Damping {
     }));
   }
 
-  /** Takes what {@link memory} gave, and leaves out what it cannot read. */
+  /** Restores the output of {@link serialize}, skipping invalid entries. */
   restore(now: Instant, elapsed: Millis, remembered: unknown): void {
     const config = this.#config;
     if (config === undefined) return;

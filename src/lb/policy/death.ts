@@ -2,28 +2,33 @@ import { type Instant, type Millis, seconds } from "../../base/units.js";
 import { inquire, type Look, patienceFor, serviceAt } from "./look.js";
 import type { Lost } from "./pool-entries.js";
 
-// The one rule on whether a server is dead whose member the group lost.
+// Decides whether the server of a member that gossip reports as failed is really dead.
 //
-// The pool believes the group, unless the service has answered every probe as it always did. Once it was silent, or
-// something else answered, the address is free: containers get those of others within a second, so what answers there
-// later is another service. Only the member itself brings it back.
+// The pool trusts gossip unless the service has passed every health check with an unchanged
+// fingerprint. After a failed check or a different fingerprint, the address counts as released:
+// container addresses are reused within a second, so a later response may come from another
+// service. Only the member's return restores the server.
 
 /**
- * What is at the address of a member that the group calls failed.
+ * What health checks find at the address of a failed member.
  *
- * `silent`: nothing; it is dead, and its address is free from now on. `stranger`: something answers, but not as its
- * service did, or after a silence without its agent: another container has the address. `service`: its service answers
- * as ever, as far as that can be told: gossip may have failed, or its agent alone, not the member.
+ * `silent` means that nothing responds, so the server is dead and its address is released.
+ * `stranger` means that another container has the address: the fingerprint differs, or the service
+ * responds again after a failed check but the agent does not. `service` means that the original
+ * service still responds, so only gossip or the agent may have failed.
  */
 type Trace = "unknown" | "silent" | "stranger" | "service";
 
 /**
- * After an isolation, failed service probes are ignored for this long. A result from the isolation stays
- * cached until the next probe has finished, and links may come back one at a time.
+ * Failed health checks are ignored for this long after an isolation ends. A result from the
+ * isolation stays cached until the next check completes, and links may recover one at a time.
  */
 const reconnectGrace: Millis = seconds(3);
 
-/** Whether it may be gossip that fails, and not the server. `held`: all that the pool holds. */
+/**
+ * Returns true if gossip reports the member as failed but its service is still healthy, within
+ * `disputeLimit`. `held` lists all held servers of the pool.
+ */
 export function isDisputed(look: Look, entry: Lost, held: readonly Lost[]): boolean {
   const end = entry.loss.at + look.guard.disputeLimit;
   const isOver = look.now >= end;
@@ -34,24 +39,31 @@ export function isDisputed(look: Look, entry: Lost, held: readonly Lost[]): bool
   return true;
 }
 
-/** Its service has answered every probe. */
+/** Returns true if the service has passed every health check since its member failed. */
 export function stillAnswers(look: Look, entry: Lost): boolean {
   const { orphaned, silent } = entry.loss;
   if (!isProbed(look, entry) || look.isolated || silent || orphaned) return false;
   return traceOf(look, entry) === "service";
 }
 
-/** Whether the loss may not be true, when many are lost at once. `left`: how many servers are there for sure. */
+/**
+ * Returns true if the reported failure may be a partition on our side. The pool keeps such servers
+ * while it is below its panic threshold, so that a gossip outage does not empty the backend.
+ * `healthy` is the number of servers that are known to be up.
+ */
 export function isDoubtful({ guard, isolated, now }: Look, { loss }: Lost, left: number): boolean {
-  // What was found dead and is out never returns by itself.
+  // A server that was confirmed down and removed comes back only when its member rejoins.
   if (loss.final || (loss.silent && loss.phase === "released")) return false;
   if (isolated || left < Math.max(1, guard.minServers)) return true;
-  // The group has not known it for so long: it is gone.
+  // A member that has been absent from the cluster for the whole guard window is gone.
   if (loss.reason === "vanished" && now >= loss.at + guard.window) return false;
   return !loss.silent;
 }
 
-/** Until when a released server keeps its sessions, as its service may still answer; undefined: they end now. */
+/**
+ * Returns the time until which a released server keeps its sessions, because its service may still
+ * be up. Returns undefined if they should be closed now.
+ */
 export function sparedUntil(look: Look, { loss, served }: Lost): Instant | undefined {
   if (!served || loss.final || loss.silent) return undefined;
   const { guard, now, pool } = look;
@@ -64,7 +76,7 @@ function noteTrace(look: Look, entry: Lost, held: readonly Lost[]): void {
   const { loss } = entry;
   if (!isProbed(look, entry)) return;
   if (look.isolated) {
-    // An agent that hears no member reaches no service either: that says nothing of them.
+    // An isolated agent cannot reach any service either, so failed checks prove nothing.
     loss.silent = false;
     return;
   }
@@ -77,7 +89,8 @@ function noteTrace(look: Look, entry: Lost, held: readonly Lost[]): void {
   if (trace === "silent") loss.silent = true;
   if (trace === "stranger") loss.orphaned = true;
   if (!loss.silent || trace === "silent" || trace === "unknown") return;
-  // Of several that are held the network may have been cut, and is mended: then their agents are there as well.
+  // If several servers are held, a partition may have healed and their agents will return too, so
+  // do not finalise the failure.
   const isOnlyHeld = held.every((one) => one === entry);
   if (loss.phase !== "held" || trace === "stranger" || isOnlyHeld) loss.final = true;
 }

@@ -2,32 +2,35 @@ import type { Instant } from "../../base/units.js";
 import type { ProbeConfig } from "../config/config.js";
 import type { Admission, Desired } from "../model.js";
 
-/** What the policy makes of a view. */
+/** The result of evaluating the policy for one cluster view. */
 export interface Decision {
   readonly desired: Desired;
-  /** What it would like to know; answers that come later change the next decision. */
+  /** The health checks that the policy needs. Their results affect the next decision. */
   readonly questions: readonly ProbeQuestion[];
-  /** Decide again then, even if nothing happens; undefined: nothing changes by itself. */
+  /**
+   * Time at which to evaluate the policy again even without new input, or undefined if no timer is
+   * pending.
+   */
   readonly deadline: Instant | undefined;
   readonly damped: readonly DampedMember[];
 }
 
-/** A member with a penalty. */
+/** A member that has a flap damping penalty. */
 export interface DampedMember {
   readonly node: string;
   readonly penalty: number;
-  /** Held out until then; undefined if it is not held out. */
+  /** Time until which the member is suppressed, or undefined if it is not. */
   readonly until: Instant | undefined;
 }
 
-/** Does the service at this address answer? */
+/** A service to health-check, and how to check it. */
 export interface ProbeQuestion {
-  /** Whose server it is or may become, which tells how it is spoken to. */
+  /** The pool that the service belongs to or would join, which determines the transport. */
   readonly pool?: string;
   readonly ip: string;
   readonly port: number;
   readonly probe: ProbeConfig;
-  /** Only a connection that is refused is a no: nothing listens there. */
+  /** If true, the check fails only when the connection is refused, and not on a timeout. */
   readonly refusal?: boolean;
 }
 
@@ -35,16 +38,22 @@ export type ProbeAnswer = "yes" | "no" | "unknown";
 
 export interface ProbeAnswers {
   answer(question: ProbeQuestion): ProbeAnswer;
-  /** What told the service from others when it answered last; undefined or empty: nothing. */
+  /**
+   * Returns the service's fingerprint from its last successful check. Undefined or empty if there
+   * is none.
+   */
   mark?(question: ProbeQuestion): string | undefined;
 }
 
-/** Two pools may ask one service for different things, but speak to it in one way. */
+/**
+ * Returns the key that deduplicates health checks. It omits the pool, because two pools may check
+ * different paths on a service but use the same transport.
+ */
 export function keyOfQuestion({ ip, port, probe, refusal }: ProbeQuestion): string {
   return `${ip} ${port} ${probe.timeout} ${probe.tries} ${refusal} ${probe.path}`;
 }
 
-/** What an operator asks of the policy. */
+/** An operator command that the policy handles. */
 export type PolicyOrder =
   | { readonly kind: "accept"; readonly pool?: string | undefined }
   | { readonly kind: "forgive"; readonly node: string }

@@ -16,43 +16,51 @@ import {
 } from "./look.js";
 import { endpointMemory, readEndpoint, readSpan } from "./memory.js";
 
-/** More are not remembered; a primary changes more rarely than that. */
+/** Maximum number of former primaries to track. Failovers are rare enough for this bound. */
 const maxRetired = 8;
 
-/** The one server that is served, or was last. */
+/** The current or most recent primary. */
 interface Primary {
   endpoint: Endpoint;
-  /** Since when its member claims to be the primary no more; undefined: it does. */
+  /** Time at which the member stopped claiming to be primary, or undefined if it still does. */
   lostAt: Instant | undefined;
-  /** It went as planned, or its service fell silent: it is not kept, but is out before another is ready. */
+  /**
+   * Whether the primary left gracefully or failed its health check. It is then not retained, but is
+   * still taken out before another server becomes ready.
+   */
   gone: boolean;
-  /** Its service was silent since its member is suspected. */
+  /** Whether a health check has failed since the member became suspect. */
   silent: boolean;
 }
 
-/** The member that is served of those that claim to be the primary, and what is wrong with their claims. */
+/** The elected primary, if any, and a description of any conflict between the claimants. */
 interface PrimaryChoice {
   readonly winner: Candidate | undefined;
   readonly problem?: string;
 }
 
 /**
- * A pool of which at most one server is ready, such as the primary of a database: writes that reach two
- * are worse than writes that reach none.
+ * A pool with at most one ready server, such as a database primary, where writing to two servers is
+ * worse than writing to none.
  *
- * Gossip gives no lease. What decides is the number that its promotion wrote into its tag; where
- * it decides nothing, nothing changes and people are told. Neither suspicion nor damping moves a
- * primary, and the guard against mass losses is `no_primary`.
+ * Gossip provides no lease or fencing. The claimant with the highest epoch tag wins. If the epochs
+ * are inconclusive, nothing changes and a hold is reported. Suspicion and flap damping never move a
+ * primary, and `no_primary` takes the place of the panic threshold.
  */
 export class ExclusivePool implements PoolPolicy {
   readonly #pool: PoolConfig;
   #current: Primary | undefined;
-  /** Servers before the current one, and until when they are listed as out; at most {@link maxRetired}. */
+  /**
+   * Former primaries and the time until which they are listed as out, at most {@link maxRetired}.
+   */
   readonly #retired = new Map<string, { readonly endpoint: Endpoint; readonly until: Instant }>();
-  /** Since when failed members are known to have failed; as many as there are among the candidates. */
+  /**
+   * Time at which each failed candidate was first seen as failed. Bounded by the number of
+   * candidates.
+   */
   #failed: ReadonlyMap<string, Instant> = new Map();
 
-  /** Takes what {@link memory} gave at `then`. */
+  /** Restores the state that {@link serialize} returned at `savedAt`. */
   constructor(pool: PoolConfig, then: Instant, remembered: unknown) {
     this.#pool = pool;
     if (!isObject(remembered)) return;
@@ -135,7 +143,10 @@ export class ExclusivePool implements PoolPolicy {
     setNewest(this.#retired, endpoint.key, { endpoint, until }, maxRetired);
   }
 
-  /** Why the last primary stays listed while no member takes its place; undefined: it goes as in a drain. */
+  /**
+   * Returns the cause with which the last primary stays listed while it has no successor, or
+   * undefined if it should be drained.
+   */
   #causeToKeep(look: Look, last: Primary): "held" | "disputed" | "failed" | undefined {
     const { candidates, deadlines, guard, heardBy, isolated, now, pool } = look;
     const { endpoint } = last;
@@ -146,12 +157,13 @@ export class ExclusivePool implements PoolPolicy {
     }
     const state = candidate ? wishUnder(look, candidate) : candidates.whereabouts(endpoint.node);
     const failed = state === "failed";
-    // It is to be out: its member, its operator or ours wants that.
+    // The member, its operator or an override asked for the server to be removed.
     last.gone = candidate ? !failed && state !== "ready" : state === "left";
     if (last.gone) return undefined;
     last.lostAt ??= now;
     const answer = failed ? inquire(look, serviceAt(look, endpoint)) : undefined;
-    // Its address may be another database's at any moment: only its member brings it back.
+    // Another database may take over the address at any time, so only the member's return restores
+    // the server.
     last.gone = answer === "no" || (failed && last.silent) || candidate?.evicted === true;
     if (last.gone) return undefined;
     if (isolated || pool.exclusive?.noPrimary === "hold" || state === "refused") return "held";
@@ -168,7 +180,10 @@ export class ExclusivePool implements PoolPolicy {
     return answer === "yes" ? "disputed" : "failed";
   }
 
-  /** Candidates that are not served. Beside a winner they are out, so that there are never two. */
+  /**
+   * Adds the remaining candidates. While a primary is ready they are out, so that there are never
+   * two.
+   */
   #listOthers(look: Look): void {
     const isContested = [...look.servers.values()].some(({ admission }) => admission === "ready");
     for (const [key, candidate] of look.candidates.byKey) {

@@ -2,17 +2,21 @@ import type { Instant } from "../../base/units.js";
 import type { GuardConfig } from "../config/config.js";
 
 /**
- * How many servers failures must leave of a pool: a share of the most that it had within the guard's window. Servers
- * that went as planned do not count, since a pool that was scaled down lost nothing.
+ * The minimum number of servers that failures must leave in a pool: a fraction of its peak size
+ * within the guard window. Graceful departures lower the peak, because scaling down is not a
+ * failure.
  */
 export class Floor {
   readonly #guard: GuardConfig;
   #current: number;
-  /** Planned departures so far; counts are kept with it added, so that each departure lowers all of them. */
+  /**
+   * Total number of graceful departures. Counts are stored with this offset added, so each
+   * departure lowers all of them.
+   */
   #departed = 0;
   /**
-   * Earlier counts, and until when each is in the window; strictly falling, since a later and greater count
-   * hides the earlier. So at most as many as there were servers at once.
+   * Earlier pool sizes and their expiry times, as a monotonic queue for the sliding maximum. Sizes
+   * strictly decrease, so the length is bounded by the peak pool size.
    */
   #earlier: { readonly count: number; readonly until: Instant }[] = [];
 
@@ -21,7 +25,7 @@ export class Floor {
     this.#current = current;
   }
 
-  /** So many are there from now on. */
+  /** Records the current number of servers. */
   observe(now: Instant, servers: number): void {
     const count = servers + this.#departed;
     const previous = this.#current;
@@ -31,24 +35,27 @@ export class Floor {
     this.#earlier.push({ count: previous, until: now + this.#guard.window });
   }
 
-  /** One of those that were counted has gone as planned. */
+  /** Records the graceful departure of a counted server. */
   depart(): void {
     this.#departed += 1;
   }
 
-  /** `counted`: the pool has so many now, although that was not observed yet. */
+  /**
+   * Returns the threshold at `now`. `counted` is the current pool size, if it has not been recorded
+   * yet.
+   */
   at(now: Instant, counted = 0): number {
     const { keepShare, minServers } = this.#guard;
     const most = Math.max(this.#current, this.#peak(now)?.count ?? 0) - this.#departed;
     return Math.max(1, minServers, Math.ceil(keepShare * Math.max(most, counted) - 1e-9));
   }
 
-  /** When {@link at} may change by itself; undefined: never. */
+  /** Returns when {@link valueAt} can next change through expiry, or undefined if it cannot. */
   nextChange(now: Instant): Instant | undefined {
     return this.#peak(now)?.until;
   }
 
-  /** Nothing counts that was before. */
+  /** Discards the history and starts again from `servers`. */
   forget(servers: number): void {
     this.#earlier.length = 0;
     this.#current = servers + this.#departed;

@@ -12,52 +12,62 @@ import {
 } from "./decision.js";
 import type { Overrides } from "./overrides.js";
 
-/** One decision of one pool: what its rules look at, and where they write what they decide. */
+/** The inputs and outputs of one policy decision for one pool. */
 export interface Look {
   readonly pool: PoolConfig;
   readonly guard: GuardConfig;
-  /** A pool lets go what it holds when it stood still for so long and has enough without it. */
+  /**
+   * How long a pool must be stable, with enough other servers, before it releases its held servers.
+   */
   readonly settleLimit: Millis;
   readonly now: Instant;
   readonly candidates: Candidates;
   readonly isolated: boolean;
-  /** When the agent's last isolation ended; negative infinity if there was none. */
+  /**
+   * Time at which the agent's last isolation ended, or negative infinity if it was never isolated.
+   */
   readonly reconnectedAt: Instant;
   readonly awareness: number;
   readonly probes: ProbeAnswers;
   readonly damping: Damping;
   readonly overrides: Overrides;
-  /** Until then a pool keeps the servers from before a restart whose members the group has not named since. */
+  /**
+   * Time until which servers restored after a restart are kept although the cluster has not
+   * reported their members.
+   */
   readonly heardBy: Instant;
 
-  /** By key, in no particular order. */
+  /** The desired servers by key, in no particular order. */
   readonly servers: Map<string, Server>;
   readonly holds: Hold[];
-  /** By {@link keyOfQuestion}. */
+  /** The requested health checks, by {@link healthCheckKey}. */
   readonly questions: Map<string, ProbeQuestion>;
-  /** When time alone may change something; instants that are past do not count. */
+  /** Times at which the decision may change without new input. Past times are ignored. */
   readonly deadlines: (Instant | undefined)[];
-  /** Members that were lost just now, and not as planned. */
+  /** Members that failed unexpectedly in this decision. */
   readonly flapped: Set<string>;
 }
 
-/** One pool of either kind, and what it remembers of what it served. */
+/** The stateful policy of one pool, either shared or exclusive. */
 export interface PoolPolicy {
-  /** Returns whether a server is ready, and not only for want of a better one. */
+  /**
+   * Writes the pool's desired servers to `ctx`. Returns true if any server is ready other than as a
+   * last resort.
+   */
   decide(look: Look): boolean;
-  /** Ends what is held; returns the members whom that concerns, sorted. */
+  /** Releases all held servers and returns their member names, sorted. */
   accept(now: Instant): readonly string[];
-  /** JSON, with times relative to `now`. */
+  /** Returns the pool's state as JSON, with times relative to `now`. */
   memory(now: Instant): unknown;
 }
 
-/** Puts a server into the pool. */
+/** Adds a server to the pool's desired state. */
 export function enlist(look: Look, endpoint: Endpoint, admission: Admission, cause: Cause): void {
   const { key, node, ip, port, weight, tags } = endpoint;
   look.servers.set(key, { node, ip, port, weight, tags, admission, cause });
 }
 
-/** Says why the pool is not what these members say. */
+/** Reports a hold that keeps `servers` from following cluster membership. */
 export function hold(
   look: Look,
   kind: Hold["kind"],
@@ -69,7 +79,7 @@ export function hold(
   look.holds.push({ pool: look.pool.name, kind, nodes, reason, until });
 }
 
-/** What a member wants, under what the operator wants of it. */
+/** Returns a member's requested state with any operator override applied. */
 export function wishUnder({ overrides }: Look, { node, wish }: Candidate): Wish {
   const override = overrides.of(node);
   if (override === undefined) return wish;
@@ -77,24 +87,31 @@ export function wishUnder({ overrides }: Look, { node, wish }: Candidate): Wish 
   return wish === "failed" ? "failed" : "draining";
 }
 
-/** The question whether the service there answers; undefined if the pool has no probe. */
+/**
+ * Returns the health check target for an endpoint, or undefined if the pool has no health check.
+ */
 export function serviceAt({ pool }: Look, { ip, port }: Endpoint): ProbeQuestion | undefined {
   return pool.probe && { pool: pool.name, ip, port, probe: pool.probe };
 }
 
-/** The answer as far as it is known. The prober goes on asking until a decision asks no more. */
+/**
+ * Requests a health check and returns its latest result. The check repeats until a decision no
+ * longer requests it.
+ */
 export function inquire(look: Look, question: ProbeQuestion | undefined): ProbeAnswer {
   if (question === undefined) return "unknown";
   look.questions.set(keyOfQuestion(question), question);
   return look.probes.answer(question);
 }
 
-/** How long a pool waits for an answer before it decides without it. */
+/** Returns how long a pool waits for a health check result before deciding without it. */
 export function patienceFor({ timeout, tries }: ProbeConfig): Millis {
   return timeout * tries + 1_000;
 }
 
-/** How long a server that is dead is listed as out: its sessions are ended by then. */
+/**
+ * Returns how long a dead server stays listed as out, which is long enough to close its sessions.
+ */
 export function lingerFor({ drainLimit }: PoolConfig): Millis {
   return Math.max(drainLimit, 10_000);
 }

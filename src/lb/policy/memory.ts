@@ -4,9 +4,12 @@ import { serverKey } from "../model.js";
 import { readNodeName, readServerValues, templateTags } from "../values.js";
 import type { Endpoint } from "./backends.js";
 
-// The pieces of what a policy leaves to the next process. They are checked as what comes from the network is.
+// Helpers for the policy state that persists across restarts. Saved state is validated like
+// untrusted input.
 
-/** The objects among the first `most` items of a list; none if it is no list. */
+/**
+ * Returns the objects among the first `max` items of an array, or none if `saved` is not an array.
+ */
 export function objectsIn(remembered: unknown, most: number) {
   return Array.isArray(remembered) ? remembered.slice(0, most).filter(isObject) : [];
 }

@@ -7,19 +7,24 @@ import { objectsIn, readSpan } from "./memory.js";
 
 interface Override {
   readonly admission: Admission;
-  /** undefined: until it is taken back. */
+  /** Expiry time, or undefined if the override lasts until it is cleared. */
   readonly until: Instant | undefined;
 }
 
-/** More are refused: an operator who needs them wants another configuration. */
+/**
+ * Maximum number of overrides. Needing more indicates that the configuration should change instead.
+ */
 const maxOverrides = 256;
 
-/** What the operator said of single members, whatever they say themselves. */
+/**
+ * Per-member admin states set by the operator, which take precedence over the state that a member
+ * requests.
+ */
 export class Overrides {
-  /** At most {@link maxOverrides}. */
+  /** Overrides by member name, at most {@link maxOverrides}. */
   readonly #byNode = new Map<string, Override>();
 
-  /** Sets or takes back an override, and says so in one line. Throws OperatorError. */
+  /** Sets or clears an override and returns a one-line result. Throws OperatorError. */
   order(now: Instant, { admission, node, until }: PolicyOrder & { kind: "override" }): string {
     if (admission === "none") {
       const done = this.#byNode.delete(node)
@@ -42,7 +47,7 @@ export class Overrides {
     return this.#byNode.get(node)?.admission;
   }
 
-  /** Drops what is over; returns when the others will be. */
+  /** Removes expired overrides and returns the expiry times of the rest. */
   expire(now: Instant): readonly (Instant | undefined)[] {
     for (const [node, { until }] of this.#byNode) {
       if (until !== undefined && until <= now) this.#byNode.delete(node);
@@ -56,7 +61,7 @@ export class Overrides {
     );
   }
 
-  /** Takes what {@link memory} gave, and leaves out what it cannot read. */
+  /** Restores the output of {@link serialize}, skipping invalid entries. */
   restore(now: Instant, elapsed: Millis, remembered: unknown): void {
     for (const item of objectsIn(remembered, maxOverrides)) {
       const node = readNodeName(String(item.node));

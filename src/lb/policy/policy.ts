@@ -24,14 +24,14 @@ import { SharedPool } from "./shared-pool.js";
 import { Tenancy } from "./tenancy.js";
 import { type SettleConfig, WarmUp } from "./warm-up.js";
 
-/** The version of what {@link Policy.memory} gives; another one is not read. */
+/** Format version of {@link Policy.serialize}. State with any other version is ignored. */
 const memoryVersion = 1;
 
 /**
- * What a balancer should serve, from what is known of the cluster and what was served before.
+ * Computes a balancer's desired state from the cluster view and from what it served before.
  *
- * A pure function of view, memory and time: it reads no clock and does nothing by itself. Deciding
- * again with the same view at the same instant gives the same.
+ * The policy is deterministic in the view, its state and the time. It reads no clock and does no
+ * I/O, and repeating a decision with the same view and time gives the same result.
  */
 export class Policy {
   readonly #config: BalancerConfig;
@@ -42,19 +42,19 @@ export class Policy {
   readonly #tenancy = new Tenancy();
   readonly #remembered: Readonly<Record<string, unknown>> | undefined;
   readonly #elapsed: Millis;
-  /** In the order of the configuration; empty before the first decision. */
+  /** The pool policies in configuration order. Empty before the first decision. */
   readonly #pools = new Map<PoolConfig, PoolPolicy>();
-  /** The names of those that a member has served. */
+  /** Names of the pools that have had a ready member. */
   readonly #served = new Set<string>();
-  /** Of the last decision or order, and of the first. */
+  /** Time of the latest decision or command. `#start` is the time of the first. */
   #now: Instant = 0;
   #start: Instant = 0;
   #wasIsolated = false;
   #reconnectedAt: Instant = Number.NEGATIVE_INFINITY;
 
   /**
-   * `remembered` is what {@link memory} gave to an earlier process, and `elapsed` how long ago that
-   * was; 0 if unknown. Instants of one process mean nothing in another.
+   * `savedState` is the output of {@link serialize} in an earlier process, and `elapsed` is its age
+   * (0 if unknown). The age is needed because instants are not comparable between processes.
    */
   constructor(
     config: BalancerConfig,
@@ -126,7 +126,7 @@ export class Policy {
     };
   }
 
-  /** Carries an operator's order out and says in one line what was done. Throws OperatorError. */
+  /** Executes an operator command and returns a one-line result. Throws OperatorError. */
   order(now: Instant, order: PolicyOrder): string {
     this.#begin(now);
     switch (order.kind) {
@@ -141,7 +141,10 @@ export class Policy {
     }
   }
 
-  /** What to give to the next process as `remembered`: JSON, with times relative to the last decision. */
+  /**
+   * Returns the state to pass to the next process as JSON, with times relative to the last
+   * decision.
+   */
   memory(): unknown {
     if (this.#pools.size === 0) return this.#remembered;
     const pools = Array.from(this.#pools, ([{ name }, pool]) => [name, pool.memory(this.#now)]);
@@ -154,7 +157,10 @@ export class Policy {
     };
   }
 
-  /** Only now is it known what instants are like here. */
+  /**
+   * Restores the saved state on first use, because its relative times need a current instant as
+   * their base.
+   */
   #begin(now: Instant): void {
     this.#now = now;
     if (this.#pools.size > 0) return;
@@ -173,8 +179,8 @@ export class Policy {
   }
 
   /**
-   * Before there is a view a pool decides on trial, for people to see: nothing of it is remembered, and
-   * no time passes for it.
+   * Evaluates a pool during warm-up, for display only. It uses a throwaway copy of the pool, for
+   * which time does not advance.
    */
   #tryOut(pool: PoolPolicy, look: Look): void {
     const now = this.#start;
@@ -205,8 +211,8 @@ export class Policy {
 }
 
 /**
- * Sorted, and one server per address: of several dead ones it is open which was there last, and what is
- * done to one is done to all.
+ * Sorts the servers and keeps the least restricted one per address. Several dead members can share
+ * an address, and an action on one would affect them all.
  */
 function onePerAddress(servers: Iterable<Server>): readonly Server[] {
   const sorted = [...servers].sort(compareServers);
@@ -227,8 +233,8 @@ function compareServers(one: Server, other: Server): number {
 }
 
 /**
- * The same for the same pools, in whatever order tags were set. No value contains a blank or a line's
- * end, so the text is as unambiguous as JSON, which takes three times as long.
+ * Hashes the pools, independent of tag order. No value contains a space or newline, so this
+ * encoding is as unambiguous as JSON, which is three times slower.
  */
 function versionOf(pools: readonly Pool[]): string {
   const texts = new Map<ReadonlyMap<string, string>, string>();

@@ -10,45 +10,55 @@ import { endpointMemory, objectsIn, readEndpoint, readSpan } from "./memory.js";
 const lossReasons = ["failed", "vanished", "refused", "left"] as const;
 
 /**
- * A server that is gone, and not as planned. `vanished`: the group does not know its member; `refused`: its
- * values are wrong now; `left`: the last one, that left and is kept all the same.
+ * The state of a server that went down unexpectedly. The reason is `vanished` if the cluster no
+ * longer knows its member, `refused` if the member now fails validation, and `left` for the last
+ * server, which is kept although it left.
  */
 interface ServerLoss {
   reason: (typeof lossReasons)[number];
   readonly at: Instant;
-  /** `fresh`: not judged yet. `held`: served all the same. `released`: it is out. */
+  /**
+   * `fresh` is not evaluated yet, `held` is kept in rotation anyway, and `released` is out of
+   * rotation.
+   */
   phase: "fresh" | "held" | "released";
   releasedAt: Instant;
-  /** Our own probe found its service silent since: its address is free. */
+  /**
+   * Whether a health check has failed since the server went down, so that its address may be
+   * reused.
+   */
   silent: boolean;
-  /** Something else answered there: that is not to be doubted again. */
+  /** Whether a different service has responded at the address. This is never reset. */
   orphaned: boolean;
-  /** It is not to be held again. */
+  /** Whether the server can never be held again. */
   final: boolean;
-  /** It was counted as a flap. */
+  /** Whether flap damping has counted this failure. */
   counted: boolean;
 }
 
-/** A server that the pool has, or had a moment ago. */
+/** Policy state of a server that is in the pool or was recently. */
 export class PoolEntry {
   endpoint: Endpoint;
-  /** It was ever in the pool; false if its member was failed already when we first heard of it. */
+  /**
+   * Whether the server was ever in the pool. False if its member had already failed when we first
+   * saw it.
+   */
   served = true;
-  /** The group has told of its member since we started. */
+  /** Whether the cluster has reported the member since this process started. */
   heard = true;
-  /** It need not prove any more that its service answers. */
+  /** Whether the server has passed its initial health check or needs none. */
   admitted: boolean;
-  /** What told its service from others when it was admitted; undefined: nothing. */
+  /** The service's fingerprint when it was admitted, if it had one. */
   mark: string | undefined;
-  /** The proxy knows it, or may. */
+  /** Whether the proxy may already have this server. */
   listed = false;
-  /** Since when its first answer is waited for. */
+  /** Time at which we started waiting for the initial health check. */
   askedSince: Instant | undefined;
-  /** It is out for a suspicion. */
+  /** Whether the server is out of rotation because its member is suspect. */
   suspended = false;
-  /** Its service was silent since its member is suspected. */
+  /** Whether a health check has failed since the member became suspect. */
   silent = false;
-  /** The operator wants it ready. */
+  /** Whether an operator override forces the server to be ready. */
   forced = false;
   loss: ServerLoss | undefined;
 
@@ -60,21 +70,24 @@ export class PoolEntry {
 
 export type Lost = PoolEntry & { readonly loss: ServerLoss };
 
-/** Losses so close together are one incident: a pool that holds servers holds those that it had before the first. */
+/**
+ * Failures within this window count as one incident. When a pool holds servers, it also holds those
+ * that failed earlier in the incident.
+ */
 export const incidentTime: Millis = 60_000;
 
 /**
- * The servers of a pool over time. At most so many as there are candidates, and as many again that are
- * held or were lost a moment ago.
+ * Tracks a pool's servers across decisions. It has at most one entry per candidate, plus as many
+ * again for held or recently failed servers.
  */
 export class PoolEntries {
   readonly floor: Floor;
-  /** The keys that the last decision listed, servers that drain included. */
+  /** Keys of the servers in the last decision, including draining servers. */
   listed: ReadonlySet<string> = new Set();
   readonly #window: Millis;
   readonly #byKey = new Map<string, PoolEntry>();
 
-  /** Takes what {@link memory} gave at `then`, and leaves out what it cannot read. */
+  /** Restores the state that {@link serialize} returned at `savedAt`, skipping invalid entries. */
   constructor(pool: PoolConfig, guard: GuardConfig, then: Instant, remembered: unknown) {
     this.#window = guard.window;
     for (const item of objectsIn(remembered, 2 * pool.maxServers)) {
@@ -96,12 +109,15 @@ export class PoolEntries {
     return [...this.#byKey.values()];
   }
 
-  /** Servers that are served although lost. */
+  /** Returns the servers that are down but kept in rotation. */
   held(): Lost[] {
     return this.all().filter((entry): entry is Lost => entry.loss?.phase === "held");
   }
 
-  /** Brings the entries up to date with the members. Returns those that are about to leave as planned. */
+  /**
+   * Updates the entries from the current candidates. Returns the entries that are leaving
+   * gracefully.
+   */
   follow(look: Look): readonly PoolEntry[] {
     const leavers: PoolEntry[] = [];
     for (const entry of this.#byKey.values()) {
@@ -116,7 +132,7 @@ export class PoolEntries {
     return leavers;
   }
 
-  /** It goes as planned: nothing was lost. */
+  /** Removes a server that left gracefully, which does not count as a failure. */
   depart(now: Instant, entry: PoolEntry): void {
     const { loss, served } = entry;
     const counts =
@@ -148,7 +164,7 @@ export class PoolEntries {
         entry.endpoint = candidate;
         entry.served = true;
         if (!candidate.suspected) entry.silent = false;
-        // A server that was out proves itself again; one that was held never stopped serving.
+        // A released server must pass a health check again. A held server never left rotation.
         if (entry.loss?.phase === "released") entry.admitted = look.pool.probe === undefined;
         entry.loss = undefined;
         return;
@@ -175,7 +191,7 @@ export class PoolEntries {
         this.#vanish(entry, look);
         return;
       case "moved":
-        // Another address is another server. The old one drains, unless it was dead before.
+        // A new address is a new server. The old one drains unless it had already failed.
         if (loss?.reason !== "failed") this.depart(now, entry);
         else if (loss.phase === "released") loss.final = true;
         else release(loss, now, true);
@@ -185,7 +201,8 @@ export class PoolEntries {
         leavers.push(entry);
         return;
       case "replaced":
-        // Whatever is done to the old server would be done to the new one.
+        // Remove the entry, because any action on the old server would affect the new one at the
+        // same address.
         this.depart(now, entry);
         return;
       default:
@@ -195,7 +212,7 @@ export class PoolEntries {
 
   #vanish(entry: PoolEntry, { heardBy, now }: Look): void {
     const { heard, loss } = entry;
-    // The group forgets a member that failed long ago: that is the end of it.
+    // The cluster has reaped a member that failed long ago, so the entry can be removed.
     const isOver = heard ? loss?.reason === "failed" : loss?.phase === "released";
     if (isOver) this.depart(now, entry);
     else if (heard) lose(entry, now, "vanished");
@@ -221,7 +238,7 @@ export class PoolEntries {
     const retention = Math.max(incidentTime, lingerFor(look.pool));
     for (const [key, { loss }] of this.#byKey) {
       if (loss?.phase !== "released" || look.now < loss.releasedAt + retention) continue;
-      // Remembered for as long as it is among the members, or it would be listed as out once more.
+      // Keep the entry while the member is a candidate, or it would be listed as out again.
       if (!look.candidates.byKey.has(key)) this.#byKey.delete(key);
     }
   }

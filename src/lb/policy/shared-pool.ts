@@ -16,15 +16,18 @@ import {
 } from "./pool-entries.js";
 
 /**
- * A pool of any number of servers: who is in it, who is out, and what is not believed.
+ * The policy for a pool with any number of ready servers.
  *
- * Adding is cheap and done at once. Removing is dangerous: what left goes, what failed goes if enough
- * remains, and what is only suspected goes if it does not answer and not too much of the pool does
- * likewise.
+ * Adding a server is cheap and happens immediately. Removing one is risky. A member that left is
+ * removed, a failed member is removed if enough servers remain, and a suspect is removed only if
+ * its health check fails and not too many servers are suspended already.
  */
 export class SharedPool implements PoolPolicy {
   readonly #entries: PoolEntries;
-  /** The pool has enough without those that are held: it lets them go at the end, unless the counts move. */
+  /**
+   * Set while the pool has enough servers without the held ones. They are released at `end` unless
+   * `counts` changes first.
+   */
   #calm: { readonly counts: string; readonly end: Instant } | undefined;
 
   constructor(entries: PoolEntries) {
@@ -36,7 +39,7 @@ export class SharedPool implements PoolPolicy {
     const leavers = entries.follow(look);
     const census = this.#count(look, new Set(leavers));
     const { lost, present } = census;
-    // Failures are not measured by servers that left as planned.
+    // Remove graceful departures first, so that they do not count towards the panic threshold.
     if (present > 0) this.#keepLast(look, leavers, present);
     const isTripped = this.#judge(look, census);
     this.#limitHeld(look, present);
@@ -80,7 +83,7 @@ export class SharedPool implements PoolPolicy {
       if (!isLost(entry)) alive.push(entry);
       else if (isDisputed(look, entry, held)) {
         disputed.push(entry);
-        // When the dispute ends it is judged like any other.
+        // Once the dispute ends, the failure is evaluated like any other.
         entry.loss.phase = "fresh";
       } else if (entry.served && entry.loss.reason !== "left" && !isUnheard(entry))
         lost.push(entry);
@@ -89,13 +92,17 @@ export class SharedPool implements PoolPolicy {
     return { alive, disputed, lost, present: alive.length + disputed.length };
   }
 
-  /** Decides which losses are believed. Returns whether the guard against mass losses is tripped. */
+  /**
+   * Decides which failed servers to release and which to hold. Returns true if the agent is
+   * isolated or the pool is below its panic threshold.
+   */
   #judge(look: Look, { lost, present }: Census): boolean {
     const { isolated, now } = look;
     const left = present + lost.filter((entry) => stillAnswers(look, entry)).length;
     const doubtful = new Set(lost.filter((entry) => isDoubtful(look, entry, left)));
     const standing = [...doubtful].filter(({ loss }) => loss.phase !== "released").length;
-    // Members that joined just now count as well, or the same view would be judged otherwise next time.
+    // Include members that just joined, or evaluating the same view again would give a different
+    // result.
     const isTripped = isolated || present < this.#entries.floor.at(now, present + standing);
     const fresh = [...doubtful].some(({ loss }) => loss.phase === "fresh");
     for (const entry of lost) {
@@ -110,7 +117,7 @@ export class SharedPool implements PoolPolicy {
     return isTripped;
   }
 
-  /** The pool is never more than full; what was lost first goes first. */
+  /** Releases the oldest held servers so that the pool does not exceed `maxServers`. */
   #limitHeld({ now, pool }: Look, present: number): void {
     const held = this.#entries.held();
     const room = Math.max(1, pool.maxServers - present);
@@ -119,7 +126,10 @@ export class SharedPool implements PoolPolicy {
     for (const { loss } of held.slice(0, -room)) release(loss, now, true);
   }
 
-  /** Lets go what is held when there is enough without it and the view stood still. */
+  /**
+   * Releases the held servers once enough others are present and the pool has been stable for
+   * `settleLimit`.
+   */
   #settle({ now, settleLimit }: Look, { lost, present }: Census, isTripped: boolean): void {
     const held = lost.filter(({ loss }) => loss.phase === "held");
     const counts = `${present} ${held.length}`;
@@ -130,7 +140,7 @@ export class SharedPool implements PoolPolicy {
     for (const { loss } of held) release(loss, now, false);
   }
 
-  /** A member that leaves goes, unless no server would be left and that was not asked for. */
+  /** Removes departing members, but keeps the last server unless `allowEmpty` is set. */
   #keepLast({ guard, now }: Look, leavers: readonly PoolEntry[], present: number): void {
     const kept = this.#entries.all().filter(({ loss }) => loss?.reason === "left");
     const going = [...new Set([...kept, ...leavers])];
@@ -147,7 +157,7 @@ export class SharedPool implements PoolPolicy {
     return this.#entries.held().filter(({ loss }) => loss.reason !== "left").length;
   }
 
-  /** Says why lost servers are still served, and when that may end. */
+  /** Reports why down servers are still in rotation and when that may end. */
   #explainHeld(look: Look, present: number): void {
     const { deadlines, guard, heardBy, now } = look;
     const { floor } = this.#entries;
@@ -193,12 +203,17 @@ export class SharedPool implements PoolPolicy {
   }
 }
 
-/** It was served before a restart, and the group has not named its member since. */
+/**
+ * Returns true for a server restored after a restart whose member the cluster has not reported yet.
+ */
 function isUnheard({ heard, loss }: Lost): boolean {
   return !heard && loss.reason === "vanished" && loss.phase === "held";
 }
 
-/** A server that was kept before stays; one that still runs is better than one that stopped. */
+/**
+ * Ranks the choices for the last server. One that is already kept wins, then one that is still
+ * running.
+ */
 function preference({ loss }: PoolEntry): number {
   if (loss?.reason === "left") return 2;
   return loss === undefined ? 1 : 0;

@@ -2,32 +2,39 @@ import { compareTexts } from "../../base/compare-texts.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import type { LbMember, View } from "../model.js";
 
-/** Within this time the group finds a member dead whose address another one has. */
+/** Time within which the cluster is expected to declare an evicted member dead. */
 const foundOut: Millis = seconds(30);
 
-/** A member whose address another one has. */
+/** A member whose gossip address another member has taken over. */
 interface Evicted {
   readonly address: string;
-  /** If it is still alive then, it is back. */
+  /** Time at which the eviction is lifted if the member is still alive. */
   until: Instant;
-  /** The group knows that it is not alive: from now on it is back as soon as it is. */
+  /**
+   * Whether the cluster has reported the member as not alive. The eviction is then lifted as soon
+   * as it is alive again.
+   */
   isFound: boolean;
 }
 
 /**
- * Which member lives at the addresses of the group. There is room for one member at each, so that of two the one that
- * came first is dead, although the group may need some seconds to find out.
+ * Tracks which member owns each gossip address. Only one agent can listen on an address, so if two
+ * members share one, the earlier member is dead, although the failure detector may need several
+ * seconds to notice.
  */
 export class Tenancy {
-  /** The member that was alone at an address last; at most as many as there are members. */
+  /** The most recent owner of each address. Bounded by the number of members. */
   #tenants: ReadonlyMap<string, string> = new Map();
-  /** By name; at most as many as there are members. */
+  /** Evicted members by name. Bounded by the number of members. */
   readonly #evicted = new Map<string, Evicted>();
 
-  /** Looks at the members as they are now; gives the names of those whose address is another's. */
+  /**
+   * Updates ownership from a view. Returns the names of the members whose address another member
+   * has taken over.
+   */
   look(now: Instant, { members, self }: View): ReadonlySet<string> {
     const present = new Map(members.map((member) => [member.name, member]));
-    // No member takes our own place.
+    // The local member can never be evicted.
     present.delete(self);
     for (const [name, evicted] of this.#evicted) {
       const member = present.get(name);
@@ -45,12 +52,12 @@ export class Tenancy {
     return new Set(this.#evicted.keys());
   }
 
-  /** When those that are still alive are back. */
+  /** Times at which the unconfirmed evictions expire. */
   get deadlines(): readonly Instant[] {
     return [...this.#evicted.values()].filter(({ isFound }) => !isFound).map(({ until }) => until);
   }
 
-  /** The member at each address; the others there are evicted. */
+  /** Returns the owner of each address and evicts the other members that share it. */
   #settle(now: Instant, members: Iterable<LbMember>): ReadonlyMap<string, string> {
     const tenants = new Map<string, string>();
     for (const member of members) {
@@ -61,7 +68,8 @@ export class Tenancy {
       if (isLater) tenants.set(address, member.name);
       const former = isLater ? other : member.name;
       if (former === undefined) continue;
-      // Of two that were both there at the first look it is not known who came later.
+      // If both members were already present in the first view, their order is unknown, so evict
+      // neither.
       if (!this.#tenants.has(address) || this.#evicted.has(former)) continue;
       this.#evicted.set(former, { address, until: now + foundOut, isFound: false });
     }

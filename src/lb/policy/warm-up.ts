@@ -2,25 +2,34 @@ import type { Instant } from "../../base/units.js";
 import type { LbConfig } from "../config/config.js";
 import type { View } from "../model.js";
 
-/** When a view after the start counts: {@link LbConfig}. Both 0 for a single look that must not wait. */
+/**
+ * The warm-up timing from {@link LbConfig}. Both values are 0 for a one-shot run that must not
+ * wait.
+ */
 export type SettleConfig = Pick<LbConfig, "settleTime" | "settleLimit">;
 
-/** A fresh process knows no members: it waits until it has joined and the members stand still. */
+/**
+ * Delays all changes after startup until the agent has joined and membership is stable, because a
+ * new process starts with no members.
+ */
 export class WarmUp {
   readonly #config: SettleConfig;
   #start: Instant | undefined;
   #stillSince = 0;
   #joined = false;
-  /** As many as the view has. */
+  /** Status and name of each member in the last view. */
   #seen: ReadonlySet<string> = new Set();
-  /** undefined: it has not ended. */
+  /** Time at which the warm-up ended, or undefined while it lasts. */
   endedAt: Instant | undefined;
 
   constructor(config: SettleConfig) {
     this.#config = config;
   }
 
-  /** When it will end if nothing moves; undefined: not before we have joined, or it has ended. */
+  /**
+   * Time at which the warm-up ends if membership stays stable. Undefined before joining and after
+   * the warm-up has ended.
+   */
   get deadline(): Instant | undefined {
     if (this.endedAt !== undefined || !this.#joined || this.#start === undefined) return undefined;
     const { settleLimit, settleTime } = this.#config;

@@ -4,10 +4,10 @@ import type { Log } from "../../base/log.js";
 import type { Millis } from "../../base/units.js";
 import type { LastRound } from "./status.js";
 
-/** A bigger one becomes `audit.jsonl.1`, the one before that is gone: two such files at most. */
+/** Size at which the log is rotated to `audit.jsonl.1`. Only one rotated file is kept. */
 const rotateBytes = 1_000_000;
 
-/** One apply, or one try. */
+/** The audit record of one successful or attempted reconciliation. */
 export interface AuditEntry extends Pick<LastRound, "cause" | "way"> {
   readonly time: string;
   readonly balancer: string;
@@ -19,18 +19,18 @@ export interface AuditEntry extends Pick<LastRound, "cause" | "way"> {
   readonly durations: Readonly<Partial<Record<string, Millis>>>;
   readonly result: "confirmed" | "waiting" | "failed";
   readonly error: string | undefined;
-  /** What became of the roll-back, if there was one. */
+  /** Outcome of the rollback, if there was one. */
   readonly rollback: string | undefined;
 }
 
-/** While the disk hangs; more are lost. */
+/** Maximum number of lines to buffer while the disk is blocked. Further lines are dropped. */
 const maxWaiting = 100;
 
-/** What was done to the proxies, a line of JSON each, for an operator who asks later. */
+/** Append-only log of the changes made to the proxies, one JSON object per line. */
 export class Audit {
   readonly #path: string;
   readonly #log: Log;
-  /** Lines that are still to be written; at most {@link maxWaiting}. */
+  /** Lines that have not been written yet, at most {@link maxPendingLines}. */
   #waiting: string[] = [];
   #writing: Promise<void> | undefined;
   #isComplaining = false;
@@ -40,7 +40,7 @@ export class Audit {
     this.#log = log;
   }
 
-  /** Never throws: that lines are lost is said once, until they can be written again. */
+  /** Queues an entry. Never throws. A write failure is logged once until writing succeeds again. */
   add(entry: AuditEntry): void {
     if (this.#waiting.length < maxWaiting) this.#waiting.push(`${JSON.stringify(entry)}\n`);
     this.#writing ??= this.#write().finally(() => {

@@ -2,20 +2,22 @@ import type { Desired, ProxyObservation, ServedServer, Server } from "../model.j
 import { serverKey, serversIn } from "../model.js";
 import type { PoolStatus, ServerStatus } from "./status.js";
 
-/** Since when each server of a table is as its signature says. */
+/** Each server's state signature and the time at which it last changed. */
 type Ages = Map<string, { readonly signature: string; readonly since: string }>;
 
-/** Puts what is wanted, written and served side by side, and remembers since when it is so. */
+/**
+ * Combines the desired, on-disk and live state of each server, and tracks when each last changed.
+ */
 export class PoolTable {
   #table: readonly PoolStatus[] = [];
   #ages: Ages = new Map();
-  /** What the table was made of. */
+  /** The inputs from which the cached table was built. */
   #desired: Desired | undefined;
   #text: string | undefined;
   #observed: ProxyObservation | undefined;
   #addresses: ReadonlySet<string> = new Set();
 
-  /** `at`: the wall clock now. */
+  /** Returns the status of all pools. `at` is the current wall-clock time. */
   pools(at: string, desired: Desired, text?: string, observed?: ProxyObservation) {
     if (text !== this.#text) this.#addresses = endpointsIn(text ?? "");
     else if (desired === this.#desired && observed === this.#observed) return this.#table;
@@ -31,7 +33,7 @@ export class PoolTable {
       const wanted = serversIn(desired, name);
       const owned = slots.filter(({ node }) => node !== undefined);
       const taken = new Map(owned.map((one) => [serverKey(one), one]));
-      // Servers that are not wanted come last.
+      // Live servers that are not in the desired state come last.
       const either = new Map<string, Server | ServedServer>([...wanted, ...taken]);
       const servers = Array.from(either, ([key, server]) => {
         const want = wanted.get(key);
@@ -57,7 +59,7 @@ function servedOf(server: ServedServer): NonNullable<ServerStatus["served"]> {
   return { name, state, weight, up, inUse };
 }
 
-/** All that looks like an address with a port, as `ip port`. */
+/** Returns every IP address with a port in `text`, formatted as `ip port`. */
 function endpointsIn(text: string): ReadonlySet<string> {
   const found = text.matchAll(
     /(?:\[([\da-fA-F:.%]+)\]|((?:\d{1,3}\.){3}\d{1,3}|[\da-fA-F:]*::?[\da-fA-F.]+)):(\d{1,5})\b/g,

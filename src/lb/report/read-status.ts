@@ -6,14 +6,15 @@ import { parseJson } from "../../base/json-object.js";
 import { systemCode, systemFault } from "../../base/system-texts.js";
 import type { BalancerStatus, LbStatus } from "./status.js";
 
-/** Where the status is kept below a state folder. */
+/** Returns the path of the status file in a state directory. */
 export function statusFileIn(stateDir: string): string {
   return join(stateDir, "status.json");
 }
 
 /**
- * The status of an agent's balancers; undefined if it has none. Throws OperatorError if it is not to be
- * read here: the agent may be on another machine, where the same path may be another agent's.
+ * Reads the load balancer status of the agent that returned `stats`, or returns undefined if it has
+ * no balancer. Throws OperatorError if the file is unreadable or belongs to another agent, which
+ * can happen if the agent is remote.
  */
 export function statusOf(
   stats: ReadonlyMap<string, ReadonlyMap<string, string>>,
@@ -26,16 +27,16 @@ export function statusOf(
   throw new OperatorError(`${path} is of ${status.self}, not of ${name}: ask on its own machine`);
 }
 
-/** More than that no status has: it is that of 10,000 servers and more. */
+/** Maximum size of a status file, which is enough for more than 10,000 servers. */
 const maxBytes = 64 * 1024 * 1024;
 
-/** Throws OperatorError if it cannot be read, or is no status. */
+/** Reads a status file. Throws OperatorError if it is unreadable or malformed. */
 export function readStatus(path: string): LbStatus {
   const wrong = (what: string, cause?: unknown): OperatorError =>
     new OperatorError(`No status of a load balancer in ${path}: ${what}`, { cause });
   let text: string;
   try {
-    // The path may be what an agent says: a pipe would be waited for.
+    // The path may come from an agent, and reading a FIFO would block.
     const stats = statSync(path);
     if (!stats.isFile() || stats.size > maxBytes) throw wrong("it is no such file");
     text = readFileSync(path, "utf8");
@@ -45,7 +46,7 @@ export function readStatus(path: string): LbStatus {
   }
   const value = parseJson(text);
   if (value === undefined) throw wrong("it is no JSON");
-  // Only the load balancer writes it, in a folder that is its own.
+  // Light validation is enough, because only the load balancer writes to its private directory.
   const status = value as (Partial<LbStatus> & { readonly format?: number }) | null;
   if ((status?.format ?? 1) !== 1)
     throw wrong("a later release of gossipd wrote it; ask with that");
@@ -53,7 +54,7 @@ export function readStatus(path: string): LbStatus {
   return status as LbStatus;
 }
 
-/** Why a status says nothing about now, in one line; undefined if it does. */
+/** Returns a one-line reason why the status is stale, or undefined if it is current. */
 export function staleness(
   { at, keeper }: LbStatus,
   now: Date,
@@ -68,13 +69,13 @@ export function staleness(
   return undefined;
 }
 
-/** How long ago something was, in whole seconds. */
+/** Formats the time since `at`, rounded to whole seconds. */
 export function ageOf(at: string, now: Date): string {
   const age = now.getTime() - Date.parse(at);
   return formatDuration(Math.max(0, Math.round(age / 1_000) * 1_000) || 0);
 }
 
-/** Whether a process runs on this machine, also if it is another user's. */
+/** Returns true if a process with this PID exists, even if it belongs to another user. */
 export function processRuns(pid: number): boolean {
   try {
     process.kill(pid, 0);
@@ -84,7 +85,7 @@ export function processRuns(pid: number): boolean {
   }
 }
 
-/** Whether a balancer is what its members say, or on its way there without anything in the way. */
+/** Returns true if the balancer is in sync or converging, with no errors or holds. */
 export function isWell({ ok, condition, holds }: BalancerStatus): boolean {
   return ok && holds.length === 0 && !["paused", "failed", "warming up"].includes(condition);
 }

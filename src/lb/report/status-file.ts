@@ -4,13 +4,13 @@ import { type Instant, type Millis, seconds } from "../../base/units.js";
 import type { LbHost } from "../host.js";
 import type { LbStatus } from "./status.js";
 
-/** Changes that come faster are written together. */
+/** Minimum interval between writes. Changes within it are coalesced. */
 const writeGap: Millis = 100;
 
-/** Written anew at least so often, so that readers can tell a keeper that hangs. */
+/** The file is rewritten at least this often, so that readers can detect a hung process. */
 const renewal: Millis = seconds(10);
 
-/** The status as a file for its owner and for root: written on each change. */
+/** Writes the status to a file (mode 0600) whenever it changes. */
 export class StatusFile {
   readonly #path: string;
   readonly #host: LbHost;
@@ -28,21 +28,24 @@ export class StatusFile {
     this.#status = status;
   }
 
-  /** The process that renews the file; null after the end. */
+  /** Returns the PID and heartbeat deadline of the writing process, or null after `stop`. */
   keeper(): LbStatus["keeper"] {
     if (!this.#keeps) return null;
     const renewedBy = new Date(Date.parse(this.#host.wallClock()) + 3 * renewal);
     return { pid: process.pid, renewedBy: renewedBy.toISOString() };
   }
 
-  /** The status has changed. */
+  /** Schedules a write after a status change. */
   touch(): void {
     if (!this.#keeps) return;
     const sinceLast = this.#host.now() - this.#writtenAt;
     this.#writeIn(Math.max(0, writeGap - sinceLast));
   }
 
-  /** Writes now. Never throws: that it failed is said once, until it works again. */
+  /**
+   * Writes the file immediately. Never throws. A failure is logged once until writing succeeds
+   * again.
+   */
   async write(): Promise<void> {
     this.#due = undefined;
     this.#writtenAt = this.#host.now();
@@ -50,7 +53,7 @@ export class StatusFile {
     await this.#writing;
   }
 
-  /** No process renews the file from now on, and it says so. */
+  /** Stops the heartbeat and writes a final status whose `keeper` is null. */
   async stop(): Promise<void> {
     this.#keeps = false;
     this.#takeOff?.();

@@ -3,61 +3,65 @@ import type { DampedMember } from "../policy/decision.js";
 import type { AddressState } from "../vip-claim.js";
 
 /**
- * All that a load balancer's part knows of itself: for `lb status`, and as JSON in `status.json`.
+ * The load balancer's complete status, as shown by `lb status` and stored in `status.json`.
  *
- * Times are wall-clock, ISO 8601 in UTC. What is not known is null, so that every key is always there.
+ * Times are ISO 8601 in UTC. Unknown values are null, so every key is always present.
  */
 export interface LbStatus {
-  /** When this was so. */
+  /** Time at which the status was captured. */
   readonly at: string;
   /**
-   * The process that keeps it right, and writes it anew by then even if nothing changes. null: a single
-   * pass wrote it, and no process renews it.
+   * The process that maintains the file, and the deadline for its next heartbeat write. Null if no
+   * process maintains it, as after a one-shot run.
    */
   readonly keeper: { readonly pid: number; readonly renewedBy: string } | null;
-  /** The name of the own member; empty if unknown. */
+  /** Name of the local member, or an empty string if unknown. */
   readonly self: string;
-  /** Whether there is a view at all: the member has joined. */
+  /** Whether the local member has joined the cluster. */
   readonly joined: boolean;
-  /** The address that moves between balancers; null if there is none. */
+  /** Status of the virtual IP, or null if none is configured. */
   readonly virtualIp: VirtualIpStatus | null;
-  /** In the order of the configuration. */
+  /** The balancers, in configuration order. */
   readonly balancers: readonly BalancerStatus[];
 }
 
-/** How this node stands to the address that moves between balancers. */
+/** The state of the virtual IP as seen from this node. */
 export interface VirtualIpStatus {
-  /** With its prefix. */
+  /** The address in CIDR notation. */
   readonly address: string;
-  /** null: no interface has a network that it fits into. */
+  /** Name of the network interface, or null if no interface is in the address's subnet. */
   readonly interface: string | null;
   /**
-   * `holds`: it is here. `yields`: it is here, and another is to take it. `ready`, `held` (lost lately,
-   * comes last), `unfit`: it is not here. `waiting`: the members are not known yet.
+   * This node has the address in `holds` and in `yields` (waiting to hand it over). It does not
+   * have the address in `ready`, `held` (hold-down after a recent loss) and `unfit`. `waiting`
+   * means that membership is not known yet.
    */
   readonly state: AddressState;
-  /** The member that has it; null: no member says so. */
+  /** The member that holds the address, or null if no member claims it. */
   readonly holder: string | null;
-  /** Others that say that they have it as well. */
+  /** Other members that also claim to hold the address. */
   readonly rivals: readonly string[];
-  /** Of the holder; each that takes it has a higher one. */
+  /** The holder's election term, which increases with every takeover. */
   readonly term: number | null;
-  /** When {@link state} became what it is. */
+  /** Time at which {@link state} last changed. */
   readonly since: string;
-  /** Why it is so, one line. */
+  /** One-line explanation of the state. */
   readonly reason: string;
-  /** Why it could not be put on the interface or taken off, one line. */
+  /** One-line error if the address could not be added to or removed from the interface. */
   readonly trouble: string | null;
-  /** Fewer than half of the members are seen from here. */
+  /** Whether this node has lost quorum, because it sees fewer than half of the members. */
   readonly cutOff: boolean;
-  /** How often it was taken and dropped here. */
+  /** Number of times that this node has acquired or released the address. */
   readonly moves: number;
 }
 
 /**
- * `warming up`: no view yet, nothing is written. `working`: a round is under way. `waiting`: something
- * is still to be done, {@link BalancerStatus.next} says what and when, or a member is not served that matches.
- * `in step`: confirmed by the proxy, and nothing waits. `failed`: the last round failed, the last good state is served.
+ * The overall condition of a balancer.
+ *
+ * In `warming up`, membership is not stable yet and nothing is written. In `working`, a
+ * reconciliation is running. In `waiting`, an action is pending (see {@link BalancerStatus.next})
+ * or a matching member is not served. In `in step`, the proxy is confirmed to be in sync. In
+ * `failed`, the last reconciliation failed and the last good state is served.
  */
 export type BalancerCondition = (typeof conditions)[number];
 export const conditions = [
@@ -75,15 +79,17 @@ export interface BalancerStatus {
   readonly file: string;
   readonly dryRun: boolean;
   readonly condition: BalancerCondition;
-  /** When {@link condition} became what it is. */
+  /** Time at which {@link condition} last changed. */
   readonly since: string;
-  /** True unless the last round failed or the proxy cannot be asked. */
+  /** True unless the last reconciliation failed or the proxy is unreachable. */
   readonly ok: boolean;
-  /** Why not, one line, with the checker's or the proxy's own words; null if ok. */
+  /**
+   * One-line error that includes the validator's or the proxy's output, or null if `ok` is true.
+   */
   readonly reason: string | null;
-  /** Of the desired state; null before there is one. */
+  /** Version of the desired state, or null during warm-up. */
   readonly version: string | null;
-  /** The version that the proxy was last seen to serve wholly. */
+  /** The version that the proxy was last confirmed to serve in full. */
   readonly applied: string | null;
   readonly appliedAt: string | null;
   /** The version that the file on disk was last written for. */
@@ -91,87 +97,87 @@ export interface BalancerStatus {
   readonly last: LastRound | null;
   readonly next: NextAction | null;
   /**
-   * Members that match and get no requests, each with its reason: `web2: nothing answers at 10.0.0.3:8080 (...)`;
-   * then what only time ends, in the proxy's words: `web/s04: 3 requests under way`.
+   * Matching members that receive no traffic, with reasons (`web2: nothing answers at 10.0.0.3:8080
+   * (...)`), followed by the driver's pending operations (`web/s04: 3 requests under way`).
    */
   readonly waits: readonly string[];
   readonly pools: readonly PoolStatus[];
   readonly holds: readonly WithClock<Hold>[];
   readonly refused: readonly MemberRefusal[];
   readonly damped: readonly WithClock<DampedMember>[];
-  /** The process that serves now; null if the proxy cannot be asked. */
+  /** ID of the serving process, or null if the proxy is unreachable. */
   readonly process: string | null;
-  /** Old workers that still serve their last connections. */
+  /** Number of old workers that are still finishing their connections. */
   readonly lingering: number;
   readonly counters: Readonly<BalancerCounters>;
 }
 
-/** The round that ended last. */
+/** Summary of the most recent reconciliation. */
 export interface LastRound {
   readonly at: string;
-  /** What made it run: `members changed`, `drift`, `start`. */
+  /** The trigger, such as `members changed`, `drift` or `start`. */
   readonly cause: string;
   readonly result: "confirmed" | "waiting" | "failed" | "nothing to do";
-  /** `none`: the proxy was left alone. */
+  /** How the proxy was updated. `none` means that it was not changed. */
   readonly way: "none" | "runtime" | "reload";
   readonly tookMillis: number;
   readonly error: string | null;
-  /** When it failed last, whatever came after. */
+  /** Time of the most recent failure, which later successes do not clear. */
   readonly failedAt: string | null;
   readonly lastError: string | null;
 }
 
 export interface NextAction {
-  /** One line: `reload: a server was added`. */
+  /** One-line description of the action, such as `reload: a server was added`. */
   readonly what: string;
-  /** What it waits for, one line: `gap between reloads`. */
+  /** One-line description of what the action waits for, such as `gap between reloads`. */
   readonly waitsFor: string;
-  /** null: unknown. */
+  /** Expected time of the action, or null if unknown. */
   readonly at: string | null;
 }
 
 export interface PoolStatus {
   readonly name: string;
-  /** Sorted by node, ip and port; what is served and belongs to no member comes last. */
+  /** Sorted by node, IP and port. Live servers that are not in the desired state come last. */
   readonly servers: readonly ServerStatus[];
-  /** Slots without a server. */
+  /** Number of free slots. */
   readonly free: number;
 }
 
-/** One server: what is wanted and what is, side by side. */
+/** The desired, on-disk and live state of one server. */
 export interface ServerStatus {
   readonly node: string;
   readonly ip: string;
   readonly port: number;
   readonly weight: number;
   readonly desired: { readonly admission: Admission; readonly cause: Cause } | null;
-  /** Whether its address is in the file that was read last. */
+  /** Whether the server's address was in the config file at the last read. */
   readonly inFile: boolean;
   readonly served: Pick<ServedServer, "name" | "state" | "weight" | "up" | "inUse"> | null;
-  /** When what is wanted or served of it changed last. */
+  /** Time at which the server's desired or live state last changed. */
   readonly since: string;
 }
 
-/** With its end as a time of the wall clock; null if it has none. */
+/** Replaces `until` with a wall-clock time, or null if there is no expiry. */
 type WithClock<Timed> = Omit<Timed, "until"> & { readonly until: string | null };
 
-/** Since the start; for metrics. */
+/** Metrics counters, cumulative since startup. */
 export type BalancerCounters = ReturnType<typeof noCounts>;
 
 export function noCounts() {
   return {
     passes: 0,
-    /** Rounds that changed the file or the proxy. */
+    /** Number of reconciliations that changed the file or the proxy. */
     changes: 0,
     runtimeSteps: 0,
     urgentSteps: 0,
     reloads: 0,
     failures: 0,
-    /** Files that the proxy's checker refused. */
+    /** Number of files that failed config validation. */
     refusals: 0,
     reloadFailures: 0,
     rollbacks: 0,
-    /** How often the proxy or the file was not as it was left. */
+    /** Number of times that drift was detected in the proxy or the file. */
     drift: 0,
   };
 }

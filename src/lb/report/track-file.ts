@@ -4,15 +4,15 @@ import { rewriteFile } from "../../files/in-place.js";
 import type { BalancerStatus } from "./status.js";
 
 /**
- * What keepalived adds to its priority, by a `track_file` of weight 1 (handlers/lb/keepalived.conf):
- * `unfit` is FAULT, `preferred` takes the address from a holder of the same priority, and one that is
- * `unwilling` leaves it to any other that could have it.
+ * Priority adjustments for a keepalived `track_file` of weight 1 (see handlers/lb/keepalived.conf).
+ * `unfit` causes FAULT, `preferred` preempts a holder of equal priority, and `unwilling` yields to
+ * any other eligible node.
  */
 export const trackValues = { unfit: -254, unwilling: -20, normal: 0, preferred: 20 } as const;
 
 /**
- * What this balancer's node is worth as the holder of a shared address. Only a proxy that cannot be asked
- * makes it unfit: one that still serves its last good state is better than none.
+ * Returns this node's keepalived priority adjustment. Only an unreachable proxy makes the node
+ * unfit, because a proxy that serves its last good state is better than none.
  */
 export function trackValue(
   balancers: readonly BalancerStatus[],
@@ -24,14 +24,14 @@ export function trackValue(
   return preferred ? trackValues.preferred : trackValues.normal;
 }
 
-/** Whether the proxies of this node can be asked, as far as that is known. */
+/** Returns true if no local proxy is known to be unreachable. */
 export function canServe(balancers: readonly BalancerStatus[]): boolean {
   return balancers.every(
     ({ condition, process }) => condition === "warming up" || process !== null,
   );
 }
 
-/** The file that keepalived watches. */
+/** Writes keepalived's `track_file`. */
 export class TrackFile {
   readonly #path: string;
   readonly #log: Log;
@@ -43,11 +43,14 @@ export class TrackFile {
     this.#log = log;
   }
 
-  /** Writes the value if it is another one. Never throws: a failure is logged once, and tried again next time. */
+  /**
+   * Writes `value` if it has changed. Never throws. A failure is logged once and retried on the
+   * next call.
+   */
   set(value: number): void {
     if (value === this.#written) return;
     try {
-      // In place: a file that is replaced is gone for a moment to keepalived.
+      // Write in place, because keepalived briefly sees a replaced file as missing.
       rewriteFile(this.#path, Buffer.from(`${value}\n`));
     } catch (error) {
       const fields = { file: this.#path, reason: reasonOf(error) };

@@ -2,13 +2,18 @@ import { formatHostPort } from "../../base/address.js";
 import type { Desired, MemberRefusal, Server } from "../model.js";
 import type { PoolStatus } from "./status.js";
 
-/** A member that matches a pool and gets no requests, although it was not taken out. */
+/**
+ * A member that matches a pool and receives no traffic, although it was not deliberately removed.
+ */
 export interface Unserved extends MemberRefusal {
-  /** What an operator can do about it. */
+  /** Suggested fix for the operator. */
   readonly remedy: string;
 }
 
-/** Why a server waits. undefined: it serves, was taken out on purpose, is gone, or is listed as damped. */
+/**
+ * Explains why a server receives no traffic. Returns undefined if it is ready, deliberately
+ * removed, failed or flap-damped.
+ */
 function waitOf(server: Omit<Server, "tags" | "weight">) {
   const { admission, cause, ip, node, port } = server;
   if (admission === "ready") return undefined;
@@ -34,7 +39,10 @@ function waitOf(server: Omit<Server, "tags" | "weight">) {
   }
 }
 
-/** All that wait in these pools, by what is wanted and what the proxy's own checks find. */
+/**
+ * Returns the unserved members of `pools`, based on the desired state and the proxy's own health
+ * checks.
+ */
 export function unservedIn(pools: readonly PoolStatus[]): readonly Unserved[] {
   return pools.flatMap(({ name: pool, servers }) =>
     servers.flatMap(({ desired, ip, node, port, served }): readonly Unserved[] => {
@@ -49,12 +57,15 @@ export function unservedIn(pools: readonly PoolStatus[]): readonly Unserved[] {
   );
 }
 
-/** As a line of the status. */
+/** Formats an unserved member as a status line. */
 export function unservedText({ node, reason, remedy }: Unserved): string {
   return `${node}: ${reason} (${remedy})`;
 }
 
-/** The members that match and are not served, as far as that is decided. */
+/**
+ * Returns the matching members that the desired state does not serve yet. Returns none during
+ * warm-up.
+ */
 export function waitingIn({ frozen, pools }: Desired): readonly MemberRefusal[] {
   if (frozen) return [];
   return pools.flatMap(({ name: pool, servers }) =>

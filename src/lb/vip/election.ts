@@ -13,102 +13,114 @@ import {
 } from "../vip-claim.js";
 import { Electorate, isDoubted } from "./electorate.js";
 
-/** So many checks in a row have to fail: one may be lost with a packet. */
+/**
+ * Number of consecutive failed checks before the address counts as down. A single failure may be
+ * packet loss.
+ */
 const fall = 2;
 
-/** The second in line waits so long for the first, and so on: not all see the same at the same time. */
+/**
+ * Takeover delay per rank. Standbys wait for those ahead of them, because their views are not
+ * synchronised.
+ */
 const perRank: Millis = seconds(1);
 
 /**
- * How long a holder keeps the address when another has announced that it has it: what is under way ends,
- * and clients that have not heard the announcement are served. (Linux believes none that is no gratuitous ARP
- * for 1 s after it has last looked at its entry.)
+ * How long the old holder keeps the address after a newer claim appears. In-flight requests can
+ * finish, and clients with a stale ARP cache are still served. Linux ignores non-gratuitous ARP
+ * updates for 1 s after it last refreshed an entry.
  */
 const overlap: Millis = 1_500;
 
-/** Losses count so long, and each doubles the time until the next try, up to this. */
+/** Each loss of the address within this window doubles the hold-down, up to `maxHoldDown`. */
 const lossMemory: Millis = minutes(5);
 const longestHold: Millis = seconds(60);
 
-/** A wish that could not be fulfilled by then is forgotten. */
+/** Time after which an unfulfilled `prefer` command expires. */
 const preferenceTime: Millis = seconds(30);
 
-/** After the address could not be put on the interface. */
+/** Backoff after a failure to add the address to the interface. */
 const failurePause: Millis = seconds(10);
 
 const cutOff = "fewer than half of the members are seen from here";
 
-/** What a node knows when it decides. */
+/** The inputs to one election decision. */
 export interface ElectionInput {
   readonly view: View;
-  /** Its proxies can be asked. */
+  /** Whether the local proxies are reachable. */
   readonly isFit: boolean;
-  /** The address is on its interface. */
+  /** Whether the virtual IP is on a local interface. */
   readonly hasAddress: boolean;
-  /** Checks in a row in which nothing answered at the address; undefined before the first. */
+  /** Number of consecutive failed checks of the virtual IP, or undefined before the first check. */
   readonly silence: number | undefined;
-  /** The same of the holder's own address, at the same port. */
+  /** Number of consecutive failed checks of the holder's own address, on the same port. */
   readonly holderSilence: number;
 }
 
-/** How this node stands to the address; `taking` and `dropping` are still to be done. */
+/**
+ * The state that this node should be in. `taking` and `dropping` are actions that the caller must
+ * perform.
+ */
 export interface ElectionVerdict extends Pick<VirtualIpStatus, "state" | "reason"> {
-  /** Of our claim. */
+  /** The term of this node's claim. */
   readonly term: number;
 }
 
 export type ElectionConfig = VirtualIpConfig & Pick<LbConfig, "settleTime">;
 
-/** A member and what it claims. */
+/** A member together with its virtual IP claim. */
 type Claimant = LbMember & AddressClaim;
 
 /**
- * Which balancer has the address that moves.
+ * Elects the balancer that holds the virtual IP.
  *
- * The member that has it keeps it while it can. Gossip says who that is and who comes next; the address itself
- * says whether it still serves, so that a false suspicion moves nothing, and a dead holder is replaced
- * before gossip is sure of its death. Each move has a higher term than the one before: a member that sees a
- * newer claim than its own lets go, a moment later, so that a planned move has two holders for a moment
- * rather than none.
+ * The holder keeps the address for as long as it can. Gossip identifies the holder and its
+ * successor, while health checks of the address show whether it is served. A false suspicion
+ * therefore causes no failover, and a dead holder is replaced before gossip declares it dead.
+ *
+ * Each takeover uses a higher term. A holder that sees a newer claim releases the address after a
+ * short overlap, so a planned handover briefly has two holders rather than none.
  */
 export class Election {
-  /** The other member that has the address; undefined: none says so. */
+  /** The peer that holds the address, or undefined if no peer claims it. */
   holder: Claimant | undefined;
   readonly electorate = new Electorate();
   readonly #config: ElectionConfig;
-  /** Since when the members are known. */
+  /** Time since which membership has been known. */
   #joinedAt: Instant | undefined;
-  /** Of our own last claim. */
+  /** The term of our latest claim. */
   #term = 0;
-  /** When we lost the address against our will; those of {@link lossMemory} ago are forgotten. */
+  /** Times at which we involuntarily lost the address, within the last {@link lossWindow}. */
   #losses: Instant[] = [];
   #preferredUntil: Instant = Number.NEGATIVE_INFINITY;
-  /** An operator wants it elsewhere: that it goes is no loss. */
+  /**
+   * Until this time, losing the address is an operator-requested handover and causes no hold-down.
+   */
   #partingUntil: Instant = Number.NEGATIVE_INFINITY;
   #failedUntil: Instant = Number.NEGATIVE_INFINITY;
-  /** Since when a newer claim than our own is known. */
+  /** Time at which we first saw a claim that is newer than ours. */
   #supersededSince: Instant | undefined;
-  /** Since when it is for us, or for one before us, to take the address. */
+  /** Time at which the address became available for takeover. */
   #openSince: Instant | undefined;
 
   constructor(config: ElectionConfig) {
     this.#config = config;
   }
 
-  /** An operator wants the address here, or somewhere else. Good for one move. */
+  /** Records the operator's preference for this node or for another. It applies to one takeover. */
   prefer(now: Instant, isHere: boolean): void {
     this.#preferredUntil = isHere ? now + preferenceTime : Number.NEGATIVE_INFINITY;
     this.#partingUntil = isHere ? Number.NEGATIVE_INFINITY : now + preferenceTime;
   }
 
-  /** The address is on our interface. */
+  /** Called after the address was added to the local interface. */
   took(term: number): void {
     this.#term = term;
     this.#preferredUntil = Number.NEGATIVE_INFINITY;
     this.#openSince = undefined;
   }
 
-  /** It could not be put there. */
+  /** Called after adding the address to the local interface failed. */
   failed(now: Instant): void {
     this.#failedUntil = now + failurePause;
     this.#preferredUntil = Number.NEGATIVE_INFINITY;
@@ -121,7 +133,7 @@ export class Election {
     const others = otherClaimants(view, ipOf(this.#config));
     this.holder = others.filter(isPresentHolder).sort(compareClaims)[0];
     if (view.joined) this.#joinedAt ??= now;
-    // What is known of others is old until they have been heard again.
+    // Without quorum our view of the peers is stale, so restart the settle time.
     if (this.electorate.isCutOff && this.#joinedAt !== undefined) this.#joinedAt = now;
     return situation.hasAddress
       ? this.#keep(now, situation, others)
@@ -149,12 +161,15 @@ export class Election {
       : this.#verdict("holds", `${unwilling}, but nobody else can take it`);
   }
 
-  /** The address was here before us: our own earlier run had it, or the operator put it there by hand. */
+  /**
+   * Adopts an address that was already on the interface at startup, left by our previous run or
+   * added manually.
+   */
   #adopt({ self, members, joined }: View, others: readonly Claimant[]): void {
     if (this.#term > 0 || !joined) return;
     const own = parseClaim(members.find(({ name }) => name === self)?.tags.get(claimTag));
     const isOwn = own?.address === ipOf(this.#config) && own.term > 0;
-    // Not a newer claim than that of another: that one has it by right.
+    // Do not outbid a peer that legitimately holds the address.
     const isFree = this.holder === undefined;
     if (isOwn) this.#term = own.term;
     else if (isFree) this.#term = termAfter(others.map(({ term }) => term));
@@ -181,7 +196,8 @@ export class Election {
     if (this.#joinedAt === undefined) return this.#verdict("waiting", unsettled);
     const unfit = this.#reasonNotToTake(now, situation);
     if (unfit !== undefined) return this.#verdict("unfit", unfit);
-    // Others have to know of us as well, or two take it that begin together.
+    // Wait until the peers know about us too, or two nodes that start together would both take the
+    // address.
     if (now - this.#joinedAt < this.#config.settleTime) return this.#verdict("ready", unsettled);
     const term = termAfter([this.#term, ...others.map((one) => one.term)]);
     if (now < this.#preferredUntil)
@@ -214,7 +230,7 @@ export class Election {
     return last + Math.min(longestHold, holdDown * 2 ** (this.#losses.length - 1));
   }
 
-  /** Why the address is free to be taken, or else why it is not. */
+  /** Returns the `reason` why the address can be taken over, or in `instead` why it cannot. */
   #opening(
     { silence, holderSilence }: ElectionInput,
     others: readonly Claimant[],
@@ -224,7 +240,7 @@ export class Election {
     const no = (instead: string) => ({ reason: undefined, instead });
     const isSilent = silence !== undefined && silence >= fall;
     if (holder === undefined) {
-      // Its last holder says that it let go: nothing is to be waited for.
+      // The last holder has released the address, so there is no need to wait for failed checks.
       const last = others.toSorted(compareClaims)[0];
       if (last !== undefined && last.term > this.#term && last.status === "alive") {
         return { reason: `${last.name} has let it go` };
@@ -241,12 +257,15 @@ export class Election {
     }
     if (isDoubted(holder)) return { reason: `${name} is gone` };
     if (holderSilence < fall) return no(`${name} has it, though it does not answer from here`);
-    // If it is only from here that it cannot be reached, it moves to and fro, ever more slowly.
+    // If only this node cannot reach the holder, the address flaps. The growing hold-down slows
+    // that down.
     if (stand === "held") return no(`${name} does not answer, but it was lost here just now`);
     return { reason: `${name} does not answer` };
   }
 
-  /** How many come before us. Members that lost it lately come last. */
+  /**
+   * Returns the number of peers that are ahead of us for takeover. Members in hold-down come last.
+   */
   #rank(self: string, stand: "ready" | "held", others: readonly Claimant[]): number {
     return others.filter((other) => {
       if (!mayTake(other)) return false;
@@ -259,7 +278,7 @@ export class Election {
   }
 }
 
-/** The members that say how they stand to `address`, but for our own. */
+/** Returns the peers that publish a claim for `address`. */
 export function otherClaimants({ members, self }: View, address: string): readonly Claimant[] {
   return members.flatMap((member) => {
     const claim = parseClaim(member.tags.get(claimTag));
@@ -267,7 +286,10 @@ export function otherClaimants({ members, self }: View, address: string): readon
   });
 }
 
-/** A member that left with the address still on its interface has taken its agent away, not the address. */
+/**
+ * Returns true if the member claims the address and has not left. A member that left may still have
+ * the address on its interface, but has no agent to manage it.
+ */
 function isPresentHolder({ stand, status }: Claimant): boolean {
   return isHolding(stand) && status !== "left" && status !== "none";
 }
@@ -276,7 +298,7 @@ function mayTake(claimant: Claimant): boolean {
   return (claimant.stand === "ready" || claimant.stand === "held") && !isDoubted(claimant);
 }
 
-/** Why this node should not have the address; undefined if it may. */
+/** Returns why this node should not hold the address, or undefined if it is eligible. */
 function reasonToYield({ isFit, view }: ElectionInput): string | undefined {
   if (!isFit) return "the proxy here cannot be asked";
   const own = view.members.find(({ name }) => name === view.self);

@@ -1,18 +1,19 @@
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import type { LbMember, View } from "../model.js";
 
-/** Members that are gone for so long are no loss any more: the group does well without them. */
+/** Members that have been down for this long no longer count towards the quorum. */
 const missedFor: Millis = seconds(60);
 
 /**
- * Whether this node is cut off, and should rather not have the address: of those members that it has seen
- * lately, it sees fewer than half. All members count, so that web servers are witnesses for balancers.
+ * Detects when this node is on the minority side of a partition and should not hold the virtual IP:
+ * it sees fewer than half of the recently alive members. All members count, so web servers act as
+ * witnesses for the balancers.
  *
- * Gossip gives no lease: the other side may be the smaller one and keep the address as well until it
- * notices. In a group of two no member is cut off, since neither could ever take over from the other.
+ * Gossip provides no lease, so a holder on the minority side keeps the address until it notices. A
+ * cluster of two never loses quorum, because neither node could otherwise take over from the other.
  */
 export class Electorate {
-  /** When each was last seen well; at most as many as there are members. */
+  /** Time at which each member was last seen alive. Bounded by the number of members. */
   readonly #seen = new Map<string, Instant>();
   isCutOff = false;
 
@@ -31,7 +32,9 @@ export class Electorate {
     this.isCutOff = size > 2 && (health.isolated || well * 2 < size);
   }
 
-  /** While this node is cut off it forgets no member that it misses, however long that takes. */
+  /**
+   * Expires a member that is down. Nothing expires while quorum is lost, however long that lasts.
+   */
   #forget(now: Instant, name: string): void {
     const at = this.#seen.get(name);
     if (at !== undefined && !this.isCutOff && now - at > missedFor) this.#seen.delete(name);

@@ -7,33 +7,38 @@ import { ipOf, type VirtualIpConfig } from "../config/config.js";
 import { hostIn, type Ipv4Network, isInNetwork, parseNetwork } from "../ipv4-network.js";
 import { runProgram } from "../run-program.js";
 
-/** An address that can be put on this machine and taken off. */
+/** The public interface of {@link InterfaceAddress}, so that tests can replace it. */
 export type MovingAddress = Pick<InterfaceAddress, keyof InterfaceAddress>;
 
-/** How long `ip` and `arping` may take. */
+/** Timeout for the `ip` and `arping` commands. */
 const limit: Millis = seconds(3);
 
-/** Neighbours asked after in one announcement: most addresses of a network are free. */
+/**
+ * Number of random neighbours to send to per announcement. Most addresses in a subnet are unused.
+ */
 const questions = 3;
 
-/** A port where nothing listens: that of `discard`. */
+/** The `discard` port, on which normally nothing listens. */
 const nowhere = 9;
 
 let lastRead: ReturnType<typeof networkInterfaces> = {};
 
-/** The addresses of all interfaces; as they were the last time if no file descriptor is left for the question. */
+/**
+ * Returns the addresses of all interfaces. Uses the previous result if the lookup fails, such as
+ * when file descriptors are exhausted.
+ */
 function assignedAddresses() {
   try {
     lastRead = networkInterfaces();
   } catch {
-    // The address may well be here still.
+    // Keep the previous result, because the address is probably still assigned.
   }
   return Object.entries(lastRead).flatMap(([name, all = []]) =>
     all.map((one) => ({ ...one, name })),
   );
 }
 
-/** An address on an interface of this machine, put there by `ip`; needs the capability NET_ADMIN. */
+/** Adds an IP address to a local interface and removes it, using `ip`. Requires CAP_NET_ADMIN. */
 export class InterfaceAddress {
   readonly #ip: string;
   readonly #network: Ipv4Network;
@@ -48,7 +53,7 @@ export class InterfaceAddress {
     this.#log = log;
   }
 
-  /** Where it is put; undefined: no interface has a network that it fits into. */
+  /** The interface to use, or undefined if no interface is in the address's subnet. */
   get interface(): string | undefined {
     return this.#given ?? this.#present()?.name ?? this.#fitting();
   }
@@ -57,7 +62,7 @@ export class InterfaceAddress {
     return this.#present() !== undefined;
   }
 
-  /** Rejects with OperatorError. */
+  /** Adds the address to the interface. Rejects with OperatorError. */
   async add(): Promise<void> {
     const { interface: name } = this;
     if (name === undefined) {
@@ -69,7 +74,7 @@ export class InterfaceAddress {
     await this.#run(["ip", "addr", "add", cidr, "dev", name], "added");
   }
 
-  /** Rejects with OperatorError. */
+  /** Removes the address if it is assigned. Rejects with OperatorError. */
   async remove(): Promise<void> {
     const present = this.#present();
     if (present === undefined) return;
@@ -77,7 +82,7 @@ export class InterfaceAddress {
     await this.#run(["ip", "addr", "del", cidr, "dev", present.name], "removed");
   }
 
-  /** Tells all neighbours that it is here. Never rejects. */
+  /** Updates the neighbours' ARP caches. Never rejects. */
   async announce(): Promise<void> {
     const { interface: name } = this;
     if (name === undefined) return;
@@ -94,7 +99,9 @@ export class InterfaceAddress {
     throw new OperatorError(`${this.#ip} could not be ${what}: ${failure}${remedy}`);
   }
 
-  /** Two kinds of program are called so; one that does not take these flags is done without. */
+  /**
+   * Sends a gratuitous ARP. Two incompatible programs are named `arping`, so a failure is ignored.
+   */
   async #arping(name: string): Promise<void> {
     const argv = ["arping", "-q", "-U", "-c", "1", "-w", "1", "-I", name, this.#ip];
     const result = await runProgram(argv, { timeout: limit });
@@ -105,9 +112,9 @@ export class InterfaceAddress {
   }
 
   /**
-   * Sends a packet from the address to neighbours that do not exist, so that the kernel asks the whole network for
-   * them. All machines that know our address take its new place from that question. (An answer without a question
-   * needs a raw socket, which Node.js does not have.)
+   * Sends UDP packets from the virtual IP to random, probably unused addresses, which makes the
+   * kernel broadcast ARP requests. Neighbours that have our address cached update it from those
+   * requests. A gratuitous ARP would need a raw socket, which Node.js lacks.
    */
   #ask(): Promise<void> {
     return new Promise((resolve) => {
@@ -132,7 +139,7 @@ export class InterfaceAddress {
     });
   }
 
-  /** The network around the address, from the interface if its own prefix says nothing. */
+  /** Returns the address's subnet. For a /31 or /32, uses the subnet of the interface instead. */
   #neighbours(): Ipv4Network {
     if (this.#network.prefix < 31) return this.#network;
     const { interface: name } = this;

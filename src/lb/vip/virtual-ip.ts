@@ -9,20 +9,23 @@ import { formatClaim, isHolding, type Stand } from "../vip-claim.js";
 import { Election, type ElectionConfig, type ElectionVerdict, otherClaimants } from "./election.js";
 import type { MovingAddress } from "./interface-address.js";
 
-/** After it was taken the address is announced again: a packet may be lost, a neighbour may be deaf for 1 s. */
+/**
+ * Delays at which the announcement is repeated after a takeover. Packets can be lost, and a
+ * neighbour may ignore ARP updates for 1 s.
+ */
 const repeats: readonly Millis[] = [250, 500, 750, 1_050, 1_300, 2_500, 5_000];
 
 export interface VirtualIpParts {
   readonly config: ElectionConfig;
   readonly address: MovingAddress;
   readonly host: LbHost;
-  /** Whether the proxies of this node can be asked. */
+  /** Returns true if the local proxies are reachable. */
   readonly isFit: () => boolean;
-  /** The status has changed. */
+  /** Called when the status changes. */
   readonly changed: () => void;
 }
 
-/** Keeps the address that moves between balancers where the {@link Election} wants it. */
+/** Acquires and releases the virtual IP according to the {@link VirtualIpElection}. */
 export class VirtualIp {
   readonly #parts: VirtualIpParts;
   readonly #ip: string;
@@ -32,12 +35,12 @@ export class VirtualIp {
   #trouble: string | undefined;
   #claimed = "";
   #since: string;
-  /** Checks in a row without an answer; undefined: not asked yet. */
+  /** Number of consecutive failed checks of the virtual IP, or undefined before the first check. */
   #silence: number | undefined;
   #holderSilence = 0;
   #asked: string | undefined;
   #isAsking = false;
-  /** While the address is put on the interface or taken off. */
+  /** Set while the address is being added or removed. */
   #moving: Promise<void> | undefined;
   #isStopped = false;
   #moves = 0;
@@ -52,16 +55,17 @@ export class VirtualIp {
     this.#tick();
   }
 
-  /** What there is to know of the cluster now. */
+  /** Sets a new cluster view and re-evaluates the election. */
   update(view: View): void {
     const before = this.#parts.address.isHere() ? this.#otherHolders().length : 0;
     this.#view = view;
     this.reconsider();
-    // Another has let go of it: a machine that asked for it meanwhile may have heard the wrong one.
+    // A peer has released the address. Announce again, because neighbours may have cached that
+    // peer's MAC address during the overlap.
     if (before > 0 && this.#otherHolders().length < before) this.#announceAgain();
   }
 
-  /** Something of what counts may have changed: the members, or the proxies. */
+  /** Re-runs the election. Call this when membership or proxy reachability may have changed. */
   reconsider(): void {
     if (this.#isStopped || this.#moving !== undefined || this.#view === undefined) return;
     const verdict = this.#election.decide(this.#parts.host.now(), {
@@ -81,7 +85,10 @@ export class VirtualIp {
     else if (state !== "waiting") this.#claim(state, term);
   }
 
-  /** Says in one line what follows from the wish of an operator; undefined: no member is preferred. */
+  /**
+   * Applies a `prefer` command and returns a one-line result. An undefined `node` clears the
+   * preference.
+   */
   prefer(node: string | undefined): string {
     const self = this.#view?.self;
     const isHere = node !== undefined && node === self;
@@ -95,7 +102,9 @@ export class VirtualIp {
     throw new OperatorError(`${this.#ip} cannot be taken here: ${reason}`);
   }
 
-  /** Whether requests still reach `node` by the address, and this node is taking it, or about to. */
+  /**
+   * Returns true if `node` still holds the address and this node is taking it over or is able to.
+   */
   isToTakeFrom(node: string): boolean {
     const isAble = ["ready", "held", "taking", "holds"].includes(this.#verdict?.state ?? "");
     const other = this.#others().find(({ name }) => name === node);
@@ -123,11 +132,11 @@ export class VirtualIp {
     };
   }
 
-  /** Decides nothing more; an address that is here stays, since the proxy goes on as well. */
+  /** Stops the election. The address stays assigned, because the proxy keeps running too. */
   async stop(): Promise<void> {
     this.#isStopped = true;
     this.#cancelTick();
-    // A move that is under way still sets the tag, and must not do so after the caller has taken it back.
+    // A move in progress still sets the tag, so wait for it before the caller removes the tag.
     await this.#moving;
     for (const cancel of this.#cancelRepeats) cancel();
   }
@@ -178,7 +187,7 @@ export class VirtualIp {
       if (isTaking) this.#election.failed(this.#parts.host.now());
     }
     this.#moving = undefined;
-    // What cannot be removed is tried again with the next check.
+    // A failed removal is retried at the next check.
     if (isTaking || !this.#parts.address.isHere()) this.reconsider();
   }
 
@@ -194,7 +203,10 @@ export class VirtualIp {
     this.#cancelRepeats = repeats.map((delay) => host.after(delay, () => this.#announceAgain()));
   }
 
-  /** Not against a newer claim: that would call clients back to an address that is about to go. */
+  /**
+   * Repeats the announcement unless a newer claim exists, which would direct clients back to an
+   * address that we are about to release.
+   */
   #announceAgain(): void {
     const { address } = this.#parts;
     if (address.isHere() && this.#election.holder === undefined) void address.announce();
@@ -216,7 +228,10 @@ export class VirtualIp {
     this.#parts.host.log.error({ address: this.#ip, reason }, "address not moved");
   }
 
-  /** Tells `gossipd why` and the live page of a move. `other` had the address, or has it now. */
+  /**
+   * Records an address move for `gossipd why` and the web UI. `peer` is the previous or the new
+   * holder.
+   */
   #note(what: "taken" | "dropped" | "failed", reason: string, other?: string): void {
     if (what !== "failed") this.#moves += 1;
     const nodes = other === undefined ? [] : [other];
@@ -243,7 +258,7 @@ export class VirtualIp {
     return this.#view === undefined ? [] : otherClaimants(this.#view, this.#ip);
   }
 
-  /** The other living members that say that they have it. */
+  /** Returns the alive peers that claim to hold the address. */
   #otherHolders(): readonly string[] {
     const alive = this.#others().filter(({ status }) => status === "alive");
     return alive.filter(({ stand }) => isHolding(stand)).map(({ name }) => name);
