@@ -1,138 +1,201 @@
 import type { StringRecord } from "./members.js";
 
 /**
- * What an agent is started with: Serf's configuration keys in camel case, with their meaning and the
- * defaults of `gossipd agent`. Times are in milliseconds. What is undefined, an empty string, or 0
- * for a number, stands for the default unless the option says otherwise.
+ * Options for {@link Agent.start}. These are Serf's configuration keys in camel case, with the same
+ * meaning and defaults as in `gossipd agent`. Durations are in milliseconds. Unless noted
+ * otherwise, `undefined`, an empty string or 0 selects the default.
  */
 export interface AgentOptions {
-  /** Name of this member, unique in the cluster. Default: the host name. */
+  /** Node name, which must be unique in the cluster. Default: the host name. */
   readonly name?: string | undefined;
-  /** Tags of this member, 512 bytes in all. Default: none. */
+  /** Tags of this member, limited to 512 bytes in total. Default: none. */
   readonly tags?: StringRecord | undefined;
-  /** File that keeps the tags across restarts; `tags` must then be empty. */
+  /** File in which tags are persisted across restarts. Cannot be combined with `tags`. */
   readonly tagsFile?: string | undefined;
 
   /**
-   * Address for gossip, UDP and TCP: `host`, `host:port`, `[v6]` or `[v6]:port`. The port is 7946 if
-   * none is given; port 0 is one that is free. Default: `0.0.0.0:7946`.
+   * Address to bind for gossip (UDP and TCP): `host`, `host:port`, `[v6]` or `[v6]:port`. The port
+   * defaults to 7946, and port 0 selects a free port. Default: `0.0.0.0:7946`.
    */
   readonly bind?: string | undefined;
-  /** Network interface whose address is bound to. */
+  /** Network interface whose address the agent binds to. */
   readonly interface?: string | undefined;
-  /** Address that others are told to use. Default: the one that is bound. */
+  /** Address to advertise to other members. Default: the bind address. */
   readonly advertise?: string | undefined;
-  /** Timing of failure detector and gossip. Default: `lan`. */
+  /** Timing profile for failure detection and gossip. Default: `lan`. */
   readonly profile?: "lan" | "wan" | "local" | undefined;
-  /** Version of Serf's protocol to speak, 2 to 5. Default: 5. */
+  /** Serf protocol version to use, from 2 to 5. Default: 5. */
   readonly protocol?: number | undefined;
-  /** Whether what is sent is compressed. Default: true. */
+  /** Whether to compress outgoing messages. Default: true. */
   readonly compression?: boolean | undefined;
-  /** Whether members whose hosts refuse connections are declared failed early. Default: true. */
+  /** Whether to declare a member failed early when its host refuses connections. Default: true. */
   readonly refusalDetection?: boolean | undefined;
-  /** Whether silent members are given more time while no member at all is heard. Default: true. */
+  /**
+   * Whether to give unresponsive members more time while this node is isolated from all peers.
+   * Default: true.
+   */
   readonly isolationCheck?: boolean | undefined;
 
-  /** Key that encrypts the gossip: 16, 24 or 32 bytes in base64, the same on all members. */
+  /**
+   * Gossip encryption key: 16, 24 or 32 bytes, base64-encoded. All members must use the same key.
+   */
   readonly encryptKey?: string | undefined;
-  /** JSON list of such keys; the first encrypts, all decrypt. Not together with `encryptKey`. */
+  /**
+   * Path of a JSON file with an array of encryption keys. The first key encrypts, and all keys are
+   * tried for decryption. Cannot be combined with `encryptKey`.
+   */
   readonly keyringFile?: string | undefined;
 
   /**
-   * Members to join at the start, as `host` or `host:port`. The start fails if none answers. They are
-   * looked up and joined again when they are missing later.
+   * Seed addresses to join at startup, as `host` or `host:port`. Startup fails if none responds.
+   * Seeds that go missing later are resolved and joined again.
    */
   readonly join?: readonly string[] | undefined;
-  /** The same, but the start does not wait for them: they are tried until one answers. */
+  /**
+   * Like `join`, but startup does not wait. The addresses are retried in the background until one
+   * responds.
+   */
   readonly retryJoin?: readonly string[] | undefined;
-  /** Longest time between two tries of `retryJoin`, at least 1,000; the first come faster. Default: 30,000. */
+  /**
+   * Maximum backoff between `retryJoin` attempts. Early attempts are more frequent. Minimum: 1,000.
+   * Default: 30,000.
+   */
   readonly retryInterval?: number | undefined;
-  /** After so many `retryInterval` in vain the agent stops. Default: 0, never. */
+  /**
+   * Number of `retryInterval` periods without a successful join after which the agent stops.
+   * Default: 0 (unlimited).
+   */
   readonly retryMaxAttempts?: number | undefined;
-  /** Whether user events from before a join are told. Default: false. */
+  /** Whether to replay user events that were sent before the join. Default: false. */
   readonly replayOnJoin?: boolean | undefined;
-  /** Name of a cluster of which members are found in the local network, by multicast DNS, and joined. */
+  /**
+   * Cluster name for mDNS discovery. Members found under this name on the local network are joined.
+   */
   readonly discover?: string | undefined;
-  /** Network interface for multicast DNS. Default: all to answer, that of the default route to ask. */
+  /**
+   * Network interface for mDNS. Default: respond on all interfaces, and query on the one with the
+   * default route.
+   */
   readonly mdnsInterface?: string | undefined;
-  /** Whether there is no multicast DNS over IPv4. Default: false. */
+  /** Whether to disable mDNS over IPv4. Default: false. */
   readonly mdnsDisableIpv4?: boolean | undefined;
-  /** Whether there is no multicast DNS over IPv6. Default: false. */
+  /** Whether to disable mDNS over IPv6. Default: false. */
   readonly mdnsDisableIpv6?: boolean | undefined;
-  /** File that keeps members and clocks across restarts. */
+  /** Snapshot file in which known members and Lamport clocks are persisted across restarts. */
   readonly snapshotPath?: string | undefined;
-  /** Whether the cluster of the snapshot is joined again even after a leave. Default: false. */
+  /**
+   * Whether to rejoin the cluster from the snapshot even after a graceful leave. Default: false.
+   */
   readonly rejoinAfterLeave?: boolean | undefined;
 
-  /** Shell commands to run for events, as `FILTER=SCRIPT` or `SCRIPT`; see `gossipd agent -h`. */
+  /** Shell commands to run on events, as `FILTER=SCRIPT` or `SCRIPT`. See `gossipd agent -h`. */
   readonly eventHandlers?: readonly string[] | undefined;
-  /** After so long a handler is ended, children and all; 0 is no limit. Default: 60,000. */
+  /**
+   * Time after which a handler and its child processes are terminated. 0 disables the timeout.
+   * Default: 60,000.
+   */
   readonly handlerTimeout?: number | undefined;
 
-  /** File that keeps the record of handler runs across restarts. Default: it is forgotten then. */
+  /**
+   * File in which the history of handler runs is persisted across restarts. Default: in memory
+   * only.
+   */
   readonly handlerJournal?: string | undefined;
 
-  /** JSON file that says which load balancers are kept in step with the members. Default: none are. */
+  /**
+   * JSON file that configures the load balancers to keep in sync with cluster membership. Default:
+   * none.
+   */
   readonly lbFile?: string | undefined;
-  /** The same as an object, with the keys of that file. */
+  /** Inline load balancer configuration, with the same keys as `lbFile`. */
   readonly loadBalancer?: Readonly<Record<string, unknown>> | undefined;
 
-  /** Address to serve RPC clients at, such as `127.0.0.1:7373`. Default: none are served. */
+  /** Address for the RPC server, such as `127.0.0.1:7373`. Default: RPC is disabled. */
   readonly rpcAddr?: string | undefined;
-  /** Token that RPC clients must send. Default: none. */
+  /** Auth token that RPC clients must present. Default: none. */
   readonly rpcAuth?: string | undefined;
 
-  /** Addresses to serve HTTP at: `host:port`, a port alone, or `unix:/path`. Default: none. */
+  /**
+   * Addresses for the HTTP server: `host:port`, a bare port, or `unix:/path`. Default: HTTP is
+   * disabled.
+   */
   readonly httpAddr?: readonly string[] | undefined;
-  /** Token that HTTP clients must send for what changes anything. Default: only a Unix socket may. */
+  /**
+   * Token required for HTTP requests that modify state. Default: such requests are allowed only on
+   * a Unix socket.
+   */
   readonly httpToken?: string | undefined;
-  /** Names by which browsers may call it, beside those of this machine and its network. Default: none. */
+  /**
+   * Host names under which browsers may reach the HTTP server, in addition to the names of this
+   * machine and its network. Default: none.
+   */
   readonly httpHosts?: readonly string[] | undefined;
 
-  /** Addresses to answer DNS at, by UDP and TCP: `host:port`, or a port alone for 127.0.0.1. Default: none. */
+  /**
+   * Addresses for the DNS server (UDP and TCP): `host:port`, or a bare port on 127.0.0.1. Default:
+   * DNS is disabled.
+   */
   readonly dnsAddr?: readonly string[] | undefined;
-  /** Domain under which the members have their names. Default: `gossipd`. */
+  /** DNS domain under which members are served. Default: `gossipd`. */
   readonly dnsDomain?: string | undefined;
-  /** How long others may remember what DNS answers. Default: 0, not at all. */
+  /** TTL of DNS responses. Default: 0 (no caching). */
   readonly dnsTtl?: number | undefined;
-  /** More names in DNS, each with a selector: `{ writes: "app=db,role=primary" }`. Default: none. */
+  /**
+   * Additional DNS names, each mapped to a member selector, such as `{ writes:
+   * "app=db,role=primary" }`. Default: none.
+   */
   readonly dnsServices?: Readonly<Record<string, string>> | undefined;
-  /** Addresses and networks that are answered by DNS. Default: this machine and private networks. */
+  /**
+   * Client addresses and networks that may query the DNS server. Default: this machine and private
+   * networks.
+   */
   readonly dnsAllow?: readonly string[] | undefined;
 
-  /** Takes the lines of the log, without newlines, as `gossipd agent` prints them. Default: they are dropped. */
+  /**
+   * Receives each log line, formatted as by `gossipd agent` but without the trailing newline.
+   * Default: logs are discarded.
+   */
   readonly log?: ((line: string) => void) | undefined;
-  /** The least important lines that `log` is given. Default: `info`. */
+  /** Minimum level of the lines passed to `log`. Default: `info`. */
   readonly logLevel?: "trace" | "debug" | "info" | "warn" | "err" | undefined;
 
-  /** Address, `host:port`, of a statsd server that is sent metrics over UDP. Default: none. */
+  /** Address (`host:port`) of a statsd server to send metrics to over UDP. Default: none. */
   readonly statsdAddr?: string | undefined;
-  /** Address, `host:port`, of a statsite server that is sent metrics over TCP. Default: none. */
+  /** Address (`host:port`) of a statsite server to send metrics to over TCP. Default: none. */
   readonly statsiteAddr?: string | undefined;
 
-  /** How long leave, force-leave and tag changes wait until they were sent, at least 1,000. Default: 5,000. */
+  /**
+   * Maximum time to wait for a leave, force-leave or tag change to be broadcast. Minimum: 1,000.
+   * Default: 5,000.
+   */
   readonly broadcastTimeout?: number | undefined;
   /**
-   * How long a leave waits until the load balancers of the cluster, members with a tag `balancer`, send
-   * no requests here any more; 0 is not at all. Default: 6,000.
+   * Maximum time that a leave waits for the cluster's load balancers (members with a `balancer`
+   * tag) to stop sending requests to this member. 0 disables draining. Default: 6,000.
    */
   readonly drainTimeout?: number | undefined;
-  /** Time between two attempts to reach a failed member. Default: 30,000. */
+  /** Interval between attempts to reconnect to a failed member. Default: 30,000. */
   readonly reconnectInterval?: number | undefined;
-  /** How long a failed member is remembered. Default: 24 hours. */
+  /** Time after which a failed member is reaped. Default: 24 hours. */
   readonly reconnectTimeout?: number | undefined;
-  /** How long a member that left is remembered. Default: 24 hours. */
+  /** Time after which a member that has left is reaped. Default: 24 hours. */
   readonly tombstoneTimeout?: number | undefined;
-  /** Whether no vote is held when two members have one name. Default: false. */
+  /**
+   * Whether to disable the vote that resolves a name conflict between two members. Default: false.
+   */
   readonly disableNameResolution?: boolean | undefined;
-  /** Whether network coordinates are neither computed nor sent. Default: false. */
+  /** Whether to disable computing and sending network coordinates. Default: false. */
   readonly disableCoordinates?: boolean | undefined;
-  /** Whether names may have letters, digits, dashes and dots only, at most 128. Default: false. */
+  /**
+   * Whether to restrict node names to at most 128 letters, digits, dashes and dots. Default: false.
+   */
   readonly validateNodeNames?: boolean | undefined;
-  /** Longest user event in bytes, its name included, at most 9,216. Default: 512. */
+  /**
+   * Maximum size of a user event in bytes, including its name. Cannot exceed 9,216. Default: 512.
+   */
   readonly userEventSizeLimit?: number | undefined;
-  /** Longest query in bytes. Default: 1,024. */
+  /** Maximum size of a query in bytes. Default: 1,024. */
   readonly querySizeLimit?: number | undefined;
-  /** Longest response to a query in bytes. Default: 1,024. */
+  /** Maximum size of a query response in bytes. Default: 1,024. */
   readonly queryResponseSizeLimit?: number | undefined;
 }

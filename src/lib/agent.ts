@@ -31,14 +31,15 @@ import {
 } from "./translation.js";
 
 /**
- * One member of a cluster, inside this program: what `gossipd agent` runs, without a process of its
- * own.
+ * A cluster member that runs inside the current process. It is the same agent that `gossipd agent`
+ * runs.
  *
- * It answers pings of others on this program's event loop. A loop that is blocked for seconds makes
- * the member look dead to them. It keeps the process running until {@link leave} or {@link stop}.
+ * The agent responds to probes on the application's event loop, so blocking the loop for several
+ * seconds causes other members to declare it failed. It keeps the process alive until {@link leave}
+ * or {@link stop} is called.
  *
- * What cannot be had rejects with, or throws, an {@link OperatorError}; so does every method but the
- * plain reads once the agent has ended.
+ * Failed operations throw or reject with an {@link OperatorError}. After the agent has stopped,
+ * every method other than the read-only accessors fails in the same way.
  *
  * @example
  * ```js
@@ -49,22 +50,26 @@ import {
  * ```
  */
 export class Agent {
-  /** Resolves when the agent has ended, by {@link leave}, {@link stop} or itself, with the reason. */
+  /**
+   * Resolves with the reason once the agent has stopped, whether through {@link leave}, {@link
+   * stop} or on its own.
+   */
   readonly closed: Promise<string>;
   readonly #embedded: Embedded;
   readonly #listeners: Listeners;
   readonly #life: Life;
 
   /**
-   * Starts a member: opens its sockets, serves RPC clients if `rpcAddr` is given, joins `join`, and
-   * begins to join `retryJoin`. Events that happen meanwhile are kept for listeners that are added
-   * as soon as this resolves.
+   * Starts an agent. Binds its sockets, starts the RPC server if `rpcAddr` is set, joins the `join`
+   * addresses, and starts retrying the `retryJoin` addresses in the background. Events that occur
+   * during startup are buffered, so listeners added immediately after the promise resolves receive
+   * them.
    *
-   * Rejects with an {@link OperatorError} of one line if an option is wrong, an address is taken, a
-   * file cannot be read, or none of `join` answers; then nothing is left running.
+   * Rejects with a single-line {@link OperatorError} if an option is invalid, an address is in use,
+   * a file cannot be read, or no `join` address responds. All resources are released in that case.
    */
   static async start(options: AgentOptions = {}): Promise<Agent> {
-    // A program that imports this but talks to another process does not load what only a member needs.
+    // Imported lazily so that applications that only use `RpcClient` do not load the agent.
     const { startEmbedded } = await import("./embedded.js");
     const listeners = new Listeners();
     const life = new Life();
@@ -80,19 +85,22 @@ export class Agent {
     this.closed = life.closed;
   }
 
-  /** This member, with its tags as they are now and the address that others are told. */
+  /** The local member, with its current tags and advertised address. */
   get self(): Member {
     return publicMember(this.#embedded.context.serf.local);
   }
 
-  /** Where RPC clients on this host reach the agent, as `host:port`; undefined without `rpcAddr`. */
+  /**
+   * The `host:port` at which local RPC clients can reach the agent, or undefined if `rpcAddr` is
+   * not set.
+   */
   get rpcAddress(): string | undefined {
     return this.#embedded.context.served.rpc || undefined;
   }
 
   /**
-   * All members that are remembered, this one included, sorted by name; with a filter those that
-   * match. Throws an {@link OperatorError} if a pattern cannot be read.
+   * Returns all known members, including the local one, sorted by name. If `filter` is given,
+   * returns only the members that match. Throws an {@link OperatorError} if a pattern is invalid.
    */
   members(filter?: MemberFilter): readonly Member[] {
     const { api } = this.#embedded;
@@ -101,24 +109,23 @@ export class Agent {
   }
 
   /**
-   * What a program gets that looks up `name` in DNS, such as `web`, `_web._tcp` or `db1.node`, and why each
-   * member is in it or not. That needs no `dnsAddr`.
+   * Resolves `name` (such as `web`, `_web._tcp` or `db1.node`) as the DNS server would, and reports
+   * why each member is included or excluded. Does not require `dnsAddr`.
    */
   async resolve(name: string): Promise<Resolution> {
     const { live, names } = this.#embedded.context;
     return await this.#life.whileIt(() => names.resolve(textOf("name", name), live.settings));
   }
 
-  /** Numbers and facts about this member, as `gossipd info` shows them. */
+  /** Returns the agent's statistics, as shown by `gossipd info`. */
   stats(): Stats {
     return publicStats(this.#embedded.api.stats());
   }
 
   /**
-   * Calls `listener` for every event that `name` says, from the next one on, in order. Returns what
-   * ends that; calling it twice is harmless. Events are told as handlers hear of them: collected
-   * first where that merges what belongs together. Throws an {@link OperatorError} if there is no
-   * such event.
+   * Subscribes `listener` to future events that match `name`. Events are delivered in order and are
+   * coalesced in the same way as for event handlers. Returns an idempotent function that
+   * unsubscribes. Throws an {@link OperatorError} if `name` is not a valid event name.
    */
   on<Name extends EventName>(name: Name, listener: Listener<EventOf<Name>>): () => void {
     checkListener(name, listener);
@@ -126,9 +133,10 @@ export class Agent {
   }
 
   /**
-   * Joins the cluster of those at `addresses`, `host` or `host:port` each. Resolves with how many
-   * answered, at least one; rejects with an {@link OperatorError} if none did, or after a leave.
-   * With `replay` (default false) listeners are also told the user events from before.
+   * Joins a cluster through the members at `addresses` (`host` or `host:port`). Resolves with the
+   * number of members contacted. Rejects with an {@link OperatorError} if none responded or the
+   * agent has left. If `replay` is true (default: false), listeners also receive user events sent
+   * before the join.
    */
   async join(
     addresses: readonly string[],
@@ -140,28 +148,31 @@ export class Agent {
   }
 
   /**
-   * Leaves the cluster, so that the others see this member as left, and ends. Takes some seconds;
-   * later calls wait for the first.
+   * Gracefully leaves the cluster and stops the agent. Other members see it as `left`. This takes a
+   * few seconds, and repeated calls wait for the first one to finish.
    */
   async leave(): Promise<void> {
     if (!this.#life.isOver) await this.#life.whileIt(() => this.#embedded.leave());
     await this.#life.end("left the cluster");
   }
 
-  /** Ends at once, without a word: the others will see this member fail. Handlers that run may finish. */
+  /**
+   * Stops the agent immediately without notifying the cluster, so other members will see it as
+   * `failed`. Running handlers are allowed to finish.
+   */
   async stop(): Promise<void> {
     await this.#life.end("stopped");
   }
 
-  /** As {@link leave}, for `await using`. */
+  /** Calls {@link leave}. Supports `await using`. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.leave();
   }
 
   /**
-   * Declares that the failed member `node` has left; with `prune` (default false) it is forgotten at
-   * once. An unknown name is no error. Rejects with an {@link OperatorError} if that could not be
-   * sent within `broadcastTimeout`.
+   * Forces the failed member `node` into the `left` state. If `prune` is true (default: false), the
+   * member is removed from the member list immediately. An unknown name is not an error. Rejects
+   * with an {@link OperatorError} if the intent is not broadcast within `broadcastTimeout`.
    */
   async forceLeave(
     node: string,
@@ -171,9 +182,10 @@ export class Agent {
   }
 
   /**
-   * Changes this member's tags: deletes those of `remove`, then sets those of `set`; the others
-   * stay. Resolves when it was sent. Rejects with an {@link OperatorError} if the tags would be
-   * longer than 512 bytes, or if they could not be sent within `broadcastTimeout`.
+   * Updates the local member's tags: deletes the keys in `remove`, then applies `set`. Other tags
+   * are unchanged. Resolves once the update has been broadcast. Rejects with an {@link
+   * OperatorError} if the tags would exceed 512 bytes or the update is not broadcast within
+   * `broadcastTimeout`.
    */
   async setTags(set: StringRecord, remove: readonly string[] = []): Promise<void> {
     await this.#ask((api) => api.setTags(pairsOf("set", set), textsOf("remove", remove))).catch(
@@ -182,10 +194,10 @@ export class Agent {
   }
 
   /**
-   * Tells all members, this one included, that something happened. With `coalesce` (default true, as
-   * for `gossipd event`) listeners who are told of several events of one name within a moment hear
-   * of the newest alone. Rejects with an {@link OperatorError} if name and payload are longer than
-   * `userEventSizeLimit`.
+   * Broadcasts a user event to all members, including the local one. If `coalesce` is true (the
+   * default, as for `gossipd event`), listeners receive only the latest of several events with the
+   * same name that arrive close together. Rejects with an {@link OperatorError} if the name and
+   * payload exceed `userEventSizeLimit`.
    */
   async userEvent(
     name: string,
@@ -197,15 +209,16 @@ export class Agent {
   }
 
   /**
-   * Asks members, this one included, and gives what they say until the time for answers is over.
-   * The query is sent when the first reply is asked for, and given up if the loop is left; a member
-   * that has no answer is silent. Rejects with an {@link OperatorError} if name and payload are
-   * longer than `querySizeLimit`, or if `name` begins with `_serf_`.
+   * Sends a query to the cluster, including the local member, and yields replies until the query
+   * times out. The query is sent when iteration starts and is cancelled if iteration ends early.
+   * Members are not required to respond. Rejects with an {@link OperatorError} if the name and
+   * payload exceed `querySizeLimit` or `name` starts with `_serf_`.
    *
    * @example
    * ```js
    * for await (const reply of agent.query("load", "", { filterTags: { role: "web" } })) {
-   *   if (reply.type === "response") console.log(reply.from, new TextDecoder().decode(reply.payload));
+   *   if (reply.type === "response") console.log(reply.from, new
+   *   TextDecoder().decode(reply.payload));
    * }
    * ```
    */
@@ -223,37 +236,36 @@ export class Agent {
   }
 
   /**
-   * Puts `key`, in base64, into the keyring of every member, beside the others. This and the other
-   * three reject with a {@link KeyError}, an OperatorError with the report, if a member could not do
-   * it or did not answer, or if the cluster is not encrypted.
+   * Adds the base64-encoded `key` to every member's keyring. Like all key operations, rejects with
+   * a {@link KeyError} if a member fails or does not respond, or if the cluster is not encrypted.
    */
   async installKey(key: string): Promise<KeyReport> {
     return await this.#keys("install", key);
   }
 
-  /** Makes `key`, which must be installed, the one that all members encrypt with. */
+  /** Makes `key` the primary encryption key on every member. The key must already be installed. */
   async useKey(key: string): Promise<KeyReport> {
     return await this.#keys("use", key);
   }
 
-  /** Takes `key`, which must not be in use, out of the keyring of every member. */
+  /** Removes `key` from every member's keyring. The primary key cannot be removed. */
   async removeKey(key: string): Promise<KeyReport> {
     return await this.#keys("remove", key);
   }
 
-  /** Counts on how many members each key is. */
+  /** Lists the installed keys, with the number of members that have each one. */
   async listKeys(): Promise<KeyReport> {
     return await this.#keys("list", "");
   }
 
-  /** Where the member `node` is in Vivaldi's space; undefined if that is not known (yet). */
+  /** Returns the Vivaldi network coordinate of `node`, or undefined if it is not known yet. */
   coordinate(node: string): Coordinate | undefined {
     return this.#embedded.api.coordinate(textOf("node", node));
   }
 
   /**
-   * The estimated round-trip time between two members in milliseconds, `other` being this one by
-   * default; undefined unless the coordinates of both are known.
+   * Returns the estimated round-trip time in milliseconds between `node` and `otherNode`, which
+   * defaults to the local member. Returns undefined if either coordinate is unknown.
    */
   rtt(node: string, other: string = this.self.name): number | undefined {
     return estimatedRtt(this.coordinate(node), this.coordinate(other));

@@ -3,9 +3,9 @@ import { isObject, isTexts } from "../base/json-object.js";
 import type { StringRecord } from "./members.js";
 
 /*
- * What a program hands over, before it goes any further: below, and on the wire, types are trusted,
- * and a program in plain JavaScript would tell the whole cluster of a tag that is a number. Each
- * throws an {@link OperatorError} that names the argument.
+ * Runtime validation of the library's arguments. Internal code and the wire encoders trust their
+ * types, so a plain JavaScript caller could otherwise gossip a numeric tag to the whole cluster.
+ * Each function throws an {@link OperatorError} that names the argument.
  */
 
 export function textOf(name: string, value: string): string {
@@ -37,7 +37,7 @@ export function isTextRecord(value: unknown): value is Record<string, string> {
   return !(value instanceof Map) && isTexts(Object.values(value));
 }
 
-/** The value is not shown: it may be a key. */
+/** The message omits the value because it may be a secret key. */
 function wrongType(name: string, wanted: string): OperatorError {
   return new OperatorError(`${JSON.stringify(name)} must be ${wanted}`, {
     code: "GOSSIPD_ERR_INVALID_ARGUMENT",
@@ -45,12 +45,15 @@ function wrongType(name: string, wanted: string): OperatorError {
 }
 
 /**
- * What events, queries and answers carry: bytes as they are, a string as UTF-8. Bytes must not change
- * until the call that took them has resolved.
+ * Payload of a user event, query or response. Strings are encoded as UTF-8. A byte array must not
+ * be modified until the call that it was passed to has resolved.
  */
 export type Payload = Uint8Array | string;
 
-/** The bytes that go on the wire. Throws {@link OperatorError} if `payload` is neither. */
+/**
+ * Converts a payload to bytes. Throws {@link OperatorError} if it is neither a string nor a
+ * Uint8Array.
+ */
 export function bytesOf(payload: Payload): Uint8Array {
   if (typeof payload === "string") return new TextEncoder().encode(payload);
   if (payload instanceof Uint8Array) return payload;

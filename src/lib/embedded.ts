@@ -14,7 +14,10 @@ import type { ClusterEvent } from "./events.js";
 import type { Life } from "./life.js";
 import { callWithRpcCode, clusterEvent } from "./translation.js";
 
-/** Settings that belong to a process of its own, beside those of `run`. */
+/**
+ * Settings that apply only to a standalone agent process. The settings of `gossipd run` are
+ * excluded separately.
+ */
 const ofProcesses: ReadonlySet<keyof Settings> = new Set([
   ...(["configPaths", "role", "msgpackTimeFormat", "enableSyslog", "syslogFacility"] as const),
   ...(["leaveOnTerminate", "skipLeaveOnInterrupt"] as const),
@@ -22,7 +25,7 @@ const ofProcesses: ReadonlySet<keyof Settings> = new Set([
 
 const renamed: Partial<Record<keyof Settings, string>> = { nodeName: "name", startJoin: "join" };
 
-/** The setting that each option of a program is. */
+/** Maps each library option name to its setting. */
 const settings: ReadonlyMap<string, Option> = new Map(
   options
     .filter(({ field, ofRun }) => ofRun !== true && !ofProcesses.has(field))
@@ -31,7 +34,7 @@ const settings: ReadonlyMap<string, Option> = new Map(
 
 const isTime = (value: unknown): boolean => Number.isFinite(value) && Number(value) >= 0;
 
-/** What a program has to give for a setting of each kind. */
+/** The expected type and its predicate for each kind of setting. */
 const types: Record<Option["kind"], [wanted: string, fits: (value: unknown) => boolean]> = {
   text: ["a string", (value) => typeof value === "string"],
   integer: ["a whole number, not negative", isCount],
@@ -45,8 +48,9 @@ const types: Record<Option["kind"], [wanted: string, fits: (value: unknown) => b
 };
 
 /**
- * Starts an agent in this process, step by step as the command does, without what belongs to a
- * process: banner, signals, exit code. Rejects with {@link OperatorError}; nothing is left open then.
+ * Starts an agent in this process. Follows the same steps as `gossipd agent`, except for the
+ * banner, signal handling and exit code. On failure, releases all resources and rejects with {@link
+ * OperatorError}.
  */
 export async function startEmbedded(
   options: AgentOptions,
@@ -56,9 +60,10 @@ export async function startEmbedded(
   const config = await loadingConfig(() => configOf(optionLayer(options)));
   const { settings } = config;
   const { log } = options;
-  // A line comes indented and with its newline.
+  // Log lines arrive indented and newline-terminated.
   const logs = new Logs(settings.logLevel, (text) => log?.(text.trim()));
-  // Ignored keys or settings must not go unnoticed in a program that discards the log.
+  // Fall back to a process warning so that ignored keys or settings are noticed even without a
+  // `log` option.
   const warn: Warn = (warning) => {
     if (log === undefined) process.emitWarning(warning.replace(/^Warning: /, ""), "GossipdWarning");
     else logs.of("agent").warn({}, warning);
@@ -87,7 +92,7 @@ export async function startEmbedded(
       throw new OperatorError(`none could be joined: ${failures?.join("; ")}`, {
         code: "GOSSIPD_ERR_JOIN_FAILED",
       });
-    // An RPC client may have made it leave meanwhile.
+    // An RPC client may have told the agent to leave during the join.
     life.check();
     return agent;
   } catch (error) {
@@ -105,7 +110,10 @@ async function loadingConfig<Result>(step: () => Result | Promise<Result>): Prom
   }
 }
 
-/** The settings that a program gives. Throws {@link OperatorError} that names an option of a wrong type. */
+/**
+ * Converts library options to a configuration layer. Throws {@link OperatorError} for an unknown
+ * option or a value of the wrong type.
+ */
 function optionLayer({ log, ...given }: AgentOptions): Values {
   if (log !== undefined && typeof log !== "function") throw wrongOption("log", "a function", log);
   const values: Partial<Record<keyof Settings, unknown>> = {};
@@ -126,7 +134,7 @@ function optionLayer({ log, ...given }: AgentOptions): Values {
   return values as Values;
 }
 
-/** Only numbers are shown: among the rest may be keys. */
+/** The message includes only numeric values, because any other value may be a secret key. */
 function wrongOption(name: string, wanted: string, value: unknown): OperatorError {
   const found = typeof value === "number" ? `, not ${value}` : "";
   return new OperatorError(`the option ${JSON.stringify(name)} must be ${wanted}${found}`, {

@@ -4,55 +4,59 @@ import { checkFunction, type Payload, textOf } from "./arguments.js";
 import type { Member } from "./members.js";
 
 /**
- * What can happen to members: they join; leave on purpose; fail; change their tags; are forgotten, long after
- * they left or failed. One that returns at another address has failed, or left, there and joins here.
+ * Types of membership change. A member joins, leaves gracefully, fails, updates its tags, or is
+ * reaped long after it left or failed. A member that returns with a new address is reported as
+ * failed or left at the old address, and then as joined at the new one.
  */
 export type MemberEventType = `member-${"join" | "leave" | "failed" | "update" | "reap"}`;
 
 /**
- * Members changed. Changes are collected until a second has passed without another, three seconds at
- * most, and each member is told of by what is true of it in the end.
+ * A change in cluster membership. Changes are coalesced until one second passes without another,
+ * for at most three seconds. Each member is reported with its final state.
  */
 export interface MemberEvent {
   readonly type: MemberEventType;
-  /** Never empty; sorted by name. */
+  /** The affected members, sorted by name. Never empty. */
   readonly members: readonly Member[];
 }
 
-/** A member has told all members something. */
+/** A custom event that a member broadcast to the cluster. */
 export interface UserEvent {
   readonly type: "user";
   readonly name: string;
-  /** Shared by all listeners: not to be changed. */
+  /** The buffer is shared by all listeners and must not be modified. */
   readonly payload: Uint8Array;
-  /** Lamport time: of two events, one that knew of the other has the higher. */
+  /** Lamport time. An event that causally follows another has a higher value. */
   readonly ltime: number;
-  /** Of several events of this name within a moment, listeners may be told of the newest alone. */
+  /**
+   * Whether the event can be coalesced, so that listeners receive only the latest of several with
+   * the same name.
+   */
   readonly coalesce: boolean;
 }
 
-/** A member asks, and this one may answer. */
+/** An incoming query, to which the local member may respond. */
 export interface QueryEvent {
   readonly type: "query";
   readonly name: string;
-  /** Shared by all listeners: not to be changed. */
+  /** The buffer is shared by all listeners and must not be modified. */
   readonly payload: Uint8Array;
-  /** Lamport time: of two queries, one that knew of the other has the higher. */
+  /** Lamport time. A query that causally follows another has a higher value. */
   readonly ltime: number;
   /**
-   * Answers, once, until the time of the query is over. Rejects with an {@link OperatorError} if it
-   * is too late, answered already, or longer than `queryResponseSizeLimit`. The program need not wait for
-   * it: a rejection that is not looked at does no harm.
+   * Sends the response. Rejects with an {@link OperatorError} if the query's deadline has passed, a
+   * response was already sent, or the response exceeds `queryResponseSizeLimit`. The promise does
+   * not have to be awaited, because it never causes an unhandled rejection.
    */
   respond(payload: Payload): Promise<void>;
 }
 
-/** Anything that listeners are told. */
+/** Any event that can be delivered to a listener. */
 export type ClusterEvent = MemberEvent | UserEvent | QueryEvent;
 
 /**
- * What can be listened to: one kind of event, all user events or queries or those of one name, as in
- * `user:deploy`, or `*` for everything.
+ * An event name to subscribe to: an event type, `user:NAME` or `query:NAME` for user events or
+ * queries with a specific name (such as `user:deploy`), or `*` for all events.
  */
 export type EventName =
   | MemberEventType
@@ -62,7 +66,7 @@ export type EventName =
   | `query:${string}`
   | "*";
 
-/** The events that a listener of `Name` is told. */
+/** The type of event that a listener for `Name` receives. */
 export type EventOf<Name extends EventName> = Name extends MemberEventType
   ? MemberEvent
   : Name extends "user" | `user:${string}`
@@ -72,8 +76,8 @@ export type EventOf<Name extends EventName> = Name extends MemberEventType
       : ClusterEvent;
 
 /**
- * Is called with one event after the other. What it throws, or rejects with, is told as a process
- * warning (`process.on("warning")`; by default Node.js prints it) and disturbs no other listener.
+ * An event listener, called once per event in order. If it throws or rejects, the error is emitted
+ * as a process warning (see `process.on("warning")`) and other listeners are not affected.
  */
 export type Listener<Event> = (event: Event) => unknown;
 
@@ -81,7 +85,7 @@ export function isMemberEvent(name: string): name is MemberEventType {
   return memberEvents.some((type: MemberEventType) => type === name);
 }
 
-/** Checks the arguments of `on`. Throws {@link OperatorError}. */
+/** Validates the arguments of `on`. Throws {@link OperatorError} if either is invalid. */
 export function checkListener(name: string, listener: unknown): void {
   if (!isMemberEvent(name) && !/^(?:\*|(?:user|query)(?::.+)?)$/s.test(textOf("name", name))) {
     throw new OperatorError(`there is no event ${JSON.stringify(name)} to listen to`, {

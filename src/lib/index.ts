@@ -1,6 +1,7 @@
 /**
- * gossipd as a library: a member of a cluster inside a program, and a client of an agent that runs
- * elsewhere. Importing it starts nothing, opens nothing and loads little.
+ * The gossipd library. {@link Agent} embeds a cluster member in an application, and {@link
+ * RpcClient} controls an agent in another process. Importing this module has no side effects and
+ * loads little code.
  *
  * @packageDocumentation
  */

@@ -1,31 +1,36 @@
 import { deferred } from "../base/deferred.js";
 import { OperatorError } from "../base/errors.js";
 
-/** The time from the start of an agent to its end. What is asked of it fails when it ends. */
+/** Tracks whether an embedded agent is running, and rejects pending operations when it stops. */
 export class Life {
   readonly #closed = deferred<string>();
-  /** Resolves with the reason when all is over. */
+  /** Resolves with the reason once shutdown is complete. */
   readonly closed = this.#closed.promise;
   #stop: () => Promise<void> = async () => {};
   #reason: string | undefined;
-  /** Rejects each call that still waits: as many as the program asks for at once. */
+  /**
+   * Reject functions of the pending operations. Bounded only by the application's concurrent calls.
+   */
   readonly #waiting = new Set<(error: OperatorError) => void>();
 
   get isOver(): boolean {
     return this.#reason !== undefined;
   }
 
-  /** From now on there is something to stop. */
+  /** Registers the function that `close` calls to stop the agent. */
   begin(stop: () => Promise<void>): void {
     this.#stop = stop;
   }
 
-  /** Throws {@link OperatorError} once the end has come. */
+  /** Throws {@link OperatorError} if `close` has been called. */
   check(): void {
     if (this.#reason !== undefined) throw this.#over(this.#reason);
   }
 
-  /** What `work` gives; rejects with {@link OperatorError} if the end comes first. */
+  /**
+   * Runs `operation` and resolves with its result. Rejects with {@link OperatorError} if the agent
+   * stops first.
+   */
   async whileIt<Result>(work: () => Promise<Result>): Promise<Result> {
     this.check();
     const ended = deferred<never>();
@@ -37,7 +42,7 @@ export class Life {
     }
   }
 
-  /** Stops all; later calls wait for the first, whose reason counts. */
+  /** Stops the agent. Repeated calls wait for the first one, whose reason is kept. */
   async end(reason: string): Promise<void> {
     if (this.#reason === undefined) {
       this.#reason = reason;

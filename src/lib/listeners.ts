@@ -7,17 +7,20 @@ import {
   type Listener,
 } from "./events.js";
 
-/** How many events wait at most for {@link Listeners.release}; the oldest go first. */
+/**
+ * Maximum number of events buffered before {@link ListenerRegistry.flush}. The oldest are dropped
+ * first.
+ */
 const maxHeld = 1_024;
 
-/** The program's listeners, each with the events that it wants. */
+/** Dispatches cluster events to the application's listeners, filtered by event name. */
 export class Listeners {
-  /** As many as the program adds. */
+  /** Bounded only by the number of listeners that the application adds. */
   readonly #entries = new Set<(event: ClusterEvent) => void>();
-  /** At most {@link maxHeld}; undefined once they are released. */
+  /** Events received during startup, at most {@link maxBufferedEvents}. Undefined after `flush`. */
   #held: ClusterEvent[] | undefined = [];
 
-  /** Returns what ends it; calling that twice is harmless. */
+  /** Adds a listener and returns an idempotent function that removes it. */
   add<Name extends EventName>(name: Name, listener: Listener<EventOf<Name>>): () => void {
     const entry = (event: ClusterEvent): void => {
       if (isWanted(name, event)) call(name, listener, event as EventOf<Name>);
@@ -26,7 +29,7 @@ export class Listeners {
     return () => void this.#entries.delete(entry);
   }
 
-  /** Tells what was held back, and all that follows at once. */
+  /** Delivers the buffered events and stops buffering. */
   release(): void {
     const held = this.#held ?? [];
     this.#held = undefined;
@@ -40,7 +43,10 @@ export class Listeners {
   }
 }
 
-/** Calls `listener`; if it fails, the program is warned and other listeners go on. */
+/**
+ * Calls `listener`. An exception or rejection becomes a process warning, so other listeners still
+ * run.
+ */
 export function call<Event>(name: string, listener: Listener<Event>, event: Event): void {
   const warn = (thrown: unknown): void => {
     const detail = thrown instanceof Error ? thrown.stack : undefined;

@@ -1,55 +1,61 @@
 import { distanceNanos } from "../base/coordinate-distance.js";
 import { nanosPerMilli } from "../base/units.js";
 
-/** Pairs by name, as the wire has them and as programs like to write them. */
+/** String key-value pairs as a plain object. */
 export type StringRecord = Readonly<Record<string, string>>;
 
 /**
- * What is known of a member: `alive`; `leaving` while it says goodbye; `left` on purpose; `failed`
- * without a word; `none` is not seen in practice.
+ * Status of a member: `alive`, `leaving` (a graceful leave is in progress), `left` (it left
+ * gracefully) or `failed` (it stopped responding). `none` does not occur in practice.
  */
 export type MemberStatus = "none" | "alive" | "leaving" | "left" | "failed";
 
-/** A member of the cluster as it was when it was asked for; it does not change afterwards. */
+/** An immutable snapshot of a cluster member. */
 export interface Member {
-  /** Unique in the cluster. */
+  /** Node name, unique in the cluster. */
   readonly name: string;
-  /** The IP address where it is reached, such as `10.0.0.5` or `fd00::5`. */
+  /** Advertised IP address, such as `10.0.0.5` or `fd00::5`. */
   readonly address: string;
-  /** The port of its gossip. */
+  /** Gossip port. */
   readonly port: number;
-  /** An object without prototype, so that only tags are found in it. */
+  /** The member's tags. The object has a null prototype, so it has no inherited keys. */
   readonly tags: StringRecord;
   readonly status: MemberStatus;
 }
 
 /**
- * Which members are wanted: those that match everything given. Patterns are RE2 expressions that
- * must match the whole text, as those of `gossipd members`.
+ * Selects the members that match every given pattern. As in `gossipd members`, patterns are RE2
+ * regular expressions that must match the entire value.
  */
 export interface MemberFilter {
   readonly name?: string | undefined;
   readonly status?: string | undefined;
-  /** Patterns for the values, by tag. */
+  /** Patterns for tag values, keyed by tag name. */
   readonly tags?: StringRecord | undefined;
 }
 
-/** Numbers and facts as texts, by section, in the words of `gossipd info`. */
+/** Agent statistics as strings, with the same sections and keys as `gossipd info`. */
 export type Stats = Readonly<Record<string, StringRecord>>;
 
-/** Where a member is in Vivaldi's space of round-trip times: in seconds, but for `error`. */
+/**
+ * A Vivaldi network coordinate, used to estimate round-trip times. All fields except `error` are in
+ * seconds.
+ */
 export interface Coordinate {
-  /** Of eight dimensions. */
+  /** Position in eight-dimensional Euclidean space. */
   readonly vec: readonly number[];
-  /** What the way into the network takes, in addition to the distance. */
+  /** Latency of the member's access link, which is added to the Euclidean distance. */
   readonly height: number;
-  /** What straight distances miss. */
+  /** Offset that corrects for latency that the Euclidean model does not capture. */
   readonly adjustment: number;
-  /** How sure the member is of it, from 1.5 downwards. */
+  /** Error estimate. It starts at 1.5 and decreases as confidence in the coordinate grows. */
   readonly error: number;
 }
 
-/** The estimated round-trip time in milliseconds; undefined unless both are known and of one space. */
+/**
+ * Returns the estimated round-trip time in milliseconds, or undefined if a coordinate is missing or
+ * the dimensions differ.
+ */
 export function estimatedRtt(
   one: Coordinate | undefined,
   other: Coordinate | undefined,

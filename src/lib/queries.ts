@@ -1,40 +1,56 @@
 import { OperatorError } from "../base/errors.js";
 import type { StringRecord } from "./members.js";
 
-/** Whom a query asks, and how. */
+/** Options that control which members receive a query and how they respond. */
 export interface QueryOptions {
-  /** Names of the members that are asked. Default: all. */
+  /** Names of the members to query. Default: all. */
   readonly filterNodes?: readonly string[] | undefined;
-  /** Only members whose tags match these RE2 expressions, which are not anchored, are asked. Default: all. */
+  /**
+   * Restricts the query to members whose tags match these unanchored RE2 regular expressions.
+   * Default: no filter.
+   */
   readonly filterTags?: StringRecord | undefined;
-  /** Whether all that are asked say at once that they heard it, answer or not. Default: false. */
+  /**
+   * Whether each recipient acknowledges the query immediately, even if it does not respond.
+   * Default: false.
+   */
   readonly requestAck?: boolean | undefined;
-  /** Through how many further members each answer comes as well, 0 to 255, against loss. Default: 0. */
+  /**
+   * Number of other members (0 to 255) that relay a copy of each response, to tolerate packet loss.
+   * Default: 0.
+   */
   readonly relayFactor?: number | undefined;
-  /** How long answers are taken, in milliseconds. Default, and 0: some seconds, more in a larger cluster. */
+  /**
+   * Time to wait for responses, in milliseconds. The default (or 0) is several seconds and grows
+   * with cluster size.
+   */
   readonly timeout?: number | undefined;
 }
 
-/** What one member says to a query: that it heard it, or an answer; each of them once. */
+/** An acknowledgement of a query or a response to it. Each member yields at most one of each. */
 export type QueryReply =
   | { readonly type: "ack"; readonly from: string }
   | { readonly type: "response"; readonly from: string; readonly payload: Uint8Array };
 
-/** What the members said to a change, or the listing, of their keys. */
+/** Result of a cluster-wide keyring operation. */
 export interface KeyReport {
-  /** What members had to object or to add, by their names. */
+  /** Error and informational messages, keyed by member name. */
   readonly messages: StringRecord;
-  /** Of a listing: on how many members each key is, by the key in base64. */
+  /**
+   * For `listKeys`, the number of members that have each key, indexed by the base64-encoded key.
+   */
   readonly keys: Readonly<Record<string, number>>;
-  /** How many members were asked, how many answered, and how many of these could not do it. */
+  /** Number of members queried. */
   readonly numNodes: number;
+  /** Number of members that responded. */
   readonly numResponses: number;
+  /** Number of members that responded with an error. */
   readonly numErrors: number;
 }
 
-/** Not all members did what was asked of their keys. */
+/** Thrown when a keyring operation does not succeed on every member. */
 export class KeyError extends OperatorError {
-  /** Who did, and who did not. */
+  /** The partial result, including the message from each member that failed. */
   readonly report: KeyReport;
 
   constructor(message: string, report: KeyReport) {

@@ -34,20 +34,21 @@ import {
   repliesTo,
 } from "./translation.js";
 
-/** Where an agent serves RPC clients. */
+/** Address and credentials of an agent's RPC server. */
 export interface RpcAddress {
-  /** As `host:port` or `[v6]:port`. Default: `127.0.0.1:7373`. */
+  /** Address as `host:port` or `[v6]:port`. Default: `127.0.0.1:7373`. */
   readonly address?: string | undefined;
-  /** The agent's `rpcAuth`. Default: none. */
+  /** Auth token, which must match the agent's `rpcAuth`. Default: none. */
   readonly authKey?: string | undefined;
 }
 
 /**
- * A connection to an agent, gossipd's or Serf's, in another process: one agent may be asked by many.
+ * An RPC client for a gossipd or Serf agent in another process. An agent can serve many clients.
  *
- * Every method rejects with an {@link OperatorError} that has the agent's words, or that says why
- * there is no answer: after ten seconds without one, a minute for what waits for the cluster, the
- * connection is over. It keeps the process running until {@link close}.
+ * On failure, methods reject with an {@link OperatorError} that carries the agent's error message
+ * or explains why there was no response. Requests time out after ten seconds, or after one minute
+ * if they wait for the cluster, and a timeout closes the connection. The client keeps the process
+ * alive until {@link close} is called.
  *
  * @example
  * ```js
@@ -57,13 +58,14 @@ export interface RpcAddress {
  * ```
  */
 export class RpcClient {
-  /** Resolves when the connection is over, with the reason. */
+  /** Resolves with the reason when the connection closes. */
   readonly closed: Promise<string>;
   readonly #connection: WireClient;
 
   /**
-   * Connects, and authenticates if there is a key; without one that is wanted, every method rejects.
-   * Rejects with an {@link OperatorError} if no agent answers within ten seconds, or the key is wrong.
+   * Connects to an agent, and authenticates if `authKey` is set. Rejects with an {@link
+   * OperatorError} if the agent does not respond within ten seconds or the key is wrong. If the
+   * agent requires a key and none is given, the connection succeeds but every request rejects.
    */
   static async connect(to: RpcAddress = {}): Promise<RpcClient> {
     const target = rpcTarget(to);
@@ -77,8 +79,8 @@ export class RpcClient {
   }
 
   /**
-   * All members that the agent remembers; with a filter those that match. Rejects with an
-   * {@link OperatorError} if a pattern cannot be read.
+   * Returns all members known to the agent, or only those that match `filter`. Rejects with an
+   * {@link OperatorError} if a pattern is invalid.
    */
   async members(filter?: MemberFilter): Promise<readonly Member[]> {
     const patterns = filter === undefined ? undefined : patternsOf(filter);
@@ -86,22 +88,23 @@ export class RpcClient {
   }
 
   /**
-   * What a program gets that looks up `name` in DNS, such as `web`, `_web._tcp` or `db1.node`, and why each
-   * member is in it or not. That needs no `dnsAddr` of the agent, but an agent of gossipd.
+   * Resolves `name` (such as `web`, `_web._tcp` or `db1.node`) as the DNS server would, and reports
+   * why each member is included or excluded. Requires a gossipd agent, but not `dnsAddr`.
    */
   async resolve(name: string): Promise<Resolution> {
     return await this.#connection.ask("resolve", { name: textOf("name", name) });
   }
 
-  /** Numbers and facts about the agent, as `gossipd info` shows them. */
+  /** Returns the agent's statistics, as shown by `gossipd info`. */
   async stats(): Promise<Stats> {
     return publicStats(await this.#connection.stats());
   }
 
   /**
-   * Calls `listener` for every event that `name` says, from when this resolves on, in order. What it
-   * resolves with ends that. Events are told as handlers hear of them: collected first where that
-   * merges what belongs together. Rejects with an {@link OperatorError} if there is no such event.
+   * Subscribes `listener` to events that match `name`. Once the promise resolves, events are
+   * delivered in order and are coalesced in the same way as for event handlers. Resolves with a
+   * function that unsubscribes. Rejects with an {@link OperatorError} if `name` is not a valid
+   * event name.
    */
   async on<Name extends EventName>(
     name: Name,
@@ -118,9 +121,9 @@ export class RpcClient {
   }
 
   /**
-   * Calls `listener` with the agent's log lines of at least `level`: first those that it has kept,
-   * then all that follow. What it resolves with ends that. Rejects with an {@link OperatorError} if
-   * there is no such level.
+   * Streams the agent's log lines at `level` or above to `listener`, starting with the lines that
+   * the agent has buffered. Resolves with a function that stops the stream. Rejects with an {@link
+   * OperatorError} if `level` is invalid.
    */
   async monitor(
     level: "trace" | "debug" | "info" | "warn" | "err",
@@ -133,9 +136,10 @@ export class RpcClient {
   }
 
   /**
-   * Makes the agent join the cluster of those at `addresses`, `host` or `host:port` each. Resolves
-   * with how many answered, at least one; rejects with an {@link OperatorError} if none did. With
-   * `replay` (default false) the agent is also told the user events from before.
+   * Instructs the agent to join a cluster through the members at `addresses` (`host` or
+   * `host:port`). Resolves with the number of members contacted, and rejects with an {@link
+   * OperatorError} if none responded. If `replay` is true (default: false), the agent also receives
+   * user events sent before the join.
    */
   async join(
     addresses: readonly string[],
@@ -145,14 +149,16 @@ export class RpcClient {
     return await joined.catch(failJoin);
   }
 
-  /** Makes the agent leave the cluster gracefully and end; resolves when it has left. */
+  /**
+   * Instructs the agent to leave the cluster gracefully and shut down. Resolves once it has left.
+   */
   async leave(): Promise<void> {
     await this.#connection.leave();
   }
 
   /**
-   * Declares that the failed member `node` has left; with `prune` (default false) it is forgotten at
-   * once. An unknown name is no error.
+   * Forces the failed member `node` into the `left` state. If `prune` is true (default: false), the
+   * member is removed from the member list immediately. An unknown name is not an error.
    */
   async forceLeave(
     node: string,
@@ -161,14 +167,18 @@ export class RpcClient {
     await this.#connection.forceLeave(textOf("node", node), flagOf("prune", prune));
   }
 
-  /** Changes the agent's tags: deletes those of `remove`, then sets those of `set`; the others stay. */
+  /**
+   * Updates the agent's tags: deletes the keys in `remove`, then applies `set`. Other tags are
+   * unchanged.
+   */
   async setTags(set: StringRecord, remove: readonly string[] = []): Promise<void> {
     await this.#connection.setTags(pairsOf("set", set), textsOf("remove", remove));
   }
 
   /**
-   * Tells all members that something happened. With `coalesce` (default true, as for `gossipd event`)
-   * listeners who are told of several events of one name within a moment hear of the newest alone.
+   * Broadcasts a user event to all members. If `coalesce` is true (the default, as for `gossipd
+   * event`), listeners receive only the latest of several events with the same name that arrive
+   * close together.
    */
   async userEvent(
     name: string,
@@ -179,9 +189,9 @@ export class RpcClient {
   }
 
   /**
-   * Makes the agent ask members, itself included, and gives what they say until the time for answers
-   * is over. The query is sent when the first reply is asked for, and given up if the loop is left; a
-   * member that has no answer is silent.
+   * Sends a query to the cluster, including the agent itself, and yields replies until the query
+   * times out. The query is sent when iteration starts and is cancelled if iteration ends early.
+   * Members are not required to respond.
    */
   query(
     name: string,
@@ -192,54 +202,59 @@ export class RpcClient {
   }
 
   /**
-   * Puts `key`, in base64, into the keyring of every member, beside the others. This and the other
-   * three reject with a {@link KeyError}, an OperatorError with the report, if a member could not do
-   * it or did not answer, or if the cluster is not encrypted.
+   * Adds the base64-encoded `key` to every member's keyring. Like all key operations, rejects with
+   * a {@link KeyError} if a member fails or does not respond, or if the cluster is not encrypted.
    */
   async installKey(key: string): Promise<KeyReport> {
     return keyReportOf(await this.#connection.keys("install", textOf("key", key)));
   }
 
-  /** Makes `key`, which must be installed, the one that all members encrypt with. */
+  /** Makes `key` the primary encryption key on every member. The key must already be installed. */
   async useKey(key: string): Promise<KeyReport> {
     return keyReportOf(await this.#connection.keys("use", textOf("key", key)));
   }
 
-  /** Takes `key`, which must not be in use, out of the keyring of every member. */
+  /** Removes `key` from every member's keyring. The primary key cannot be removed. */
   async removeKey(key: string): Promise<KeyReport> {
     return keyReportOf(await this.#connection.keys("remove", textOf("key", key)));
   }
 
-  /** Counts on how many members each key is. */
+  /** Lists the installed keys, with the number of members that have each one. */
   async listKeys(): Promise<KeyReport> {
     return keyReportOf(await this.#connection.keys("list"));
   }
 
-  /** Where the member `node` is in Vivaldi's space; undefined if the agent does not know (yet). */
+  /**
+   * Returns the Vivaldi network coordinate of `node`, or undefined if the agent does not know it
+   * yet.
+   */
   async coordinate(node: string): Promise<Coordinate | undefined> {
     return await this.#connection.coordinate(textOf("node", node));
   }
 
   /**
-   * The estimated round-trip time between two members in milliseconds, `other` being the agent by
-   * default; undefined unless the agent knows the coordinates of both.
+   * Returns the estimated round-trip time in milliseconds between `node` and `otherNode`, which
+   * defaults to the agent. Returns undefined if either coordinate is unknown.
    */
   async rtt(node: string, other?: string): Promise<number | undefined> {
     const far = other ?? (await this.stats()).agent?.name ?? "";
     return estimatedRtt(await this.coordinate(node), await this.coordinate(far));
   }
 
-  /** Ends the connection; whatever waits for an answer rejects. */
+  /** Closes the connection and rejects all pending requests. */
   close(): void {
     this.#connection.close();
   }
 
-  /** As {@link close}, for `using`. */
+  /** Calls {@link close}. Supports `using`. */
   [Symbol.dispose](): void {
     this.close();
   }
 
-  /** Hands the records of a stream to `listener`, until the function that it resolves with is called. */
+  /**
+   * Opens a stream and passes its records to `listener`. Resolves with a function that stops the
+   * stream.
+   */
   async #follow<Item>(
     name: string,
     listener: Listener<Item>,
@@ -257,12 +272,17 @@ export class RpcClient {
   }
 }
 
-/** A filter on the wire is a list with commas: what a name with one means is decided here. */
+/**
+ * RPC stream filters are comma-separated, so a name that contains a comma cannot be sent. In that
+ * case, subscribes to the whole event type and leaves the filtering to the client.
+ */
 function streamFilter(name: EventName): string {
   return name.includes(",") ? name.slice(0, name.indexOf(":")) : name;
 }
 
-/** What is to be dialled. Throws {@link OperatorError}. */
+/**
+ * Validates and parses the connection options. Throws {@link OperatorError} if they are invalid.
+ */
 function rpcTarget({ address = "127.0.0.1:7373", authKey = "" }: RpcAddress): RpcTarget {
   if (typeof authKey !== "string")
     throw new OperatorError('"authKey" must be a string', { code: "GOSSIPD_ERR_INVALID_ARGUMENT" });

@@ -1,3 +1,5 @@
+// Conversions between the library's public types and the internal RPC types.
+
 import { EventEmitter, on } from "node:events";
 import { formatIp } from "../base/address.js";
 import { asFault, OperatorError, withFallbackCode } from "../base/errors.js";
@@ -16,7 +18,7 @@ export function publicMember({ name, address, tags, status }: ClusterMember): Me
   return { name, address: formatIp(address.ip), port: address.port, tags: recordOf(tags), status };
 }
 
-/** Throws {@link OperatorError} if something in it is no string. */
+/** Throws {@link OperatorError} if a pattern is not a string. */
 export function patternsOf({ name = "", status = "", tags = {} }: MemberFilter): rpc.MemberFilter {
   return {
     name: textOf("name", name),
@@ -29,7 +31,10 @@ export function publicStats(sections: rpc.Stats): Stats {
   return recordOf([...sections].map(([name, pairs]) => [name, recordOf(pairs)]));
 }
 
-/** `answer` is for queries. Undefined if `event` is of a kind that this version does not know. */
+/**
+ * Converts an RPC event to a public event, or returns undefined for an event type unknown to this
+ * version. `sendResponse` implements `respond` on query events.
+ */
 export function clusterEvent(
   event: rpc.RpcEvent,
   answer: (id: number, payload: Uint8Array) => Promise<void>,
@@ -48,7 +53,7 @@ export function clusterEvent(
       const send = async (response: Payload) => await answer(id, bytesOf(response));
       const respond = (response: Payload): Promise<void> => {
         const answered = send(response);
-        // A program that waits for the answer hears of a failure all the same.
+        // Prevent an unhandled rejection. A caller that awaits the promise still sees the error.
         answered.catch(() => {});
         return answered;
       };
@@ -57,7 +62,7 @@ export function clusterEvent(
   }
 }
 
-/** Throws {@link OperatorError} if an option is out of range or of a wrong type. */
+/** Throws {@link OperatorError} if an option is out of range or has the wrong type. */
 export function questionOf(name: string, payload: Payload, options: QueryOptions): rpc.RpcQuestion {
   const { filterNodes = [], filterTags = {}, requestAck = false, timeout = 0 } = options;
   const { relayFactor = 0 } = options;
@@ -82,12 +87,12 @@ export function questionOf(name: string, payload: Payload, options: QueryOptions
   };
 }
 
-/** Asks when the first reply is wanted, and gives one reply after the other until the query is over. */
+/** Starts the query on first iteration and yields its replies until it ends. */
 export async function* repliesTo(
   ask: (sink: (answer: rpc.QueryAnswer) => void) => Promise<RemoteQuery>,
 ): AsyncGenerator<QueryReply, void, undefined> {
   const query = new EventEmitter();
-  /** Keeps at most an ack and a response of each member. */
+  /** Buffers at most one ack and one response per member. */
   const replies: AsyncIterable<QueryReply[]> = on(query, "reply", { close: ["over"] });
   const { stop, done } = await ask((answer) => query.emit("reply", replyOf(answer)));
   let isOver = false;
@@ -100,7 +105,7 @@ export async function* repliesTo(
     for await (const emitted of replies) yield* emitted;
     await done;
   } finally {
-    // A caller that leaves the loop does not care whether the agent heard of it.
+    // The caller has stopped iterating, so a failure to cancel the query does not matter.
     if (!isOver) stop().catch(() => {});
   }
 }
@@ -110,14 +115,17 @@ function replyOf(answer: rpc.QueryAnswer): QueryReply {
   return kind === "ack" ? { type: kind, from } : { type: kind, from, payload: answer.payload };
 }
 
-/** What became of a change of keys. Throws {@link KeyError} if it did not go well everywhere. */
+/**
+ * Converts the result of a keyring operation. Throws {@link KeyError} unless it succeeded on every
+ * member.
+ */
 export function keyReportOf({ messages, keys, error, ...counts }: ClusterKeyReport): KeyReport {
   const report = { messages: recordOf(messages), keys: recordOf(keys), ...counts };
   if (error !== undefined) throw new KeyError(error, report);
   return report;
 }
 
-/** For `catch`: throws the failures of a join again, in one line. Serf lists them in several. */
+/** Rethrows a join failure with Serf's multi-line error list collapsed to a single line. */
 export function failJoin(cause: unknown): never {
   const { message } = asFault(cause);
   const failures = parseJoinFailures(message);
@@ -143,8 +151,8 @@ export function callWithRpcCode<Result>(call: () => Result): Result {
 }
 
 /**
- * A frozen object with these pairs. It has no prototype: names come from the network, and a
- * member without a tag `constructor` must not seem to have one.
+ * Builds a frozen object with a null prototype. Keys come from the network, and a member must not
+ * appear to have an inherited tag such as `constructor`.
  */
 function recordOf<Value>(pairs: Iterable<[string, Value]>): Readonly<Record<string, Value>> {
   const record = Object.create(null) as Record<string, Value>;
