@@ -3,19 +3,20 @@ import type { Millis } from "../base/units.js";
 import type { Acked, Observation } from "../swim/observation.js";
 import { type Deed, maxNamed } from "./deed.js";
 
-/** Milliseconds since 1970, of the machine's wall clock. */
+/** Wall-clock time in milliseconds since the Unix epoch. */
 export type WallTime = number;
 
-/** ISO 8601 in UTC. */
+/** Formats a wall-clock time as ISO 8601 in UTC. */
 export function isoTime(at: WallTime): string {
   return new Date(at).toISOString();
 }
 
-/** A deed with its place and time. */
+/** An agent event with its sequence number and timestamp. */
 export interface Entry {
-  /** Counts from 1 and grows by one. */
+  /** Sequence number. Starts at 1 and increases by one per event. */
   readonly seq: number;
   readonly at: WallTime;
+  /** The recorded event. The key `deed` is part of the public JSON format. */
   readonly deed: Deed;
 }
 
@@ -24,22 +25,34 @@ export interface RoundTrip {
   readonly rtt: Millis;
 }
 
-/** Entries that are kept: at a few hundred bytes each, less than a megabyte. */
+/**
+ * Maximum number of history entries. At a few hundred bytes each, they use less than a megabyte.
+ */
 const maxEntries = 4_096;
 
-/** Round-trip times that are kept of each member: at a probe every second in a group of five, some minutes. */
+/**
+ * Maximum number of RTT samples per member. With one probe per second in a five-node cluster, this
+ * covers a few minutes.
+ */
 const maxRoundTrips = 64;
 
-/** Members of which round-trip times are kept; the one probed longest ago goes first. */
+/**
+ * Maximum number of members with RTT samples. The least recently probed member is evicted first.
+ */
 const maxTimed = 2_048;
 
 type EntrySink = (entry: Entry) => void;
 
-/** What one agent saw and did lately, in order; the oldest is forgotten first. */
+/**
+ * A bounded, ordered history of one agent's recent events. The oldest entries are evicted first.
+ */
 export class Chronicle {
   readonly #wallClock: () => WallTime;
   readonly #capacity: number;
-  /** At most twice `#capacity`, of which the last `#capacity` count. */
+  /**
+   * Grows to twice `#capacity` before it is trimmed. Only the last `#capacity` entries are visible
+   * to readers.
+   */
   #entries: Entry[] = [];
   #lastSeq = 0;
   readonly #roundTrips = new Map<string, RoundTrip[]>();
@@ -51,7 +64,10 @@ export class Chronicle {
     this.#capacity = capacity;
   }
 
-  /** What the failure detector tells; answers to pings are no entries. */
+  /**
+   * Records an observation of the failure detector. Acks are stored as RTT samples instead of
+   * history entries.
+   */
   observe(observation: Observation): void {
     if (observation.kind === "acked") this.#time(observation);
     else this.note(observation);
@@ -66,14 +82,14 @@ export class Chronicle {
     for (const sink of this.#sinks) sink(entry);
   }
 
-  /** Oldest first. */
+  /** Returns the entries recorded at or after `at`, oldest first. */
   since(at: WallTime): readonly Entry[] {
     const kept = this.#entries.slice(-this.#capacity);
     const first = kept.findIndex((entry) => entry.at >= at);
     return first < 0 ? [] : kept.slice(first);
   }
 
-  /** Oldest first. */
+  /** Returns the RTT samples for `node`, oldest first. */
   roundTrips(node: string): readonly RoundTrip[] {
     return [...(this.#roundTrips.get(node) ?? [])];
   }
@@ -82,13 +98,13 @@ export class Chronicle {
     return this.#roundTrips.get(node)?.at(-1);
   }
 
-  /** Tells `sink` of each entry from now on; the function that comes back ends that. */
+  /** Calls `listener` for every new entry. Returns a function that unsubscribes it. */
   follow(sink: EntrySink): () => void {
     this.#sinks.add(sink);
     return () => this.#sinks.delete(sink);
   }
 
-  /** Tells `sink` of each answer to a ping of ours from now on. */
+  /** Calls `listener` with the RTT of every subsequent acked ping. */
   followRoundTrips(sink: (rtt: Millis) => void): void {
     this.#rttSinks.add(sink);
   }
@@ -103,14 +119,17 @@ export class Chronicle {
 }
 
 /**
- * True for what is only told, and not kept: queries that are answered every second would push all else out,
- * and the journal of the handlers has them as well.
+ * Returns true for events that are emitted to listeners but not stored. Queries that are answered
+ * every second would evict everything else, and the handler journal already records them.
  */
 function isFleeting(deed: Deed): boolean {
   return deed.kind === "handler" && deed.event.startsWith("query:") && deed.failure === undefined;
 }
 
-/** Those that tell of `node`, or may: of many members at once not all names are kept. */
+/**
+ * Returns the entries that concern `node`. Entries whose member list was truncated are included,
+ * because they may concern it.
+ */
 export function entriesAbout(entries: readonly Entry[], node: string): readonly Entry[] {
   return entries.filter(({ deed }) =>
     "node" in deed ? deed.node === node : deed.count > maxNamed || deed.nodes.includes(node),

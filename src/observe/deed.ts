@@ -3,8 +3,9 @@ import type { Millis } from "../base/units.js";
 import type { Observation } from "../swim/observation.js";
 
 /**
- * One thing that an agent saw or did, as its {@link Chronicle} keeps it. Plain values that JSON can carry;
- * never keys, tokens, payloads or the output of scripts.
+ * An event that an agent observed or caused, as stored in its {@link EventHistory}. Events are
+ * serialised to JSON as they are, so they must never contain keys, tokens, payloads or script
+ * output.
  */
 export type Deed =
   | Exclude<Observation, { readonly kind: "acked" }>
@@ -15,7 +16,10 @@ export type Deed =
   | Started
   | Leaving;
 
-/** The handlers and event streams were told of members. Of more than {@link maxNamed} only the count is kept. */
+/**
+ * A member event was dispatched to handlers and event streams. `nodes` holds at most {@link
+ * maxListedNodes} names; `count` is the total.
+ */
 export interface EventTold {
   readonly kind: "told";
   readonly event: MemberEventKind;
@@ -23,65 +27,75 @@ export interface EventTold {
   readonly count: number;
 }
 
-/** A run of a handler ended. */
+/** A handler run finished. */
 export interface HandlerRan {
   readonly kind: "handler";
-  /** Of the journal. */
+  /** ID of the run in the handler journal. */
   readonly run: number;
-  /** The program that was run: the rest of its command line may hold secrets, and others read this. */
+  /**
+   * Name of the program only. Its arguments may contain secrets, and other members can read this
+   * event.
+   */
   readonly script: string;
-  /** `member-join`, `user:deploy`, `query:load`, `state`. */
+  /** The triggering event, such as `member-join`, `user:deploy`, `query:load` or `state`. */
   readonly event: string;
   readonly nodes: readonly string[];
   readonly count: number;
   readonly took: Millis;
-  /** Why it failed, in one line; undefined if it did not. */
+  /** One-line error message, or undefined if the run succeeded. */
   readonly failure?: string | undefined;
 }
 
-/** A round of a load balancer ended that changed something, or failed. */
+/** A balancer reconciliation changed something or failed. */
 export interface Applied {
   readonly kind: "applied";
   readonly balancer: string;
   readonly way: "none" | "runtime" | "reload";
   readonly took: Millis;
-  /** What made it run, one line. */
+  /** One-line description of what triggered the reconciliation. */
   readonly cause: string;
-  /** The members whose servers have changed; of more than {@link maxNamed} only the count is kept. */
+  /**
+   * Members whose servers changed. Holds at most {@link maxListedNodes} names; `count` is the
+   * total.
+   */
   readonly nodes: readonly string[];
   readonly count: number;
-  /** The version that is served now; undefined while that is not confirmed. */
+  /** Config version that the proxy now serves, or undefined if it is not confirmed yet. */
   readonly version?: string | undefined;
   readonly failure?: string | undefined;
 }
 
 /**
- * Our own process did not run for a while. `paused`: it got no processor at all, as when it is stopped or
- * its machine is. `busy`: it was at work. `clock`: the wall clock jumped, as after a suspend.
+ * The local process stalled. `how` is `paused` if it got no CPU time (the process or VM was
+ * stopped), `busy` if the event loop was blocked, and `clock` if the wall clock jumped, for example
+ * after a suspend.
  */
 export interface Stalled {
   readonly kind: "stalled";
-  /** Our own name. */
+  /** Name of the local node. */
   readonly node: string;
   readonly how: "paused" | "busy" | "clock";
   readonly took: Millis;
 }
 
-/** Our agent began to be a member. */
+/** The local agent started. */
 interface Started {
   readonly kind: "started";
   readonly node: string;
-  /** `ip:port` that others are told. */
+  /** Advertised address, as `ip:port`. */
   readonly address: string;
 }
 
-/** Our agent began to leave on purpose. */
+/** The local agent began a graceful leave. */
 interface Leaving {
   readonly kind: "leaving";
   readonly node: string;
 }
 
-/** Names in one record; a thousand members that join at once must not push all else out. */
+/**
+ * Maximum number of member names in one event, so that a thousand simultaneous joins do not crowd
+ * out the rest of the history.
+ */
 export const maxNamed = 16;
 
 export type DeedOf<K extends Deed["kind"]> = Extract<Deed, { readonly kind: K }>;

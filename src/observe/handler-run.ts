@@ -1,120 +1,148 @@
 import type { Millis } from "../base/units.js";
 
-/** Output of a run that is kept, from its end; of what was written before nothing is said. */
+/** Number of trailing output bytes retained per handler run. Earlier output is dropped silently. */
 export const keptOutputBytes = 2_048;
 
 /**
- * How a run ended: `ok` with exit status 0; `failed` otherwise; `timed out` because it took longer than
- * `handler_timeout`; `stopped` with the agent; `interrupted` because the agent ended without a word while
- * it ran, as a later one reads in the journal: how far it came is not known.
+ * Outcome of a handler run: `ok` (exit status 0), `failed` (any other exit), `timed out` (exceeded
+ * `handler_timeout`), `stopped` (the agent shut down) or `interrupted` (the agent crashed during
+ * the run, and its successor found the unfinished run in the journal).
  */
 export type RunResult = "running" | "ok" | "failed" | "timed out" | "stopped" | "interrupted";
 
-/** Why a run was begun: for an event or a new list; because it had failed; by hand; after the agent had ended. */
+/**
+ * Trigger of a handler run: an event or state change, a retry after a failure, a manual rerun, or
+ * recovery after an agent restart.
+ */
 export type RunCause = "event" | "retry" | "rerun" | "recovery";
 
-/** One run of a handler on record. Neither payloads nor keys or tokens that the agent has are in it. */
+/**
+ * The record of one handler run. It contains no payloads and none of the agent's keys or tokens.
+ */
 export interface HandlerRun {
-  /** Counts from 1; with a journal file it goes on where the agent before had ended. */
+  /** Run ID, starting at 1. With a journal file, IDs continue across agent restarts. */
   readonly id: number;
-  /** The command line as it was configured. */
+  /** The configured command line. */
   readonly script: string;
-  /** All filters behind which the script stands, as in `member-join`, `user:deploy`, `*`, `state:role=web`. */
+  /**
+   * All event filters configured for the script, such as `member-join`, `user:deploy`, `*` or
+   * `state:role=web`.
+   */
   readonly filters: readonly string[];
-  /** `member-join`, `user:deploy`, `query:load`, `state`. */
+  /** The triggering event, such as `member-join`, `user:deploy`, `query:load` or `state`. */
   readonly event: string;
-  /** Names of the members that it was told of; of more than `maxNamed` (deed.ts) the first. */
+  /** Names of the members passed to the handler, truncated to the first `maxListedNodes`. */
   readonly nodes: readonly string[];
-  /** How many it was told of. */
+  /** Total number of members passed to the handler. */
   readonly count: number;
-  /** ISO 8601, UTC. */
+  /** Start time, as ISO 8601 in UTC. */
   readonly startedAt: string;
-  /** Null while it runs, and if it was interrupted. */
+  /** Duration of the run, or null if it is still running or was interrupted. */
   readonly tookMillis: Millis | null;
-  /** 1 for the first time that the script is told this. */
+  /** Attempt number for this event, starting at 1. */
   readonly attempt: number;
   readonly cause: RunCause;
   readonly result: RunResult;
-  /** One line: `exit status 3`, `signal: killed`. Null unless it failed. */
+  /**
+   * One-line error such as `exit status 3` or `signal: killed`, or null if the run did not fail.
+   */
   readonly failure: string | null;
-  /** Null if it did not exit by itself. */
+  /** Exit status, or null if the process did not exit normally. */
   readonly exitStatus: number | null;
-  /** What it wrote to stdout and stderr, at most the last {@link keptOutputBytes}. */
+  /** Combined stdout and stderr, truncated to the last {@link maxRunOutputBytes}. */
   readonly output: string;
 }
 
-/** One configured script and how it fares; a script behind several filters is there once. */
+/** The status of one configured handler script. A script with several filters appears once. */
 export interface HandlerState {
   readonly script: string;
   readonly filters: readonly string[];
-  /** `state` handlers are told lists of members, the others events. */
+  /** `state` handlers receive the member list; `event` handlers receive individual events. */
   readonly kind: "event" | "state";
-  /** True if a run that failed is repeated: always with `state`, otherwise with `retry:`. */
+  /**
+   * Whether failed runs are retried. Always true for state handlers; event handlers opt in with
+   * `retry:`.
+   */
   readonly retries: boolean;
-  /** The run that is under way. */
+  /** The run in progress, if any. */
   readonly running: HandlerRun | null;
-  /** Members and messages that wait for it, or for another of the same order; 0 or 1 with `state`. */
+  /**
+   * Number of members and messages queued for this handler or for another that shares its ordering.
+   * At most 1 for state handlers.
+   */
   readonly waiting: number;
-  /** It failed and rests. */
+  /** Set while the handler is backing off after a failure. */
   readonly resting: {
-    /** Of the next run. */
+    /** Attempt number of the next run. */
     readonly attempt: number;
-    /** ISO 8601, UTC. */
+    /** End of the backoff, as ISO 8601 in UTC. */
     readonly until: string;
   } | null;
   readonly counts: HandlerCounts;
-  /** Of runs of this agent, that ended. */
+  /** Durations of the runs that finished since the agent started. */
   readonly times: RunTimes;
   readonly lastRun: HandlerRun | null;
-  /** ISO 8601, UTC; null if that is not on record. */
+  /** Time of the last successful run, as ISO 8601 in UTC, or null if none is recorded. */
   readonly lastSuccessAt: string | null;
-  /** Null for those that do not hear of both joins and losses. */
+  /** The handler's view of the membership, or null unless it receives both joins and departures. */
   readonly seen: SeenMembers | null;
 }
 
-/** Since the agent's start. */
+/** Handler counters since the agent started. */
 export interface HandlerCounts {
   readonly runs: number;
-  /** Runs that did not end with `ok`. */
+  /** Number of runs whose result was not `ok`. */
   readonly failures: number;
   readonly timeouts: number;
-  /** Runs that repeated one that had failed. */
+  /** Number of runs that retried a failed run. */
   readonly retries: number;
-  /** Events that failed as often as they may be tried. */
+  /** Number of events dropped after exhausting their retries. */
   readonly givenUp: number;
 }
 
-/** For a histogram. */
+/** A histogram of handler run durations. */
 export interface RunTimes {
   readonly sumMillis: Millis;
-  /** Runs that took at most {@link runTimeBounds}[index] and more than the bound before; one more for the rest. */
+  /**
+   * Non-cumulative counts, one per entry of {@link runDurationBounds}, plus a final overflow
+   * bucket.
+   */
   readonly buckets: readonly number[];
 }
 
-/** Upper bounds of {@link RunTimes}, in milliseconds. */
+/** Upper bounds of the {@link RunDurationHistogram} buckets, in milliseconds. */
 export const runTimeBounds: readonly Millis[] = [
   10, 25, 50, 100, 250, 500, 1_000, 2_500, 5_000, 10_000, 30_000, 60_000,
 ];
 
-/** What a handler of member events knows, if its runs succeeded. */
+/** The membership as a member event handler knows it, assuming that its runs succeeded. */
 export interface SeenMembers {
-  /** Members that it was told have joined, and not that they are gone. */
+  /** Number of members for which the handler received a join and no later departure. */
   readonly present: number;
-  /** Of these members some that are not alive, though nothing waits for it. At most `maxNamed`. */
+  /**
+   * Members that the handler considers present but that are not alive, with no event queued. At
+   * most `maxListedNodes`.
+   */
   readonly gone: readonly string[];
-  /** Members that are alive and of which it does not know, though nothing waits. At most `maxNamed`. */
+  /**
+   * Alive members that the handler does not know about, with no event queued. At most
+   * `maxListedNodes`.
+   */
   readonly unknown: readonly string[];
 }
 
-/** What running something again came to. */
+/** The result of rerunning a handler. */
 export interface Rerun {
   readonly script: string;
   readonly event: string;
-  /** The members that the script is told of; at most `maxNamed`. */
+  /** Members passed to the script. At most `maxListedNodes`. */
   readonly nodes: readonly string[];
   readonly count: number;
-  /** Members of the old run that are left out, because what it was told of them holds no more. At most `maxNamed`. */
+  /**
+   * Members of the original run that were omitted because the event no longer applies to them. At
+   * most `maxListedNodes`.
+   */
   readonly leftOut: readonly string[];
-  /** The new run when it had ended; null if it had not in the time that was given. */
+  /** The finished run, or null if it did not finish within the requested wait time. */
   readonly run: HandlerRun | null;
 }

@@ -2,16 +2,19 @@ import { escapeControls } from "../base/escape-controls.js";
 import { counted } from "../base/phrases.js";
 import type { SelfInfo } from "./member-info.js";
 
-/** What a health check looks at. */
+/** The inputs of an agent health check. */
 export interface HealthFacts {
   readonly name: string;
-  /** The agent's tag of that name; empty if it has none. */
+  /** Value of the agent's `state` tag, or an empty string if it has none. */
   readonly state: string;
-  /** undefined: it is one of Serf's, which does not tell. */
+  /** Undefined for a Serf agent, which does not report this information. */
   readonly self: Pick<SelfInfo, "joined" | "isolated" | "members"> | undefined;
 }
 
-/** Whether an agent is well, as an exit code and one line; with `mustBeReady` also whether it takes traffic. */
+/**
+ * Returns an exit code and a one-line summary of an agent's health. With `requireReady`, the agent
+ * must also be ready for traffic.
+ */
 export function verdictOn(facts: HealthFacts, mustBeReady: boolean): { code: 0 | 1; text: string } {
   const fault = healthFault(facts, mustBeReady);
   const words = fault === undefined ? `healthy: ${describeHealth(facts)}` : `not ${fault}`;
@@ -19,13 +22,14 @@ export function verdictOn(facts: HealthFacts, mustBeReady: boolean): { code: 0 |
   return { code: fault === undefined ? 0 : 1, text };
 }
 
-/** What stands after "NAME is not"; undefined if all is well. */
+/** Returns the text that follows "NAME is not", or undefined if the agent is healthy. */
 function healthFault({ self, state }: HealthFacts, mustBeReady: boolean): string | undefined {
   if (self?.joined === false) return "healthy: nobody whom it is to join has answered yet";
   if (state === "starting") {
     return "healthy: its state is starting, the application has not passed its checks";
   }
-  // Only the states that the help names: a probe must not fail for a tag `state` of the user's own.
+  // Only the documented states count, so that a user-defined `state` tag cannot fail a readiness
+  // probe.
   if (mustBeReady && (state === "draining" || state === "maint")) {
     return `ready: its state is ${state}`;
   }

@@ -1,7 +1,10 @@
 import type { MemberStatus, VersionRange } from "../base/member.js";
 import type { Millis } from "../base/units.js";
 
-/** A member as one agent sees it, with what that agent measured and heard of it; as JSON carries it. */
+/**
+ * The JSON representation of a member, including the local agent's measurements and suspicion
+ * state.
+ */
 export interface MemberInfo {
   readonly name: string;
   /** `ip:port`. */
@@ -12,57 +15,68 @@ export interface MemberInfo {
   readonly tags: Readonly<Record<string, string>>;
   readonly protocol: VersionRange;
   readonly delegate: VersionRange;
-  /** Between it and us, as the network coordinates estimate it; null if one of them is not known. */
+  /**
+   * RTT to the member estimated from network coordinates, or null if either coordinate is unknown.
+   */
   readonly rttMillis: Millis | null;
-  /** Of our last ping that was acked in time, and when that was (ISO 8601); null: none lately. */
+  /**
+   * RTT and time (ISO 8601) of the last ping that was acked in time, or null if there was none
+   * recently.
+   */
   readonly lastRttMillis: Millis | null;
   readonly lastAckedAt: string | null;
-  /** Probes of ours that got no answer, as far as the chronicle reaches back. */
+  /** Number of unanswered probes of this member in the event history. */
   readonly lostProbes: number;
-  /** The members that suspect it, the first one first; at most 16. */
+  /** Members that suspect this member, in order of suspicion. At most 16. */
   readonly suspectedBy: readonly string[];
-  /** ISO 8601. */
+  /** Start of the suspicion, as ISO 8601. */
   readonly suspectedSince: string | null;
 }
 
-/** Delays of the event loop in the last minute. */
+/** Event loop delay percentiles over the last minute. */
 export interface LoopDelays {
   readonly p50: Millis;
   readonly p99: Millis;
   readonly max: Millis;
 }
 
-/** An agent as it sees itself; as JSON carries it. */
+/** The JSON representation of an agent's own status. */
 export interface SelfInfo {
   readonly name: string;
-  /** `ip:port` that others are told. */
+  /** Advertised address, as `ip:port`. */
   readonly address: string;
   readonly version: string;
-  /** ISO 8601. */
+  /** Start time, as ISO 8601. */
   readonly startedAt: string;
-  /** False while there are members to join, and none has told us of the others yet. */
+  /**
+   * False while the agent has seeds to join and has not yet received the member list from any of
+   * them.
+   */
   readonly joined: boolean;
-  /** Joined, no member is suspected, and for two seconds nothing has changed of what is known of the members. */
+  /**
+   * Whether the agent has joined, no member is suspected, and membership has not changed for two
+   * seconds.
+   */
   readonly settled: boolean;
   readonly encrypted: boolean;
-  /** Lifeguard's score: 0 is healthy. */
+  /** Lifeguard awareness score; 0 is healthy. */
   readonly health: number;
-  /** There should be others, and the agent hears none. */
+  /** Whether the agent expects peers but receives nothing from any of them. */
   readonly isolated: boolean;
   readonly loopDelayMillis: LoopDelays;
   readonly rssBytes: number;
   readonly members: MemberCounts;
-  /** Names of the balancers that this agent keeps. */
+  /** Names of the balancers that this agent runs. */
   readonly balancers: readonly string[];
-  /** Event handlers that are configured. */
+  /** Number of configured event handlers. */
   readonly handlers: number;
-  /** Of the timing: `lan`, `wan`, `local`. */
+  /** Timing profile: `lan`, `wan` or `local`. */
   readonly profile: string;
-  /** Where it takes commands from its own machine, `host:port`; empty if it does not. */
+  /** RPC address for local clients, as `host:port`, or an empty string if RPC is disabled. */
   readonly rpc: string;
-  /** Where it answers DNS; undefined: it is too old to say. */
+  /** DNS listen addresses. Undefined for older agents, which do not report them. */
   readonly dns?: readonly string[];
-  /** Commands need its `rpc_auth`. */
+  /** Whether RPC commands require the `rpc_auth` token. */
   readonly rpcAuth: boolean;
 }
 
@@ -71,6 +85,6 @@ export interface MemberCounts {
   readonly leaving: number;
   readonly left: number;
   readonly failed: number;
-  /** Of those that are alive. */
+  /** Number of alive members that are currently suspected. */
   readonly suspected: number;
 }

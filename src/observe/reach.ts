@@ -2,62 +2,71 @@ import { systemCode } from "../base/system-texts.js";
 import type { ApplicationReport } from "./setup.js";
 
 /**
- * What came of a ping of the failure detector. `answers`: it was confirmed. `refused`: the host says that
- * no process listens. `unreachable`: there is no way to it. `silent`: nothing came back in time. `mute`: a
- * connection stands, but the other end does not answer: its keys differ from ours, or it
- * is no agent.
+ * Outcome of a reachability check with a SWIM ping: `answers` (acked), `refused` (no process
+ * listens on the port), `unreachable` (no route), `silent` (timed out) or `mute` (connected but no
+ * reply, because the peer has different keys or is not an agent).
  */
 export type Reached = "answers" | "refused" | "unreachable" | "silent" | "mute";
 
-/** The system says by these that it has no way to an address, or may not take it. */
+/**
+ * System error codes that mean there is no route to an address, or that using it is not permitted.
+ */
 const noWay = ["EHOSTUNREACH", "ENETUNREACH", "EADDRNOTAVAIL", "EACCES", "EPERM"];
 
-/** What the error of a socket that was to reach an IP address tells of that address. */
+/** Maps a socket error to the reachability of the target address. */
 export function reachedBy(error: unknown): "refused" | "unreachable" | "silent" {
   const code = systemCode(error) ?? "";
   if (code === "ECONNREFUSED") return "refused";
   return noWay.includes(code) ? "unreachable" : "silent";
 }
 
-/** How a member's gossip address was reached from somewhere. */
+/** The TCP and UDP reachability of a member's gossip address from one node. */
 export interface Reach {
-  /** `ip:port` as it is known there. */
+  /** The address that the checking node has on record, as `ip:port`. */
   readonly address: string;
   readonly tcp: Reached;
   readonly udp: Reached;
 }
 
-/** Whether something listens on a TCP port of a machine, as the machine itself tells. */
+/** The listening state of a TCP port, as reported by the host itself. */
 export interface PortState {
   readonly port: number;
-  /** `loopback`: only clients on the same machine reach it. `unknown`: it cannot be told there. */
+  /**
+   * `loopback` means that only local clients can connect; `unknown` means that the host cannot
+   * determine the state.
+   */
   readonly listens: "yes" | "loopback" | "no" | "unknown";
-  /** Where else something listens that others can reach; at most 16. */
+  /** Other listening ports that remote hosts can reach. At most 16. */
   readonly others: readonly number[];
 }
 
-/** The query by which members ask each other how they are seen. */
+/** Name of the query that members use to check each other's reachability. */
 export const reachQuery = "gossipd-reach";
 
-/** The payload of {@link reachQuery}, as JSON. Only members' own addresses are ever tried. */
+/**
+ * JSON payload of {@link reachQuery}. A responder only ever connects to addresses of known members.
+ */
 export interface ReachQuestion {
-  /** The member whose gossip address is to be tried. */
+  /** Name of the member whose gossip address should be checked. */
   readonly node?: string;
-  /** A TCP port of the machine that is asked. */
+  /** TCP port to check on the responder's host. */
   readonly port?: number;
-  /** What is wrong with the application of the agent that is asked: faults from this one on. */
+  /** Requests the problems of the responder's supervised application, starting at this offset. */
   readonly application?: number;
 }
 
-/** The answer, as JSON. */
+/** JSON response to {@link reachQuery}. */
 export interface ReachAnswer {
-  /** Its wall clock: milliseconds since 1970. */
+  /** The responder's wall-clock time, in milliseconds since the Unix epoch. */
   readonly now: number;
-  /** Members that it treats as alive, itself included. */
+  /** Number of members that the responder considers alive, including itself. */
   readonly alive: number;
-  /** null: it was not asked for one, or knows no such member. */
+  /** Null if no member was requested or the responder does not know it. */
   readonly reach: Reach | null;
   readonly port: PortState | null;
-  /** undefined: it was not asked for, or the agent is an older one; null: the agent runs none. */
+  /**
+   * Null if the agent supervises no application. Undefined if it was not requested or the agent is
+   * an older version.
+   */
   readonly application?: ApplicationReport | null;
 }

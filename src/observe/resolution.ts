@@ -1,32 +1,38 @@
-/** What a program gets that looks a name up in DNS, and why. */
+/** The result of resolving a DNS name, with the reason why each member is included or excluded. */
 export interface Resolution {
-  /** The whole name, without the dot at its end. */
+  /** The fully qualified name, without the trailing dot. */
   readonly name: string;
-  /** `unknown`: there is no such name. `foreign`: the name is another server's to answer. */
+  /**
+   * `unknown` means that the name does not exist; `foreign` means that it is outside the agent's
+   * zones.
+   */
   readonly result: "found" | "empty" | "unknown" | "foreign";
-  /** Those that are told, the suspected ones last. An answer has them in random order. */
+  /**
+   * The targets that are served, with suspected members last. DNS responses list them in random
+   * order.
+   */
   readonly places: readonly ResolvedPlace[];
-  /** Of so many of them a client is told, by chance; null: of all. */
+  /** Number of randomly chosen targets in each response, or null if all are returned. */
   readonly some: number | null;
-  /** Every member of which was to be decided whether it belongs to the answer. */
+  /** All members that were considered for the response. */
   readonly members: readonly ResolvedMember[];
-  /** Where the agent answers DNS, as `host:port`; empty: nowhere. */
+  /** The agent's DNS listen addresses, as `host:port`. Empty if DNS is disabled. */
   readonly servers: readonly string[];
 }
 
 export interface ResolvedPlace {
   readonly ip: string;
-  /** null: it has no SRV record. */
+  /** Port of the SRV record, or null if the target has none. */
   readonly port: number | null;
   readonly weight: number;
-  /** The name that has the address. */
+  /** The DNS name that resolves to `ip`. */
   readonly target: string;
 }
 
 export interface ResolvedMember {
   readonly name: string;
-  /** null: it is in no answer. */
+  /** The member's target, or null if it is excluded from responses. */
   readonly place: ResolvedPlace | null;
-  /** Why it is in no answer; of one that is, what there is to be said, if anything. */
+  /** The reason why the member is excluded, or an optional note if it is included. */
   readonly reason: string;
 }

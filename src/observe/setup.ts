@@ -1,31 +1,39 @@
-/** How an agent was set up, as far as `gossipd doctor` has to look at it; never keys or tokens. */
+/**
+ * The parts of an agent's configuration that `gossipd doctor` checks. Never contains keys or
+ * tokens.
+ */
 export interface Setup {
   readonly name: string;
   readonly pid: number;
-  /** Where it listens, and where the others are told to reach it: `ip:port`. */
+  /** Bind address and advertised address, as `ip:port`. */
   readonly bound: string;
   readonly advertised: string;
-  /** What its host has in place of the address that it advertises as it was told; undefined: it has that. */
+  /**
+   * The address that replaced the configured advertise address on this host. Undefined if the host
+   * still has the configured one.
+   */
   readonly successor?: string;
-  /** Where it takes commands, for clients on its own machine; empty if it does not. */
+  /** RPC address for local clients, or an empty string if RPC is disabled. */
   readonly rpc: string;
-  /** Other machines command it without a token. undefined: the agent is an older one. */
+  /** Whether remote hosts can use RPC without a token. Undefined for older agents. */
   readonly isRpcOpen?: boolean;
   readonly encrypted: boolean;
-  /** Each `-event-handler` as it was written. */
+  /** The `-event-handler` values, verbatim. */
   readonly handlers: readonly string[];
   readonly handlerTimeoutMillis: number;
-  /** The seeds that it joins, as the operator wrote them. */
+  /** The configured seeds, verbatim. */
   readonly seeds: readonly string[];
-  /** The file that has the load balancer's configuration, absolute; null: none, or not in a file. */
+  /** Absolute path of the load balancer config file, or null if there is no such file. */
   readonly lbFile: string | null;
-  /** What its handlers begin in. */
+  /** Working directory of the handlers. */
   readonly folder: string;
-  /** Of what its handlers inherit, {@link setupVariables}. */
+  /** The values of {@link reportedEnvVars} that handlers inherit. */
   readonly environment: Readonly<Record<string, string>>;
 }
 
-/** The variables that decide what a handler finds; those are no secrets. */
+/**
+ * Environment variables that affect handlers and are safe to report because they hold no secrets.
+ */
 export const setupVariables: readonly string[] = [
   "PATH",
   "GOSSIPD",
@@ -42,51 +50,63 @@ export const setupVariables: readonly string[] = [
   "NGINX_PID_FILE",
 ];
 
-/** What an agent asks to learn whether its application can take requests. */
+/** A readiness check of the supervised application. */
 export interface ApplicationCheck {
   readonly kind: "tcp" | "http" | "exec";
-  /** `127.0.0.1:8081`, `http://127.0.0.1:8081/health`, `test -e /run/ready`. */
+  /**
+   * The address, URL or command to check, such as `127.0.0.1:8081`, `http://127.0.0.1:8081/health`
+   * or `test -e /run/ready`.
+   */
   readonly target: string;
 }
 
-/** The application that an agent runs, and how it fares. */
+/** The status of the supervised application. */
 export interface ApplicationState {
-  /** Its program and arguments. */
+  /** The program and its arguments. */
   readonly command: readonly string[];
-  /** Where it is started. */
+  /** Working directory. */
   readonly folder: string;
-  /** `waiting`: it has ended, or could not be started, and is started again. `ended`: it is not. */
+  /**
+   * `waiting` means that the process exited or failed to spawn and will be restarted; `ended` means
+   * that it will not.
+   */
   readonly phase: "running" | "waiting" | "ended";
-  /** Of its process; null while there is none. */
+  /** Process ID, or null while no process is running. */
   readonly pid: number | null;
-  /** When it is started again after it has ended. */
+  /** Restart policy. */
   readonly restart: "no" | "on-failure" | "always";
-  /** How often the agent restarted it. */
+  /** Number of times that the agent has restarted the application. */
   readonly restarts: number;
-  /** How it ended last: `exit status 1`, `signal SIGKILL`, or why it was not started; null: it never did. */
+  /**
+   * The last exit (`exit status 1`, `signal SIGKILL`) or spawn error, or null if there has been
+   * none.
+   */
   readonly lastEnd: string | null;
-  /** Milliseconds until it is started again; null unless it is waited for. */
+  /** Milliseconds until the next restart, or null unless the phase is `waiting`. */
   readonly nextStart: number | null;
   readonly checks: readonly ApplicationCheck[];
-  /** Whether they pass; without any, whether it runs. */
+  /** Whether all checks pass. Without checks, whether the process is running. */
   readonly isReady: boolean;
-  /** What they found last, in one line; null: nothing, or they were not tried yet. */
+  /** One-line error from the latest checks, or null if they passed or have not run yet. */
   readonly complaint: string | null;
 }
 
-/** One fault of an application, as its agent tells others: for people, in words. */
+/** A human-readable problem with a supervised application, as reported to other members. */
 export interface ApplicationFault {
   readonly about: string;
   readonly found: string;
   readonly cause: string | null;
-  /** Commands to type on its machine; each a line. */
+  /** Shell commands to run on the affected host, one per entry. */
   readonly remedy: readonly string[];
 }
 
-/** What an agent tells others of its application; the command line itself is not among it. */
+/**
+ * The application problems that an agent reports to other members. The command line is not
+ * included.
+ */
 export interface ApplicationReport {
-  /** How many faults there are. */
+  /** Total number of problems. */
   readonly count: number;
-  /** As many as an answer has room for, from the one on that was asked for. */
+  /** As many problems as fit in one response, starting at the requested offset. */
   readonly faults: readonly ApplicationFault[];
 }

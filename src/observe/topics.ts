@@ -7,66 +7,67 @@ import type { ApplicationState, Setup } from "./setup.js";
 import type { DigestAnswer } from "./view/view-exchange.js";
 
 /**
- * What an agent of ours can be asked beyond Serf's commands, by its own commands (RPC command `ask`) and
- * over HTTP: for each topic what is asked and what is answered, both as JSON can carry them.
+ * gossipd's extensions to the Serf RPC API, served by the `ask` RPC command and over HTTP. Each
+ * topic declares its JSON request (`ask`) and response (`answer`).
  */
 export interface Topics {
-  /** The application that the agent runs. */
+  /** Returns the status of the supervised application. */
   readonly application: {
     readonly ask: Record<never, never>;
-    /** null: it runs none. */
+    /** `application` is null if the agent supervises none. */
     readonly answer: { readonly application: ApplicationState | null };
   };
-  /** What is kept of the past, oldest first. */
+  /** Returns the event history, oldest first. */
   readonly chronicle: {
     readonly ask: {
-      /** Only what is about this member, or happened to all; undefined: everything. */
+      /** Limits the result to events that concern this member or the whole cluster. */
       readonly node?: string;
-      /** Milliseconds before now. */
+      /** Maximum age of the events, in milliseconds. */
       readonly within?: number;
     };
     readonly answer: { readonly entries: readonly Entry[] };
   };
-  /** How each handler fares, in the order of the configuration. */
+  /** Returns the status of each handler, in configuration order. */
   readonly handlers: {
     readonly ask: Record<never, never>;
     readonly answer: {
       readonly handlers: readonly HandlerState[];
-      /** The journal's file; null if runs are remembered only until the agent ends. */
+      /** Path of the journal file, or null if runs are kept only in memory. */
       readonly journal: string | null;
     };
   };
-  /** The runs on record that are meant, oldest first. */
+  /** Returns the recorded handler runs that match the filter, oldest first. */
   readonly "handlers-log": {
     readonly ask: {
       readonly id?: number;
       readonly script?: string;
-      /** Member that they were told of; of many at once not all names are kept. */
+      /** Matches runs that received this member. Long member lists are truncated in the record. */
       readonly node?: string;
       readonly results?: readonly RunResult[];
-      /** Begun so many milliseconds before now, at most. */
+      /** Maximum time since the run started, in milliseconds. */
       readonly within?: number;
-      /** The last so many of those. */
+      /** Maximum number of runs to return; the most recent are kept. */
       readonly limit?: number;
     };
     readonly answer: { readonly runs: readonly HandlerRun[] };
   };
   /**
-   * Runs a handler again for what it was run for, with the members as they are now: the run `id`, or
-   * the last of `script` that failed, or its last; without both the last that failed at all.
+   * Reruns a handler for its original event, using the current member state. Selects run `id`;
+   * otherwise the last failed run of `script`, falling back to its last run; otherwise the last
+   * failed run of any handler.
    */
   readonly "handlers-rerun": {
     readonly ask: {
       readonly id?: number;
       readonly script?: string;
-      /** How long the answer may wait for the end of the run, in milliseconds; 0 by default. */
+      /** Maximum time to wait for the run to finish, in milliseconds (default 0). */
       readonly wait?: number;
     };
     readonly answer: Rerun;
   };
-  /** All that are remembered, sorted by name. */
+  /** Returns all known members, sorted by name. */
   readonly members: {
-    /** Regular expressions, as `members -name`, `-status` and `-tag` have them; undefined: all. */
+    /** Optional regular expression filters, as for `members -name`, `-status` and `-tag`. */
     readonly ask: {
       readonly name?: string;
       readonly status?: string;
@@ -74,31 +75,42 @@ export interface Topics {
     };
     readonly answer: { readonly members: readonly MemberInfo[] };
   };
-  /** What DNS says of a name; one outside of the members' domain is taken to be in it. */
+  /**
+   * Explains the DNS response for a name. A name outside the cluster domain is treated as relative
+   * to it.
+   */
   readonly resolve: { readonly ask: { readonly name: string }; readonly answer: Resolution };
   readonly self: { readonly ask: Record<never, never>; readonly answer: SelfInfo };
-  /** How the agent was set up. */
+  /** Returns the configuration that `gossipd doctor` checks. */
   readonly setup: { readonly ask: Record<never, never>; readonly answer: Setup };
-  /** How the agent itself reaches a member just now. */
+  /** Checks whether the agent can reach a member right now. */
   readonly reach: {
     readonly ask: { readonly node: string };
-    /** null: it knows no such member. */
+    /** `reach` is null if the member is unknown. */
     readonly answer: { readonly reach: Reach | null };
   };
-  /** What the agent sees, in short: equal on all agents that see the same. */
+  /** Returns a digest of the member list, which is equal on all agents that have the same view. */
   readonly view: { readonly ask: object; readonly answer: DigestAnswer };
 }
 
 export type TopicName = keyof Topics;
 
-/** What `GET /v1/events` sends: the data of each event, by the event's name. Times are ISO 8601 in UTC. */
+/**
+ * Payloads of the server-sent events of `GET /v1/events`, by event name. Times are ISO 8601 in UTC.
+ */
 export interface StreamEvents {
-  /** Members joined, left, failed, changed, or were forgotten; of more than fifty in several events. */
+  /**
+   * Members joined, left, failed, were updated or were reaped. More than fifty members are split
+   * across several events.
+   */
   readonly member: {
     readonly at: string;
-    /** `member-join`, `member-leave`, `member-failed`, `member-update`, `member-reap`. */
+    /** One of `member-join`, `member-leave`, `member-failed`, `member-update` or `member-reap`. */
     readonly event: string;
-    /** As they are now; those that are forgotten as they were, with nothing that was measured. */
+    /**
+     * The current state of the members. Reaped members have their last known state, without
+     * measurements.
+     */
     readonly members: readonly MemberInfo[];
   };
   readonly user: {
@@ -106,26 +118,27 @@ export interface StreamEvents {
     readonly name: string;
     readonly ltime: number;
     readonly coalesce: boolean;
-    /** Null if it is no UTF-8. */
+    /** The payload as text, or null if it is not valid UTF-8. */
     readonly payload: string | null;
     readonly payloadBase64: string;
   };
-  /** A member asked the cluster; the payload is only for the members that answer. */
+  /** A member sent a query. The payload is omitted because it is meant only for responders. */
   readonly query: { readonly at: string; readonly name: string; readonly ltime: number };
-  /** A suspicion began, was confirmed, ended well, or was of ourselves. */
+  /** A suspicion was raised, confirmed or cleared, or the local node was suspected. */
   readonly suspicion: TimedEntry;
-  /** A run of a handler ended. */
+  /** A handler run finished. */
   readonly handler: TimedEntry;
-  /** A round of a load balancer ended. */
+  /** A balancer reconciliation finished. */
   readonly balancer: TimedEntry;
-  /** Any other entry of the chronicle. */
+  /** Any other event history entry. */
   readonly deed: TimedEntry;
   /**
-   * The stream does not go on where it was told to: what was missed is to be asked for. `restarted`: by
-   * another run of the agent. `forgotten`: that is too long ago.
+   * The stream could not resume at the requested position, so the client must refetch its state.
+   * `restarted` means that the position belongs to a previous agent process, and `forgotten` that
+   * it has been evicted.
    */
   readonly reset: { readonly why: "restarted" | "forgotten" };
 }
 
-/** An entry of the chronicle as HTTP tells it, with its time in ISO 8601. */
+/** A history entry as served over HTTP, with an ISO 8601 timestamp. */
 export type TimedEntry = Omit<Entry, "at"> & { readonly at: string };

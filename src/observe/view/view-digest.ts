@@ -2,41 +2,49 @@ import { oncePer } from "../../base/collections.js";
 import { byName, sortedByKey } from "../../base/compare-texts.js";
 import { mixed } from "../../base/random.js";
 
-/** One member as an agent sees it, in what all agents have to see alike. */
+/** The fields of a member on which all agents should agree. */
 export interface ViewEntry {
   readonly name: string;
-  /** `ip:port`. */
+  /** Gossip address, as `ip:port`. */
   readonly address: string;
-  /** alive, leaving, left or failed. */
+  /** One of `alive`, `leaving`, `left` or `failed`. */
   readonly status: string;
   readonly tags: ReadonlyMap<string, string>;
 }
 
-/** Whether it counts as a member that is here, not as one that is remembered for a while. */
+/** Returns true for alive and leaving members, as opposed to tombstones that wait to be reaped. */
 export function isPresent(status: string): boolean {
   return status === "alive" || status === "leaving";
 }
 
-/** Groups of members that are compared one by one only if their digests differ. */
+/**
+ * Number of hash buckets. The members of a bucket are compared individually only if the bucket
+ * digests differ.
+ */
 export const bucketCount = 64;
 
-/** Characters of a bucket's digest: all of them fit in one answer to a query. */
+/**
+ * Length of a bucket digest in characters, chosen so that all buckets fit in one query response.
+ */
 const bucketDigestLength = 8;
 
 /**
- * What an agent sees, in short: two agents see the same members at the same addresses, in the same
- * states and with the same tags if and only if their digests are equal, in any order of the entries.
+ * An order-independent digest of an agent's member list. Two agents have equal digests if they
+ * agree on the name, address, status and tags of every member.
  */
 export class ViewDigest {
-  /** 16 hex digits. */
+  /** Digest of all members, as 16 hex digits. */
   readonly digest: string;
-  /** The same of the present members alone: each agent forgets the others at its own time. */
+  /**
+   * Digest of the alive and leaving members only, because each agent reaps the others at a
+   * different time.
+   */
   readonly present: string;
-  /** By bucket, 8 hex digits each. */
+  /** Digest of each bucket, as 8 hex digits. */
   readonly buckets: readonly string[];
-  /** All that are known, those that are gone included. */
+  /** Number of known members, including failed and left ones. */
   readonly members: number;
-  /** By bucket, sorted by name. */
+  /** The entries of each bucket, sorted by name. */
   readonly #entries: readonly (readonly ViewEntry[])[];
 
   constructor(entries: Iterable<ViewEntry>) {
@@ -55,20 +63,20 @@ export class ViewDigest {
     this.buckets = digests.map((digest) => digest.slice(0, bucketDigestLength));
   }
 
-  /** The members in these buckets, sorted by name. */
+  /** Returns the members in the given buckets, sorted by name. */
   entriesIn(buckets: Iterable<number>): ViewEntry[] {
     return [...new Set(buckets)].flatMap((bucket) => this.#entries[bucket] ?? []).sort(byName);
   }
 }
 
-/** Of the tags alone, for where they have no room. */
+/** Returns a digest of the tags, for responses in which the tags themselves do not fit. */
 export function tagsDigest(tags: ReadonlyMap<string, string>): string {
   return textDigest(sortedByKey(tags).flat());
 }
 
-/** What is computed once of an entry, however often it is looked at. */
+/** Derived values that are memoised per entry. */
 interface Fingerprint {
-  /** {@link comparable}. */
+  /** The result of {@link normalizeEntry}. */
   readonly entry: ViewEntry;
   readonly bucket: number;
   readonly digest: string;
@@ -81,7 +89,7 @@ const fingerprintOf = oncePer((given: ViewEntry): Fingerprint => {
   return { entry, bucket, digest: textDigest([name, address, status, tagsDigest(tags)]) };
 });
 
-/** Bytes that are no UTF-8 are read in one way from gossip and in another from RPC. */
+/** Normalises invalid UTF-8, which the gossip and RPC decoders represent differently. */
 function comparable(entry: ViewEntry): ViewEntry {
   const { name, address, status, tags } = entry;
   let isPlain = !mayBeUnreadable(name);
@@ -96,21 +104,22 @@ function comparable(entry: ViewEntry): ViewEntry {
 
 const unreadable = /[\p{Cs}\ufffd]+/gu;
 
-/** Cheap, and true as well for what only looks like it. */
+/** A fast pre-check that may return false positives. */
 const mayBeUnreadable = (text: string): boolean => /[\ud800-\uffff]/.test(text);
 
 /**
- * 64 bits of `texts` in hex, the same on every machine. It tells texts apart that differ by chance, not
- * those that were made up to be taken for each other.
+ * Returns a platform-independent 64-bit hash of `strings` in hex. It is not collision-resistant
+ * against an attacker.
  *
- * Two lanes of MurmurHash3's mixing over UTF-16 units; each text goes in with its length, so that
- * `["ab", "c"]` and `["a", "bc"]` differ.
+ * Uses two lanes of MurmurHash3 mixing over UTF-16 code units. Each string is prefixed with its
+ * length, so that `["ab", "c"]` and `["a", "bc"]` differ.
  */
 function textDigest(texts: readonly string[]): string {
   let low = 0x9e3779b9 | 0;
   let high = 0x85ebca6b | 0;
   for (const text of texts) {
-    // The length goes in before the first unit. Nothing is called here: a thousand members are read at once.
+    // The length is mixed in before the first code unit. The loop is inlined because it runs for
+    // thousands of members at a time.
     let value = text.length;
     for (let index = 0; index <= text.length; index += 1) {
       low = Math.imul(low ^ value, 0x85ebca77);

@@ -9,14 +9,16 @@ import {
 } from "./view-digest.js";
 
 /**
- * The query in which agents of ours ask each other what they see; Serf's do not answer it. Answers without a
- * `v` are of its first form; digests of another form cannot be compared with ours (docs/formats.md).
+ * Name of the query that gossipd agents use to compare their member lists. Serf agents do not
+ * respond to it. A response without `v` is version 1; digests of other versions are not comparable
+ * (docs/formats.md).
  */
 export const viewQuery = "gossipd-view";
 
 /**
- * What is asked in {@link viewQuery}: first the digest, of all; then, of one of those that differ, the
- * digests of the buckets, and the members in those that differ, a page at a time.
+ * A request in {@link viewQuery}. The client first requests the digest from all members. From a
+ * member that differs it then requests the bucket digests, and finally pages through the members of
+ * the differing buckets.
  */
 export type ViewQuestion =
   | { readonly ask: "digest" }
@@ -24,13 +26,13 @@ export type ViewQuestion =
   | {
       readonly ask: "list";
       readonly buckets: readonly number[];
-      /** The name that the page before ended with; undefined: from the first on. */
+      /** Pagination cursor: the last name of the previous page, or undefined for the first page. */
       readonly after?: string | undefined;
     };
 
 export type DigestAnswer = Pick<ViewDigest, "digest" | "present" | "members">;
 
-/** A member in a page: its tags are left out if they have no room beside it. */
+/** A member in a list response. Its tags are omitted if they do not fit. */
 export interface ListedEntry extends Omit<ViewEntry, "tags"> {
   readonly tags: ReadonlyMap<string, string> | undefined;
   readonly tagsDigest: string;
@@ -38,7 +40,7 @@ export interface ListedEntry extends Omit<ViewEntry, "tags"> {
 
 export interface ListAnswer {
   readonly entries: readonly ListedEntry[];
-  /** There are further members after the last one. */
+  /** Whether another page follows. */
   readonly more: boolean;
 }
 
@@ -46,7 +48,10 @@ export function encodeQuestion(question: ViewQuestion): string {
   return JSON.stringify(question);
 }
 
-/** The answer to `text`, at most `room` bytes of UTF-8; undefined if it asks nothing that we know. */
+/**
+ * Returns the response to the request in `text`, limited to `maxBytes` of UTF-8, or undefined if
+ * the request is not recognised.
+ */
 export function answerView(text: string, view: ViewDigest, room: number): string | undefined {
   const { after, ask, buckets } = parseObject(text) ?? {};
   if (ask === "digest") return JSON.stringify(shortAnswer(view));
@@ -71,7 +76,7 @@ function isDigest(value: unknown): value is string {
   return typeof value === "string" && /^[0-9a-f]{16}$/.test(value);
 }
 
-/** The digest of each bucket. */
+/** Returns the digest of each bucket, or undefined if the response is malformed. */
 export function parseBucketsAnswer(text: string): readonly string[] | undefined {
   const { buckets } = parseAnswer(text) ?? {};
   if (typeof buckets !== "string") return undefined;
@@ -79,7 +84,7 @@ export function parseBucketsAnswer(text: string): readonly string[] | undefined 
   return digests.length === bucketCount ? digests : undefined;
 }
 
-/** Skips entries that are not members. */
+/** Parses a list response, skipping malformed entries. */
 export function parseListAnswer(text: string): ListAnswer | undefined {
   const { entries, more } = parseAnswer(text) ?? {};
   if (!Array.isArray(entries)) return undefined;
@@ -99,7 +104,7 @@ function parseTags(tags: unknown): ReadonlyMap<string, string> | undefined {
   return new Map(Object.entries(tags).filter(([, value]) => typeof value === "string"));
 }
 
-/** The first members that fit, at least one. */
+/** Encodes as many members as fit in `maxBytes`, but at least one. */
 function listPage(rest: readonly ViewEntry[], room: number): string {
   const page: string[] = [];
   let left = room - utf8Length('{"entries":[],"more":false}');
@@ -118,7 +123,6 @@ function entryJson({ name, address, status, tags }: ViewEntry, room: number): st
   return utf8Length(whole) <= room ? whole : JSON.stringify(head);
 }
 
-/** Of a text in UTF-8. */
 function utf8Length(text: string): number {
   let bytes = 0;
   for (const character of text) {
@@ -133,21 +137,25 @@ function parseAnswer(text: string): Readonly<Record<string, unknown>> | undefine
   return (answer?.v ?? 1) === 1 ? answer : undefined;
 }
 
-/** How the views of two agents differ on one member. */
+/** A difference between two agents' views of one member. */
 export interface ViewDifference {
   readonly member: string;
   readonly what: "status" | "address" | "tags";
-  /** null: it does not know the member, or of tags: not more than that they differ. */
+  /**
+   * The local and remote values. Null if that agent does not know the member, or if only the tag
+   * digests are available.
+   */
   readonly here: string | null;
   readonly there: string | null;
   /**
-   * True if one of the two still remembers a member that is gone, and the other does not: an agent that joined
-   * later never heard of it, and each forgets at its own time.
+   * Whether one agent still has a tombstone for a failed or left member and the other does not.
+   * This is harmless: an agent that joined later never saw the member, and each agent reaps at a
+   * different time.
    */
   readonly remembered: boolean;
 }
 
-/** Between what is seen here and there, of the members that stand in either list; sorted by name. */
+/** Returns the differences between the local and remote member lists, sorted by member name. */
 export function viewDifferences(
   here: readonly ViewEntry[],
   there: readonly ListedEntry[],
@@ -180,7 +188,7 @@ function differencesOf(
   return differences;
 }
 
-/** The tags that `others` lacks, or has with another value. */
+/** Formats the tags that are missing from `baseline` or have a different value there. */
 function tagsUnlike(tags: ViewEntry["tags"], others: ViewEntry["tags"]): string {
   const differing = sortedByKey(tags).filter(([key, value]) => others.get(key) !== value);
   return differing.map(([key, value]) => `${key}=${value}`).join(",");

@@ -2,56 +2,67 @@ import type { Millis } from "../../base/units.js";
 import type { Entry, RoundTrip, WallTime } from "../chronicle.js";
 import type { Deed, DeedOf } from "../deed.js";
 
-/** The query by which all members are asked what they saw of one; Serf's leave it to their handlers. */
+/**
+ * Name of the query that collects every member's observations of one member. Serf agents pass it to
+ * their handlers.
+ */
 export const whyQuery = "gossipd-why";
 
-/** Longer than any agent remembers, and short enough to give a valid date. */
+/** Maximum valid age: longer than any agent's history, but small enough to yield a valid date. */
 const longestAge: Millis = 10 * 366 * 24 * 3_600_000;
 
 export function isAge(value: unknown): value is Millis {
   return typeof value === "number" && value >= 0 && value <= longestAge;
 }
 
-/** A member tells at most so many pages; it leaves its oldest and least telling records out. */
+/** Maximum number of response pages per member. The oldest and least relevant facts are dropped. */
 export const maxPages = 8;
 
-/** A record, or several in a row that say the same. */
+/** A history entry, or several consecutive equivalent entries merged into one. */
 export interface Fact extends Entry {
-  /** How many records it stands for. */
+  /** Number of entries that were merged. */
   readonly times: number;
-  /** When the last of them was; `at` if there is one. */
+  /** Time of the last merged entry. Equals `at` if there is only one. */
   readonly until: WallTime;
 }
 
-/** What the teller itself found of yet another member at about the same time: is it the only one? */
+/**
+ * A failure of some other member that the reporter saw at about the same time. Used to detect
+ * correlated failures.
+ */
 export interface Loss {
   readonly node: string;
   readonly at: WallTime;
   /**
-   * As of a probe; `lost` as well if it was suspected or declared dead on the teller's own word, `told` if
-   * that was on the word of others.
+   * The probe outcome. Also `lost` if the reporter itself suspected the member or declared it dead,
+   * and `told` if it learned of the failure through gossip.
    */
   readonly how: "lost" | "tcp" | "helped" | "told";
-  /** True if the teller heard no member at all then. */
+  /** Whether the reporter was isolated at the time. */
   readonly unheard: boolean;
 }
 
-/** What one member tells of another. All times are of one clock: that of the agent that asked. */
+/**
+ * One member's observations of another. All times are converted to the clock of the querying agent.
+ */
 export interface Account {
-  /** The member that tells. */
+  /** Name of the reporting member. */
   readonly from: string;
-  /** What it knows begins here. */
+  /** Start of the reporter's history. */
   readonly reach: WallTime;
-  /** Oldest first. */
+  /** The reported facts, oldest first. */
   readonly facts: readonly Fact[];
-  /** Of pings that the other answered in time: those around what happened, and the newest. Oldest first. */
+  /**
+   * RTT samples of the subject from around the reported events, plus the most recent ones. Oldest
+   * first.
+   */
   readonly roundTrips: readonly RoundTrip[];
   readonly losses: readonly Loss[];
-  /** False if it had more to tell than was asked for. */
+  /** False if the reporter had more pages than were fetched. */
   readonly whole: boolean;
 }
 
-/** A fact with the member that tells it. */
+/** A fact together with the member that reported it. */
 export interface Testimony<Kind extends Deed["kind"] = Deed["kind"]> extends Fact {
   readonly from: string;
   readonly deed: DeedOf<Kind>;
@@ -61,12 +72,12 @@ export function testimoniesOf({ facts, from }: Account): Testimony[] {
   return facts.map((fact) => ({ ...fact, from }));
 }
 
-/** The members that tell these, each once. */
+/** Returns the distinct members that reported these facts. */
 export function tellers(told: readonly { readonly from: string }[]): string[] {
   return [...new Set(told.map(({ from }) => from))];
 }
 
-/** How often these happened in all. */
+/** Returns the total number of occurrences, counting merged entries. */
 export function sum(facts: readonly Fact[]): number {
   return facts.reduce((count, { times }) => count + times, 0);
 }

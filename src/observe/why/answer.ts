@@ -6,27 +6,27 @@ import { readDeed } from "./deed-rows.js";
 import type { Item } from "./telling.js";
 
 /**
- * One page of what a member has to tell, as JSON carries it. Times are ages, so that clocks need not
- * agree: the agent that asked counts them from when the answer came.
+ * One page of a member's response to the why query. Times are sent as ages so that clocks need not
+ * be synchronised; the querying agent subtracts them from the time of receipt.
  */
 export interface WhyAnswer {
-  /** Of the oldest record that is kept. */
+  /** Age of the oldest entry in the responder's history. */
   readonly reach: Millis;
-  /** True if there is another page. */
+  /** Whether another page follows. */
   readonly more: boolean;
   readonly items: readonly Item[];
 }
 
-/** The agent that asked reads at most so many items of an answer. */
+/** Maximum number of items parsed from one response. */
 const maxItems = 512;
 
-/** A question reaches back at most so far: a clock has to be able to subtract it. */
+/** Maximum time range of a request, so that subtracting it from the clock yields a valid time. */
 const longestWithin: Millis = 366 * 24 * 3_600_000;
 
-/** Characters of a member's name. */
+/** Maximum length of a member name, in characters. */
 const maxName = 128;
 
-/** `now` and the times of the items are of one clock. */
+/** Encodes a response page as JSON. `now` and the item times must come from the same clock. */
 export function writeAnswer(answer: WhyAnswer, node: string, now: WallTime): string {
   const { items, more, reach } = answer;
   return JSON.stringify({
@@ -43,7 +43,7 @@ function writeItem(item: Item, node: string, now: WallTime) {
     case "fact": {
       const { at, deed, seq, times, until } = item.fact;
       const { kind, ...fields } = deed;
-      // Nearly all are about the one that was asked for.
+      // Omit `node` when it is the subject of the query, which it nearly always is.
       const rest =
         "node" in fields && fields.node === node ? { ...fields, node: undefined } : fields;
       const repeated = times > 1 ? [times, age(until)] : [];
@@ -60,7 +60,10 @@ function writeItem(item: Item, node: string, now: WallTime) {
   }
 }
 
-/** `now`: when the answer came. Undefined if it is none. What cannot be read of it is left out. */
+/**
+ * Parses a response that was received at `now`. Skips malformed items, and returns undefined if
+ * `value` is not a response.
+ */
 export function readWhyAnswer(value: unknown, node: string, now: WallTime): WhyAnswer | undefined {
   if (!isObject(value) || value.v !== 1 || !isAge(value.reach) || !Array.isArray(value.items)) {
     return undefined;
@@ -91,8 +94,9 @@ function readItem(item: readonly unknown[], node: string, now: WallTime): Item |
 }
 
 /**
- * Undefined if it is no question of ours. All members get the same one, whatever they answered before. `within`:
- * milliseconds before now. `page`: of what a member has to tell; 0 is the first, with what tells most.
+ * Parses a why request, or returns undefined if it is invalid. Requests are stateless: every member
+ * receives the same one. `within` is the maximum age in milliseconds, and `page` starts at 0 with
+ * the most relevant items.
  */
 export function readWhyQuestion(value: unknown) {
   if (!isObject(value)) return undefined;
@@ -102,7 +106,10 @@ export function readWhyQuestion(value: unknown) {
   return { node, within, page };
 }
 
-/** What a member told on all its pages, `reach` as in {@link WhyAnswer} of the first one. */
+/**
+ * Merges the items of all pages from one member into a report. `reach` comes from the first {@link
+ * WhyResponse}.
+ */
 export function accountOf(
   from: string,
   items: readonly Item[],
@@ -136,9 +143,10 @@ function isHow(value: unknown): value is Loss["how"] {
 }
 
 /**
- * What answers to `gossipd-why` are full of, for deflate, the most frequent at the end. It is a part of the
- * protocol and never changes: with another text old agents would read something else than was written. Answers
- * with another one begin with a byte that begins no deflate stream, see docs/formats.md.
+ * Preset deflate dictionary for `gossipd-why` responses, with the most frequent strings last. It is
+ * part of the protocol and must never change, or older agents would decode garbage. Responses that
+ * use another dictionary must start with a byte that cannot start a deflate stream
+ * (docs/formats.md).
  */
 export const whyDictionary = [
   '"clock""busy""stalled""leaving""started","address":"10.0.0.127.0.0.1:7946"',

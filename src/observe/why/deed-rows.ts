@@ -5,24 +5,33 @@ import { type Deed, type DeedOf, maxNamed } from "../deed.js";
 import { isAge as time } from "./account.js";
 import type { Words } from "./verdict.js";
 
-/** Characters of a name, an address or another text; what is longer is no record of ours. */
+/** Maximum length of a string field. An event with a longer one is rejected. */
 const maxText = 256;
 
-/** Whether a value that came from elsewhere is one of `T`. */
+/** Type guard for a field of an event received from another member. */
 type FieldCheck<T> = (value: unknown) => value is T;
 
 type FieldChecks<D> = { readonly [K in Exclude<keyof D, "kind">]-?: FieldCheck<D[K]> };
 
-/** All that `why` knows of one kind of deed. */
+/** Describes how `why` validates, formats, ranks and merges one kind of agent event. */
 interface DeedRow<D> {
-  /** An agent believes a deed from elsewhere only if all its fields pass. */
+  /** Field validators. An event from another member is accepted only if all of them pass. */
   readonly fields: FieldChecks<D>;
   say(deed: D, words: Words): string;
-  /** 0, the default: a cause is found by it. 1: it followed. 2: it only completes the picture. */
+  /**
+   * Relevance rank: 0 (the default) helps to identify a cause, 1 is a consequence, and 2 is
+   * background.
+   */
   weight?(deed: D): 0 | 1 | 2;
-  /** Equal for all members that saw the same thing; by default only its teller saw it. */
+  /**
+   * Returns a key that is equal for all members that observed the same event. By default, reports
+   * are not merged across members.
+   */
   shared?(deed: D): string | undefined;
-  /** Equal for deeds in a row that a member tells as one; by default it tells each. */
+  /**
+   * Returns a key that is equal for consecutive events that a member reports as one. By default,
+   * each is reported separately.
+   */
   repeated?(deed: D): string;
 }
 
@@ -69,7 +78,7 @@ const rows: { readonly [K in Deed["kind"]]: DeedRow<DeedOf<K>> } = {
       if (exchanged === true) return `suspects ${name}, as a full exchange told it`;
       return `${words.name(by)} suspects ${name}`;
     },
-    // A member that keeps its suspicion to itself tells no other.
+    // An isolated member does not broadcast its suspicion, so no other member can have seen it.
     shared: ({ by, incarnation, unheard }) => (unheard ? undefined : `${incarnation} ${by}`),
   },
   confirmed: {
@@ -211,7 +220,10 @@ export function rowOf({ kind }: Deed): Omit<DeedRow<Deed>, "fields"> {
   return rows[kind];
 }
 
-/** Undefined if it is no deed, or one of a later version that we do not know. */
+/**
+ * Validates an event from another member. Returns undefined if it is malformed or of an unknown
+ * kind, for example from a newer version.
+ */
 export function readDeed(value: Readonly<Record<string, unknown>>): Deed | undefined {
   const kind = deedKinds.find((one) => one === value.kind);
   if (kind === undefined) return undefined;
@@ -222,7 +234,7 @@ export function readDeed(value: Readonly<Record<string, unknown>>): Deed | undef
     if (!check(field)) return undefined;
     if (field !== undefined) deed[name] = field;
   }
-  // Each field of its kind was looked at.
+  // The cast is safe because every field of this kind has been validated.
   return deed as unknown as Deed;
 }
 
@@ -243,7 +255,7 @@ function sayProbe(probe: DeedOf<"probe">, words: Words): string {
   if (outcome === "late")
     return `ping of ${words.name(node)} answered late, after ${words.span(took)}`;
   const parts = [`ping of ${words.name(node)} not answered`];
-  // A refusal ends the matter before helpers can have said anything.
+  // A refused connection ends the probe before the relays can respond.
   if (helpers.length > 0 && (nacks > 0 || probe.tcp !== "refused")) {
     const found =
       outcome === "helped" ? "one of them got an answer" : sayNacks(helpers.length, nacks);

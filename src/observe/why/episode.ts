@@ -3,33 +3,40 @@ import type { WallTime } from "../chronicle.js";
 import type { Deed } from "../deed.js";
 import { type Account, type Fact, sum, type Testimony, testimoniesOf } from "./account.js";
 
-/** What happened to a member in one go, from the first sign until all was well again, or until now. */
+/** A period of trouble for one member, from the first symptom until it recovered, or until now. */
 export interface Episode {
   readonly begin: WallTime;
   readonly end: WallTime;
-  /** Told about the member, by others and by itself, oldest first. */
+  /** Facts about the member, reported by itself and by others, oldest first. */
   readonly seen: readonly Testimony[];
-  /** True if no member that answered treats it as suspect or gone at the end. */
+  /**
+   * Whether, by the end of the incident, no responding member considers it suspect, failed or left.
+   */
   readonly over: boolean;
 }
 
-/** Signs that are further apart belong to different episodes, unless the member was gone in between. */
+/**
+ * Symptoms further apart than this belong to separate incidents, unless the member was down in
+ * between.
+ */
 const quiet: Millis = 45_000;
 
-/** A join is an episode of its own, unless something happens within this time. */
+/** A join is a separate incident unless another symptom follows within this time. */
 const arrival: Millis = 2_000;
 
-/** A pause of ours that is an episode even if no other member noticed it. */
+/**
+ * Minimum duration at which a local stall counts as an incident even if no other member noticed it.
+ */
 const longPause: Millis = 1_000;
 
-/** So many late acks, and nothing else, make no episode. */
+/** Up to this many late acks, with no other symptom, do not count as an incident. */
 const unremarkable = 2;
 
 const accusing: readonly Deed["kind"][] = ["suspected", "gone"];
-/** An agent that starts again suspects no member. */
+/** `started` is included because a restarted agent has no suspicions. */
 const acquitting: readonly Deed["kind"][] = ["cleared", "appeared", "moved", "started"];
 
-/** What happened to `node`, oldest first. */
+/** Groups the reported facts about `node` into incidents, oldest first. */
 export function episodesOf(node: string, accounts: readonly Account[]): Episode[] {
   const signs = accounts
     .flatMap(testimoniesOf)
@@ -38,7 +45,7 @@ export function episodesOf(node: string, accounts: readonly Account[]): Episode[
   const episodes: Episode[] = [];
   let seen: Testimony[] = [];
   let end = Number.NEGATIVE_INFINITY;
-  /** The members that treat it as suspect or gone. */
+  /** The members that currently consider `node` suspect, failed or left. */
   const against = new Set<string>();
   const close = (): void => {
     const [first] = seen;
@@ -59,7 +66,10 @@ export function episodesOf(node: string, accounts: readonly Account[]): Episode[
   return episodes;
 }
 
-/** When it began; a stall is told at its end. */
+/**
+ * Returns the time at which a fact began. A stall is recorded when it ends, so its duration is
+ * subtracted.
+ */
 export function beginOf({ at, deed }: Fact): WallTime {
   return deed.kind === "stalled" ? at - deed.took : at;
 }

@@ -5,22 +5,25 @@ import type { Deed } from "../deed.js";
 import { type Account, type Loss, type Testimony, tellers, testimoniesOf } from "./account.js";
 import { beginOf, type Episode } from "./episode.js";
 
-/** Another loss within this time of an episode may have the same cause. */
+/** Another member's failure within this time of an incident may have the same cause. */
 const nearBy: Millis = 15_000;
 
-/** The others hear an accused member within this time, if they can hear it. */
+/** Time within which peers receive a suspect's refutation, if its packets reach them. */
 const refutedWithin: Millis = 3_000;
 
-/** The times that two members tell may be out of order by this much. */
+/** Maximum expected error when comparing the timestamps of two members. */
 const aMoment: Millis = 500;
 
-/** All that is known of one episode, as the rules of causes/ ask for it. "It" is the member in question. */
+/**
+ * Queries over everything known about one incident, for the rules in causes/. The subject is the
+ * member being explained.
+ */
 export class Evidence {
   readonly node: string;
   readonly episode: Episode;
-  /** What the member itself tells, if it answered. */
+  /** The subject's own report, if it responded. */
   readonly own: Account | undefined;
-  /** What the others tell. */
+  /** The reports of all other members. */
   readonly others: readonly Account[];
 
   constructor(node: string, episode: Episode, accounts: readonly Account[]) {
@@ -30,22 +33,25 @@ export class Evidence {
     this.others = accounts.filter(({ from }) => from !== node);
   }
 
-  /** Facts of one kind, oldest first. */
+  /** Returns the incident's facts of one kind, oldest first. */
   all<const K extends Deed["kind"]>(kind: K): Testimony<K>[] {
     return ofKind(kind, this.episode.seen);
   }
 
-  /** What others found by probes of their own with this outcome. */
+  /** Returns the probes of the subject that had the given outcome. */
   probes(outcome: TroubledProbe["outcome"]): Testimony<"probe">[] {
     return this.all("probe").filter(({ deed }) => deed.outcome === outcome);
   }
 
-  /** Probes in vain whose ping over TCP came to this. */
+  /** Returns the failed probes whose TCP fallback had one of the given outcomes. */
   lost(...tcp: readonly TroubledProbe["tcp"][]): Testimony<"probe">[] {
     return this.probes("lost").filter(({ deed }) => tcp.includes(deed.tcp));
   }
 
-  /** The members that treat it as suspect or gone on their own word, whether they answered or not. */
+  /**
+   * The members that suspected the subject first-hand, including those that did not respond to the
+   * query.
+   */
   get accusers(): readonly string[] {
     const names = new Set<string>();
     for (const { deed } of this.all("suspected")) if (deed.exchanged !== true) names.add(deed.by);
@@ -55,7 +61,9 @@ export class Evidence {
     return [...names];
   }
 
-  /** The accounts of members that found it lost themselves, or waited in vain for its refutation. */
+  /**
+   * The reports of members whose own probe of the subject failed or whose suspicion timer expired.
+   */
   get losers(): readonly Account[] {
     const names = new Set(tellers(this.probes("lost")));
     for (const { deed, from } of this.all("gone")) {
@@ -64,12 +72,14 @@ export class Evidence {
     return this.others.filter(({ from }) => names.has(from));
   }
 
-  /** Undefined if that member did not answer. */
+  /** Returns the report of the named peer, or undefined if it did not respond. */
   account(name: string): Account | undefined {
     return this.others.find(({ from }) => from === name);
   }
 
-  /** The other members that the teller of `account` lost around this episode. */
+  /**
+   * Returns the other members that the author of `report` lost around the time of this incident.
+   */
   lossesOf(account: Account | undefined): readonly Loss[] {
     const { begin, end } = this.episode;
     return (account?.losses ?? []).filter(
@@ -77,7 +87,10 @@ export class Evidence {
     );
   }
 
-  /** The members with which `account` had these troubles as well, in the order of the troubles. */
+  /**
+   * Returns the names of the other members that the author of `report` lost in one of the given
+   * ways, in the order of `kinds`.
+   */
   alsoMissed(account: Account | undefined, ...troubles: readonly Loss["how"][]): string[] {
     const losses = this.lossesOf(account);
     return troubles.flatMap((how) =>
@@ -85,14 +98,14 @@ export class Evidence {
     );
   }
 
-  /** The members whose pings it answered in time between two moments. */
+  /** Returns the members that received a timely ack from the subject in the given interval. */
   answered(from: WallTime, until: WallTime): readonly string[] {
     return this.others
       .filter(({ roundTrips }) => roundTrips.some(({ at }) => at >= from && at <= until))
       .map((account) => account.from);
   }
 
-  /** When `account` itself stood still during the episode, or just before. */
+  /** Returns the stalls of the author of `report` during or just before the incident. */
   stallsOf(account: Account): Testimony<"stalled">[] {
     const { begin, end } = this.episode;
     return ofKind("stalled", testimoniesOf(account)).filter(
@@ -101,7 +114,10 @@ export class Evidence {
     );
   }
 
-  /** From the ping that was the first to be missed until a member found it well again; undefined: none was. */
+  /**
+   * The interval from the first missed ping until a member saw the subject recover. Undefined if no
+   * ping was missed.
+   */
   get silence(): { readonly from: WallTime; readonly until: WallTime } | undefined {
     const [first] = this.probes("lost");
     const suspicion = this.all("suspected").find(({ deed }) => deed.exchanged !== true);
@@ -112,8 +128,9 @@ export class Evidence {
   }
 
   /**
-   * The members that heard it accuse others while they missed it: then packets of it got through. As soon as a cut is
-   * mended they hear that as well, but then it loses no member any more.
+   * The members that received suspicions from the subject during the outage, which proves that its
+   * outbound packets got through. Suspicions that arrive just after a partition heals are excluded:
+   * by then the subject no longer loses peers.
    */
   get heardAccusing(): readonly string[] {
     const { episode, own, silence } = this;
@@ -126,7 +143,7 @@ export class Evidence {
       .map(({ from }) => from);
   }
 
-  /** The first time that it heard it was accused, if no member heard its answer. */
+  /** The first suspicion that the subject refuted without any member receiving the refutation. */
   get answerInVain(): Testimony<"accused"> | undefined {
     const { goneAt } = this;
     if (goneAt === undefined) return undefined;
@@ -137,12 +154,12 @@ export class Evidence {
     });
   }
 
-  /** When the others first treated it as gone. */
+  /** Time at which the subject was first marked failed or left. */
   get goneAt(): WallTime | undefined {
     return this.all("gone")[0]?.at;
   }
 
-  /** When it was first well again to a member, after `moment`. */
+  /** Returns the first time at or after `time` at which a member saw the subject recover. */
   wellAfter(moment: WallTime): WallTime | undefined {
     return [...this.all("cleared"), ...this.all("appeared"), ...this.all("moved")]
       .map(({ at }) => at)

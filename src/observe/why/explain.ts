@@ -15,7 +15,10 @@ import { Evidence } from "./evidence.js";
 import { type TimelineRow, timelineOf } from "./timeline.js";
 import type { Rule, Ruling, Verdict, Words } from "./verdict.js";
 
-/** What can have made a member go: the first that fits. What a member knows comes before what only fits. */
+/**
+ * Rules that explain why a member went away; the first match wins. Rules based on direct evidence
+ * come before those based on inference.
+ */
 const departures: readonly Rule[] = [
   left,
   processGone,
@@ -34,23 +37,26 @@ const departures: readonly Rule[] = [
   slow,
 ];
 
-/** The time line shows what members tell of themselves so long before and after an episode. */
+/**
+ * The timeline includes members' stalls and health changes from this long before an incident until
+ * this long after it.
+ */
 const around = 5_000;
 
-/** What happened to a member in one go, and why. */
+/** An incident with its diagnosis. */
 export interface Explained {
   readonly episode: Episode;
   readonly verdict: Verdict;
 }
 
 export interface Explanation {
-  /** Newest first. */
+  /** The incidents, newest first. */
   readonly episodes: readonly Explained[];
-  /** Oldest first. */
+  /** The timeline, oldest first. */
   readonly rows: readonly TimelineRow[];
 }
 
-/** What `accounts` say together of `node`. */
+/** Combines the members' reports into diagnosed incidents and a timeline for `node`. */
 export function tellWhy(node: string, accounts: readonly Account[], words: Words): Explanation {
   const episodes = episodesOf(node, accounts)
     .map((episode) => ({ episode, verdict: causeOf(new Evidence(node, episode, accounts), words) }))

@@ -11,25 +11,32 @@ import type { Deed } from "../deed.js";
 import type { Fact, Loss } from "./account.js";
 import { rowOf } from "./deed-rows.js";
 
-/** One thing to tell, of which as many go into an answer as there is room for. */
+/** One item of a why response. A page holds as many items as fit. */
 export type Item =
   | { readonly kind: "fact"; readonly fact: Fact }
   | { readonly kind: "loss"; readonly loss: Loss }
   | { readonly kind: "rtt"; readonly roundTrip: RoundTrip };
 
-/** A member names at most so many others that it lost; more would only say again that it was not one alone. */
+/**
+ * Maximum number of other lost members to report. More would add nothing to the evidence of a
+ * correlated failure.
+ */
 const maxLosses = 24;
 
-/** A member tells at most so many round trips. */
+/** Maximum number of RTT samples to report. */
 const maxRoundTrips = 10;
 
-/** What happened to others counts if it was so near to what happened to the one in question. */
+/**
+ * Failures of other members are reported if they are within this time of an event of the subject.
+ */
 const nearBy = 60_000;
 
-/** Characters of a text that an operator configured or a program wrote. */
+/** Maximum length of a string that comes from configuration or program output. */
 const maxText = 120;
 
-/** What `self` has to tell of `node`: what tells most first, of these the newest. */
+/**
+ * Selects the items that `self` reports about `node`, ordered by relevance and then newest first.
+ */
 export function itemsAbout(node: string, self: string, chronicle: Chronicle, since: WallTime) {
   const entries = chronicle.since(since);
   const roundTrips = chronicle.roundTrips(node).filter(({ at }) => at >= since);
@@ -50,7 +57,10 @@ export function itemsAbout(node: string, self: string, chronicle: Chronicle, sin
   ];
 }
 
-/** What the teller says of itself, as it may be the one at fault. */
+/**
+ * Returns true for events about the reporter itself, which matter because the reporter may be the
+ * faulty node.
+ */
 function isOwn(deed: Deed, self: string): boolean {
   const kinds: readonly Deed["kind"][] = ["stalled", "health", "accused", "started", "leaving"];
   return "node" in deed && deed.node === self && kinds.includes(deed.kind);
@@ -60,7 +70,7 @@ function weightOf(deed: Deed): number {
   return rowOf(deed).weight?.(deed) ?? 0;
 }
 
-/** Without what is too long for an answer, or does not concern other members. */
+/** Truncates long fields and removes details that other members should not receive. */
 function fitToTell(deed: Deed, node: string): Deed {
   if (!("nodes" in deed)) return deed;
   const nodes = deed.nodes.includes(node) ? [node] : [];
@@ -70,16 +80,21 @@ function fitToTell(deed: Deed, node: string): Deed {
   return { ...deed, nodes, cause: deed.cause.slice(0, maxText), failure };
 }
 
-/** What a shell takes as variables of one command: `NAME=value`, with quotes or without, before the program. */
+/**
+ * Matches the `NAME=value` assignments, quoted or not, that precede the program in a shell command.
+ */
 const assignments = /^\s*(?:[A-Za-z_]\w*=(?:"(?:[^"\\]|\\.)*"|'[^']*'|\\.|[^\s"'\\])*\s+)*/su;
 
-/** The program alone: variables and arguments may be secrets, and an answer goes over the network. */
+/**
+ * Returns only the program name. Variables and arguments may contain secrets, and the response is
+ * sent over the network.
+ */
 function programName(script: string): string {
   const [word = ""] = script.replace(assignments, "").split(/\s+/, 1);
   return word.slice(word.lastIndexOf("/") + 1).slice(0, maxText);
 }
 
-/** The newest of each, newest first. */
+/** Returns the latest loss of each other member, newest first. */
 function lossesOf(
   entries: readonly Entry[],
   node: string,
@@ -91,7 +106,8 @@ function lossesOf(
     const loss = lossIn(deed, at, self);
     if (loss === undefined || loss.node === node || !isNear(at)) continue;
     const before = losses.get(loss.node);
-    // That nothing came through at all says more than what came later.
+    // A total loss of contact is stronger evidence than a later partial one, so it takes
+    // precedence.
     const how = before?.how === "lost" && at - before.at <= nearBy ? "lost" : loss.how;
     const unheard = loss.unheard || (before?.unheard === true && at - before.at <= nearBy);
     losses.set(loss.node, { ...loss, how, unheard });
@@ -101,11 +117,14 @@ function lossesOf(
     .slice(0, maxLosses);
 }
 
-/** Whether a time is {@link nearBy} to one of `moments`; asked once for each entry of a chronicle. */
+/**
+ * Returns a predicate for whether a time is within {@link correlationWindow} of any of `keyTimes`.
+ * It uses binary search because it is called for every history entry.
+ */
 function nearTo(moments: readonly WallTime[]): (at: WallTime) => boolean {
   const sorted = moments.toSorted((one, other) => one - other);
   return (at) => {
-    // The first that is not too early: it is near unless it is too late.
+    // Find the first time that is not too early, then check that it is not too late.
     const moment =
       sorted[firstIndex(0, sorted.length, (index) => (sorted[index] ?? 0) >= at - nearBy)];
     return moment !== undefined && moment <= at + nearBy;
@@ -128,7 +147,9 @@ function lossIn(deed: Deed, at: WallTime, self: string): Loss | undefined {
   }
 }
 
-/** The last before each moment, the first after it, and the newest; oldest first. */
+/**
+ * Returns the samples just before and after each key time, plus the most recent ones, oldest first.
+ */
 function roundTripsAround(
   roundTrips: readonly RoundTrip[],
   moments: readonly WallTime[],
@@ -144,10 +165,13 @@ function roundTripsAround(
   return [...kept].sort((one, other) => one.at - other.at).slice(-maxRoundTrips);
 }
 
-/** Records in a row that say the same of the same member become one; oldest first, as they came. */
+/**
+ * Merges consecutive equivalent entries about the same member into one fact, preserving their
+ * order.
+ */
 function condense(entries: readonly Entry[]): Fact[] {
   const facts: Fact[] = [];
-  /** The last fact of each kind of repetition; a fact of another kind ends them all. */
+  /** The latest fact for each repeat key. An event without a repeat key ends all runs. */
   const open = new Map<string | undefined, { times: number; until: WallTime }>();
   for (const entry of entries) {
     const { deed } = entry;

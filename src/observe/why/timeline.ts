@@ -5,27 +5,30 @@ import { type Account, type Testimony, tellers, testimoniesOf } from "./account.
 import { rowOf } from "./deed-rows.js";
 import type { Words } from "./verdict.js";
 
-/** One thing that happened, told by one member or by several. */
+/** One event in the timeline, reported by one or more members. */
 export interface TimelineRow {
-  /** When the first of them saw it. */
+  /** Time of the first observation. */
   readonly at: WallTime;
-  /** When the last of them did, or when it was for the last time. */
+  /** Time of the last observation or repetition. */
   readonly until: WallTime;
-  /** The members that tell it, in the order in which they saw it. */
+  /** The reporting members, in the order in which they observed the event. */
   readonly who: readonly string[];
-  /** As the member that found it out saw it, or else the first. */
+  /** The event as recorded by the member that detected it, or else by the first reporter. */
   readonly deed: Deed;
-  /** How often it was, if one member tells it. */
+  /** Number of repetitions, if a single member reports the event. */
   readonly times: number;
 }
 
-/** What members tell of one thing, oldest first. */
+/** The reports of one event, oldest first. */
 type Group = [Testimony, ...Testimony[]];
 
-/** Gossip has reached all members by then; what a member learns later is another row. */
+/** Gossip reaches every member within this time, so a later report starts a new row. */
 const sameWithin = 40_000;
 
-/** What all members tell, in one order; what several saw of one thing is one row. */
+/**
+ * Merges all reports into one chronological timeline, with one row for an event that several
+ * members observed.
+ */
 export function timelineOf(accounts: readonly Account[]): TimelineRow[] {
   const told = accounts.flatMap(testimoniesOf);
   told.sort(
@@ -48,13 +51,13 @@ export function timelineOf(accounts: readonly Account[]): TimelineRow[] {
 
 function merged(group: Group): TimelineRow {
   const [first] = group;
-  // The member that found it out knows more than one that was told.
+  // The member that detected the event has more detail than one that learned of it through gossip.
   const { deed } = group.findLast(({ deed, from }) => "by" in deed && deed.by === from) ?? first;
   const until = Math.max(...group.map((one) => one.until));
   return { at: first.at, until, who: tellers(group), deed, times: first.times };
 }
 
-/** What happened, without its tellers and its time. */
+/** Describes a timeline row, without its reporters and start time. */
 export function sayRow({ deed, times, until }: TimelineRow, words: Words): string {
   const said = rowOf(deed).say(deed, words);
   return times === 1 ? said : `${said} (${words.times(times)}, until ${words.clock(until)})`;

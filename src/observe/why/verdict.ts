@@ -2,55 +2,70 @@ import type { Millis } from "../../base/units.js";
 import type { WallTime } from "../chronicle.js";
 import type { Evidence } from "./evidence.js";
 
-/** What was the matter with a member. */
+/** The diagnosed cause of an incident. */
 type CauseName =
-  | "left" // it left on purpose
-  | "restarted" // its agent was started again at the same address
-  | "moved" // it was started again elsewhere
-  | "contested" // two agents have its name
-  | "process-gone" // its process is not there and its host answers
-  | "stranger" // something else listens there
-  | "paused" // its process stood still
-  | "overloaded" // it was too busy, or slow
-  | "host-gone" // nothing of its host was heard
-  | "cut-off" // it heard no member itself
-  | "one-way" // packets passed in one direction only
-  | "partition" // it was with others on one side of a cut
-  | "udp-blocked" // TCP passes and UDP does not
-  | "path" // it is the way between it and one other, or some
-  | "accuser" // the member that accused it was at fault
-  | "joined" // it came, nothing was the matter
-  | "unknown"; // what was seen fits none of these
+  | "left" // The member left gracefully.
+  | "restarted" // The agent restarted at the same address.
+  | "moved" // The member's address changed.
+  | "contested" // Two agents use the same name.
+  | "process-gone" // The process is down but its host is reachable.
+  | "stranger" // Another program listens on the gossip port.
+  | "paused" // The process was paused.
+  | "overloaded" // The process was overloaded or slow.
+  | "host-gone" // The host did not respond at all.
+  | "cut-off" // The member was isolated from all peers.
+  | "one-way" // Packets got through in one direction only.
+  | "partition" // The member was on the far side of a partition.
+  | "udp-blocked" // TCP works but UDP is blocked.
+  | "path" // The network path to some peers is faulty.
+  | "accuser" // The member that raised the suspicion was faulty.
+  | "joined" // The member joined normally.
+  | "unknown"; // The evidence matches no known cause.
 
-/** How much speaks for it: a member knows it, all that was seen fits, or other causes would fit as well. */
+/**
+ * Strength of the evidence: `certain` if a member observed the cause directly, `likely` if all
+ * observations match, and `possible` if other causes would match too.
+ */
 type Confidence = "certain" | "likely" | "possible";
 
 export interface Verdict {
   readonly cause: CauseName;
   readonly confidence: Confidence;
-  /** The other members that it is about: the other end of a path, the others on its side, the one at fault. */
+  /**
+   * Other members involved, such as the far end of a path, peers on the same side of a partition,
+   * or the faulty node.
+   */
   readonly members: readonly string[];
-  /** A sentence that says it. */
+  /** One-sentence summary. */
   readonly summary: string;
-  /** What speaks for it, in sentences without a stop. */
+  /** Supporting evidence, as sentences without a final full stop. */
   readonly because: readonly string[];
-  /** Where to look now; undefined if there is nothing to do. */
+  /** Suggested next step, or undefined if no action is needed. */
   readonly advice?: string | undefined;
 }
 
-/** A verdict as a rule gives it: about no other members by default; `false` is a reason that does not apply. */
+/**
+ * A diagnosis as returned by a rule. `members` defaults to empty, and `false` entries in `because`
+ * are dropped.
+ */
 export interface Ruling extends Omit<Verdict, "because" | "members"> {
   readonly members?: readonly string[];
   readonly because: readonly (string | false)[];
 }
 
-/** Finds one cause, or does not. `name` is the member's, as `words` writes it. */
+/**
+ * Tests the evidence for one cause and returns undefined if it does not match. `name` is the
+ * subject's name, already formatted by `fmt`.
+ */
 export type Rule = (evidence: Evidence, words: Words, name: string) => Ruling | undefined;
 
-/** Names in a sentence; beyond, they are counted. */
+/** Maximum number of names listed in a sentence. The rest are summarised as a count. */
 const maxNames = 5;
 
-/** Parts of sentences. The form of the report decides how names and times are written. */
+/**
+ * Formats names, counts and times for explanations. The output format supplies the `name` and
+ * `clock` functions.
+ */
 export class Words {
   readonly name: (name: string) => string;
   readonly clock: (at: WallTime) => string;
@@ -60,7 +75,7 @@ export class Words {
     this.clock = clock;
   }
 
-  /** `a, b and c`; each once. */
+  /** Formats distinct names as `a, b and c`. */
   names(names: Iterable<string>): string {
     const all = [...new Set(names)];
     const shown = all.slice(0, all.length > maxNames ? maxNames - 1 : maxNames);
@@ -70,13 +85,13 @@ export class Words {
     return parts.length === 0 ? last : `${parts.join(", ")} and ${last}`;
   }
 
-  /** `once`, `12 times`. */
+  /** Formats a count as `once`, `twice` or `12 times`. */
   times(count: number): string {
     if (count === 1) return "once";
     return count === 2 ? "twice" : `${count} times`;
   }
 
-  /** `0.4 ms`, `210 ms`, `3.2 s`, `12 min`. */
+  /** Formats a duration as `0.4 ms`, `210 ms`, `3.2 s` or `12 min`. */
   span(time: Millis): string {
     if (time < 10) return `${time.toFixed(1)} ms`;
     if (time < 1_000) return `${Math.round(time)} ms`;

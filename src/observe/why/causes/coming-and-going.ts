@@ -4,16 +4,19 @@ import { isArrival } from "../episode.js";
 import type { Evidence } from "../evidence.js";
 import type { Rule, Ruling } from "../verdict.js";
 
-/** A rule for a member that is back; `before` is what had made it go. */
+/** A rule for a member that came back. `departure` is the diagnosis of why it went away. */
 type ReturnRule = (...given: [...Parameters<Rule>, before: Ruling | undefined]) => ReturnType<Rule>;
 
-/** The times that two members tell may be out of order by this much. */
+/** Maximum expected error when comparing the timestamps of two members. */
 const clockFault = 300;
 
-/** A new member and the others hear of each other within this time. */
+/** Time within which a new member and its peers learn of each other. */
 const arrival = 5_000;
 
-/** Two processes that have one name: both answer by it, or it moves to and fro. */
+/**
+ * Matches a name conflict: two addresses ack under the same name, or the member flaps between two
+ * addresses.
+ */
 export const contested: Rule = (evidence, words, name) => {
   const ruling = (one: string, other: string) => ({
     cause: "contested" as const,
@@ -36,7 +39,10 @@ export const contested: Rule = (evidence, words, name) => {
   return { ...ruling(from, to), confidence: "likely", because: [reason] };
 };
 
-/** Its host has got another address, which explains whatever was found meanwhile. */
+/**
+ * Matches a host whose address changed while the agent was running. This explains any other symptom
+ * in the incident.
+ */
 export const readdressed: Rule = (evidence, words, name) => {
   const { node } = evidence;
   const told = evidence.all("moved").findLast(({ from }) => from === node);
@@ -74,7 +80,7 @@ export const readdressed: Rule = (evidence, words, name) => {
   };
 };
 
-/** It was started again elsewhere. */
+/** Matches an agent that restarted at a different address. */
 export const moved: ReturnRule = (evidence, words, name, before) => {
   const came = evidence.all("appeared").filter(({ deed }) => deed.from !== undefined);
   const moves = [...evidence.all("moved"), ...came];
@@ -95,7 +101,7 @@ export const moved: ReturnRule = (evidence, words, name, before) => {
   };
 };
 
-/** It was started again where it was. */
+/** Matches an agent that restarted at the same address. */
 export const restarted: ReturnRule = (evidence, words, name, before) => {
   const went = before?.cause === "left" ? "left on purpose" : "was stopped or killed";
   const ruling = (confidence: Ruling["confidence"], reason: string): Ruling => ({
@@ -108,7 +114,7 @@ export const restarted: ReturnRule = (evidence, words, name, before) => {
   if (start !== undefined && wasThereBefore(evidence, start)) {
     return ruling("certain", `its agent is new since ${words.clock(start.at)}`);
   }
-  // A member of Serf's does not tell that it was started.
+  // A Serf agent does not report its own start, so infer the restart from its reappearance.
   const back = evidence.all("appeared").filter(({ deed }) => deed.before !== undefined);
   if (evidence.own !== undefined || back[0] === undefined) return undefined;
   if (before?.cause !== "left" && before?.cause !== "process-gone") return undefined;
@@ -116,6 +122,7 @@ export const restarted: ReturnRule = (evidence, words, name, before) => {
   return ruling("likely", `it is back since ${words.clock(back[0].at)}, as ${who} saw`);
 };
 
+/** Matches a graceful leave. */
 export const left: Rule = (evidence, words, name) => {
   const { node } = evidence;
   const heard = evidence
@@ -137,7 +144,7 @@ export const left: Rule = (evidence, words, name) => {
   };
 };
 
-/** New, and nothing was the matter. */
+/** Matches a join without any other symptom. */
 export const joined: Rule = (evidence, words, name) => {
   const { episode } = evidence;
   if (!episode.seen.every(isArrival)) return undefined;
@@ -159,7 +166,7 @@ function destinationOf({ deed }: Testimony<"moved"> | Testimony<"appeared">): st
   return deed.kind === "moved" ? deed.to : deed.address;
 }
 
-/** Others knew it before this start. */
+/** Returns true if other members knew the subject before this start, which makes it a restart. */
 function wasThereBefore(evidence: Evidence, { at: start }: Testimony<"started">): boolean {
   const { episode, node, others } = evidence;
   const signs = episode.seen.some(({ at, from }) => from !== node && at < start - clockFault);
@@ -169,11 +176,13 @@ function wasThereBefore(evidence: Evidence, { at: start }: Testimony<"started">)
   if (signs || answered) return true;
   const soon = (at: WallTime): boolean => at >= start - clockFault && at <= start + arrival;
   const arrivals = evidence.all("appeared").filter(({ at }) => soon(at));
-  // A member to which it was new may lose it and see it return, all soon after this start.
+  // Shortly after the start, a peer may see the subject join for the first time, lose it and see it
+  // return. That is not evidence of a restart.
   const newTo = new Set(
     arrivals.flatMap(({ deed, from }) => (deed.before === undefined ? from : [])),
   );
   if (arrivals.length > 0) return arrivals.some(({ from }) => !newTo.has(from));
-  // Its numbers begin anew, and the others answer that they know higher ones.
+  // A restart resets the incarnation number, so peers that remember a higher one force the subject
+  // to refute.
   return evidence.all("accused").some(({ at }) => soon(at));
 }

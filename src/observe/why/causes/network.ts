@@ -5,7 +5,10 @@ import type { Evidence } from "../evidence.js";
 import type { Rule } from "../verdict.js";
 import { answersBefore } from "./process.js";
 
-/** Packets pass to it, and not from it: it heard that it was accused, and no member heard its answer. */
+/**
+ * Matches outbound packet loss: the subject learned that it was suspected, but no member received
+ * its refutation.
+ */
 export const unheardThere: Rule = (evidence, words, name) => {
   const unanswered = evidence.answerInVain;
   if (unanswered === undefined) return undefined;
@@ -21,12 +24,16 @@ export const unheardThere: Rule = (evidence, words, name) => {
   };
 };
 
-/** Packets pass from it, and not to it: it was heard while it was missed. */
+/**
+ * Matches inbound packet loss: peers received packets from the subject while their pings to it
+ * failed.
+ */
 export const heardHere: Rule = (evidence, words, name) => {
   const heard = evidence
     .lost("unreachable", "untried")
     .filter(({ deed }) => deed.heard === true)
-    // A ping that was under way when the cut was mended is lost, and the member is heard meanwhile.
+    // Ignore a ping that was in flight when the partition healed: it is lost although packets
+    // arrive again.
     .filter(
       ({ at, deed }) => (evidence.wellAfter(at - deed.took) ?? Number.POSITIVE_INFINITY) > at,
     );
@@ -47,7 +54,7 @@ export const heardHere: Rule = (evidence, words, name) => {
   };
 };
 
-/** It lost the others as well. */
+/** Matches an isolated subject, which lost contact with the other members too. */
 export const cutOff: Rule = (evidence, words, name) => {
   const { others } = evidence;
   const losses = evidence.lossesOf(evidence.own).filter(({ how }) => how === "lost");
@@ -68,7 +75,7 @@ export const cutOff: Rule = (evidence, words, name) => {
   };
 };
 
-/** It was lost together with others, by the same members. */
+/** Matches a partition: the same members lost the subject and some of its peers together. */
 export const partition: Rule = (evidence, words) => {
   const { losers, node } = evidence;
   const mates = matesOf(evidence, losers);
@@ -97,7 +104,7 @@ export const partition: Rule = (evidence, words) => {
   };
 };
 
-/** Nothing came of it at all. */
+/** Matches a host that did not respond at all. */
 export const hostGone: Rule = (evidence, words, name) => {
   const lost = evidence.lost("unreachable", "untried");
   const who = tellers(lost);
@@ -120,11 +127,12 @@ export const hostGone: Rule = (evidence, words, name) => {
   };
 };
 
-/** The members that at least half of `losers` lost as well, at about the same time. */
+/** Returns the members that at least half of the detectors also lost at about the same time. */
 function matesOf(evidence: Evidence, losers: readonly Account[]): string[] {
   const counts = occurrences(losers.flatMap((one) => evidence.alsoMissed(one, "lost", "told")));
   const others = new Set(tellers(losers));
-  // A member that it lost itself was not on its side; each may have been cut off alone.
+  // A member that the subject also lost was not on its side; each may have been isolated
+  // separately.
   for (const node of evidence.alsoMissed(evidence.own, "lost")) others.add(node);
   return [...counts]
     .filter(([name, count]) => !others.has(name) && count * 2 >= losers.length)

@@ -2,7 +2,10 @@ import { sum, type Testimony, tellers } from "../account.js";
 import type { Evidence } from "../evidence.js";
 import type { Rule, Ruling, Words } from "../verdict.js";
 
-/** Its only accuser was at fault: it stood still, or was cut off itself. */
+/**
+ * Matches a false positive caused by the only member that suspected the subject, because that
+ * member was stalled or isolated.
+ */
 export const accuserAtFault: Rule = (evidence, words, name) => {
   const accusers = evidence.accusers;
   const [only] = accusers;
@@ -43,7 +46,8 @@ export const accuserAtFault: Rule = (evidence, words, name) => {
     evidence.probes("lost").some(({ deed }) => deed.unheard);
   const others = evidence.others.filter(({ from }) => from !== only);
   if (!deaf && losses.length < 2) return undefined;
-  // A member that is left alone cannot tell its own fault from that of all others.
+  // The last remaining member cannot distinguish its own isolation from the failure of all its
+  // peers.
   if (others.length === 0 && evidence.own === undefined && !evidence.episode.over) return undefined;
   return {
     ...fault,
@@ -59,7 +63,7 @@ export const accuserAtFault: Rule = (evidence, words, name) => {
   };
 };
 
-/** It was accused and refuted that; nothing says more. */
+/** Matches a suspicion that the subject refuted, with no further evidence. */
 export const refuted: Rule = (evidence, words, name) => {
   const { accusers, episode } = evidence;
   if (accusers.length === 0 || !episode.over || evidence.goneAt !== undefined) return undefined;
@@ -75,7 +79,10 @@ export const refuted: Rule = (evidence, words, name) => {
   };
 };
 
-/** One member alone did not get through, and others did meanwhile: it is the way between these two. */
+/**
+ * Matches a faulty path between two members: one member's probes failed while those of others
+ * succeeded.
+ */
 export const pairPath: Rule = (evidence, words, name) => {
   const { goneAt } = evidence;
   const troubled = [...evidence.probes("lost"), ...evidence.probes("helped")];
@@ -92,7 +99,7 @@ export const pairPath: Rule = (evidence, words, name) => {
   return { ...verdict, because: [...verdict.because, meanwhile] };
 };
 
-/** Helpers reach it where several others do not. */
+/** Matches lossy paths: direct pings fail but indirect pings through relays succeed. */
 export const lossyPaths: Rule = (evidence, words, name) => {
   const helped = evidence.probes("helped");
   if (helped.length === 0 || sum(helped) < sum(evidence.lost("unreachable", "refused"))) {
@@ -116,7 +123,7 @@ export const lossyPaths: Rule = (evidence, words, name) => {
   };
 };
 
-/** Only the ping over TCP came through. */
+/** Matches blocked UDP: only the TCP fallback ping succeeded. */
 export const udpBlocked: Rule = (evidence, words, name) => {
   const found = evidence.probes("tcp");
   const count = sum(found);
@@ -152,7 +159,7 @@ export const udpBlocked: Rule = (evidence, words, name) => {
   };
 };
 
-/** `only` is the only one that had trouble with it. */
+/** Diagnoses the case in which `prober` is the only member whose probes of the subject failed. */
 function ofOne(
   evidence: Evidence,
   words: Words,

@@ -2,7 +2,7 @@ import { sum, type Testimony, tellers } from "../account.js";
 import type { Evidence } from "../evidence.js";
 import type { Rule, Words } from "../verdict.js";
 
-/** Its host says that no process listens there. */
+/** Matches a dead process on a live host, which refuses connections to the gossip port. */
 export const processGone: Rule = (evidence, words, name) => {
   const refusals = evidence.all("probe").filter(({ deed }) => deed.tcp === "refused");
   const verdicts = evidence.all("gone").filter(({ deed }) => deed.why === "refused");
@@ -35,7 +35,9 @@ export const processGone: Rule = (evidence, words, name) => {
   };
 };
 
-/** Its host takes connections where it was, and the program that takes them does not speak to us. */
+/**
+ * Matches a foreign listener: the gossip port accepts connections but closes them without a reply.
+ */
 export const stranger: Rule = (evidence, words, name) => {
   const closed = evidence.lost("closed");
   if (closed.length === 0 || closed.length * 2 < evidence.probes("lost").length) return undefined;
@@ -51,7 +53,10 @@ export const stranger: Rule = (evidence, words, name) => {
   };
 };
 
-/** It says itself that it stood still, or its kernel took connections and it said nothing. */
+/**
+ * Matches a stalled process: it reports a stall itself, or its kernel accepted connections that
+ * were never answered.
+ */
 export const stoodStill: Rule = (evidence, words, name) => {
   const { own } = evidence;
   const stalls = own === undefined ? [] : evidence.stallsOf(own);
@@ -84,7 +89,7 @@ export const stoodStill: Rule = (evidence, words, name) => {
   };
 };
 
-/** Late acks, and nothing worse. */
+/** Matches late acks without any worse symptom. */
 export const slow: Rule = (evidence, words, name) => {
   const late = evidence.probes("late");
   if (late.length === 0) return undefined;
@@ -103,13 +108,14 @@ export const slow: Rule = (evidence, words, name) => {
 };
 
 /**
- * True if it stood still for most of the time that it was not heard: short stalls are common on a busy
- * machine, and no cause of a long silence.
+ * Returns true if the stalls cover at least half of the outage. Short stalls are common on a busy
+ * host and do not explain a long outage.
  */
 function explainsSilence(stalls: readonly Testimony<"stalled">[], evidence: Evidence): boolean {
   const { silence } = evidence;
   if (silence === undefined) {
-    // No member missed it. If acks were lost on one path only, that is no stall either.
+    // No probe failed completely. A stall delays acks, so it does not explain acks that were lost
+    // on one path.
     return evidence.all("probe").every(({ deed }) => deed.outcome === "late");
   }
   const covered = stalls.reduce((total, { at, deed }) => {
@@ -125,7 +131,10 @@ const stallWords = {
   clock: "its clock jumped, as after a suspend,",
 } as const;
 
-/** True if it says that its agent was there before the episode began. */
+/**
+ * Returns true if the subject's own report shows that its agent has been running since before the
+ * incident.
+ */
 function ranThroughout({ episode, own }: Evidence): boolean {
   if (own === undefined) return false;
   const started = own.facts.some(
@@ -140,7 +149,10 @@ function silenceOf(evidence: Evidence, words: Words): string | false {
   return `its kernel took the connections of ${words.names(who)}, and nothing answered on them`;
 }
 
-/** When it answered a ping for the last time before it was missed, and how fast. */
+/**
+ * Describes the subject's last ack before the first failed probe, or returns false if there is
+ * none.
+ */
 export function answersBefore(evidence: Evidence, words: Words): string | false {
   const missedAt = evidence.probes("lost")[0]?.at ?? evidence.episode.begin;
   const [last] = evidence.others
