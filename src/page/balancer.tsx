@@ -21,8 +21,8 @@ const conditionWords: Readonly<Record<BalancerStatus["condition"], string>> = {
 };
 
 /**
- * What the agent wants of a proxy beside what the proxy serves. It is one line while all is as wanted; it
- * opens when something is not, and stays open until the reader closes it.
+ * Shows a proxy's desired state next to its live state. The card is collapsed while they match. It
+ * expands on a problem and stays open until the user closes it.
  */
 export const BalancerCard = memo(function BalancerCard(props: BalancerProps): JSX.Element {
   const { balancer, chosen } = props;
@@ -69,7 +69,7 @@ export const BalancerCard = memo(function BalancerCard(props: BalancerProps): JS
   );
 });
 
-/** What keeps what is served from being what the members say. */
+/** Lists the reasons why the live state differs from the desired state. */
 function Notices({ balancer, now }: { balancer: BalancerStatus; now: number }): JSX.Element | null {
   const { reason, next, waits, holds, damped, refused, lingering, condition } = balancer;
   const notices: JSX.Element[] = [];

@@ -9,14 +9,14 @@ type Theme = "system" | "light" | "dark";
 const key = "gossipd-theme";
 
 interface BarProps {
-  /** Of the agent; undefined: not known yet. */
+  /** Name of the agent, or undefined until it is known. */
   readonly name: string | undefined;
   readonly connection: LinkState;
   readonly onRetry: () => void;
   readonly onLegend: () => void;
 }
 
-/** Whose page it is, and whether it is live. */
+/** The page header, with the agent's name and the connection status. */
 export function Bar({ name, connection, onRetry, onLegend }: BarProps): JSX.Element {
   return (
     <div class="bar">
@@ -55,7 +55,7 @@ function Mark(): JSX.Element {
 
 const themeTitles = { system: "as the system", light: "light", dark: "dark" } as const;
 
-/** The browser keeps the reader's choice, if it keeps anything. */
+/** Cycles through the themes and saves the choice in `localStorage`, if available. */
 function ThemeButton(): JSX.Element {
   const [theme, setTheme] = useState<Theme>(readTheme);
   useEffect(() => {
@@ -64,7 +64,7 @@ function ThemeButton(): JSX.Element {
     try {
       localStorage.setItem(key, theme);
     } catch {
-      // It is a choice for this visit then.
+      // Storage is unavailable, so the choice lasts only for this visit.
     }
   }, [theme]);
   const title = `Light or dark: ${themeTitles[theme]}`;
@@ -79,7 +79,7 @@ function ThemeButton(): JSX.Element {
   );
 }
 
-/** Whether what is shown is so now, or how old it is. */
+/** Shows whether the page is live, or for how long it has been disconnected. */
 function Liveness({ connection, onRetry }: Pick<BarProps, "connection" | "onRetry">): JSX.Element {
   const now = useNow();
   if (connection.kind !== "lost") {
@@ -103,7 +103,10 @@ function Liveness({ connection, onRetry }: Pick<BarProps, "connection" | "onRetr
   );
 }
 
-/** First the one that is not shown now, so that every press changes something. */
+/**
+ * Returns the next theme. The opposite of the system theme comes first, so that the first click has
+ * a visible effect.
+ */
 function themeAfter(theme: Theme): Theme {
   const dark = matchMedia("(prefers-color-scheme: dark)").matches;
   const order: Theme[] = dark ? ["system", "light", "dark"] : ["system", "dark", "light"];

@@ -1,6 +1,6 @@
-// biome-ignore-all lint/a11y/useFocusableInteractive: the board has the focus and the keys
-// biome-ignore-all lint/a11y/useKeyWithClickEvents: the board has the focus and the keys
-// biome-ignore-all lint/a11y/useSemanticElements: its parts are options and groups of options, which no element is
+// biome-ignore-all lint/a11y/useFocusableInteractive: the board handles focus and keyboard input
+// biome-ignore-all lint/a11y/useKeyWithClickEvents: the board handles focus and keyboard input
+// biome-ignore-all lint/a11y/useSemanticElements: no HTML element matches these option groups
 
 import type { JSX } from "preact";
 import { useMemo } from "preact/hooks";
@@ -15,13 +15,13 @@ interface BoardProps {
   readonly members: readonly MemberInfo[];
   readonly self: string;
   readonly chosen: string | undefined;
-  /** A tag by whose values the members are arranged. */
+  /** The tag by which members are grouped. */
   readonly tag: string | undefined;
 }
 
 const laneTitle = 124;
 
-/** All members at once, in a lane for each value of a tag. */
+/** A grid of all members, with one lane per value of a tag. */
 export const Board = memo(function Board(props: BoardProps): JSX.Element {
   const { members, self, chosen, tag } = props;
   const { choose } = useActions();
@@ -100,7 +100,10 @@ function cellNote(member: MemberInfo, own: boolean): string {
   return rtt === undefined ? "alive" : timeTaken(rtt);
 }
 
-/** Where an arrow leads; up and down to the nearest one of the next row that has any. */
+/**
+ * Returns the cell that a navigation key moves to. Up and down select the nearest cell in the
+ * adjacent row.
+ */
 function neighbour(
   options: readonly HTMLElement[],
   chosen: string | undefined,
@@ -137,7 +140,7 @@ interface CellProps {
 const Cell = memo(function Cell(props: CellProps): JSX.Element {
   const { name, standing, detail, own, chosen, note } = props;
   const { choose } = useActions();
-  // Among dots, a member that the operator must look at keeps its name.
+  // Failed and suspected members keep their name even when the others are drawn as dots.
   const isDot = detail === "dot" && standing !== "failed" && standing !== "suspected";
   return (
     <div

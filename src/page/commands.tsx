@@ -3,7 +3,7 @@ import { useRef, useState } from "preact/hooks";
 import { shellWord } from "../base/shell-words.js";
 import type { SelfInfo } from "../observe/member-info.js";
 
-/** A command to copy, and what has to be known where it is pasted. */
+/** A command to copy, with where to run it and any prerequisites. */
 export interface Advice {
   readonly where: string;
   readonly command: string;
@@ -12,7 +12,10 @@ export interface Advice {
 
 type AgentFacts = Pick<SelfInfo, "address" | "encrypted" | "name" | "profile" | "rpc" | "rpcAuth">;
 
-/** How to ask all members what they saw of this one; undefined if the agent takes no commands. */
+/**
+ * Returns the `gossipd why` command for a member, or undefined if the agent has RPC disabled or the
+ * name is unsafe to pass.
+ */
 export function whyAdvice(agent: AgentFacts, member: string): Advice | undefined {
   const { name, rpc, rpcAuth } = agent;
   if (rpc === "" || /^-|\p{C}/u.test(member)) return undefined;
@@ -24,7 +27,7 @@ export function whyAdvice(agent: AgentFacts, member: string): Advice | undefined
   };
 }
 
-/** How another agent joins this one. */
+/** Returns the command with which another agent can join this one. */
 export function joinAdvice({ address, encrypted, profile, rpc }: AgentFacts): Advice {
   const timing = profile === "lan" ? "" : ` -profile=${shellWord(profile)}`;
   const key = encrypted
@@ -52,19 +55,19 @@ function isOnLoopback(address: string): boolean {
   return /^(?:127\.|localhost:|\[::1\]:)/.test(address);
 }
 
-/** The same host with the port after. */
+/** Returns the same address with the port increased by one. */
 function next(address: string): string {
   return address.replace(/\d+$/, (port) => String(Number(port) + 1));
 }
 
-/** A command that can be copied. */
+/** Renders a command with a copy button. */
 export function CopyableCommand({ advice }: { advice: Advice }): JSX.Element {
   const text = useRef<HTMLElement>(null);
   const [copied, setCopied] = useState("");
   const { where, command, hints } = advice;
   const copy = () => {
     if (text.current === null) return;
-    // The clipboard of newer browsers is closed to pages that came over plain HTTP.
+    // The Clipboard API is not available to pages served over plain HTTP.
     getSelection()?.selectAllChildren(text.current);
     if (document.execCommand("copy")) setCopied(command);
   };

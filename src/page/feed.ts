@@ -7,39 +7,48 @@ import { nothingKnown, type PageState, withEvent, withMembers, withPast } from "
 const firstWait = 500;
 const longestWait = 5_000;
 
-/** An agent that answers nothing for so long counts as gone; it writes a comment more often than that. */
+/**
+ * The stream counts as dead after this long without data. The agent sends keep-alive comments more
+ * often.
+ */
 const longestSilence = 45_000;
 const longestAnswer = 10_000;
 
-/** No event tells round-trip times, or what a proxy serves: the page asks for them. */
+/** RTTs and live proxy state are not sent as events, so the page polls for them. */
 const askEvery = 5_000;
-/** With more members than this it asks less often. */
+/** Clusters with more members than this are polled less often. */
 const many = 200;
 const askEveryOfMany = 15_000;
 
-/** Soon after an event the page asks as well: events and answers can overtake each other. */
+/**
+ * The page also refreshes shortly after an event, because events and poll responses can arrive out
+ * of order.
+ */
 const confirmAfter = 1_000;
 
-/** A browser has few connections to one agent for all its tabs, so a hidden tab gives its own back. */
+/**
+ * A hidden tab closes its stream after this long, because browsers limit connections per origin
+ * across all tabs.
+ */
 const hiddenFor = 60_000;
 
 /** One server-sent event. */
 interface StreamEvent {
-  /** `message` if the server gave none. */
+  /** The event name, or `message` if the server sent none. */
   readonly name: string;
   readonly data: string;
 }
 
 /**
- * Follows one agent: the stream of events first, then all that it knows; and again whenever the stream has
- * ended, until the page is closed.
+ * Keeps the page state in sync with one agent. It opens the event stream, loads a snapshot, and
+ * reconnects with backoff whenever the stream ends.
  */
 export class PageFeed {
   readonly #draw: (state: PageState) => void;
   #state = nothingKnown;
   #willDraw = false;
   #wait = firstWait;
-  /** When the agent began whose chronicle we have. */
+  /** Start time of the agent process whose event history is loaded. */
   #recordOf: string | undefined;
   #soon: number | undefined;
   #hidden: number | undefined;
@@ -63,10 +72,13 @@ export class PageFeed {
     }
   }
 
-  /** Tries again at once, if the agent is lost. */
+  /** Reconnects immediately if the page is waiting to retry. */
   readonly retry = (): void => this.#endPause();
 
-  /** Draws once per frame, however much comes in: a thousand members that join at once are drawn once. */
+  /**
+   * Applies a state change and renders at most once per frame, so that a burst of events causes a
+   * single render.
+   */
   #update(news: Partial<PageState>): void {
     this.#state = { ...this.#state, ...news };
     if (this.#willDraw) return;
@@ -75,7 +87,7 @@ export class PageFeed {
       this.#willDraw = false;
       this.#draw(this.#state);
     };
-    // A hidden tab gets no frames.
+    // `requestAnimationFrame` does not fire in a hidden tab.
     if (document.hidden) setTimeout(draw, 1_000);
     else requestAnimationFrame(draw);
   }
@@ -88,12 +100,12 @@ export class PageFeed {
     this.#update({ connection: { kind: "lost", since, retryAt: Date.now() + wait, reason } });
     await new Promise<void>((resolve) => {
       this.#endPause = resolve;
-      // A hidden tab waits until the reader returns.
+      // A hidden tab does not reconnect until it becomes visible.
       if (!document.hidden) setTimeout(resolve, wait);
     });
   }
 
-  /** One stream from its begin to its end; gives the reason of the end. */
+  /** Consumes one event stream until it ends, and returns the reason. */
   async #once(): Promise<string> {
     const stream = new AbortController();
     this.#stream = stream;
@@ -104,7 +116,7 @@ export class PageFeed {
       const reader = new EventStreamReader();
       const decoder = new TextDecoder();
       const pieces = answer.body.getReader();
-      // Events wait in the connection until the page knows all that came before them.
+      // Events stay buffered in the connection until the snapshot has been loaded.
       await this.#askAll(stream);
       this.#wait = firstWait;
       this.#update({ connection: { kind: "live" } });
@@ -142,7 +154,7 @@ export class PageFeed {
     }
   }
 
-  /** All that the agent knows, and what it has on record that we do not have. */
+  /** Loads the current state and any history entries that the page does not have yet. */
   async #askAll(stream: AbortController): Promise<void> {
     const self = await this.#get<SelfInfo>("v1/self", stream);
     const known = this.#recordOf === self.startedAt ? this.#state.happenings : [];
@@ -155,10 +167,13 @@ export class PageFeed {
     this.#update(withPast(this.#state, after, past.entries));
   }
 
-  /** What is so now; `fresh` is what the agent has just said of itself. */
+  /**
+   * Fetches the current state. Pass `knownSelf` to reuse a `/v1/self` response that was just
+   * fetched.
+   */
   async #ask(stream: AbortController, fresh?: SelfInfo): Promise<void> {
     const self = fresh ?? (await this.#get<SelfInfo>("v1/self", stream));
-    // The agent was replaced by one of another version, which has a page of its own.
+    // The agent was restarted with a different version, so load that version's page.
     if ((this.#state.self ?? self).version !== self.version) location.reload();
     const [members, lb] = await Promise.all([
       this.#get<readonly MemberInfo[]>("v1/members", stream),
@@ -172,7 +187,7 @@ export class PageFeed {
     const within = AbortSignal.any([signal, AbortSignal.timeout(longestAnswer)]);
     const answer = await fetch(path, { signal: within, cache: "no-store" });
     if (!answer.ok) throw await refusalIn(answer);
-    // The header has whole seconds.
+    // The Date header is truncated to whole seconds, so add half a second.
     const ahead = Date.parse(answer.headers.get("date") ?? "") + 500 - Date.now();
     if (!Number.isNaN(ahead)) this.#update({ clockAhead: Math.abs(ahead) < 3_000 ? 0 : ahead });
     return (await answer.json()) as Body;
@@ -192,7 +207,7 @@ export class PageFeed {
 
 class NotFound extends Error {}
 
-/** An agent that keeps no balancer has nothing there. */
+/** Swallows a 404, which means that the agent runs no balancer. */
 function orNone(error: unknown): undefined {
   if (!(error instanceof NotFound)) throw error;
 }
@@ -203,19 +218,19 @@ async function refusalIn(answer: Response): Promise<Error> {
   return answer.status === 404 ? new NotFound(message) : new Error(message);
 }
 
-/** `fetch` throws a TypeError if no connection can be made. */
+/** `fetch` throws a `TypeError` if it cannot connect. */
 function whyLost(error: unknown): string {
   return error instanceof TypeError ? "it cannot be reached" : reasonOf(error);
 }
 
 /**
- * Reads the format of server-sent events (HTML standard, section 9.2.6) in whatever pieces it comes.
+ * An incremental parser for server-sent events (HTML standard, section 9.2.6).
  *
- * The browser's own EventSource tells neither comments, by which we know that the agent still answers, nor
- * why the server refused, nor events whose names it was not told.
+ * The built-in `EventSource` is not used because it hides keep-alive comments, the body of an error
+ * response, and events whose names have no listener.
  */
 export class EventStreamReader {
-  /** At most one line that has not ended. */
+  /** The last line received, if it is not terminated yet. */
   #rest = "";
   #name = "";
   readonly #data: string[] = [];

@@ -1,4 +1,7 @@
-/** `0.4 ms`, `12 ms`, `1.4 s`, `2 min 3 s`, `3 h 20 min`, `2 d 4 h`. */
+/**
+ * Formats a duration with up to two units: `0.4 ms`, `12 ms`, `1.4 s`, `2 min 3 s`, `3 h 20 min`,
+ * `2 d 4 h`.
+ */
 export function timeTaken(millis: number): string {
   if (!Number.isFinite(millis) || millis < 0) return "–";
   if (millis < 9.95) return `${oneDecimal(millis)} ms`;
@@ -23,13 +26,13 @@ function oneDecimal(value: number): string {
   return String(Number(value.toFixed(1)));
 }
 
-/** How long ago in one unit, as a reader says it: `now`, `12 s ago`, `3 min ago`. */
+/** Formats an age as `now`, `12 s ago` or `3 min ago`. */
 export function ago(millis: number): string {
   if (millis < 2_000) return "now";
   return `${span(millis)} ago`;
 }
 
-/** One unit, rounded down: `12 s`, `3 min`, `5 h`, `2 d`. */
+/** Formats a duration in a single unit, rounded down: `12 s`, `3 min`, `5 h`, `2 d`. */
 export function span(millis: number): string {
   const seconds = Math.max(0, Math.floor(millis / 1_000));
   if (seconds < 60) return `${seconds} s`;
@@ -38,12 +41,12 @@ export function span(millis: number): string {
   return `${Math.floor(seconds / 86_400)} d`;
 }
 
-/** `14:03:07`, in the reader's own zone and always of 24 hours. */
+/** Formats a local time in 24-hour form, such as `14:03:07`. */
 export function clockTime(at: number): string {
   return new Date(at).toTimeString().slice(0, 8);
 }
 
-/** `22 Dec 2026`, in the reader's own zone. */
+/** Formats a local date, such as `22 Dec 2026`. */
 export function dayOf(at: number): string {
   return new Date(at).toLocaleDateString("en-GB", {
     day: "numeric",
@@ -52,7 +55,7 @@ export function dayOf(at: number): string {
   });
 }
 
-/** `1 member`, `1,000 members`. */
+/** Formats a count with its noun, such as `1 member` or `1,000 members`. */
 export function howMany(count: number, one: string, many = `${one}s`): string {
   return `${thousands(count)} ${count === 1 ? one : many}`;
 }
@@ -61,7 +64,10 @@ export function thousands(count: number): string {
   return count.toLocaleString("en");
 }
 
-/** Shortened in its middle, since the ends of a name tell most: `web-3…eu-1`. */
+/**
+ * Truncates `text` in the middle, as in `web-3…eu-1`, because the ends of a name are the most
+ * distinctive.
+ */
 export function abridged(text: string, atMost: number): string {
   const letters = [...text];
   if (letters.length <= atMost) return text;
@@ -71,8 +77,8 @@ export function abridged(text: string, atMost: number): string {
 }
 
 /**
- * Control characters and those that turn the direction of what follows, which a hostile name can hold, as
- * the sign for a character that cannot be shown.
+ * Replaces control and bidirectional formatting characters with U+FFFD, so that a malicious name
+ * cannot disrupt the display.
  */
 export function printable(text: string): string {
   return text.replace(/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu, "\u{fffd}");

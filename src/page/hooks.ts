@@ -1,9 +1,9 @@
 import { Component, type ComponentChild, createContext, type FunctionComponent } from "preact";
 import { useContext, useEffect, useMemo, useRef, useState } from "preact/hooks";
 
-/** What the reader can do wherever the page shows a member or a tag. */
+/** User actions that are available wherever the page shows a member or a tag. */
 export const ReaderActions = createContext({
-  /** Shows the details of a member, or of none. */
+  /** Selects a member, or clears the selection. */
   choose: (_name: string | undefined) => {},
   searchFor: (_text: string) => {},
 });
@@ -13,10 +13,13 @@ export const useActions = () => useContext(ReaderActions);
 /** How far the agent's clock is ahead of the browser's, in milliseconds. */
 export const ClockAhead = createContext(0);
 
-/** As {@link useNow}, by the agent's clock. */
+/** Like {@link useNow}, but returns the time on the agent's clock. */
 export const useAgentNow = (every?: number) => useNow(every) + useContext(ClockAhead);
 
-/** The browser's time, anew every `every` milliseconds: for what says how long ago something was. */
+/**
+ * Returns the browser's current time and re-renders every `intervalMillis`, for relative
+ * timestamps.
+ */
 export function useNow(every = 1_000): number {
   const [now, setNow] = useState(Date.now);
   useEffect(() => {
@@ -26,7 +29,7 @@ export function useNow(every = 1_000): number {
   return now;
 }
 
-/** Whether the window is as narrow as a phone. */
+/** Returns true if the viewport is as narrow as a phone's. */
 export function useNarrow(): boolean {
   const query = useMemo(() => matchMedia("(width <= 620px)"), []);
   const [narrow, setNarrow] = useState(query.matches);
@@ -38,7 +41,7 @@ export function useNarrow(): boolean {
   return narrow;
 }
 
-/** The room that an element has; zero until it was measured. */
+/** Returns a ref and the size of its element. The size is zero until the first measurement. */
 export function useSize<Kind extends HTMLElement>() {
   const place = useRef<Kind | null>(null);
   const [size, setSize] = useState({ width: 0, height: 0 });
@@ -54,7 +57,7 @@ export function useSize<Kind extends HTMLElement>() {
   return [place, size] as const;
 }
 
-/** A component that is drawn anew only if one of its properties is another one than before. */
+/** Wraps a component so that it re-renders only when a prop changes (shallow comparison). */
 export function memo<Props extends object>(
   draw: (props: Props) => ComponentChild,
 ): FunctionComponent<Props> {

@@ -5,7 +5,7 @@ import { useActions } from "./hooks.js";
 import type { ShownStatus } from "./members.js";
 import type { Part } from "./words.js";
 
-/** A sentence in which the reader can choose members. */
+/** Renders a sentence in which member names are clickable. */
 export function Sentence({ parts }: { parts: readonly Part[] }): (JSX.Element | string)[] {
   return parts.map((part) =>
     typeof part === "string" ? printable(part) : <MemberName name={part.member} />,
@@ -21,7 +21,7 @@ export function MemberName({ name, atMost }: { name: string; atMost?: number }):
   );
 }
 
-/** Tags as small buttons that search for members with the same. */
+/** Renders tags as buttons that search for members with the same tag. */
 export function TagButtons({ tags }: { tags: Readonly<Record<string, string>> }): JSX.Element[] {
   const { searchFor } = useActions();
   return sortedByKey(Object.entries(tags)).map(([key, value]) => {
@@ -38,7 +38,7 @@ export function TagButtons({ tags }: { tags: Readonly<Record<string, string>> })
   });
 }
 
-/** A button that stays pressed while it `isOn`. */
+/** A toggle button that appears pressed while `isOn` is true. */
 export function Toggle({ isOn, ...rest }: ComponentProps<"button"> & { isOn: boolean }) {
   return <button type="button" aria-pressed={isOn} {...rest} />;
 }
@@ -46,7 +46,7 @@ export function Toggle({ isOn, ...rest }: ComponentProps<"button"> & { isOn: boo
 const radius = 6.5;
 const inner = radius * 0.42;
 
-/** A cross, an exclamation mark, a half: for readers who cannot tell the colours apart. */
+/** A distinct shape for each status, so that colour is not the only cue. */
 const marks: Partial<Record<ShownStatus, string>> = {
   failed: `M${-inner},${-inner}L${inner},${inner}M${inner},${-inner}L${-inner},${inner}`,
   suspected: `M0,${-inner * 1.1}V${inner * 0.25}M0,${inner * 1.05}V${inner * 1.06}`,

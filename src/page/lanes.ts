@@ -2,7 +2,7 @@ import { groupBy } from "../base/collections.js";
 import type { MemberInfo } from "../observe/member-info.js";
 import { compareNames, compareNaturally, tagOf } from "./members.js";
 
-/** Members with one value of the tag by which they are arranged. */
+/** The members that share one value of the grouping tag. */
 interface Lane {
   readonly value: string;
   readonly members: readonly MemberInfo[];
@@ -11,7 +11,10 @@ interface Lane {
 const mostLanes = 40;
 const mostTags = 12;
 
-/** The tags by which members can be arranged: each has at least two values, and not too many. */
+/**
+ * Returns the tags that are useful for grouping: those with at least two distinct values, but not
+ * too many.
+ */
 export function arrangingTags(members: readonly MemberInfo[]): readonly string[] {
   const values = new Map<string, Set<string>>();
   for (const { tags } of members) {
@@ -28,7 +31,10 @@ export function arrangingTags(members: readonly MemberInfo[]): readonly string[]
     .slice(0, mostTags);
 }
 
-/** One lane for each value of the tag, sorted; those without it come last. Without a tag there is one lane. */
+/**
+ * Groups members into sorted lanes by the value of `tag`, with untagged members last. Returns a
+ * single lane if `tag` is undefined.
+ */
 export function lanesOf(members: readonly MemberInfo[], tag: string | undefined): readonly Lane[] {
   const laneOf = (member: MemberInfo) => (tag === undefined ? undefined : tagOf(member, tag)) ?? "";
   return [...groupBy(members.toSorted(compareNames), laneOf)]
@@ -40,18 +46,20 @@ export function lanesOf(members: readonly MemberInfo[], tag: string | undefined)
     );
 }
 
-/** How much of each member is shown: two lines, its name, its name in small, or a dot. */
+/** Level of detail of a member cell: two lines, the name, the name in small type, or a dot. */
 export type Detail = "full" | "name" | "small" | "dot";
 
 export interface Cells {
   readonly detail: Detail;
-  /** Of each cell, in pixels. */
+  /** Cell width in pixels. */
   readonly width: number;
 }
 
 /**
- * In pixels, with the gap to the next cell: of a letter, of what is beside the name, and of the cell; `most`: as
- * high as all may grow before less is shown. Names are worth a look further down, what is beside them is not.
+ * Cell metrics in pixels, including gaps, for each detail level: `letter` is the width of a
+ * character, `beside` the padding around the name and `least` the minimum width. `most` is the
+ * board height above which the next level is used. It is larger for the compact levels, because
+ * keeping names visible is worth some scrolling.
  */
 const sizes = [
   { detail: "full", letter: 8.9, beside: 46, least: 150, height: 54, most: 400 },
@@ -59,10 +67,13 @@ const sizes = [
   { detail: "small", letter: 7.1, beside: 18, least: 44, height: 23, most: 900 },
 ] as const;
 
-/** Longer names are shortened in their middle. */
+/** Longer names are truncated in the middle. */
 export const mostLetters = 30;
 
-/** As much of each member as there is room for, so that a thousand are seen at once as well as three. */
+/**
+ * Returns the most detailed cell layout that fits, so that the board works for three members as
+ * well as for a thousand.
+ */
 export function cellsFor(lanes: readonly Lane[], roomWidth: number): Cells {
   const letters = lanes.flatMap(({ members }) => members.map(({ name }) => name.length));
   const longest = Math.min(mostLetters, Math.max(...letters, 1));

@@ -20,13 +20,13 @@ const keys: readonly (readonly [string, string])[] = [
   ["?", "this legend"],
 ];
 
-/** What the signs mean, and the keys. */
+/** A dialog that explains the status icons and keyboard shortcuts. */
 export function Legend({ onClose }: { onClose: () => void }): JSX.Element {
   const dialog = useRef<HTMLDialogElement>(null);
   useEffect(() => dialog.current?.showModal(), []);
   const close = () => dialog.current?.close();
   return (
-    // biome-ignore lint/a11y/useKeyWithClickEvents: Esc closes a dialog
+    // biome-ignore lint/a11y/useKeyWithClickEvents: Esc already closes the dialog
     <dialog
       ref={dialog}
       aria-labelledby="legend"

@@ -11,7 +11,7 @@ import type { Part } from "./words.js";
 
 const [width, height] = [120, 28];
 
-/** All that this agent knows of one member. */
+/** Shows everything that the agent knows about one member. */
 export function MemberDetails(props: { member: WatchedMember; self: SelfInfo }): JSX.Element {
   const { self } = props;
   const { change, info: member, times } = props.member;
@@ -102,7 +102,7 @@ function commaList(names: readonly string[]): readonly Part[] {
   return names.flatMap((member, index) => (index === 0 ? [{ member }] : [", ", { member }]));
 }
 
-/** Round-trip times since the page was opened, the newest at the right. */
+/** Plots the RTT samples collected since the page was opened, newest on the right. */
 function RttCurve({ times }: { times: readonly number[] }): JSX.Element | null {
   if (times.length < 2) return null;
   const most = Math.max(...times);

@@ -1,7 +1,7 @@
-// biome-ignore-all lint/a11y/useSemanticElements: only some rows of the table are there, and each where it belongs
-// biome-ignore-all lint/a11y/useFocusableInteractive: the group of rows has the focus and the keys
-// biome-ignore-all lint/a11y/noNoninteractiveTabindex: the group of rows has the focus and the keys
-// biome-ignore-all lint/a11y/useKeyWithClickEvents: the group of rows has the focus and the keys
+// biome-ignore-all lint/a11y/useSemanticElements: the table is virtualised, with positioned rows
+// biome-ignore-all lint/a11y/useFocusableInteractive: the row group handles focus and keys
+// biome-ignore-all lint/a11y/noNoninteractiveTabindex: the row group handles focus and keys
+// biome-ignore-all lint/a11y/useKeyWithClickEvents: the row group handles focus and keys
 
 import type { ComponentChildren, JSX } from "preact";
 import { useEffect, useMemo, useState } from "preact/hooks";
@@ -15,13 +15,15 @@ interface ListProps {
   readonly members: readonly MemberInfo[];
   readonly self: string;
   readonly chosen: string | undefined;
-  /** Each member has two lines then. */
+  /** On phones, each member takes two lines. */
   readonly isPhone: boolean;
 }
 
 const rowHeights = { wide: 36, phone: 56 } as const;
 
-/** Rows above and below those that are seen, so that a quick scroll finds them drawn. */
+/**
+ * Number of extra rows rendered above and below the viewport, so that fast scrolling shows no gaps.
+ */
 const spare = 4;
 
 const columns: readonly { readonly column: SortColumn; readonly title: string }[] = [
@@ -35,7 +37,7 @@ const columns: readonly { readonly column: SortColumn; readonly title: string }[
 
 const arrows = { ascending: " ↑", descending: " ↓", none: "" };
 
-/** All members, of which only those that are seen are drawn. */
+/** A virtualised table of members that renders only the visible rows. */
 export const MemberList = memo(function MemberList(props: ListProps): JSX.Element {
   const { members, self, chosen, isPhone } = props;
   const { choose } = useActions();
@@ -61,7 +63,8 @@ export const MemberList = memo(function MemberList(props: ListProps): JSX.Elemen
   const from = Math.max(0, Math.floor(top / rowHeight) - spare);
   const to = Math.min(rows.length, Math.ceil((top + (height || 600)) / rowHeight) + spare);
 
-  // What scrolls out at one end is used again at the other, which is cheaper than to make it anew.
+  // Keys repeat with this period so that rows are recycled while scrolling, which is cheaper than
+  // recreating them.
   const drawn = Math.ceil((height || 600) / rowHeight) + 2 * spare + 1;
 
   const onKeyDown = (event: KeyboardEvent) => {
@@ -132,7 +135,7 @@ function answeredOf({ lastAckedAt }: MemberInfo, now: number): string {
 interface RowProps {
   readonly member: MemberInfo;
   readonly index: number;
-  /** Where it begins, in pixels. */
+  /** Vertical offset in pixels. */
   readonly top: number;
   readonly own: boolean;
   readonly chosen: boolean;

@@ -23,14 +23,14 @@ interface MembersProps {
   readonly self: SelfInfo;
   readonly chosen: string | undefined;
   readonly search: Search;
-  /** Where a search is written. */
+  /** Ref of the search input. */
   readonly box: RefObject<HTMLInputElement | null>;
   readonly onSearch: (search: Search) => void;
 }
 
 const views = { board: "Groups", list: "List" } as const;
 
-/** The members, in groups or in a list. */
+/** Shows the members as a grouped board or as a list. */
 export function MembersCard(props: MembersProps): JSX.Element {
   const { members, self, chosen, search, box, onSearch } = props;
   const isPhone = useNarrow();

@@ -1,9 +1,9 @@
 import type { MemberInfo } from "../observe/member-info.js";
 
-/** In the order in which the page counts them. */
+/** The displayed statuses, in display order. */
 export const standings = ["alive", "suspected", "failed", "leaving", "left"] as const;
 
-/** What the page shows of a member: its status, and whether it is suspected. */
+/** A member's displayed status, which treats "suspected" as a status of its own. */
 export type ShownStatus = (typeof standings)[number];
 
 export function standingOf({ status, suspectedBy }: MemberInfo): ShownStatus {
@@ -12,7 +12,7 @@ export function standingOf({ status, suspectedBy }: MemberInfo): ShownStatus {
   return status === "leaving" ? "leaving" : "alive";
 }
 
-/** A tag may have the name of something that every object inherits. */
+/** Returns a tag's value, ignoring inherited properties such as `constructor`. */
 export function tagOf({ tags }: MemberInfo, key: string): string | undefined {
   return Object.hasOwn(tags, key) ? tags[key] : undefined;
 }
@@ -23,7 +23,10 @@ export function countStandings(members: Iterable<MemberInfo>): Record<ShownStatu
   return counts;
 }
 
-/** What the members are narrowed to: all words must fit, and the standing be one of those; none: any. */
+/**
+ * A member filter. Every word in `text` must match, and the status must be in `statuses` unless
+ * that is empty.
+ */
 export interface Search {
   readonly text: string;
   readonly standings: readonly ShownStatus[];
@@ -35,7 +38,10 @@ export function isNarrow({ text, standings }: Search): boolean {
   return standings.length > 0 || text.trim() !== "";
 }
 
-/** A test for one search; `role=web` asks for a tag, all other words occur in name, address or a tag. */
+/**
+ * Returns a predicate for a search. A term like `role=web` matches a tag; any other term matches a
+ * substring of the name, the address or a tag.
+ */
 export function searchTest({ text, standings }: Search): (member: MemberInfo) => boolean {
   const words = text.toLowerCase().split(/\s+/).filter(Boolean);
   return (member) => {
@@ -56,7 +62,7 @@ function hasWord({ name, address, tags }: MemberInfo, word: string): boolean {
   return Object.entries(tags).some(([key, tag]) => `${key}=${tag}`.toLowerCase().includes(word));
 }
 
-/** A column of the list by which it can be sorted. */
+/** A sortable column of the member list. */
 export type SortColumn = keyof typeof sortKeys;
 
 export interface Sorting {
@@ -64,17 +70,17 @@ export interface Sorting {
   readonly descending: boolean;
 }
 
-/** `web-2` before `web-10`. */
+/** Natural sort order, which puts `web-2` before `web-10`. */
 export const compareNaturally = new Intl.Collator("en", { numeric: true }).compare;
 
 export function compareNames(one: MemberInfo, other: MemberInfo): number {
   return compareNaturally(one.name, other.name);
 }
 
-/** First those that the operator must look at. */
+/** Statuses that need the operator's attention sort first. */
 const byUrgency: readonly ShownStatus[] = ["failed", "suspected", "leaving", "left", "alive"];
 
-/** What each column sorts by; undefined if that is not known. */
+/** The sort key of each column, or undefined if the value is unknown. */
 const sortKeys = {
   name: ({ name }) => name,
   standing: (member) => byUrgency.indexOf(standingOf(member)),
@@ -84,7 +90,7 @@ const sortKeys = {
   heard: ({ lastAckedAt }) => (lastAckedAt === null ? undefined : -Date.parse(lastAckedAt)),
 } satisfies Record<string, (member: MemberInfo) => string | number | undefined>;
 
-/** What is not known comes last, in both directions. */
+/** Sorts members by a column. Unknown values come last in both directions. */
 export function sorted(members: readonly MemberInfo[], sorting: Sorting): readonly MemberInfo[] {
   const keyOf = sortKeys[sorting.column];
   const sign = sorting.descending ? -1 : 1;
@@ -99,7 +105,7 @@ export function sorted(members: readonly MemberInfo[], sorting: Sorting): readon
   );
 }
 
-/** Measured if it can be had, else estimated. */
+/** Returns the measured RTT, falling back to the estimate from network coordinates. */
 export function rttOf({ lastRttMillis, rttMillis }: MemberInfo): number | undefined {
   return lastRttMillis ?? rttMillis ?? undefined;
 }

@@ -18,7 +18,7 @@ interface OverviewProps {
 
 const mostFindings = 4;
 
-/** What is wrong, by name, or that nothing is; and whose view this is. */
+/** Shows the current problems, or that there are none, and which agent is reporting them. */
 export function Overview({ state, self, members }: OverviewProps): JSX.Element {
   const now = useAgentNow();
   const findings = findingsOf(state, members, now);
@@ -53,20 +53,20 @@ export function Overview({ state, self, members }: OverviewProps): JSX.Element {
   );
 }
 
-/** One line on how the cluster does. */
+/** A one-line statement about the cluster's health. */
 interface Headline {
   readonly tone: "good" | "warn" | "bad";
   readonly parts: readonly Part[];
 }
 
-/** A handler that failed longer ago is left to the time line. */
+/** Older handler failures appear only in the timeline. */
 const recent = 3_600_000;
 
 type Known = Pick<PageState, "happenings" | "lb" | "self">;
 
 /**
- * What an operator must know before all else, the worst first and by name; a line that all is well if there is
- * nothing. `now` is by the agent's clock; without it no line says how long ago, so that it stays the same.
+ * Returns the most important problems, worst first, or a single all-clear line. `now` is on the
+ * agent's clock; if it is omitted, the lines contain no relative times and so stay stable.
  */
 export function findingsOf(
   { happenings, lb, self }: Known,
@@ -129,7 +129,7 @@ interface Failure {
   cause: string;
 }
 
-/** The last one first. */
+/** Returns the time and cause of each failure, most recent first. */
 function failuresOf(failed: readonly MemberInfo[], happenings: readonly Entry[]): Failure[] {
   const failures = new Map<string, Failure>(failed.map(({ name }) => [name, { name, cause: "" }]));
   for (const { at, deed } of happenings) {
@@ -151,7 +151,7 @@ function mismatch({ desired, node, served }: ServerStatus): readonly Part[] {
   return [verb, who, ` (${desired?.cause ?? "gone"})`];
 }
 
-/** Those whose last run failed, lately. */
+/** Returns the handlers whose most recent run failed within `handlerFailureWindow`. */
 function failedHandlers(happenings: readonly Entry[], now: number | undefined) {
   const since = (now ?? happenings.at(-1)?.at ?? 0) - recent;
   const last = new Map<string, { at: number; script: string; failure: string }>();

@@ -6,13 +6,16 @@ import { howMany, printable, span } from "./format.js";
 import { memo } from "./hooks.js";
 import { MemberName } from "./inline.js";
 
-/** How a server stands between what is wanted and what is served. */
+/** Whether a server's live state matches its desired state. */
 export type Match = "same" | "differs" | "unknown";
 
-/** What a proxy's state has to be for what is wanted of a server. */
+/** The live proxy state that corresponds to each desired admin state. */
 const stateFor = { ready: "ready", drain: "drain", out: "maint" } as const;
 
-/** `unknown` while the proxy cannot be asked: what it serves is then whatever it served before. */
+/**
+ * Compares a server's desired and live state. Returns `unknown` while the proxy is unreachable,
+ * because the live state may be stale.
+ */
 export function matchOf({ desired, served, weight }: ServerStatus, answers: boolean): Match {
   if (!answers) return "unknown";
   if (desired === null) return served === null || served.state === "maint" ? "same" : "differs";
@@ -21,7 +24,7 @@ export function matchOf({ desired, served, weight }: ServerStatus, answers: bool
   return desired.admission === "ready" && served.weight !== weight ? "differs" : "same";
 }
 
-/** Servers that the proxy does not serve as wanted; `answers`: whether it can be asked. */
+/** Returns the servers whose live state differs from the desired state. */
 export function differingOf(pools: readonly PoolStatus[], answers: boolean): ServerStatus[] {
   return pools
     .flatMap(({ servers }) => servers)
@@ -37,7 +40,7 @@ interface PoolProps {
 
 const atOnce = 6;
 
-/** Each server of a pool as it is wanted, beside what the proxy has of it; what differs comes first. */
+/** A table of a pool's servers with their desired and live state. Drifted servers come first. */
 export function PoolServers({ pool, known, chosen, now }: PoolProps): JSX.Element {
   const [most, setMost] = useState(atOnce);
   const { name, servers, free } = pool;
@@ -113,7 +116,7 @@ const Server = memo(function Server(props: ServerProps): JSX.Element {
   const { node, ip, port, weight, desired, served } = server;
   const match = matchOf(server, known);
   const { sign, title } = matchSigns[match];
-  // What is equal on both sides says nothing.
+  // Weights are shown only if they differ.
   const isWeighed = served !== null && served.weight !== weight;
   return (
     <tr class={`${match}${chosen ? " chosen" : ""}`} data-server={node} data-match={match}>

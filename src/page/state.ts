@@ -7,7 +7,10 @@ import { tagOf } from "./members.js";
 export type LinkState =
   | { readonly kind: "connecting" }
   | { readonly kind: "live" }
-  /** What is shown is of `since`; the next attempt is at `retryAt`. Both by the browser's clock. */
+  /**
+   * The displayed data dates from `since`, and the next attempt is at `retryAt`. Both are on the
+   * browser's clock.
+   */
   | {
       readonly kind: "lost";
       readonly since: number;
@@ -15,26 +18,28 @@ export type LinkState =
       readonly reason: string;
     };
 
-/** All that the page knows of the cluster. */
+/** The page's copy of the cluster state. */
 export interface PageState {
   readonly connection: LinkState;
-  /** undefined until the agent has answered for the first time. */
+  /** Undefined until the agent's first response. */
   readonly self: SelfInfo | undefined;
   readonly members: ReadonlyMap<string, WatchedMember>;
-  /** Oldest first, at most {@link mostHappenings}. */
+  /** The event history, oldest first. Holds at most {@link maxHistoryEntries}. */
   readonly happenings: readonly Entry[];
-  /** undefined: not known yet, or this agent keeps no balancer. */
+  /** Undefined if it is not loaded yet or the agent runs no balancer. */
   readonly lb: LbStatus | undefined;
   /** How far the agent's clock is ahead of the browser's, in milliseconds. */
   readonly clockAhead: number;
 }
 
-/** A member, and what the page has seen of it since it was opened. */
+/** A member plus the data collected for it since the page was opened. */
 export interface WatchedMember {
   readonly info: MemberInfo;
-  /** Round-trip times, at most {@link mostTimes}. */
+  /** Recent RTT samples, at most {@link maxRttSamples}. */
   readonly times: readonly number[];
-  /** The last change of its tags or address, as `role: web → db`; `at` is by the browser's clock. */
+  /**
+   * The last change of tags or address, such as `role: web → db`. `at` is on the browser's clock.
+   */
   readonly change: { readonly at: number; readonly words: string } | undefined;
 }
 
@@ -47,16 +52,22 @@ export const nothingKnown: PageState = {
   clockAhead: 0,
 };
 
-/** As many as an agent keeps. */
+/** Matches the capacity of the agent's event history. */
 const mostHappenings = 4_096;
 
-/** For the small curve of a member. */
+/** Number of RTT samples in a member's sparkline. */
 const mostTimes = 60;
 
-/** Whether members are `all` there are, `some` of them, or those that the agent has `forgotten`. */
+/**
+ * Whether an update replaces the member list (`all`), upserts members (`some`) or removes reaped
+ * ones (`forgotten`).
+ */
 type Scope = "all" | "some" | "forgotten";
 
-/** The one way in which a member changes here, whether the agent's list, an event or a deed says so. */
+/**
+ * Applies a member update. All member changes go through this function, whether they come from
+ * polling, a member event or a history entry.
+ */
 export function withMembers(
   state: PageState,
   scope: Scope,
@@ -70,13 +81,17 @@ export function withMembers(
   return { ...state, members };
 }
 
-/** `news` is all that the agent has on record after the entry `after`; 0 begins anew. */
+/**
+ * Replaces the history after sequence number `after` with `entries`. Pass 0 to replace all of it.
+ */
 export function withPast(state: PageState, after: number, news: readonly TimedEntry[]): PageState {
   const known = state.happenings.filter(({ seq }) => seq <= after);
   return { ...state, happenings: [...known, ...news.map(entryOf)].slice(-mostHappenings) };
 }
 
-/** What an event of the stream changes. Of a failure the deed comes first, and the agent's member event later. */
+/**
+ * Applies a server-sent event. For a failure, the history entry arrives before the member event.
+ */
 export function withEvent(state: PageState, event: StreamEvents[keyof StreamEvents]): PageState {
   if ("deed" in event) return withEntry(state, entryOf(event));
   if (!("members" in event)) return state;
@@ -87,10 +102,10 @@ function entryOf(entry: TimedEntry): Entry {
   return { ...entry, at: Date.parse(entry.at) };
 }
 
-/** A deed shows on its member at once. */
+/** Appends a history entry and immediately updates the member that it concerns. */
 function withEntry(state: PageState, entry: Entry): PageState {
   const last = state.happenings.at(-1);
-  // The past and the stream may both have it.
+  // The same entry can arrive both in the history snapshot and on the stream.
   if (last !== undefined && entry.seq <= last.seq) return state;
   const next = { ...state, happenings: [...state.happenings.slice(1 - mostHappenings), entry] };
   const member = "node" in entry.deed ? state.members.get(entry.deed.node)?.info : undefined;
@@ -110,7 +125,7 @@ function changedBy(member: MemberInfo, { at, deed }: Entry): MemberInfo {
     case "cleared":
       return { ...member, suspectedBy: [], suspectedSince: null };
     case "gone": {
-      // A member that dies while it leaves has left, as the agent's event will say.
+      // A member that dies while leaving counts as left, as the agent's member event will confirm.
       const status = member.status === "leaving" ? "left" : deed.state;
       return { ...member, status, suspectedBy: [], suspectedSince: null };
     }
@@ -120,7 +135,7 @@ function changedBy(member: MemberInfo, { at, deed }: Entry): MemberInfo {
 }
 
 function watched(info: MemberInfo, before: WatchedMember | undefined): WatchedMember {
-  // The same object, so that nothing of it is drawn anew.
+  // Keep the object identity so that memoised components do not re-render.
   if (before !== undefined && JSON.stringify(before.info) === JSON.stringify(info)) return before;
   const { change, times = [] } = before ?? {};
   const { lastRttMillis: rtt, status } = info;

@@ -11,13 +11,13 @@ interface TimelineProps {
   readonly happenings: readonly Entry[];
   readonly members: PageState["members"];
   readonly self: string;
-  /** Only what is about this member; undefined: all. */
+  /** Limits the timeline to entries about this member. */
   readonly about: string | undefined;
 }
 
 const atOnce = 80;
 
-/** What happened and why, the newest first. */
+/** Lists events and their causes, newest first. */
 export const Timeline = memo(function Timeline(props: TimelineProps): JSX.Element {
   const { happenings, members, self, about } = props;
   const { choose } = useActions();
@@ -62,7 +62,7 @@ export const Timeline = memo(function Timeline(props: TimelineProps): JSX.Elemen
           </Toggle>
         ))}
       </fieldset>
-      {/* biome-ignore lint/a11y/noNoninteractiveTabindex: it scrolls */}
+      {/* biome-ignore lint/a11y/noNoninteractiveTabindex: the list must be scrollable by keyboard */}
       <ol tabIndex={0} aria-label="What happened, the newest first">
         {rows.slice(0, most).map(({ happening, words }, index) => (
           <Item
@@ -88,12 +88,15 @@ export const Timeline = memo(function Timeline(props: TimelineProps): JSX.Elemen
 
 function aboutMember(happenings: readonly Entry[], about: string | undefined): readonly Entry[] {
   if (about === undefined) return happenings;
-  // An agent newer than this page may have deeds that name no member.
+  // A newer agent may send event kinds that name no member.
   const known = happenings.filter(({ deed }) => "node" in deed || "nodes" in deed);
   return entriesAbout(known, about);
 }
 
-/** What was seen to change, where the record says only that something did. */
+/**
+ * Returns the change that the page observed for a `member-update` entry, which itself carries no
+ * details.
+ */
 function updateWords(
   { at, deed }: Entry,
   members: PageState["members"],
@@ -105,7 +108,10 @@ function updateWords(
   return change.words;
 }
 
-/** The day, where one ends. */
+/**
+ * Returns the date to show above an entry if it differs from that of the newer entry, or an empty
+ * string.
+ */
 function dayBefore(newer: Entry | undefined, { at }: Entry): string {
   const day = dayOf(at);
   return newer !== undefined && dayOf(newer.at) !== day ? day : "";
@@ -146,16 +152,18 @@ const Item = memo(function Item(props: ItemProps): JSX.Element {
   );
 });
 
-/** Spans that read well: 5 min, 15 min, 1 h, 6 h, 1 d. */
+/** The time ranges of the activity chart: 5 min, 15 min, 1 h, 6 h and 1 d. */
 const spans = [5, 15, 60, 360, 1_440].map((minutes) => minutes * 60_000);
 
-/** The shortest span that holds all that is on record, or the longest there is. */
+/**
+ * Returns the shortest time range that covers the whole history, or the longest range if none does.
+ */
 export function spanOf(happenings: readonly Entry[], now: number): number {
   const age = now - (happenings[0]?.at ?? now);
   return spans.find((one) => one >= age) ?? (spans.at(-1) as number);
 }
 
-/** The last `reach` milliseconds in `count` equal parts, the oldest first. */
+/** Counts the entries of the last `range` milliseconds in `count` equal buckets, oldest first. */
 export function timeSlotsOf(
   happenings: readonly Entry[],
   now: number,
@@ -163,7 +171,7 @@ export function timeSlotsOf(
   count: number,
 ) {
   const width = reach / count;
-  // Slots begin at fixed times, or all of them would change with every second.
+  // Align the buckets to fixed times, or they would all shift every second.
   const end = (Math.floor(now / width) + 1) * width;
   const slots = Array.from({ length: count }, (_, index) => ({
     from: end - reach + index * width,
@@ -171,7 +179,7 @@ export function timeSlotsOf(
     total: 0,
   }));
   for (const { at, deed } of happenings) {
-    // What came since `now` belongs to the newest.
+    // Entries newer than `now` go in the last bucket.
     const slot = slots[Math.min(count - 1, Math.floor((at - (end - reach)) / width))];
     if (slot === undefined) continue;
     slot.counts[describeDeed(deed, "").tone] += 1;
@@ -184,7 +192,7 @@ const slotCount = 60;
 const height = 34;
 const tones: readonly Tone[] = ["bad", "warn", "good", "info", "quiet"];
 
-/** How much happened when, the newest at the right. `now`: by the agent's clock. */
+/** A histogram of event activity, newest on the right. `now` is on the agent's clock. */
 const ActivityStrip = memo((props: { happenings: readonly Entry[]; now: number }) => {
   const { happenings, now } = props;
   const reach = spanOf(happenings, now);
@@ -209,7 +217,7 @@ const ActivityStrip = memo((props: { happenings: readonly Entry[]; now: number }
               <rect class="empty" x={x} y={height - 1} width={0.8} height={1} />
               {tones.map((tone) => {
                 if (counts[tone] === 0) return null;
-                // Square roots, or a thousand joins would leave nothing to see of one failure.
+                // Use a square-root scale, so that a thousand joins do not hide a single failure.
                 const part = (counts[tone] / total) * Math.sqrt(total / most) * (height - 2);
                 const tall = Math.max(part, 2);
                 y -= tall;

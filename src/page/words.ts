@@ -1,26 +1,29 @@
 import type { Deed, DeedOf } from "../observe/deed.js";
 import { howMany, timeTaken } from "./format.js";
 
-/** What a reader looks for in the time line. */
+/** The categories by which the timeline can be filtered. */
 export const topics = ["Members", "Suspicions", "Pings", "Handlers", "Balancer", "Agent"] as const;
 
 export type Topic = (typeof topics)[number];
 
-/** How it is meant: `bad` and `good` change who is there, `warn` may come to that, `quiet` is a step on the way. */
+/**
+ * Severity of a timeline entry: `bad` and `good` are membership changes, `warn` may lead to one,
+ * and `quiet` is an intermediate step.
+ */
 export type Tone = "bad" | "warn" | "good" | "info" | "quiet";
 
-/** A part of a sentence: text, or the name of a member that can be looked at. */
+/** A sentence fragment: plain text or a clickable member name. */
 export type Part = string | { readonly member: string };
 
 export interface DeedWords {
   readonly topic: Topic;
   readonly tone: Tone;
   readonly what: readonly Part[];
-  /** Why, or on what evidence; empty if there is nothing to say. */
+  /** The cause or evidence. Empty if there is none to show. */
   readonly cause: readonly Part[];
 }
 
-/** `self` is the agent whose page this is. */
+/** A describer for each event kind. `self` is the name of the agent that serves the page. */
 const rows: { readonly [Kind in Deed["kind"]]: (deed: DeedOf<Kind>, self: string) => DeedWords } = {
   probe,
   suspected({ by, node, unheard }, self) {
@@ -99,14 +102,14 @@ const rows: { readonly [Kind in Deed["kind"]]: (deed: DeedOf<Kind>, self: string
   leaving: () => say("Agent", "info", ["This agent began to leave"], "on purpose"),
 };
 
-/** What a deed says to people, seen by the agent `self`. */
+/** Describes an agent event for the timeline, from the point of view of the agent `self`. */
 export function describeDeed<Kind extends Deed["kind"]>(
   deed: DeedOf<Kind> & { readonly kind: Kind },
   self: string,
 ): DeedWords {
   const kind: Kind = deed.kind;
   if (Object.hasOwn(rows, kind)) return rows[kind](deed, self);
-  // An agent newer than this page may have deeds that the page has no words for.
+  // A newer agent may send event kinds that this page does not know.
   return say("Agent", "quiet", [String(kind ?? "something")]);
 }
 
@@ -138,13 +141,15 @@ const tcpWords = {
   unreachable: "TCP cannot reach it",
 } as const;
 
-/** What the headline gives as the cause if the deed's member has failed; undefined if the deed tells none. */
+/**
+ * Returns the failure cause that `event` implies for the headline, or undefined if it implies none.
+ */
 export function failureCause(deed: Deed): string | undefined {
   if (deed.kind === "probe") return silences[deed.tcp];
   return deed.kind === "gone" && deed.why === "refused" ? silences.refused : undefined;
 }
 
-/** What the last attempt to connect to a silent member came to. */
+/** The failure cause for each outcome of the TCP fallback ping. */
 const silences = {
   refused: "its host refuses connections",
   unreachable: "its host cannot be reached",
@@ -178,7 +183,7 @@ function at(member: string): Part {
   return { member };
 }
 
-/** `a, b and 3 more`, of which the named ones can be looked at. */
+/** Formats names as `a, b and 3 more`, with each listed name clickable. */
 export function memberParts(names: readonly string[], count = names.length): Part[] {
   if (names.length === 0) return [howMany(count, "member")];
   const shown = names.slice(0, count > 3 ? 2 : 3);
@@ -190,10 +195,10 @@ export function memberParts(names: readonly string[], count = names.length): Par
   return rest > 0 ? [...parts, ` and ${rest} more`] : parts;
 }
 
-/** As one line of plain text. */
+/** Joins sentence parts into plain text. */
 export function plainText(parts: readonly Part[]): string {
   return parts.map((part) => (typeof part === "string" ? part : part.member)).join("");
 }
 
-/** {@link memberParts} as plain text. */
+/** Like {@link formatMemberList}, but returns plain text. */
 export const memberNames = (names: readonly string[]): string => plainText(memberParts(names));
