@@ -3,105 +3,133 @@ import type { KeyOperation, KeyReport } from "../base/key-report.js";
 import type { Member } from "../base/member.js";
 import type { Bytes, Millis } from "../base/units.js";
 
-/** What user events and queries have in common. */
+/** Fields shared by user events and queries. */
 interface NamedPayload {
   readonly ltime: number;
   readonly name: string;
   readonly payload: Bytes;
 }
 
-/** A record of an event stream as a client sees it. The `id` is for the respond command, on this connection. */
+/**
+ * An event stream record as a client sees it. A query's `id` is valid only for `respond` on the
+ * same connection.
+ */
 export type RpcEvent =
   | { readonly kind: "member"; readonly event: string; readonly members: readonly Member[] }
   | ({ readonly kind: "user"; readonly coalesce: boolean } & NamedPayload)
   | ({ readonly kind: "query"; readonly id: number } & NamedPayload);
 
 /**
- * One record of an event stream as the agent gives it to the server. The id of a query is the
- * agent's own here, for {@link RpcApi.respond}; the server hands out ids of its own per connection.
- * Answers are taken for `expiresIn` from now on.
+ * An event stream record as the agent passes it to the server. A query's `id` is the agent-wide one
+ * for {@link RpcApi.respond}; the server maps it to a per-connection ID. Responses are accepted for
+ * `expiresIn` from now.
  */
 export type StreamRecord =
   | Exclude<RpcEvent, { kind: "query" }>
   | (Extract<RpcEvent, { kind: "query" }> & { readonly expiresIn: Millis });
 
 export interface MemberFilter {
-  /** Regular expressions, each matched as `^RE$`; empty means any. */
+  /** Regular expressions, anchored as `^RE$`. An empty string matches everything. */
   readonly name: string;
   readonly status: string;
   readonly tags: ReadonlyMap<string, string>;
 }
 
-/** A question to the cluster. */
+/** The parameters of a cluster query. */
 export interface RpcQuestion {
   readonly name: string;
   readonly payload: Bytes;
-  /** Only these members answer; empty means all. */
+  /** Names of the members that should respond. Empty means all. */
   readonly filterNodes: readonly string[];
-  /** Regular expressions that the members' tags have to match, not anchored. */
+  /** Unanchored regular expressions that a member's tags must match. */
   readonly filterTags: ReadonlyMap<string, string>;
   readonly requestAck: boolean;
-  /** Through how many further members each answer comes as well; 0 to 255. */
+  /** Number of additional members that relay each response, from 0 to 255. */
   readonly relayFactor: number;
-  /** How long answers are taken; undefined: as long as a cluster of that size needs. */
+  /**
+   * Time for which responses are accepted. Defaults to a value that scales with the cluster size.
+   */
   readonly timeout: Millis | undefined;
 }
 
-/** What one member says to a query. */
+/** One member's ack or response to a query. */
 export type QueryAnswer =
   | { readonly kind: "ack"; readonly from: string }
   | { readonly kind: "response"; readonly from: string; readonly payload: Bytes };
 
-/** What comes of a query; nothing follows `done`. */
+/** A record in a query's result stream. `done` is always the last one. */
 export type QueryRecord = QueryAnswer | { readonly kind: "done" };
 
-/** The report of an operation that was refused before any member heard of it. */
+/** Returns the report for a key operation that was rejected before it was sent to any member. */
 export function refusedKeys(error: string): KeyReport {
   const counts = { numNodes: 0, numResponses: 0, numErrors: 0 };
   return { messages: new Map(), keys: new Map(), ...counts, error };
 }
 
-/** A point in Vivaldi's space, in seconds but for `error`, which has no unit. */
+/**
+ * A Vivaldi network coordinate. All values are in seconds, except `error`, which is dimensionless.
+ */
 export interface RpcCoordinate extends Position {
   readonly error: number;
 }
 
 export type Stats = ReadonlyMap<string, ReadonlyMap<string, string>>;
 
-/** Ends a subscription; calling it twice is harmless. */
+/** Cancels a subscription. Idempotent. */
 export type Unsubscribe = () => void;
 
 /**
- * What the RPC server asks of the agent. A thrown OperatorError (or a rejected promise) becomes the
- * `Error` of the response, word for word.
+ * The agent operations that the RPC server exposes. The message of a thrown or rejected
+ * `OperatorError` is sent verbatim as the response's `Error`.
  */
 export interface RpcApi {
-  /** All, or those that pass `filter`. Throws OperatorError on a pattern that does not compile. */
+  /**
+   * Returns the members that match `filter`, or all members. Throws `OperatorError` if a pattern is
+   * invalid.
+   */
   members(filter?: MemberFilter): readonly Member[];
-  /** Resolves with the number of addresses that answered; rejects with the failures if none did. */
+  /**
+   * Resolves with the number of addresses contacted successfully. Rejects with the individual
+   * errors if all failed.
+   */
   join(existing: readonly string[], replay: boolean): Promise<number>;
-  /** Resolves when the leave is done; the agent exits after the answer was flushed. */
+  /** Resolves when the leave is complete. The agent exits after the response has been flushed. */
   leave(): Promise<void>;
   forceLeave(node: string, prune: boolean): Promise<void>;
-  /** Deletes first, then sets. */
+  /** Removes the tags in `remove`, then applies `set`. */
   setTags(set: ReadonlyMap<string, string>, remove: readonly string[]): Promise<void>;
   userEvent(name: string, payload: Bytes, coalesce: boolean): void;
   stats(): Stats;
-  /** `filter` is a comma list as in `-event-handler`; throws OperatorError("Invalid event filter"). */
+  /**
+   * Subscribes to events. `filter` is a comma-separated list as in `-event-handler`. Throws
+   * `OperatorError("Invalid event filter")` if it is malformed.
+   */
   subscribe(filter: string, sink: (record: StreamRecord) => void): Unsubscribe;
-  /** Sends the buffered lines of at least `level`, then follows. Throws OperatorError("Unknown log level: X"). */
+  /**
+   * Replays the buffered log lines at or above `level`, then streams new ones. Throws
+   * `OperatorError("Unknown log level: X")` for an invalid level.
+   */
   monitor(level: string, sink: (line: string) => void): Unsubscribe;
   /**
-   * Asks the cluster. `done` comes at the deadline, not before, unless the result is called: then
-   * at once. Throws OperatorError on a name or a size that is not allowed.
+   * Sends a query to the cluster. The `done` record is emitted at the deadline, or immediately when
+   * the returned function is called. Throws `OperatorError` if the name or size is not allowed.
    */
   query(question: RpcQuestion, sink: (record: QueryRecord) => void): Unsubscribe;
-  /** `key` is in base64; empty for `list`. What goes wrong stands in the report. */
+  /**
+   * Runs a keyring operation. `key` is base64, or empty for `list`. Errors are returned in the
+   * report.
+   */
   keys(operation: KeyOperation, key: string): Promise<KeyReport>;
-  /** Undefined if none is known of `node`. */
+  /** Returns the network coordinate of `node`, or undefined if it is unknown. */
   coordinate(node: string): RpcCoordinate | undefined;
-  /** What our agents can be asked beyond Serf's commands: `body` is an object. Throws OperatorError. */
+  /**
+   * Handles a request for one of gossipd's extension topics (see `Topics`). Throws `OperatorError`
+   * on failure.
+   */
   ask(topic: string, body: object): Promise<unknown>;
-  /** Throws OperatorError if the query is unknown, over, or answered. */
+  /**
+   * Responds to a query. Throws `OperatorError` if the query is unknown, has expired or already has
+   * a response.
+   */
   respond(id: number, payload: Bytes): void;
 }

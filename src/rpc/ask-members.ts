@@ -3,23 +3,28 @@ import type { Bytes, Millis } from "../base/units.js";
 import type { QueryAnswer, RpcApi, RpcQuestion } from "./api.js";
 import type { RemoteQuery, RpcClient } from "./client.js";
 
-/** A question to members, and whom to wait for. What is left out is asked of all, without conditions. */
+/** A query plus the members to wait for. Omitted filters match all members. */
 export interface Inquiry extends Partial<Omit<RpcQuestion, "name" | "payload">> {
   readonly name: string;
   readonly payload?: Bytes | string;
-  /** The wait ends when all of these have spoken; without it, the query takes its time. */
+  /**
+   * Stops waiting as soon as all of these members have replied. If omitted, waits for the query
+   * timeout.
+   */
   readonly awaited?: readonly string[] | undefined;
-  /** How long we wait for the response of a member that has confirmed: agents of Serf's only confirm. */
+  /**
+   * Maximum time to wait for a member's response after its ack. Serf agents ack but never respond.
+   */
   readonly afterAck?: Millis;
 }
 
-/** Before the names of Serf's own queries, to which members say nothing but that they were asked. */
+/** Name prefix of Serf's internal queries, for which members send only acks. */
 const internalPrefix = "_serf_";
 
 /**
- * Asks members through `agent` and gives each answer to `take`. Resolves when all that are awaited have
- * spoken, or when the query is over. `begin` is called once when the agent has taken the query, and
- * always before the first `take`.
+ * Sends a query through `agent` and calls `onReply` for each ack and response. Resolves when all
+ * awaited members have replied or the query ends. `onStart` is called once when the agent has
+ * accepted the query, always before the first `onReply`.
  */
 export async function askMembers(
   agent: Pick<RpcClient, "query">,
@@ -50,7 +55,7 @@ export async function askMembers(
     hasBegun = true;
   };
   const running = await agent.query(question, (answer) => {
-    // The first answers can arrive before we have seen the agent's confirmation.
+    // The first replies can arrive before the agent's confirmation of the query is processed.
     beginOnce();
     take(answer);
     if (answer.kind === last) strike(answer.from);
@@ -62,11 +67,12 @@ export async function askMembers(
   await Promise.race([running.done, allSpoke.promise]);
   missing.clear();
   for (const timer of timers) clearTimeout(timer);
-  // An agent that is told so has less to keep; the connection may be closed by then.
+  // Stopping lets the agent free the query early. Errors are ignored because the connection may
+  // already be closed.
   running.stop().catch(() => {});
 }
 
-/** As {@link askMembers}; what each member answered, by its name. */
+/** Runs {@link queryMembers} and returns the response payloads by member name. */
 export async function collectAnswers(
   agent: Pick<RpcClient, "query">,
   inquiry: Inquiry,
@@ -78,7 +84,7 @@ export async function collectAnswers(
   return answers;
 }
 
-/** Asks through the agent of this process as {@link RpcClient.query} does through another. */
+/** The equivalent of {@link RpcClient.query} for an agent in the same process. */
 export function queryWithin(
   api: Pick<RpcApi, "query">,
   question: RpcQuestion,

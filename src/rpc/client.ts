@@ -16,15 +16,17 @@ import { RpcConnection, type RpcTarget } from "./connection.js";
 import { toRpcError } from "./errors.js";
 import { eventRecord, logRecord, queryRecord, rpcErrors } from "./messages.js";
 
-/** A query that the agent has taken. */
+/** A running query that the agent has accepted. */
 export interface RemoteQuery {
-  /** Ends it early; an agent of Serf's ignores that. */
+  /** Ends the query early. Serf agents ignore the request. */
   readonly stop: () => Promise<void>;
-  /** Resolves when nothing more comes; rejects with an OperatorError if the connection is over before. */
+  /**
+   * Resolves when the query ends. Rejects with an `OperatorError` if the connection closes first.
+   */
   readonly done: Promise<void>;
 }
 
-/** The agent is one of Serf's, or older than the topic. */
+/** Thrown when the agent is a Serf agent or a gossipd version that predates the topic. */
 export class UnknownTopicError extends OperatorError {
   constructor(topic: string) {
     super(
@@ -35,15 +37,16 @@ export class UnknownTopicError extends OperatorError {
 }
 
 /**
- * A client of an agent, gossipd's or Serf's. Every method rejects with an OperatorError that has
- * the agent's error text, or says why there is no answer; after the latter the connection is over.
+ * RPC client for gossipd and Serf agents. Every method rejects with an `OperatorError` that carries
+ * either the agent's error message or a transport error. A transport error also closes the
+ * connection.
  */
 export class RpcClient {
   readonly #connection: RpcConnection;
-  /** Whether the agent is one of Serf's; undefined until that is asked for. */
+  /** Whether the peer is a Serf agent. Determined lazily on the first `ask`. */
   #isSerf: boolean | undefined;
 
-  /** Dials, shakes hands and authenticates. */
+  /** Connects, performs the handshake and authenticates. */
   static async connect(target: RpcTarget): Promise<RpcClient> {
     return new RpcClient(await RpcConnection.open(target));
   }
@@ -52,18 +55,18 @@ export class RpcClient {
     this.#connection = connection;
   }
 
-  /** Resolves when the connection is over, with the reason. */
+  /** Resolves with the reason when the connection closes. */
   get closed(): Promise<string> {
     return this.#connection.closed;
   }
 
-  /** All, or those that pass `filter`. */
+  /** Returns the members that match `filter`, or all members. */
   async members(filter?: MemberFilter): Promise<readonly Member[]> {
     if (filter === undefined) return await this.#connection.call("members", undefined);
     return await this.#connection.call("members-filtered", filter);
   }
 
-  /** Resolves with the number of addresses that answered. */
+  /** Resolves with the number of addresses contacted successfully. */
   async join(existing: readonly string[], replay: boolean): Promise<number> {
     const patience = this.#connection.timeouts.cluster * (1 + existing.length);
     return await this.#connection.call("join", { existing, replay }, patience);
@@ -77,7 +80,7 @@ export class RpcClient {
     await this.#connection.call("force-leave", { node, prune }, this.#connection.timeouts.cluster);
   }
 
-  /** Deletes first, then sets. */
+  /** Removes the tags in `remove`, then applies `set`. */
   async setTags(set: ReadonlyMap<string, string>, remove: readonly string[]): Promise<void> {
     const body = { deleteTags: remove, tags: set };
     await this.#connection.call("tags", body, this.#connection.timeouts.cluster);
@@ -91,29 +94,35 @@ export class RpcClient {
     return await this.#connection.call("stats", undefined);
   }
 
-  /** Follows the events that `filter` names; resolves with what {@link stop} takes. */
+  /**
+   * Subscribes to the events that match `filter`. Resolves with the sequence number to pass to
+   * {@link stop}.
+   */
   async stream(filter: string, sink: (event: RpcEvent) => void): Promise<number> {
     const take = (record: unknown): void => sink(eventRecord.decode(record));
     return await this.#connection.follow("stream", filter, { take });
   }
 
-  /** Follows the log, from the lines that the agent has kept on. */
+  /** Streams the agent's log, starting with its buffered lines. */
   async monitor(level: string, sink: (line: string) => void): Promise<number> {
     const take = (record: unknown): void => sink(logRecord.decode(record));
     return await this.#connection.follow("monitor", level, { take });
   }
 
-  /** Ends a stream or a monitor. */
+  /** Cancels a stream or monitor subscription. */
   async stop(seq: number): Promise<void> {
     await this.#connection.call("stop", seq);
     this.#connection.forget(seq);
   }
 
-  /** Asks the cluster; resolves when the agent has taken the query. `sink` gets what comes of it. */
+  /**
+   * Sends a query and resolves once the agent has accepted it. `listener` receives the acks and
+   * responses.
+   */
   async query(question: RpcQuestion, sink: (answer: QueryAnswer) => void): Promise<RemoteQuery> {
     const connection = this.#connection;
     const done = deferred();
-    // A caller that stops a query does not wait for its end.
+    // Avoid an unhandled rejection: a caller that stops the query does not await `done`.
     const ended = done.promise.catch(() => {});
     const take = (value: unknown, seq: number): void => {
       const record = queryRecord.decode(value);
@@ -121,7 +130,7 @@ export class RpcClient {
         connection.forget(seq);
         done.resolve();
       } else if (record.from !== "") {
-        // Serf can send an answer without a sender when an answer and the deadline come together.
+        // Serf can send a record without a sender when a response races with the deadline.
         sink(record);
       }
     };
@@ -135,12 +144,15 @@ export class RpcClient {
     return { stop: () => connection.call("stop", seq), done: done.promise };
   }
 
-  /** Answers a query that came as an event on this connection. */
+  /** Responds to a query that was received as an event on this connection. */
   async respond(id: number, payload: Bytes): Promise<void> {
     await this.#connection.call("respond", { id, payload });
   }
 
-  /** `key` is in base64. The report is there also if the operation failed; rejects if the agent gave none. */
+  /**
+   * Runs a keyring operation with a base64 `key`. Resolves with the report even if the operation
+   * failed, and rejects only if the agent sent no report.
+   */
   async keys(operation: KeyOperation, key = ""): Promise<KeyReport> {
     const { cluster } = this.#connection.timeouts;
     const { error, body } =
@@ -151,14 +163,15 @@ export class RpcClient {
     return { ...body, error: error === "" ? undefined : error };
   }
 
-  /** Where `node` is in Vivaldi's space; undefined if the agent does not know. */
+  /** Returns the network coordinate of `node`, or undefined if the agent has none. */
   async coordinate(node: string): Promise<RpcCoordinate | undefined> {
     return await this.#connection.call("get-coordinate", node);
   }
 
   /**
-   * Asks for what only our agents know (observe/topics.ts), with an answer as its types say. Serf's
-   * reject with {@link UnknownTopicError}, and are not asked at all: they would close the connection.
+   * Requests one of gossipd's extension topics (observe/topics.ts). Rejects with {@link
+   * UnknownTopicError} for a Serf agent without sending the request, because Serf would close the
+   * connection.
    */
   async ask<Name extends TopicName>(
     topic: Name,
@@ -174,7 +187,7 @@ export class RpcClient {
     return JSON.parse(answer) as Topics[Name]["answer"];
   }
 
-  /** As {@link ask}; undefined if it is an agent of Serf's, or an older one. */
+  /** Like {@link ask}, but resolves with undefined if the agent does not support the topic. */
   async askIfKnown<Name extends TopicName>(
     topic: Name,
     ask: Topics[Name]["ask"],
@@ -193,7 +206,9 @@ export class RpcClient {
   }
 }
 
-/** Serf tells what version of Go it was built by, ours that of Node.js. */
+/**
+ * Detects Serf by its runtime version, which is a Go version where gossipd reports that of Node.js.
+ */
 function isSerf(stats: Stats): boolean {
   return /^go\d/.test(stats.get("runtime")?.get("version") ?? "");
 }

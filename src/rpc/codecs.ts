@@ -2,13 +2,16 @@ import { sortedByKey } from "../base/compare-texts.js";
 import type { Bytes } from "../base/units.js";
 import { FramingError } from "./framing.js";
 
-/** Turns one of our values into what Serf would send for it, and back. */
+/** Converts a value to and from its representation in Serf's RPC protocol. */
 export interface Codec<T> {
-  /** Gives what msgpackr packs. */
+  /** Returns the value to pass to msgpackr. */
   encode(value: T): unknown;
-  /** Reads as Serf does: nil and a missing value give zero. Throws FramingError, which names `field`. */
+  /**
+   * Decodes as Serf does: nil or a missing value yields the zero value. Throws a `FramingError`
+   * that names `field`.
+   */
   decode(value: unknown, field?: string): T;
-  /** Its name as a field of a {@link struct}, where that is not ours with a capital letter. */
+  /** Wire name when used as a {@link struct} field. Defaults to the capitalised property name. */
   readonly wireName?: string;
 }
 
@@ -16,7 +19,10 @@ export function expected(what: string, field?: string): never {
   throw new FramingError(field === undefined ? `expected ${what}` : `${field}: expected ${what}`);
 }
 
-/** A map with fixed keys, given in wire order: the byte order of Serf's names. Unknown keys are skipped. */
+/**
+ * Creates a codec for a map with fixed keys. List the fields in wire order, which is the byte order
+ * of Serf's field names. Unknown keys are ignored.
+ */
 export function struct<T>(codecs: { readonly [Key in keyof T]: Codec<T[Key]> }): Codec<T> {
   const fields = (Object.keys(codecs) as (keyof T & string)[]).map((key) => {
     const codec = codecs[key];
@@ -41,7 +47,7 @@ export function named<T>(wireName: string, codec: Codec<T>): Codec<T> {
   return { ...codec, wireName };
 }
 
-/** A map with one key, which stands for its value. */
+/** Creates a codec that wraps its value in a map with a single key. */
 export function only<T>(name: string, codec: Codec<T>): Codec<T> {
   return {
     encode: (value) => ({ [name]: codec.encode(value) }),
@@ -73,7 +79,7 @@ export function listOf<T>(item: Codec<T>): Codec<readonly T[]> {
   };
 }
 
-/** Bytes of a name that were not UTF-8 become U+FFFD; other clients could not read them. */
+/** Encodes a name's invalid UTF-8 bytes as U+FFFD, because other clients could not decode them. */
 export const text: Codec<string> = {
   encode: (value) => (/[\ud800-\udfff]/.test(value) ? Buffer.from(value).toString() : value),
   decode: (value, field) => asText(value ?? "", field),
@@ -86,7 +92,7 @@ export const texts: Codec<readonly string[]> = {
 
 export const pairs = mapOf(text);
 
-/** A peer may send a string or an array of small integers instead. */
+/** Also decodes a string or an array of small integers, which some peers send instead of binary. */
 export const bytes: Codec<Bytes> = {
   encode: (value) => (value.length === 0 ? null : value),
   decode(value, field) {
@@ -108,23 +114,27 @@ export const flag: Codec<boolean> = {
   },
 };
 
-/** The number that a client gives a request; the answer and its records carry it. */
+/**
+ * The sequence number that a client assigns to a request. The response and any stream records echo
+ * it.
+ */
 export type Sequence = number | bigint;
 
-/** A whole number that is echoed exactly, whatever its size. */
+/** An integer codec that round-trips values of any size exactly. */
 export const sequence: Codec<Sequence> = {
-  // msgpackr writes a number that needs 8 bytes as a float, which Serf refuses for an integer.
+  // msgpackr encodes a number that needs 8 bytes as a float, which Serf rejects for an integer
+  // field.
   encode: (value) => (value < 2 ** 32 && value >= -(2 ** 31) ? value : BigInt(value)),
   decode: (value, field) => asInteger(value ?? 0, field),
 };
 
-/** A whole number; beyond 2^53 it is rounded. */
+/** An integer codec that rounds values above 2^53. */
 export const integer: Codec<number> = {
   encode: sequence.encode,
   decode: (value, field) => Number(asInteger(value ?? 0, field)),
 };
 
-/** Whole numbers by name; none of them may be nil. */
+/** A map from strings to integers. Nil values are rejected. */
 export const counts = mapOf({
   ...integer,
   decode: (value, field) => Number(asInteger(value, field)),
@@ -136,7 +146,7 @@ function asInteger(value: unknown, field?: string): Sequence {
   return Number.isSafeInteger(Number(value)) ? Number(value) : value;
 }
 
-/** A string, or bytes that spell one: old clients know no difference. */
+/** Accepts a string or raw bytes, because old msgpack clients do not distinguish them. */
 function asText(value: unknown, field?: string): string {
   if (typeof value === "string") return value;
   return value instanceof Uint8Array ? Buffer.from(value).toString() : expected("a string", field);

@@ -21,12 +21,20 @@ import {
   socketOptions,
 } from "./messages.js";
 
-/** The connection limit is Serf's. Its clients wait for answers without end. */
+/**
+ * Default client timeouts. The connect timeout matches Serf's; Serf's client has no response
+ * timeout.
+ */
 const rpcTimeouts = {
   connect: seconds(10),
-  /** For an answer, counted from the request, and for the rest of a record that has begun. */
+  /**
+   * Timeout for a response, measured from the request, and for the remainder of a partially
+   * received record.
+   */
   answer: seconds(10),
-  /** For the answer of a command that waits for the cluster; a join adds as much per address. */
+  /**
+   * Timeout for commands that wait for the cluster. A join adds the same again for each address.
+   */
   cluster: seconds(60),
 };
 
@@ -35,56 +43,56 @@ export type RpcTimeouts = Readonly<typeof rpcTimeouts>;
 export interface RpcTarget {
   readonly host: string;
   readonly port: number;
-  /** Sent if it is not empty. */
+  /** Auth token. Not sent if empty. */
   readonly authKey: string;
   readonly timeouts?: Partial<RpcTimeouts>;
 }
 
-/** Longest answer: that of an agent which knows some hundred thousand members. */
+/** Maximum response size, enough for a member list with a few hundred thousand entries. */
 const maxAnswerBytes = 64 * 1024 * 1024;
 
-/** What follows a request for longer than its answer. */
+/** Receives the stream records that follow a request's response. */
 interface RecordTaker {
-  /** Takes a record of the request `seq`. Throws FramingError if it is none. */
+  /** Called for each record of request `seq`. Throws `FramingError` if the record is malformed. */
   take(record: unknown, seq: number): void;
-  /** The connection is over. */
+  /** Called when the connection closes. */
   end?(reason: string, code: OperatorErrorCode): void;
 }
 
 interface RpcAnswer<C extends RpcCommand> {
-  /** Empty for success. */
+  /** The agent's error message, or an empty string on success. */
   readonly error: string;
-  /** With an error, it is only there for commands that say more in it. */
+  /** The response body. After an error it is present only for commands that set `explains`. */
   readonly body: ResponseBody<C> | undefined;
 }
 
-/** A request that was sent. There are as many as the caller makes at once. */
+/** An in-flight request. Their number is bounded only by the caller's concurrency. */
 interface Pending {
   readonly hasBody: boolean;
-  /** Takes the answer. Throws FramingError if `body` is not that of the command. */
+  /** Resolves the request. Throws `FramingError` if `body` does not match the command. */
   readonly settle: (error: string, body?: unknown) => void;
   readonly reject: (error: Error) => void;
 }
 
-/** The client's end of a connection: requests with their answers, and the records that follow some. */
+/** The client side of an RPC connection. Matches responses and stream records to their requests. */
 export class RpcConnection {
   readonly timeouts: RpcTimeouts;
-  /** Resolves when the connection is over, with the reason. */
+  /** Resolves with the reason when the connection closes. */
   readonly closed: Promise<string>;
   readonly #socket: Socket;
   readonly #reader = new ValueReader(maxAnswerBytes);
   #lastSeq = 0;
   readonly #pending = new Map<number, Pending>();
-  /** By the Seq of the request; as many as the caller begins. */
+  /** Active subscriptions by request sequence number. Bounded by the caller. */
   readonly #followers = new Map<number, RecordTaker>();
-  /** A header whose body has not come yet. */
+  /** A response header whose body has not arrived yet. */
   #header: { readonly error: string; readonly seq: number } | undefined;
   #stalled: NodeJS.Timeout | undefined;
   #reason: string | undefined;
   /** The code that belongs to `#reason`. */
   #closeCode: OperatorErrorCode = "GOSSIPD_ERR_CONNECTION_CLOSED";
 
-  /** Dials, shakes hands and authenticates. Throws OperatorError. */
+  /** Connects, performs the handshake and authenticates. Throws `OperatorError` on failure. */
   static async open(target: RpcTarget): Promise<RpcConnection> {
     const timeouts = { ...rpcTimeouts, ...target.timeouts };
     const socket = await dial(target.host, target.port, timeouts.connect);
@@ -109,7 +117,10 @@ export class RpcConnection {
     });
   }
 
-  /** The answer to a request. Throws OperatorError with the error in it, or if there is no answer. */
+  /**
+   * Sends a request and returns the response body. Throws `OperatorError` if the agent returns an
+   * error or does not respond.
+   */
   async call<C extends RpcCommand>(
     command: C,
     body: RequestBody<C>,
@@ -117,11 +128,14 @@ export class RpcConnection {
   ): Promise<ResponseBody<C>> {
     const answer = await this.exchange(command, body, patience);
     if (answer.error !== "") throw toRpcError(answer.error);
-    // Without an error the body is there, if the command has one.
+    // A successful response always includes the body if the command has one.
     return answer.body as ResponseBody<C>;
   }
 
-  /** The answer to a request, an error or not. Throws OperatorError if there is no answer. */
+  /**
+   * Sends a request and returns the response, including any agent error. Throws `OperatorError`
+   * only if there is no response.
+   */
   async exchange<C extends RpcCommand>(
     command: C,
     body: RequestBody<C>,
@@ -144,7 +158,9 @@ export class RpcConnection {
     return await promise.finally(() => clearTimeout(timer));
   }
 
-  /** A request whose answer is followed by records; resolves with its Seq when it was accepted. */
+  /**
+   * Sends a streaming request. Resolves with its sequence number once the agent has accepted it.
+   */
   async follow<C extends "stream" | "monitor" | "query">(
     command: C,
     body: RequestBody<C>,
@@ -161,19 +177,22 @@ export class RpcConnection {
     return seq;
   }
 
-  /** No record follows the request `seq` any more. */
+  /** Removes the subscriber of request `seq`. */
   forget(seq: number): void {
     this.#followers.delete(seq);
   }
 
-  /** Ends the connection, and with it all requests and followers; the first reason counts and is returned. */
+  /**
+   * Closes the connection and fails all pending requests and subscribers. Returns the first reason
+   * given.
+   */
   end(reason: string, code: OperatorErrorCode = "GOSSIPD_ERR_CONNECTION_CLOSED"): string {
     if (this.#reason === undefined) this.#closeCode = code;
     this.#reason ??= reason;
     clearTimeout(this.#stalled);
     this.#socket.destroy();
     for (const [seq, { reject }] of this.#pending) {
-      // An agent that closes the connection says why in a header that no body follows.
+      // An agent that closes the connection may first send its error in a header without a body.
       const said = this.#header?.seq === seq ? this.#header.error : "";
       reject(said ? toRpcError(said) : new OperatorError(this.#reason, { code: this.#closeCode }));
     }
@@ -183,7 +202,7 @@ export class RpcConnection {
     return this.#reason;
   }
 
-  /** Ends the connection after `patience`, unless the caller clears the timer before. */
+  /** Closes the connection after `timeout` unless the caller clears the returned timer. */
   endAfter(patience: Millis, reason: string): NodeJS.Timeout {
     return setTimeout(
       () => this.end(reason, "GOSSIPD_ERR_TIMEOUT"),
@@ -209,7 +228,7 @@ export class RpcConnection {
     );
   }
 
-  /** Takes a header, the body of an answer, or a record. */
+  /** Handles one decoded value: a header, a response body or a stream record. */
   #take(value: unknown): void {
     if (this.#header !== undefined) {
       const { error, seq } = this.#header;
@@ -225,14 +244,16 @@ export class RpcConnection {
     if (pending === undefined && !this.#followers.has(seq)) {
       throw new FramingError(`nothing was asked as ${seq}`);
     }
-    // An agent that refuses a request in this way sends no body, and closes the connection.
+    // After these errors the agent sends no body and closes the connection.
     const isRefusal = error === rpcErrors.authRequired || error === rpcErrors.command;
     if (pending !== undefined && (!pending.hasBody || isRefusal)) pending.settle(error);
     else this.#header = { error, seq };
   }
 }
 
-/** Throws OperatorError in the words that Serf's users know. */
+/**
+ * Opens a TCP connection. Throws an `OperatorError` with the Go-style message that Serf users know.
+ */
 async function dial(host: string, port: number, timeout: Millis): Promise<Socket> {
   const socket = connect({ host, port, ...socketOptions });
   const attempt = `dial tcp ${formatHostPort(host, port)}`;
@@ -244,7 +265,7 @@ async function dial(host: string, port: number, timeout: Millis): Promise<Socket
     return socket;
   } catch (thrown) {
     if (thrown instanceof OperatorError) throw thrown;
-    // With several addresses of a host, there is one error for each.
+    // If the host has several addresses, there is one error per address.
     const first: unknown = thrown instanceof AggregateError ? thrown.errors[0] : thrown;
     const code = systemCode(first);
     if (code === "ENOTFOUND" || code === "EAI_AGAIN") {

@@ -9,21 +9,21 @@ import {
   valuesIn,
 } from "../base/msgpack-tags.js";
 
-/** The peer's fault: its bytes are not what the protocol allows. The connection ends. */
+/** Thrown when the peer violates the protocol. The connection is then closed. */
 export class FramingError extends Error {
   override readonly name = "FramingError";
 }
 
-/** Deepest nesting of maps and arrays in one value; the protocol itself needs four levels. */
+/** Maximum nesting depth of maps and arrays in one value. The protocol needs only four levels. */
 const maxDepth = 16;
 
-/** What the buffer of a {@link ValueReader} shrinks to when nothing is left in it. */
+/** Largest buffer that a {@link ValueReader} retains while it is empty. */
 const restingBytes = 16 * 1024;
 
 /**
- * msgpackr as Serf's decoder needs it: no records, the smallest map
- * headers, nil for undefined. Maps decode to Map, so that no key of a peer names a property, and
- * byte fields are copies, so that the reader's buffer can be used again.
+ * msgpackr configured for Serf's decoder: no record extension, minimal map headers, and nil for
+ * undefined. Maps decode to `Map` so that peer-supplied keys never become object properties. Binary
+ * fields are copied so that the reader can reuse its buffer.
  */
 const codec = new Packr({
   useRecords: false,
@@ -33,7 +33,7 @@ const codec = new Packr({
   copyBuffers: true,
 });
 
-/** A value whose bytes are at hand already. */
+/** A value that is already encoded as msgpack. */
 export class Packed {
   readonly bytes: Buffer;
 
@@ -41,7 +41,7 @@ export class Packed {
     this.bytes = bytes;
   }
 
-  /** `values`, one after the other. */
+  /** Concatenates the encodings of `values`. */
   static of(values: readonly unknown[]): Packed {
     const parts = values.map((one) => (one instanceof Packed ? one.bytes : codec.pack(one)));
     return new Packed(Buffer.concat(parts));
@@ -52,7 +52,7 @@ export function packValues(...values: readonly unknown[]): Buffer {
   return Packed.of(values).bytes;
 }
 
-/** What precedes so many values of an array. */
+/** Returns the msgpack header for an array of `length` elements. */
 export function arrayHead(values: number): Packed {
   if (values < 0x10) return new Packed(Buffer.of(0x90 + values));
   const head = values < 0x1_0000 ? Buffer.alloc(3, 0xdc) : Buffer.alloc(5, 0xdd);
@@ -60,7 +60,7 @@ export function arrayHead(values: number): Packed {
   return new Packed(head);
 }
 
-/** For at most 15 entries. */
+/** Returns the msgpack header for a map of at most 15 entries. */
 export function mapHead(entries: number): Packed {
   return new Packed(Buffer.of(0x80 + entries));
 }
@@ -72,50 +72,57 @@ export function float64(value: number): Packed {
 }
 
 /**
- * Cuts a stream of bytes into msgpack values.
+ * Splits a byte stream into msgpack values.
  *
- * The values carry no length, so each is walked, once, as its bytes arrive; msgpackr sees only a
- * value that is complete and within the bounds. That way neither a length that the bytes do not
- * bear out nor a value that arrives in crumbs costs memory or time.
+ * Values have no length prefix, so each is scanned once, incrementally, as its bytes arrive.
+ * msgpackr only sees values that are complete and within the limits. A forged length or a value
+ * sent in tiny fragments therefore costs no extra memory or time.
  *
- * A string that is not UTF-8 is read as bytes: clients that know no other type send payloads in it.
+ * A string that is not valid UTF-8 is decoded as bytes, because clients without a binary type send
+ * payloads as strings.
  */
 export class ValueReader {
   readonly #maxValueBytes: number;
-  /** Holds at most one unfinished value and one chunk. */
+  /** Holds at most one incomplete value and one chunk. */
   #buffer = Buffer.alloc(0);
-  /** Where the value in progress starts, up to where it was walked, and where the bytes end. */
+  /**
+   * Buffer offsets: the start of the current value, the end of its scanned part, and the end of the
+   * received data.
+   */
   #start = 0;
   #walked = 0;
   #end = 0;
-  /** The value in progress ends at `#walked`, which may be beyond the bytes at hand. */
+  /**
+   * Whether the current value is known to end at `#scanned`, which may lie beyond the received
+   * data.
+   */
   #delimited = false;
-  /** For each open map or array, outermost first, how many values it still lacks. */
+  /** Number of elements still missing in each open map or array, outermost first. */
   readonly #open: number[] = [];
-  /** The strings that are not UTF-8, counted from `#start`: their types, their bytes and their ends. */
+  /** Offsets of the type byte, body and end of each non-UTF-8 string, relative to `#start`. */
   #foreign: { readonly type: number; readonly body: number; readonly end: number }[] = [];
 
   /**
-   * A value longer than `maxValueBytes` is a {@link FramingError} as soon as that is certain. After
-   * an error the reader is of no use.
+   * The reader throws {@link FramingError} as soon as a value is known to exceed `maxValueBytes`.
+   * It cannot be used after an error.
    */
   constructor(maxValueBytes: number) {
     this.#maxValueBytes = maxValueBytes;
   }
 
-  /** True if a value has begun and is not complete. */
+  /** Whether an incomplete value is buffered. */
   get partial(): boolean {
     return this.#end > this.#start;
   }
 
-  /** Copies `chunk`. */
+  /** Appends a copy of `chunk` to the buffer. */
   feed(chunk: Uint8Array): void {
     this.#makeRoom(chunk.length);
     this.#buffer.set(chunk, this.#end);
     this.#end += chunk.length;
   }
 
-  /** The next complete value, or undefined if more bytes are needed. */
+  /** Returns the next complete value, or undefined if more bytes are needed. */
   next(): { readonly value: unknown } | undefined {
     while (!this.#delimited && this.#walked < this.#end) {
       if (!this.#walkToken()) return undefined;
@@ -128,7 +135,7 @@ export class ValueReader {
     return { value };
   }
 
-  /** The value in progress as msgpackr is to see it. */
+  /** Returns the bytes of the current value, with non-UTF-8 strings retagged as binary. */
   #complete(): Buffer {
     const value = this.#buffer.subarray(this.#start, this.#walked);
     if (this.#foreign.length === 0) return value;
@@ -165,10 +172,13 @@ export class ValueReader {
     this.#end = kept;
   }
 
-  /** False if more bytes are needed to tell its length, or whether a string is UTF-8. */
+  /**
+   * Scans one token. Returns false if more bytes are needed to determine its length or to validate
+   * a string.
+   */
   #walkToken(): boolean {
     const type = this.#buffer[this.#walked] as number;
-    // The protocol never has extensions.
+    // The protocol does not use msgpack extension types.
     if (type === unusedTag || isExtension(type)) {
       throw new FramingError(`a value of type 0x${type.toString(16)} is not allowed`);
     }
@@ -195,7 +205,10 @@ export class ValueReader {
     this.#foreign.push({ type: this.#walked - start, body: body - start, end: end - start });
   }
 
-  /** Notes that a value was walked, or the head of one that has `values` in it. */
+  /**
+   * Updates the stack of open containers after a token with `values` child elements (0 for a
+   * scalar).
+   */
   #count(values: number): void {
     const open = this.#open;
     if (open.length > 0) open[open.length - 1] = (open.at(-1) as number) - 1;

@@ -2,44 +2,53 @@ import type { Log } from "../base/log.js";
 import { seconds } from "../base/units.js";
 import type { RpcApi } from "./api.js";
 
-/** What the sessions of a server have in common. */
+/** State and services shared by all sessions of an RPC server. */
 export interface RpcHost {
   readonly api: RpcApi;
   readonly log: Log;
   readonly limits: RpcLimits;
-  /** Undefined if any client may send commands. */
+  /** Validates an auth token. Undefined if no authentication is required. */
   readonly isToken: ((text: string) => boolean) | undefined;
   readonly counters: RpcCounters;
   /**
-   * The agent should exit: the answer to a client's leave is flushed, or the client did not take it in time.
-   * Called again for every other client that asked to leave.
+   * Called when the agent should exit: the response to a client's `leave` has been flushed, or
+   * flushing timed out. Called once for each client that requested a leave.
    */
   readonly onLeft: () => void;
 }
 
-/** What a server did so far. */
+/** Cumulative RPC server counters. */
 export type RpcCounters = Record<"accepted" | "refused" | "requests" | "droppedRecords", number>;
 
-/** What one client, and all of them together, may take from an agent. */
+/** Resource limits for RPC clients. */
 export const rpcLimits = {
-  /** Beyond this, strangers make way; if there are none, the server turns new clients away. Each holds at most about twice `requestBytes` of requests. */
+  /**
+   * Maximum number of connections. At the limit, unauthenticated clients are evicted; if there are
+   * none, new clients are rejected. Each connection buffers at most about twice `requestBytes`.
+   */
   connections: 256,
-  /** Longest header or body of a request. */
+  /** Maximum size of a request header or body. */
   requestBytes: 256 * 1024,
   /**
-   * How long a connection may take to shake hands and to authenticate, and a request that has begun to
-   * be complete.
+   * Time allowed for the handshake and authentication, and for completing a partially received
+   * request.
    */
   requestTimeout: seconds(10),
-  /** How long the last bytes to a client may take when a connection ends. */
+  /** Time allowed for flushing pending output when a connection closes. */
   flushTimeout: seconds(1),
-  /** Records that wait for a slow client in each of its subscriptions; further ones are dropped. */
+  /**
+   * Maximum number of records queued per subscription for a slow client. Further records are
+   * dropped.
+   */
   queuedRecords: 512,
-  /** Streams of one connection. */
+  /** Maximum number of event streams per connection. */
   streams: 64,
-  /** Queries of one connection that may still be answered; the oldest is forgotten first. */
+  /**
+   * Maximum number of received queries that a connection can still respond to. The oldest is
+   * evicted first.
+   */
   pendingQueries: 1024,
-  /** Queries that one connection has asked and that are not over. */
+  /** Maximum number of in-flight queries that a connection has sent. */
   runningQueries: 256,
 };
 

@@ -1,4 +1,4 @@
-// What the RPC server and the HTTP server do alike: take an address, and tell who a client is.
+// Helpers shared by the RPC and HTTP servers for binding an address and identifying clients.
 import { createHash, timingSafeEqual } from "node:crypto";
 import { once } from "node:events";
 import type { Server, Socket } from "node:net";
@@ -8,7 +8,10 @@ import { listenErrorCode, systemFault } from "../base/system-texts.js";
 
 type ServerAddress = { readonly host: string; readonly port: number } | { readonly path: string };
 
-/** Resolves with the port that `server` got, 0 for a Unix socket. Throws OperatorError. */
+/**
+ * Starts listening and resolves with the bound port, or 0 for a Unix socket. Throws `OperatorError`
+ * on failure.
+ */
 export async function bind(server: Server, at: ServerAddress): Promise<number> {
   await once(server.listen(at), "listening").catch((cause: unknown) => {
     const name = "path" in at ? `unix ${at.path}` : `tcp ${formatHostPort(at.host, at.port)}`;
@@ -25,7 +28,10 @@ export function clientIp({ remoteAddress = "" }: Socket): string {
   return canonicalIp(remoteAddress) ?? remoteAddress;
 }
 
-/** Compares digests, so that the time it takes tells nothing about the token. An empty token is none. */
+/**
+ * Returns a constant-time token verifier, or undefined if `token` is empty. It compares SHA-256
+ * digests so that timing reveals nothing about the token.
+ */
 export function tokenCheck(token: string): ((text: string) => boolean) | undefined {
   if (token === "") return undefined;
   const digest = (text: string): Buffer => createHash("sha256").update(text).digest();

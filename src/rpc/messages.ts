@@ -24,25 +24,25 @@ import {
 } from "./codecs.js";
 import { arrayHead, FramingError, float64, mapHead, Packed, packValues } from "./framing.js";
 
-/** The only version of the protocol there is. */
+/** The only existing version of the RPC protocol. */
 export const rpcVersion = 1;
 
-/** 104 days: what is longer is no exact number of nanoseconds any more. */
+/** Maximum query timeout, about 104 days. Longer durations are not safe integers in nanoseconds. */
 export const longestQuery: Millis = Math.floor(Number.MAX_SAFE_INTEGER / nanosPerMilli);
 
-/** The highest relay factor of a query: its field has one byte. */
+/** Maximum relay factor of a query. The wire field is one byte. */
 export const maxRelays = 255;
 
-/** Throws OperatorError in Serf's words. */
+/** Throws an `OperatorError` with Serf's message if the relay factor is out of range. */
 export function checkRelayFactor(factor: number): void {
   if (factor >= 0 && factor <= maxRelays) return;
   throw new OperatorError(`Relay factor must be between 0 and ${maxRelays}`);
 }
 
-/** Of both ends: each asks the other for a sign of life after 30 s without traffic. */
+/** Socket options for both client and server. TCP keepalive starts after 30 s without traffic. */
 export const socketOptions = { noDelay: true, keepAlive: true, keepAliveInitialDelay: 30_000 };
 
-/** Errors that clients know by their text. */
+/** Error messages that clients match by text, so they must not change. */
 export const rpcErrors = {
   handshakeRequired: "Handshake required",
   handshakeRepeated: "Handshake already performed",
@@ -58,7 +58,9 @@ export const rpcErrors = {
 export const requestHeader = struct({ command: text, seq: sequence });
 export const responseHeader = struct({ error: text, seq: sequence });
 
-/** An answer, or a record that follows one: each has a header with the Seq of the request. */
+/**
+ * Encodes a response or stream record, with a header that carries the request's sequence number.
+ */
 export function packResponse(seq: Sequence, error: string, body?: unknown): Uint8Array {
   return packMessage(responseHeader.encode({ error, seq }), body);
 }
@@ -67,7 +69,7 @@ export function packMessage(header: unknown, body: unknown): Uint8Array {
   return body === undefined ? packValues(header) : packValues(header, body);
 }
 
-/** No body follows the header. */
+/** Codec for a message that has a header but no body. */
 export const none: Codec<undefined> = { encode: () => undefined, decode: () => undefined };
 
 const flatMember = struct({
@@ -110,10 +112,13 @@ const member: Codec<Member> = {
   },
 };
 
-/** Each is packed once: clients ask for members more often than members change. */
+/** Memoised per member, because clients list members more often than members change. */
 const packMember = oncePer((one: Member) => Packed.of([member.encode(one)]));
 
-/** Never nil, as in Serf: clients in other languages go through the list without a check. */
+/**
+ * As in Serf, an empty list is never encoded as nil, because clients in other languages iterate it
+ * without a check.
+ */
 const members: Codec<readonly Member[]> = {
   ...only("Members", listOf(member)),
   encode: (all) =>
@@ -128,7 +133,10 @@ const stats: Codec<Stats> = {
     value instanceof Map ? sections.decode(value, "section") : expected("a map of sections"),
 };
 
-/** Packed by hand: Serf has every number as a float64, where msgpackr would write whole ones as integers. */
+/**
+ * Encoded manually because Serf sends every number as a float64, whereas msgpackr would encode
+ * whole numbers as integers.
+ */
 const coordinate: Codec<RpcCoordinate | undefined> = {
   encode(known) {
     const { adjustment = 0, error = 0, height = 0, vec } = known ?? {};
@@ -158,7 +166,10 @@ const coordinate: Codec<RpcCoordinate | undefined> = {
   },
 };
 
-/** Serf ends a query whose time is negative at once. */
+/**
+ * Serf ends a query with a negative timeout immediately, so such timeouts are clamped to this
+ * minimum.
+ */
 const shortestQuery: Millis = 1;
 
 const question = struct<RpcQuestion>({
@@ -191,7 +202,8 @@ const keyChange = {
 };
 
 const table = {
-  // Ours alone; Serf answers "Unsupported command". Both bodies are JSON, see observe/topics.ts.
+  // A gossipd extension; Serf responds with "Unsupported command". Both bodies are JSON (see
+  // observe/topics.ts).
   ask: { request: struct({ body: text, topic: text }), response: only("Body", text) },
   auth: { request: only("AuthKey", text), response: none },
   event: { request: struct({ coalesce: flag, name: text, payload: bytes }), response: none },
@@ -223,13 +235,13 @@ export type RpcCommand = keyof Bodies;
 export type RequestBody<C extends RpcCommand> = ReturnType<Bodies[C]["request"]["decode"]>;
 export type ResponseBody<C extends RpcCommand> = ReturnType<Bodies[C]["response"]["decode"]>;
 
-/** Every command as both ends see it: the bodies that follow the two headers. */
+/** The request and response body codecs of every command, shared by client and server. */
 export const commands: {
   readonly [C in RpcCommand]: {
     readonly request: Codec<RequestBody<C>>;
-    /** It follows an error as well. */
+    /** The response body is sent even after an error. */
     readonly response: Codec<ResponseBody<C>>;
-    /** After an error the response says more about it. */
+    /** Whether the body of an error response carries details. */
     readonly explains?: boolean;
   };
 } = table;

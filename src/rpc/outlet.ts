@@ -1,23 +1,26 @@
 import type { Socket } from "node:net";
 import type { Millis } from "../base/units.js";
 
-/** The bytes of a record; asked for only when they can be written. */
+/** Lazily encodes a record. Called only when the socket can accept it. */
 export type Encode = () => Uint8Array;
 
 /**
- * The writing half of a connection, which never makes the agent wait.
+ * The non-blocking write side of an RPC connection.
  *
- * Responses are written at once: the connection reads no further request before its socket has
- * taken them. Records of subscriptions come when they like, so each {@link OutletFeed} keeps some while
- * the socket is full, and drops the others.
+ * Responses are written immediately, and the session applies backpressure by not reading the next
+ * request until the socket has drained. Subscription records arrive at any time, so each {@link
+ * RecordQueue} buffers a bounded number while the socket is full and drops the rest.
  */
 export class Outlet {
   readonly #socket: Socket;
-  /** The feeds that are open. */
+  /** The open subscription queues. */
   readonly feeds = new Set<OutletFeed>();
-  /** The socket is corked: it holds records back until the current tick ends. */
+  /** Whether the socket is corked until the end of the current tick. */
   #holds = false;
-  /** Wakes the session from {@link ready}; it does one thing at a time. */
+  /**
+   * Resolves the pending {@link ready} call. There is at most one, because a session serves
+   * requests sequentially.
+   */
   #wake: () => void = () => {};
 
   constructor(socket: Socket) {
@@ -33,7 +36,7 @@ export class Outlet {
     if (this.#socket.writable) this.#socket.write(bytes);
   }
 
-  /** Resolves when the socket can take more, or is closed. */
+  /** Resolves when the socket has drained or closed. */
   async ready(): Promise<void> {
     if (!this.#socket.writableNeedDrain || this.#socket.destroyed) return;
     await new Promise<void>((resolve) => {
@@ -41,7 +44,7 @@ export class Outlet {
     });
   }
 
-  /** Resolves when the system has taken all that was sent, and after `limit` in any case. */
+  /** Resolves when all written data has been flushed to the kernel, or after `timeout`. */
   async flushed(limit: Millis): Promise<void> {
     if (!this.#socket.writable) return;
     await new Promise<void>((resolve) => {
@@ -53,7 +56,7 @@ export class Outlet {
     });
   }
 
-  /** Writes what waits, one record of each feed in turn, until the socket is full. */
+  /** Writes queued records round-robin until the socket is full. */
   pump(): void {
     this.#hold();
     let wrote = true;
@@ -69,7 +72,10 @@ export class Outlet {
     }
   }
 
-  /** Gossip brings many records at a time, and each write to the system costs more than a record. */
+  /**
+   * Batches writes, because gossip delivers records in bursts and a system call costs more than a
+   * record.
+   */
   #hold(): void {
     if (this.#holds) return;
     this.#holds = true;
@@ -83,7 +89,7 @@ export class Outlet {
   #write(bytes: Uint8Array): void {
     const { writableHighWaterMark, writableLength } = this.#socket;
     if (writableLength + bytes.length >= writableHighWaterMark) {
-      // Otherwise what we hold back would look like a client that does not read.
+      // Flush first, or the corked data would trigger backpressure as if the client were slow.
       this.#socket.uncork();
       this.#socket.cork();
     }
@@ -91,10 +97,12 @@ export class Outlet {
   }
 }
 
-/** The records of one subscription on their way to its client. */
+/** A bounded queue of one subscription's records that wait to be written. */
 export class OutletFeed {
   readonly #outlet: Outlet;
-  /** At most `capacity`, and a last one; what comes when it is full is dropped. */
+  /**
+   * Holds at most `capacity` records plus a final one. Records pushed while it is full are dropped.
+   */
   readonly #waiting: Encode[] = [];
   readonly #capacity: number;
   readonly #onDropped: (count: number, over: boolean) => void;
@@ -102,8 +110,8 @@ export class OutletFeed {
   #concluded = false;
 
   /**
-   * `onDropped` is called when the feed begins to drop records, and with their number when the
-   * client has caught up (`over`).
+   * `onDropped` is called when the queue starts dropping records, and again with the total and
+   * `caughtUp` set once the client has caught up.
    */
   constructor(outlet: Outlet, capacity: number, onDropped: (count: number, over: boolean) => void) {
     this.#outlet = outlet;
@@ -111,7 +119,10 @@ export class OutletFeed {
     this.#onDropped = onDropped;
   }
 
-  /** Lets the records through, the waiting ones first. The session calls it once it has sent the answer. */
+  /**
+   * Starts writing records, beginning with those already queued. The session calls this after
+   * sending the response.
+   */
   open(): void {
     this.#outlet.feeds.add(this);
     this.#outlet.pump();
@@ -135,7 +146,7 @@ export class OutletFeed {
     this.#outlet.pump();
   }
 
-  /** Lets a last record through, however many wait before it; then nothing more. */
+  /** Enqueues a final record regardless of capacity, and ignores all later ones. */
   conclude(encode: Encode): void {
     if (this.#concluded) return;
     this.#concluded = true;

@@ -1,18 +1,21 @@
 import { deflateRawSync, inflateRawSync } from "node:zlib";
 import type { Bytes } from "../base/units.js";
 
-/** What a packet that was packed may come to, bytes: far more than ours do. */
+/** Maximum decompressed size, far above that of any legitimate payload. */
 const maxUnpacked = 65_536;
 
 /**
- * JSON in the little room of an answer to a query. `dictionary` has what such texts often have, the most
- * frequent at its end; both sides must have the same.
+ * Deflates JSON so that it fits in a query response. `dictionary` is a preset dictionary with the
+ * most frequent strings last, and must be identical on both sides.
  */
 export function packJson(json: string, dictionary: Bytes): Bytes {
   return deflateRawSync(json, { dictionary, level: 9 });
 }
 
-/** Undefined if it is not of {@link packJson}, or comes to more than 64 KiB. */
+/**
+ * Reverses {@link compressJson}. Returns undefined if the input is invalid or expands to more than
+ * 64 KiB.
+ */
 export function unpackJson(packed: Bytes, dictionary: Bytes): unknown {
   try {
     const text = inflateRawSync(packed, { dictionary, maxOutputLength: maxUnpacked });

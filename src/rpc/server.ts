@@ -9,26 +9,32 @@ import { bind, clientIp, tokenCheck } from "./listener.js";
 import { socketOptions } from "./messages.js";
 import { Session } from "./session.js";
 
-/** The server logs so many clients in a row at info, then one per interval; the others at debug. */
+/**
+ * Token bucket for logging accepted clients at info level: a burst of this many, then one per
+ * interval. The rest are logged at debug.
+ */
 const maxLogCredit = 20;
 const logInterval: Millis = 60_000;
 
 export interface RpcServerOptions extends Pick<RpcHost, "log" | "onLeft"> {
-  /** The token that clients must send; empty: none is needed. */
+  /** The token that clients must send. An empty string disables authentication. */
   readonly authKey: string;
   readonly limits?: Partial<RpcLimits>;
 }
 
-/** Serves {@link RpcApi} to clients of Serf's RPC. */
+/** Serves {@link RpcApi} over Serf's RPC protocol. */
 export class RpcServer {
   readonly counters: RpcCounters = { accepted: 0, refused: 0, requests: 0, droppedRecords: 0 };
   readonly #host: RpcHost;
   readonly #server: Server;
-  /** At most `limits.connections`. */
+  /** Holds at most `limits.connections` sessions. */
   readonly #sessions = new Map<Socket, Session>();
-  /** A client that has neither shaken hands nor shown the token makes way for others. */
+  /**
+   * Evicts clients that have not completed the handshake and authentication when the limit is
+   * reached.
+   */
   readonly #places: Places<Socket>;
-  /** How many clients may still be logged at info, see {@link logInterval}; at most {@link maxLogCredit}. */
+  /** Remaining tokens for info-level logging, at most {@link logBurst}. */
   #logCredit = maxLogCredit;
   #loggedAt = 0;
 
@@ -37,7 +43,8 @@ export class RpcServer {
     const limits = { ...rpcLimits, ...options.limits };
     const isToken = tokenCheck(authKey);
     this.#host = { api, log, limits, isToken, onLeft, counters: this.counters };
-    // A client may close its half at once, as `leave` of node-serf does, and still wants its answers.
+    // A client may half-close right after its request, as node-serf's `leave` does, and still
+    // expect the response.
     this.#server = createServer({ allowHalfOpen: true, ...socketOptions });
     this.#places = new Places({
       limit: limits.connections,
@@ -51,12 +58,15 @@ export class RpcServer {
     this.#server.on("connection", (socket) => this.#accept(socket));
   }
 
-  /** Clients that are connected. */
+  /** Number of connected clients. */
   get connections(): number {
     return this.#sessions.size;
   }
 
-  /** Resolves with the port that is listened on. Throws OperatorError if the address cannot be had. */
+  /**
+   * Starts listening and resolves with the bound port. Throws `OperatorError` if the address cannot
+   * be bound.
+   */
   async listen(host: string, port: number): Promise<number> {
     const bound = await bind(this.#server, { host, port });
     this.#server.on("error", (error) => {
@@ -65,7 +75,9 @@ export class RpcServer {
     return bound;
   }
 
-  /** Stops listening and ends all connections, after what was sent to them has left (or did not). */
+  /**
+   * Stops listening and closes all connections once their output is flushed or the flush times out.
+   */
   async close(): Promise<void> {
     const closed = new Promise<void>((resolve) => this.#server.close(() => resolve()));
     for (const session of this.#sessions.values()) session.finish();
@@ -91,7 +103,7 @@ export class RpcServer {
     void session.run();
   }
 
-  /** Health checks come every few seconds for as long as the agent lives. */
+  /** Logs an accepted client, rate-limited because health checks connect every few seconds. */
   #logClient(client: string): void {
     const now = performance.now();
     const regained = (now - this.#loggedAt) / logInterval;

@@ -23,11 +23,11 @@ import { Subscriptions } from "./subscriptions.js";
 interface ActionResult<Body> {
   readonly error?: string | undefined;
   readonly body?: Body;
-  /** Runs after the answer was written. */
+  /** Called after the response has been written. */
   readonly after?: () => void;
 }
 
-/** What the agent does for each command. The text of what a row throws is the error of the answer. */
+/** The handler for each RPC command. The message of a thrown error becomes the response's error. */
 type Actions = {
   readonly [C in RpcCommand]: (
     body: RequestBody<C>,
@@ -35,7 +35,9 @@ type Actions = {
   ) => Promise<ActionResult<ResponseBody<C>>> | Promise<void>;
 };
 
-/** One connection of a client: requests are served one after the other, in the order they came. */
+/**
+ * The server side of one client connection. Requests are served sequentially, in order of arrival.
+ */
 export class Session {
   readonly #socket: Socket;
   readonly #host: RpcHost;
@@ -46,9 +48,9 @@ export class Session {
   readonly #actions: Actions;
   #shookHands = false;
   #authenticated: boolean;
-  /** The header of a request whose body has not come yet. */
+  /** A request header whose body has not arrived yet. */
   #header: { readonly command: RpcCommand; readonly seq: Sequence } | undefined;
-  /** Runs while the client owes us a handshake, the token, or the rest of a request. */
+  /** Active while waiting for the handshake, the auth token or the rest of a request. */
   #deadline: NodeJS.Timeout | undefined;
 
   constructor(socket: Socket, client: string, host: RpcHost) {
@@ -60,12 +62,12 @@ export class Session {
     this.#outlet = new Outlet(socket);
     this.#subscriptions = new Subscriptions(this.#outlet, client, host);
     this.#actions = this.#actionsOf(host);
-    // An error is always followed by the close, which is what we act on.
+    // A socket error is always followed by `close`, which does the cleanup.
     socket.on("error", () => {});
     socket.on("close", () => this.#subscriptions.close());
   }
 
-  /** Serves the client until it goes away or breaks the protocol. */
+  /** Serves the client until it disconnects or violates the protocol. */
   async run(): Promise<void> {
     this.#expect();
     try {
@@ -81,19 +83,20 @@ export class Session {
     this.finish();
   }
 
-  /** Ends the connection once the client has what was sent to it, or after a while. */
+  /** Closes the connection once pending output is flushed, or after `flushTimeout`. */
   finish(): void {
     clearTimeout(this.#deadline);
     this.#subscriptions.close();
     if (this.#socket.destroyed) return;
     this.#socket.end();
-    // What is left unread would turn our end into a reset, and the last answer would be lost.
+    // Discard unread input. Otherwise the close would become a TCP reset and the last response
+    // could be lost.
     this.#socket.resume();
     const timer = setTimeout(() => this.#socket.destroy(), this.#host.limits.flushTimeout);
     this.#socket.once("close", () => clearTimeout(timer));
   }
 
-  /** While a request is served, the session does not read the socket. */
+  /** Reads and serves requests. The socket is not read while a request is being served. */
   async #read(): Promise<void> {
     for await (const chunk of this.#socket.iterator({ destroyOnReturn: false })) {
       this.#reader.feed(chunk as Buffer);
@@ -117,7 +120,7 @@ export class Session {
     this.#deadline = undefined;
   }
 
-  /** Takes a header or a body; false if the connection has to end. */
+  /** Handles a request header or body. Returns false if the connection must be closed. */
   async #take(value: unknown): Promise<boolean> {
     if (this.#socket.destroyed) return false;
     if (this.#header !== undefined) {
@@ -143,7 +146,8 @@ export class Session {
   async #serve(command: RpcCommand, seq: Sequence, value: unknown): Promise<boolean> {
     if (this.isAdmitted) this.#relent();
     if (!this.#authenticated && command !== "handshake" && command !== "auth") {
-      // Serf leaves the body in the stream and takes it for the next header; here it is consumed.
+      // Serf leaves the body in the stream and misreads it as the next header. We consume it
+      // instead.
       return await this.#turnDown(seq);
     }
     this.#host.counters.requests += 1;
@@ -155,7 +159,10 @@ export class Session {
     return true;
   }
 
-  /** Until a client is admitted, its requests earn it no more time: strangers could hold all connections. */
+  /**
+   * Whether the client has completed the handshake and authentication. Until then its requests do
+   * not extend the deadline, so unauthenticated clients cannot hold all connections.
+   */
   get isAdmitted(): boolean {
     return this.#shookHands && this.#authenticated;
   }
@@ -166,7 +173,10 @@ export class Session {
     return true;
   }
 
-  /** Gives the answer with its body encoded. Throws FramingError if `value` is not the command's body. */
+  /**
+   * Runs a command and returns its result with the body encoded. Throws `FramingError` if `value`
+   * is not a valid request body.
+   */
   async #attempt<C extends RpcCommand>(
     command: C,
     seq: Sequence,
@@ -174,7 +184,7 @@ export class Session {
   ): Promise<ActionResult<unknown>> {
     const { request, response } = commands[command];
     const asked = request.decode(value);
-    // Clients read a body after an error too: it has zero values.
+    // Clients read a body even after an error, so send one with zero values.
     const encode = (body = response.decode(undefined)) => response.encode(body);
     try {
       const answer = (await this.#actions[command](asked, seq)) ?? {};

@@ -13,24 +13,27 @@ import {
 } from "./messages.js";
 import { type Outlet, OutletFeed } from "./outlet.js";
 
-/** Subscriptions of one kind, by their feeds. */
+/** The active subscriptions of one kind, keyed by their record queue. */
 type Running = Map<OutletFeed, { readonly seq: Sequence; readonly end: Unsubscribe }>;
 
 /**
- * What one client follows: event streams, the log, and the queries it has asked. Each begins with a
- * feed that the session opens when the client has the answer: the records follow that.
+ * One client's subscriptions: event streams, the log monitor and running queries. Each has a record
+ * queue that the session opens after sending the response, so that records never precede it.
  */
 export class Subscriptions {
   readonly #outlet: Outlet;
   readonly #client: string;
   readonly #host: RpcHost;
-  /** At most `limits.streams`. */
+  /** Holds at most `limits.streams` entries. */
   readonly #streams: Running = new Map();
-  /** At most one. */
+  /** Holds at most one entry. */
   readonly #monitors: Running = new Map();
-  /** At most `limits.runningQueries`. */
+  /** Holds at most `limits.runningQueries` entries. */
   readonly #queries: Running = new Map();
-  /** Queries that the client may answer, by the id that it knows; at most `limits.pendingQueries`. */
+  /**
+   * Queries that the client can respond to, by per-connection ID. Holds at most
+   * `limits.pendingQueries` entries.
+   */
   readonly #answerable = new Map<number, { readonly id: number; readonly until: Instant }>();
   #lastId = 0;
 
@@ -86,14 +89,17 @@ export class Subscriptions {
     return feed;
   }
 
-  /** Ends what began with `seq`. Unlike Serf we end a query too; the client gets its last record now. */
+  /**
+   * Cancels the subscription started by request `seq`. Unlike Serf, this also ends a query and
+   * sends its `done` record immediately.
+   */
   stop(seq: Sequence): void {
     for (const query of this.#queries.values()) if (query.seq === seq) query.end();
     cutOff(this.#streams, seq);
     cutOff(this.#monitors, seq);
   }
 
-  /** Answers the query that this client knows as `id`. */
+  /** Responds to the query with the per-connection ID `id`. */
   respond(id: number, payload: Bytes): void {
     const query = this.#answerable.get(id);
     if (query === undefined || query.until < performance.now()) {
@@ -103,7 +109,10 @@ export class Subscriptions {
     this.#host.api.respond(query.id, payload);
   }
 
-  /** A query gets no last record here: the client must not believe that it has all answers. */
+  /**
+   * Cancels all subscriptions. Queries get no `done` record, so the client cannot mistake partial
+   * results for complete ones.
+   */
   close(): void {
     for (const running of [this.#queries, this.#streams, this.#monitors]) cutOff(running);
     this.#answerable.clear();
@@ -119,7 +128,7 @@ export class Subscriptions {
     });
   }
 
-  /** Gives a query that came at `since` an id of this connection, counting from 1. */
+  /** Replaces the ID of a query event with a per-connection ID, starting at 1. */
   #renumber(event: StreamRecord, since: Instant): RpcEvent {
     if (event.kind !== "query") return event;
     for (const [oldest, { until }] of this.#answerable) {
@@ -133,7 +142,10 @@ export class Subscriptions {
   }
 }
 
-/** Ends the subscriptions whose Seq is `only`, or all of them, without a further record. */
+/**
+ * Cancels the subscription with sequence number `onlySeq`, or all of them, without sending further
+ * records.
+ */
 function cutOff(running: Running, only?: Sequence): void {
   for (const [feed, { end, seq }] of running) {
     if (only !== undefined && seq !== only) continue;
