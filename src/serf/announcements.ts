@@ -7,13 +7,14 @@ import type { JoinIntent, LamportTime, LeaveIntent } from "../wire/serf-messages
 import type { SerfContext } from "./context.js";
 
 /*
- * Says which member joins and which leaves, and contradicts members that say that we leave while we stay.
+ * Broadcasts join and leave intents, and refutes leave intents about the local node while it is
+ * still a member.
  */
 
-/** Before we contradict what others only tell each other about us. */
+/** Delay before refuting a stale status of the local node that was learned from a push/pull. */
 const patience: Millis = seconds(1);
 
-/** As {@link Serf.join}. */
+/** Implements {@link Serf.join}. */
 export function joinGroups(
   ctx: SerfContext,
   now: Instant,
@@ -22,19 +23,20 @@ export function joinGroups(
   done: (result: JoinResult) => void,
 ): void {
   const { own, swim } = ctx;
-  // A source of seeds may answer in an input that has not passed Serf.
+  // A seed source may call back from an input that did not go through `Serf`, so set the time here.
   own.now = now;
   if (own.state !== "alive") throw new OperatorError("Serf can't Join after Leave or Shutdown");
   if (!replay) own.joinsIgnoringOld += 1;
   swim.join(now, targets, (result) => {
     if (!replay) own.joinsIgnoringOld -= 1;
-    // Serf announces it all the same, and a member that hears that last takes our leave for a failure.
+    // Serf broadcasts the join intent even while leaving. A member that receives it last then
+    // mistakes the leave for a failure.
     if (own.state === "alive" && result.contacted > 0) announceJoin(ctx, own.now);
     done(result);
   });
 }
 
-/** Says that we are here, later than anything that was heard. */
+/** Broadcasts a join intent with a Lamport time later than any seen so far. */
 function announceJoin({ broadcasts, clocks, config, membership }: SerfContext, now: Instant): void {
   const intent: JoinIntent = { kind: "join", ltime: clocks.member.time, node: config.name };
   membership.handleJoinIntent(now, intent);
@@ -42,9 +44,9 @@ function announceJoin({ broadcasts, clocks, config, membership }: SerfContext, n
 }
 
 /**
- * First the intent, so that no member takes what follows for a failure; then SWIM's claim; then a while
- * in which we still answer, until all have heard it. If gossip does not finish in time we only warn,
- * as the newest Serf does.
+ * Leaves the cluster gracefully. First broadcasts the leave intent, so that no member treats what
+ * follows as a failure, then SWIM's dead message, and finally stays responsive for
+ * `leavePropagateDelay`. Like the latest Serf, it only logs a warning if a broadcast times out.
  */
 export function leaveGroup(ctx: SerfContext, now: Instant, done: () => void): void {
   const { config, log, memberEvents, own, recorder, swim, timers, userEvents } = ctx;
@@ -71,11 +73,11 @@ export function leaveGroup(ctx: SerfContext, now: Instant, done: () => void): vo
 }
 
 /**
- * Says that `node`, which may be us, leaves. `done` is called when that was gossiped as often as it is going to
- * be or no member is left to hear it, at the broadcast timeout at the latest.
+ * Broadcasts a leave intent for `node`, which may be the local node. `done` is called when the
+ * broadcast finishes, when no peers remain, or at the broadcast timeout.
  *
- * Serf looks for listeners that do not leave, when it treats `node` as leaving already: of two members,
- * the one that is still here is not told, and so treated as leaving for ever.
+ * Serf only counts peers that are not leaving, after it has marked `node` as leaving. In a two-node
+ * cluster the other member is then never told, and stays in the leaving state forever.
  */
 export function announceLeave(
   ctx: SerfContext,
@@ -91,7 +93,7 @@ export function announceLeave(
     over = true;
     done(then, inTime);
   };
-  // By a timer: the queue calls this while a packet is being put together.
+  // Defer to a timer, because the queue calls this while it is assembling a packet.
   const finished = (): void => timers.at(own.now, (then) => conclude(then, true));
   const intent: LeaveIntent = { kind: "leave", ltime: clocks.member.time, node, prune };
   const hasListeners = membership.hasOthersHere();
@@ -110,9 +112,9 @@ export function announceLeave(
 }
 
 /**
- * Others know of something at `ltime` that we are supposed to have said. If it is later than what we did say, in
- * this life or in one that the snapshot remembers, it was said in our name: that we leave, and gossip
- * has missed us. Serf lets it stand. A join that is under way is given the time to say so itself.
+ * Handles a peer's status Lamport time for the local node. If it is later than any intent that we
+ * sent, including those recorded in the snapshot, someone else broadcast a leave for us and we
+ * missed it. Unlike Serf, we refute it, after a delay that lets a join in progress do so first.
  */
 export function handleOwnStatus(ctx: SerfContext, now: Instant, ltime: LamportTime): void {
   const { config, log, membership, staying, timers } = ctx;
@@ -125,7 +127,7 @@ export function handleOwnStatus(ctx: SerfContext, now: Instant, ltime: LamportTi
   });
 }
 
-/** Takes in that a member leaves; true if others should hear of it. */
+/** Applies a leave intent. Returns true if it should be rebroadcast. */
 export function handleLeaveIntent(ctx: SerfContext, now: Instant, intent: LeaveIntent): boolean {
   const { log, membership } = ctx;
   const verdict = membership.handleLeaveIntent(now, intent, ctx.staying());

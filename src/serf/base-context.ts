@@ -14,41 +14,45 @@ import type { SnapshotRecord } from "./snapshot.js";
 import { SnapshotRecorder } from "./snapshot-recorder.js";
 import { defaultStateCodec, type SerfStateCodec } from "./state-codec.js";
 
-/** All that a member needs of the outside. */
+/** The environment of a Serf node, provided by the agent or the simulator. */
 export interface SerfHost extends Pick<Host, "nonce" | "observe" | "random"> {
-  /** Where the two layers write; Serf's users know them as components `serf` and `memberlist`. */
+  /**
+   * Loggers for the two layers, which Serf users know as the `serf` and `memberlist` components.
+   */
   readonly logs: { readonly serf: Log; readonly swim: Log };
   /**
-   * Keeps changed keys beyond our end, primary first; without it they are lost then. Called before
-   * the change is answered with yes. Throws {@link OperatorError}: then nothing has changed.
+   * Persists the keyring, primary key first. Without it, key changes are lost on restart. It is
+   * called before a change is acknowledged, and the change is rolled back if it throws {@link
+   * OperatorError}.
    */
   readonly saveKeyring?: (keys: readonly Bytes[]) => void;
   /**
-   * What {@link Serf.members} or {@link Serf.suspects} say has changed. Called at once, before events
-   * are collected, and in the middle of handling an input: a driver that wants to know more asks later.
+   * Called when the result of {@link Serf.members} or {@link Serf.isSuspected} changes, without
+   * waiting for event coalescing. This happens while an input is being handled, so the driver must
+   * defer any queries.
    */
   readonly noteChange?: () => void;
-  /** Without one, nothing is measured. */
+  /** Receives metrics. If omitted, they are discarded. */
   readonly meter?: Meter;
-  /** Gives the timers of what sends, made of those of all; a simulation may hold them back. */
+  /** Derives the timers for callbacks that send packets, so that a simulation can delay them. */
   readonly sendTimers?: (timers: Timers) => Timers;
 }
 
-/** Whether we are a member of the group. */
+/** The lifecycle state of the local node. */
 export type SerfState = "alive" | "leaving" | "left";
 
-/** What changes about this member itself. */
+/** Mutable state of the local node. */
 export class OwnState {
-  /** The instant of the input that is being handled. */
+  /** Time of the input that is currently being handled. */
   now: Instant = 0;
   outbox: SerfOutput[] = [];
   state: SerfState = "alive";
-  /** True once we gave up our name to another member. */
+  /** Whether the node has stopped because it lost a name conflict. */
   stopped = false;
   tags: ReadonlyMap<string, string>;
-  /** Joins under way that do not want to hear of the past. */
+  /** Number of joins in progress that ignore old user events. */
   joinsIgnoringOld = 0;
-  /** The search for seeds, once it has begun. */
+  /** The seed joiner, once it has been started. */
   seeds: { noteChange(now: Instant): void } | undefined;
 
   constructor(tags: ReadonlyMap<string, string>) {

@@ -7,27 +7,27 @@ import type { Membership } from "./membership.js";
 
 type BroadcastNeeds = SerfBaseContext & { readonly membership: Membership };
 
-/** What Serf gossips, the most important first. */
+/** The kinds of Serf broadcast, in priority order. */
 const broadcastKinds = ["intent", "query", "event"] as const;
 
 export type BroadcastKind = (typeof broadcastKinds)[number];
 
 /**
- * Events get a quarter more copies than Serf's: with those, one in some thousands does not reach one of
- * fifty members, and only what comes with a full exchange a minute later makes up for that, for the
- * latest 512 events.
+ * Added to the retransmit multiplier for user events, which gives them a quarter more transmissions
+ * than in Serf. With Serf's limit, one event in a few thousand misses a member of a fifty-node
+ * cluster. Only a later push/pull repairs that, and only for the latest 512 events.
  */
 const moreEventCopies = 1;
 
-/** As Serf calls its queues in log lines. */
+/** The queue names that Serf uses in log lines. */
 const queueNames = { intent: "Intent", query: "Query", event: "Event" } as const;
 
-/** Serf's three queues of messages to gossip. */
+/** Serf's three broadcast queues: intents, queries and user events. */
 export class Broadcasts {
   readonly #ctx: BroadcastNeeds;
   /**
-   * Each holds at most twice what the check leaves in it: a flood between two checks is cut then.
-   * Nothing in it is longer than a packet.
+   * Each queue is capped at twice `maxQueueDepth`, which bounds a flood between two depth checks.
+   * Every queued message fits in a packet.
    */
   readonly #queues: Readonly<Record<BroadcastKind, BroadcastQueue>>;
 
@@ -49,7 +49,7 @@ export class Broadcasts {
     };
   }
 
-  /** What all messages that wait take in packets, once each. */
+  /** Number of packet bytes needed to transmit every queued message once. */
   get waitingBytes(): number {
     let bytes = 0;
     for (const kind of broadcastKinds) {
@@ -59,23 +59,23 @@ export class Broadcasts {
     return bytes;
   }
 
-  /** True if any message waits. */
+  /** Whether any queue is non-empty. */
   get waiting(): boolean {
     const { event, intent, query } = this.#queues;
     return intent.length > 0 || query.length > 0 || event.length > 0;
   }
 
-  /** How many messages of a kind wait. */
+  /** Returns the number of queued messages of the given kind. */
   depth(kind: BroadcastKind): number {
     return this.#queues[kind].length;
   }
 
   /**
-   * Queues a message, which must not be written to any more. `finished` is called when it was sent
-   * as often as it is going to be; it may be called while a packet is put together, so it only takes
-   * note.
+   * Queues a message, which must not be mutated afterwards. `onFinished` is called after its last
+   * transmission. That can happen while a packet is being assembled, so the callback should only
+   * record the fact.
    *
-   * Serf also queues what no packet can hold, and keeps it until the queue overflows.
+   * A message that cannot fit in a packet is dropped. Serf keeps it until the queue overflows.
    */
   add(kind: BroadcastKind, message: Bytes, finished?: () => void): void {
     const { config, counters, log } = this.#ctx;
@@ -88,7 +88,7 @@ export class Broadcasts {
     this.#queues[kind].add(message, { finished });
   }
 
-  /** Messages for a packet with `budget` bytes left, `overhead` counted for each. */
+  /** Returns messages that fit in `budget` bytes, counting `overhead` bytes for each. */
   take(overhead: number, budget: number): Bytes[] {
     const taken: Bytes[] = [];
     if (!this.waiting) return taken;
@@ -104,7 +104,7 @@ export class Broadcasts {
     return taken;
   }
 
-  /** Warns of long queues and cuts those that are too long. */
+  /** Logs a warning for deep queues and prunes those that exceed `maxQueueDepth`. */
   checkDepth(): void {
     const { config, log, meter } = this.#ctx;
     const { queueDepthWarning, maxQueueDepth } = config;

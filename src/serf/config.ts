@@ -8,78 +8,79 @@ import type { MembershipRecord } from "./membership-record.js";
 import type { SnapshotState } from "./snapshot.js";
 import type { SerfStateCodec } from "./state-codec.js";
 
-/** What a member is and how it behaves; {@link serfDefaults} has what Serf's agent uses. */
+/** The configuration of a Serf node. {@link serfDefaults} holds the defaults of Serf's agent. */
 export interface SerfConfig
   extends Omit<SwimConfig, "store" | "versions">,
     Readonly<typeof tuning> {
-  /** The tags at start; {@link Serf.setTags} replaces them. */
+  /** The initial tags. {@link Serf.setTags} replaces them. */
   readonly tags: ReadonlyMap<string, string>;
   /**
-   * What was recovered from the snapshot, empty if that is new: its members are looked for, and what it
-   * has heard is not told again. Undefined: no snapshot is kept, and nothing is recorded.
+   * The state recovered from the snapshot file, which is empty for a new file. Its members are
+   * rejoined, and events that it has already seen are not delivered again. If undefined,
+   * snapshotting is disabled.
    */
   readonly snapshot: SnapshotState | undefined;
   readonly validateNames: boolean;
   readonly refusals: boolean;
-  /** Empty ones unless set. */
+  /** Prepopulated stores. Defaults to empty ones. */
   readonly stores?: SerfStores;
 }
 
-/** Where a member keeps what it knows of the others, see {@link MemberStore}. */
+/** Backing storage for a node's membership state. See {@link MemberStore}. */
 export interface SerfStores {
   readonly swim: MemberStore;
   readonly membership: RecordMap<MembershipRecord>;
   readonly codec: SerfStateCodec;
-  /** What users were told of each member. */
+  /** The last state emitted to event consumers for each member. */
   readonly told: RecordMap<LastTold>;
-  /** What our clock shows at least. */
+  /** A Lamport time that the member clock witnesses at startup. */
   readonly time: LamportTime;
 }
 
-/** What identifies a member and where it is: no default fits. */
+/** The configuration fields that have no default. */
 export type SerfIdentity = "name" | "tags" | "advertise" | "bindPort" | "timing" | "keyring";
 
-/** Serf's own settings with their defaults. */
+/** Serf's tunable settings and their defaults. */
 const tuning = {
-  /** Serf's own protocol version, 2 to 5; below 3 there is only the tag `role`. */
+  /** The Serf protocol version, 2 to 5. Below version 3, only the `role` tag is supported. */
   delegateVersion: 5,
-  /** How long a leave, a force-leave or a change of tags waits until it was sent often enough. */
+  /** Maximum time that a leave, force-leave or tag update waits for its broadcast to finish. */
   broadcastTimeout: seconds(5),
-  /** How long a leave is given to reach every member after it was sent. */
+  /** Time to wait after broadcasting a leave, so that it can reach every member. */
   leavePropagateDelay: seconds(1),
   reapInterval: seconds(15),
   reconnectInterval: seconds(30),
-  /** How long a failed member is remembered. */
+  /** How long a failed member is kept before it is reaped. */
   reconnectTimeout: hours(24),
-  /** How long a member that left is remembered. */
+  /** How long a member that left is kept before it is reaped. */
   tombstoneTimeout: hours(24),
-  /** A member that comes back sooner than this after it failed is flapping. */
+  /** A member that rejoins within this time after failing counts as flapping. */
   flapTimeout: seconds(60),
-  /** How long an intent of an unknown member is kept. */
+  /** How long an intent for an unknown member is buffered. */
   recentIntentTimeout: minutes(5),
   queueCheckInterval: seconds(30),
-  /** From so many waiting broadcasts on, the check warns. */
+  /** Queue depth at which a warning is logged. */
   queueDepthWarning: 128,
-  /** Of more waiting broadcasts than this, the check drops those that were sent most often. */
+  /** Queue depth above which the most transmitted broadcasts are dropped. */
   maxQueueDepth: 4_096,
-  /** Lamport times whose user events are remembered, and shown to members that join. */
+  /** Number of Lamport times for which user events are buffered and replayed to joining members. */
   eventBuffer: 512,
-  /** Lamport times whose queries are remembered. */
+  /** Number of Lamport times for which queries are buffered for deduplication. */
   queryBuffer: 512,
-  /** In bytes, at most 9216. */
+  /** Maximum size of a user event in bytes. It cannot exceed 9216. */
   userEventSizeLimit: 512,
   querySizeLimit: 1_024,
   queryResponseSizeLimit: 1_024,
-  /** How long changes of members are collected at most; 0 tells each at once. */
+  /** Maximum time for which member events are coalesced. 0 disables coalescing. */
   coalescePeriod: seconds(3),
-  /** After so long without another change what was collected is told. */
+  /** Coalesced member events are flushed after this much time without a further change. */
   quiescentPeriod: seconds(1),
-  /** As {@link coalescePeriod}, for user events that may be merged. */
+  /** Like {@link coalescePeriod}, for user events that allow coalescing. */
   userCoalescePeriod: seconds(3),
   userQuiescentPeriod: seconds(1),
-  /** False: acks of ours carry no coordinate, and those of others are not looked at. */
+  /** Whether to send network coordinates in acks and process those of other members. */
   coordinates: true,
-  /** False: that another member uses our name is reported, and not voted on. */
+  /** Whether to resolve conflicts over the local name by vote. If false, they are only logged. */
   nameResolution: true,
 };
 

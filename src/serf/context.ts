@@ -42,7 +42,8 @@ export function createSerfContext(
   host: SerfHost,
   createDelegate: (ctx: SerfContext) => Delegate,
 ): SerfContext {
-  // No copy by spread: V8 would give each member's object a shape of its own, which slows the simulator by a fifth.
+  // Do not copy the object with a spread. V8 would give each node's object its own hidden class,
+  // which slows the simulator by about 20%.
   const ctx = createSerfBaseContext(config, host) as {
     -readonly [Key in keyof SerfContext]: SerfContext[Key];
   };

@@ -3,35 +3,45 @@ import type { Random } from "../base/random.js";
 import { type Millis, nanosPerMilli } from "../base/units.js";
 import type { CoordinateMessage } from "../wire/serf-codec.js";
 
-/** A point in Vivaldi's space of round-trip times: all in seconds but `error`, which has no unit. */
+/** A Vivaldi network coordinate. All fields are in seconds, except for the unitless `error`. */
 export type Coordinate = CoordinateMessage;
 
-/** What a stock agent uses, and what `coordinates.json` was recorded with. */
+/**
+ * Vivaldi parameters of a stock Serf agent. The `coordinates.json` fixture was recorded with them.
+ */
 const vivaldi = {
   dimensions: 8,
   errorMax: 1.5,
-  /** How far one observation may move our confidence, and us (Vivaldi, figure 4). */
+  /**
+   * Maximum effect of one observation on the error estimate (`ce`) and on the position (`cc`). See
+   * the Vivaldi paper, figure 4.
+   */
   ce: 0.25,
   cc: 0.25,
   adjustmentWindow: 20,
   heightMin: 1e-5,
   latencyFilter: 3,
   gravityRho: 150,
-  /** Closer than this is the same point; also the shortest time that is believed, in seconds. */
+  /**
+   * Distance in seconds below which two points are considered equal. It is also the minimum RTT.
+   */
   zeroThreshold: 1e-6,
 } as const;
 
 /**
- * The farthest that any part of a coordinate may be from zero, in seconds: the longest round-trip
- * time that is believed. Serf only refuses what is no number, so that a single forged ack can throw
- * a member out of the space; no honest coordinate comes near this.
+ * Maximum magnitude of any coordinate component, in seconds, which equals the maximum accepted RTT.
+ * Serf rejects only non-finite values, so one forged ack can push a node arbitrarily far away.
+ * Legitimate coordinates stay well below this limit.
  */
 const farthest = 10;
 
-/** A longer round trip than this says nothing about distance. */
+/** RTT samples above this limit are rejected. */
 const maxRtt: Millis = 10_000;
 
-/** Where every member starts. Each gets a copy of its own: the library hands it to programs, which may write to it. */
+/**
+ * Creates the initial coordinate. Each call returns a new object, because the library exposes it to
+ * programs that may mutate it.
+ */
 export function freshCoordinate(): Coordinate {
   const vec = new Array<number>(vivaldi.dimensions).fill(0);
   return { vec, error: vivaldi.errorMax, adjustment: 0, height: vivaldi.heightMin };
@@ -40,24 +50,30 @@ export function freshCoordinate(): Coordinate {
 const origin = freshCoordinate();
 
 export interface CoordinateCounters {
-  /** Observations that changed nothing: implausible coordinate or round-trip time. */
+  /** Observations that were rejected because of an invalid coordinate or RTT. */
   rejected: number;
-  /** Round trips that took no measurable time. */
+  /** Observations with an RTT of zero. */
   zeroRtt: number;
-  /** How often our own coordinate stopped making sense and we began anew. */
+  /** Number of times the local coordinate became invalid and was reset. */
   resets: number;
 }
 
-/** Our place in Vivaldi's space, moved a little by every direct ping. */
+/** Maintains the local Vivaldi coordinate, which is updated by every acked direct ping. */
 export class CoordinateClient {
   readonly #self: string;
   readonly #random: Random;
   #coordinate: Coordinate;
   readonly #adjustments = new Array<number>(vivaldi.adjustmentWindow).fill(0);
   #adjustmentIndex = 0;
-  /** The last three round-trip times to each member, in seconds; a member's go when it is forgotten. */
+  /**
+   * The last three RTT samples per member, in seconds. Entries are removed when the member is
+   * reaped.
+   */
   readonly #latencies = new Map<string, number[]>();
-  /** What each member last said, ours included; a member's goes when it is forgotten. */
+  /**
+   * The latest coordinate of each member, including the local node. Entries are removed when the
+   * member is reaped.
+   */
   readonly #known = new Map<string, Coordinate>();
 
   readonly counters: CoordinateCounters = { rejected: 0, zeroRtt: 0, resets: 0 };
@@ -69,17 +85,17 @@ export class CoordinateClient {
     this.#known.set(self, start);
   }
 
-  /** Members of which a coordinate is known, ourselves included. */
+  /** Number of cached coordinates, including the local one. */
   get size(): number {
     return this.#known.size;
   }
 
-  /** Our own coordinate, as acks carry it. */
+  /** The local coordinate, as sent in acks. */
   get coordinate(): Coordinate {
     return this.#coordinate;
   }
 
-  /** Takes in that a ping of `node`, which says it is at `other`, took `rtt`. */
+  /** Updates the local coordinate with an RTT sample to `node`, whose coordinate is `remote`. */
   update(node: string, other: Coordinate, rtt: Millis): void {
     const nanos = Math.round(rtt * nanosPerMilli);
     if (!isPlausible(other) || !(nanos >= 0 && nanos <= maxRtt * nanosPerMilli)) {
@@ -96,12 +112,14 @@ export class CoordinateClient {
     this.#known.set(this.#self, this.#coordinate);
   }
 
-  /** The coordinate that `node` last had; ours is known from the start. */
+  /** Returns the latest coordinate of `node`. The local node always has one. */
   known(node: string): Coordinate | undefined {
     return this.#known.get(node);
   }
 
-  /** The estimated round-trip time between two members; undefined unless both are known. */
+  /**
+   * Returns the estimated RTT between two members, or undefined if either coordinate is unknown.
+   */
   rtt(one: string, other: string): Millis | undefined {
     const from = this.#known.get(one);
     const to = this.#known.get(other);
@@ -114,7 +132,7 @@ export class CoordinateClient {
     this.#known.delete(node);
   }
 
-  /** The upper median of the last few round-trip times, against single outliers. */
+  /** Returns the upper median of the recent RTT samples, which filters out single outliers. */
   #filterLatency(node: string, seconds: number): number {
     const samples = this.#latencies.get(node) ?? [];
     this.#latencies.set(node, samples);
@@ -126,7 +144,10 @@ export class CoordinateClient {
     return Math.max(Math.min(first, second), Math.min(greater, third));
   }
 
-  /** Vivaldi, figure 4: the more certain the other is, the further we move. */
+  /**
+   * Applies the Vivaldi update (figure 4 of the paper). The lower the remote error, the further we
+   * move.
+   */
   #updateVivaldi(other: Coordinate, measured: number): void {
     const { ce, cc, errorMax, zeroThreshold } = vivaldi;
     const own = this.#coordinate;
@@ -140,7 +161,10 @@ export class CoordinateClient {
     this.#coordinate = applyForce({ vec, error, adjustment, height }, force, other, this.#random);
   }
 
-  /** What straight distances miss, averaged over the last observations (Lee et al., TON 18.1). */
+  /**
+   * Updates the adjustment term, which models non-Euclidean error as an average over recent samples
+   * (Lee et al., TON 18.1).
+   */
   #updateAdjustment(other: Coordinate, measured: number): void {
     this.#adjustments[this.#adjustmentIndex] = measured - rawDistance(this.#coordinate, other);
     this.#adjustmentIndex = (this.#adjustmentIndex + 1) % vivaldi.adjustmentWindow;
@@ -151,7 +175,10 @@ export class CoordinateClient {
     this.#coordinate = { vec, error, adjustment, height };
   }
 
-  /** Keeps the whole cluster from drifting away from the origin (Ledlie et al., NSDI 2007). */
+  /**
+   * Pulls the coordinate towards the origin so that the cluster does not drift (Ledlie et al., NSDI
+   * 2007).
+   */
   #updateGravity(): void {
     const distance = nanosToSeconds(distanceNanos(origin, this.#coordinate));
     const share = distance / vivaldi.gravityRho;
@@ -166,7 +193,10 @@ export class CoordinateClient {
   }
 }
 
-/** False for a coordinate of another dimension, or with a part that is no number or absurd. */
+/**
+ * Returns false if the coordinate has the wrong dimensionality or a component that is NaN or out of
+ * range.
+ */
 export function isPlausible(coordinate: Coordinate): boolean {
   return (
     coordinate.vec.length === vivaldi.dimensions &&
@@ -179,13 +209,19 @@ export function isPlausible(coordinate: Coordinate): boolean {
   );
 }
 
-/** Whole nanoseconds in seconds, rounded as Go rounds them: the sum of seconds and fraction. */
+/**
+ * Converts nanoseconds to seconds with the same rounding as Go, which adds whole and fractional
+ * seconds.
+ */
 function nanosToSeconds(nanos: number): number {
   const fraction = nanos % 1e9;
   return (nanos - fraction) / 1e9 + fraction / 1e9;
 }
 
-/** `coordinate` pushed away from `other` by `force` seconds; drawn towards it if that is negative. */
+/**
+ * Moves `coordinate` away from `reference` by `force` seconds, or towards it if `force` is
+ * negative.
+ */
 function applyForce(
   coordinate: Coordinate,
   force: number,
@@ -206,7 +242,7 @@ function applyForce(
   return { vec, error, adjustment, height };
 }
 
-/** For two that are at the same point; never of length zero. */
+/** Returns a random non-zero vector, used to separate two coincident coordinates. */
 function anyDirection(random: Random): readonly number[] {
   const any = origin.vec.map(() => random.next() - 0.5);
   return magnitude(any) > vivaldi.zeroThreshold ? any : origin.vec.with(0, 1);

@@ -1,35 +1,37 @@
-/** What happened since the start; plain numbers that only grow. */
+/** Monotonic counters of Serf activity since startup. */
 export class SerfCounters {
   joins = 0;
   leaves = 0;
   failures = 0;
   updates = 0;
   reaps = 0;
-  /** Members that came back soon after they had failed. */
+  /** Members that rejoined within `flapTimeout` of failing. */
   flaps = 0;
-  /** Members that the full table had no place for. */
+  /** Members that were rejected because the table was full. */
   membersRefused = 0;
   conflicts = 0;
 
   messagesReceived = 0;
-  /** User messages and states that no codec understands. */
+  /** User messages and push/pull states that could not be decoded. */
   undecodable = 0;
-  /** Messages that are too long for any packet and so cannot be gossiped. */
+  /** Broadcasts that were dropped because they do not fit in a packet. */
   unsendable = 0;
 
-  /** Delivered, whether from us or from others. */
+  /** User events delivered, both local and remote. */
   userEvents = 0;
-  /** Taken in, whether or not their filters match here. */
+  /** New queries received, whether or not their filters match the local node. */
   queries = 0;
-  /** Events and queries that were heard before, came too late, or found no room. */
+  /**
+   * Events and queries that were dropped as duplicates, as too old, or because a buffer was full.
+   */
   duplicates = 0;
   tooOld = 0;
   overflows = 0;
 
-  /** Answers to queries of ours, from each member at most one ack and one response. */
+  /** Acks and responses to local queries. Each member counts at most once for each. */
   queryAcks = 0;
   queryResponses = 0;
-  /** Those that came again, by another way. */
+  /** Duplicate acks and responses, such as those that also arrive through a relay. */
   duplicateQueryAcks = 0;
   duplicateQueryResponses = 0;
 

@@ -6,9 +6,9 @@ import type { SnapshotRecord } from "./snapshot.js";
 
 export interface MemberEvent {
   readonly kind: MemberEventKind;
-  /** Never empty; sorted by name. */
+  /** The affected members, sorted by name. Never empty. */
   readonly members: readonly Member[];
-  /** For updates: what was told of these members before, by name. */
+  /** For updates, the previously emitted state of each member, keyed by name. */
   readonly before?: ReadonlyMap<string, Member>;
 }
 
@@ -20,35 +20,35 @@ export interface UserEvent {
   readonly coalesce: boolean;
 }
 
-/** A query that passed its filters here and waits for {@link Serf.respond}. */
+/** A query that matches the local node and can be answered with {@link Serf.respond}. */
 export interface QueryEvent {
   readonly kind: "query";
-  /** Names the query in {@link Serf.respond}; counts from 1. */
+  /** Local ID to pass to {@link Serf.respond}. IDs start at 1. */
   readonly id: number;
   readonly ltime: LamportTime;
   readonly name: string;
   readonly payload: Bytes;
   readonly deadline: Instant;
-  /** The member that asked. */
+  /** Name of the member that sent the query. */
   readonly from: string;
 }
 
-/** What handlers and streams are told: coalesced, in order. */
+/** An event delivered to handlers and event streams, in order and after coalescing. */
 export type SerfEvent = MemberEvent | UserEvent | QueryEvent;
 
-/** What a driver of {@link Serf} carries out, in order. */
+/** An action that the driver of {@link Serf} must execute, in order. */
 export type SerfOutput =
   | SwimOutput
   | { readonly kind: "event"; readonly event: SerfEvent }
-  /** To be added to the snapshot; a leave at once and for good. */
+  /** Append a record to the snapshot. A leave record must be written immediately and durably. */
   | { readonly kind: "record"; readonly record: SnapshotRecord }
-  /** Another member has the better right to our name: this one has to end, without a leave. */
+  /** The local node lost a name conflict and must shut down without leaving. */
   | { readonly kind: "stop"; readonly reason: string };
 
-/** What a handler knows of a member from the events alone. */
+/** A member's status as a handler would infer it from events. */
 export type Presence = "here" | "left" | "failed";
 
-/** The last that users were told of a member. */
+/** The last member state that was emitted to event consumers. */
 export interface LastTold {
   readonly presence: Presence;
   readonly member: Member;

@@ -1,21 +1,27 @@
 import type { Instant, Millis } from "../base/units.js";
 import type { JoinIntent, LeaveIntent } from "../wire/serf-messages.js";
 
-/** What a member said it is about to do. */
+/** A member's announced intention to join or leave. */
 export type Intent = Pick<JoinIntent | LeaveIntent, "kind" | "ltime">;
 
 interface BufferedIntent extends Intent {
   readonly heardAt: Instant;
 }
 
-/** As many names as a very large cluster may have long-gone members that we never met. */
+/**
+ * Maximum number of buffered intents. A very large cluster may have this many departed members that
+ * we never saw.
+ */
 const maxNames = 32_768;
 
-/** Intents of members that we do not know yet: gossip does not keep the order of things. */
+/**
+ * Buffers intents for members that are not known yet, because gossip can deliver an intent before
+ * the alive message.
+ */
 export class IntentBuffer {
   /**
-   * At most {@link maxNames}, each for at most the timeout. A new name is refused when it is full:
-   * to forget an old one would spread its intent again, as news.
+   * Bounded by {@link maxIntents}, and entries expire after the timeout. When the buffer is full,
+   * new names are rejected, because evicting an old intent would cause it to be rebroadcast as new.
    */
   readonly #intents = new Map<string, BufferedIntent>();
   readonly #timeout: Millis;
@@ -28,7 +34,7 @@ export class IntentBuffer {
     return this.#intents.size;
   }
 
-  /** True if this is news: the latest that was heard of `name`. */
+  /** Buffers an intent. Returns true if it was stored as the latest one for `name`. */
   add(now: Instant, name: string, intent: Intent): boolean {
     const known = this.#get(now, name);
     if (known === undefined && this.#intents.size >= maxNames) return false;
@@ -37,7 +43,7 @@ export class IntentBuffer {
     return true;
   }
 
-  /** The latest intent of a member that has just become known, and forgets it. */
+  /** Removes and returns the buffered intent of a member that has just joined. */
   take(now: Instant, name: string): Intent | undefined {
     const intent = this.#get(now, name);
     this.#intents.delete(name);

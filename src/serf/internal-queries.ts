@@ -10,10 +10,13 @@ import { decodeText } from "../wire/text.js";
 import { changeKeys, keyChanges, listKeys } from "./key-answers.js";
 import { encodeReply, type ReplyParts, sendResponse } from "./query-replies.js";
 
-/** Names that begin so belong to Serf itself; such queries are never delivered. */
+/** Prefix of Serf's internal queries, which are never delivered to handlers. */
 const internalPrefix = "_serf_";
 
-/** Looks at one time; any further claimant is answered with what we hold. */
+/**
+ * Maximum number of concurrent address verifications. Further conflict queries are answered from
+ * the member list.
+ */
 const maxLooks = 16;
 
 export function isInternal(name: string): boolean {
@@ -21,18 +24,18 @@ export function isInternal(name: string): boolean {
 }
 
 /**
- * Throws {@link OperatorError} if an operator asks what only members ask each other; a ping without
+ * Throws {@link OperatorError} if a user query has a reserved internal name. A ping without a
  * payload is allowed.
  */
 export function refuseInternal({ name, payload }: Pick<QueryMessage, "name" | "payload">): void {
   if (!isInternal(name)) return;
   const isPing = name === `${internalPrefix}ping`;
-  // Serf 0.9.4 reads an empty payload as none.
+  // Serf 0.9.4 treats an empty payload as no payload.
   if (isPing && (payload === undefined || payload.length === 0)) return;
   throw new OperatorError(`Queries cannot contain the '${internalPrefix}' prefix`);
 }
 
-/** Answers Serf's own queries. */
+/** Responds to Serf's internal queries. */
 export class InternalQueries {
   readonly #ctx: ReplyParts;
   #looks = 0;
@@ -41,7 +44,7 @@ export class InternalQueries {
     this.#ctx = ctx;
   }
 
-  /** Of a ping, the ack is all that is asked for. */
+  /** Handles an internal query. A ping needs no response beyond its ack. */
   answer(now: Instant, query: QueryMessage): void {
     const ctx = this.#ctx;
     const { config, log } = ctx;
@@ -60,10 +63,10 @@ export class InternalQueries {
   }
 
   /**
-   * A claimant that asks the members where they hold its name may be a stock agent that was killed and
-   * has returned elsewhere: if they answer with what they hold, it ends itself. So we look before we
-   * answer. If no member answers where we hold it, and the claimant answers by the name, it is right.
-   * Then `answer` is called with where it is; with undefined if what we hold stands.
+   * Verifies a member's address before we respond to its conflict query. The sender may be a stock
+   * agent that was killed and restarted elsewhere, and it shuts down if the responses name its old
+   * address. If the old address is unresponsive and the new one responds, `done` receives the new
+   * address. Otherwise it receives undefined and the recorded address stands.
    */
   look(now: Instant, query: QueryMessage, answer: (claimedAt: Address | undefined) => void): void {
     const { config, membership, swim } = this.#ctx;
@@ -81,13 +84,16 @@ export class InternalQueries {
     askAtEach(swim.asking, now, name, places, (then, [isHeldThere, isClaimedThere]) => {
       this.#looks -= 1;
       const isRight = isClaimedThere && !isHeldThere;
-      // We may not have heard yet what it says of itself.
+      // We may not have received its alive message yet.
       if (isRight) swim.exchange(then, claimedAt);
       answer(isRight ? claimedAt : undefined);
     });
   }
 
-  /** Where we believe the member to be whose name two claim; those two do not answer. */
+  /**
+   * Encodes the response to a conflict query. A node does not respond to a query about its own
+   * name.
+   */
   #placeOf(query: QueryMessage, claimedAt: Address | undefined): Bytes | undefined {
     const { config, log, membership } = this.#ctx;
     const name = decodeText(query.payload ?? noBytes);
@@ -105,7 +111,7 @@ function conflictMember(member: Member, { ip, port }: Address): ConflictMember {
     ip,
     port,
     tags: member.tags,
-    // They are listed in the order of their numbers on the wire.
+    // `memberStatuses` is ordered by wire value.
     status: memberStatuses.indexOf(member.status),
     protocolMin: member.protocol.min,
     protocolMax: member.protocol.max,

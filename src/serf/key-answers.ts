@@ -8,12 +8,15 @@ import { decodeSerfMessage, encodeSerfMessage } from "../wire/serf-codec.js";
 import type { KeyResponse } from "../wire/serf-messages.js";
 import type { SerfBaseContext } from "./base-context.js";
 
-/** What changes a keyring. */
+/** The operations that modify a keyring. */
 export const keyChanges = ["install", "use", "remove"] as const;
 
 export type KeyChange = (typeof keyChanges)[number];
 
-/** Serf's shortest base64 key: as many as fit by that are tried when a list is too long. */
+/**
+ * Minimum encoded size of a key, as in Serf. It bounds how many keys are tried when a list response
+ * must be truncated.
+ */
 const shortestKeyBytes = 25;
 
 const refusal: KeyResponse = {
@@ -31,8 +34,8 @@ const failures: Readonly<Record<KeyChange, string>> = {
 };
 
 /**
- * The answer to a request to change the ring. It says yes only when the change is saved as well:
- * Serf keeps a key that it could not save, and has lost it after the next start.
+ * Applies a keyring change and returns the encoded response. It reports success only once the
+ * change has been persisted. Serf keeps a key that it failed to save, and then loses it on restart.
  */
 export function changeKeys(
   ctx: SerfBaseContext,
@@ -61,8 +64,8 @@ export function changeKeys(
 }
 
 /**
- * All our keys; as many as `fits` takes if they are too many for one response, undefined if that
- * takes none.
+ * Returns the encoded response to a list-keys query, truncated until `fits` accepts it. Returns
+ * undefined if not even one key fits.
  */
 export function listKeys(
   ctx: SerfBaseContext,
@@ -76,7 +79,7 @@ export function listKeys(
   const primaryKey = encodeBase64(keyring.primary);
   const whole = encodeSerfMessage({ ...refusal, result: true, keys, primaryKey });
   if (fits(whole)) return whole;
-  // Serf 0.9.4 dies here if there are fewer keys than it begins with.
+  // Serf 0.9.4 panics here if there are fewer keys than its initial estimate.
   const most = Math.floor(config.queryResponseSizeLimit / shortestKeyBytes);
   for (let count = Math.min(most, keys.length); count > 0; count -= 1) {
     const message = `truncated key list response, showing first ${count} of ${keys.length} keys`;

@@ -12,21 +12,21 @@ type KeyAnswer = Pick<KeyResponse, "keys" | "message" | "result">;
 
 interface KeyJob {
   readonly operation: KeyOperation;
-  /** Not looked at for a list. */
+  /** Ignored for the `list` operation. */
   readonly key: Bytes | undefined;
   readonly done: (report: KeyReport) => void;
 }
 
-/** Operations that wait for their turn; any beyond are refused. */
+/** Maximum number of queued operations. Further ones are rejected. */
 const maxWaiting = 64;
 
-/** Different keys of which the owners are counted, far more than a group has. */
+/** Maximum number of distinct keys in a report, far more than a real cluster has. */
 const maxKeys = 1_024;
 
-/** Asks the group to change or list its keys, one operation after the other as Serf does. */
+/** Runs cluster-wide keyring operations, one at a time as in Serf. */
 export class Keys {
   readonly #ctx: SerfContext;
-  /** At most {@link maxWaiting}. */
+  /** Bounded by {@link maxQueuedOperations}. */
   readonly #waiting: KeyJob[] = [];
   #busy = false;
 
@@ -34,7 +34,7 @@ export class Keys {
     this.#ctx = ctx;
   }
 
-  /** Throws {@link OperatorError} if too many wait already. */
+  /** Queues an operation. Throws {@link OperatorError} if the queue is full. */
   ask(now: Instant, job: KeyJob): void {
     if (this.#waiting.length >= maxWaiting) {
       throw new OperatorError(`more than ${maxWaiting} key operations are waiting`);
@@ -62,7 +62,7 @@ function askGroup(
   { key = noBytes, operation }: KeyJob,
   done: (now: Instant, report: KeyReport) => void,
 ): void {
-  /** One for each response at most, which are bounded. */
+  /** Holds at most one entry per response, and the number of responses is bounded. */
   const messages = new Map<string, string>();
   const keys = new Map<string, number>();
   const tally = { messages, keys, numNodes: swim.members.here, numResponses: 0, numErrors: 0 };
@@ -90,7 +90,10 @@ function askGroup(
   }
 }
 
-/** Serf also shows the bytes of what it cannot read; there may be keys among them. */
+/**
+ * Decodes a key response. Unlike Serf, it does not include undecodable bytes in the error, because
+ * they may contain keys.
+ */
 function answerIn(payload: Bytes): KeyAnswer {
   const failure = (message: string): KeyAnswer => ({ result: false, message, keys: undefined });
   const answer = tryDecode(decodeSerfMessage, payload);

@@ -1,27 +1,27 @@
 import type { LamportTime } from "../wire/serf-messages.js";
 
 /**
- * A Lamport clock of a cluster: one each for membership, user events and queries. What we say ourselves is
- * given {@link time} and then witnessed like all else.
+ * A Lamport clock. Each node has one for membership, one for user events and one for queries. Local
+ * messages are stamped with {@link time} and then witnessed like any other.
  *
- * It stops at 2^53 - 1 instead of wrapping around. Only a forged message can push it there; from
- * then on nothing we say is newer than what was said, but nothing breaks either.
+ * The clock saturates at 2^53 - 1 instead of wrapping. Only a forged message can get it there.
+ * After that, our messages are never newer than earlier ones, but nothing else breaks.
  */
 export class LamportClock {
   #time: LamportTime = 1;
 
-  /** The time that the next thing said is given. */
+  /** The time to assign to the next local message. */
   get time(): LamportTime {
     return this.#time;
   }
 
-  /** Afterwards {@link time} is later than `seen`. */
+  /** Advances the clock past `seen`. */
   witness(seen: LamportTime): void {
     if (seen >= this.#time) this.#time = successor(seen);
   }
 }
 
-/** The Lamport time after `time`; the last one follows itself. */
+/** Returns the Lamport time after `time`, saturating at the maximum. */
 export function successor(time: LamportTime): LamportTime {
   return Math.min(time + 1, Number.MAX_SAFE_INTEGER);
 }

@@ -8,38 +8,41 @@ import type { SerfBaseContext } from "./base-context.js";
 import type { LastTold, Presence } from "./events.js";
 import { sameTags } from "./tags.js";
 
-/** What became of a member, as {@link Membership} sees it. */
+/** A change to one member, as reported by {@link Membership}. */
 export interface MemberChange {
   readonly kind: MemberEventKind;
   readonly member: Member;
-  /** The member until now; for updates. */
+  /** For updates, the member's previous state. */
   readonly before?: Member;
-  /** An operator or another member said so; SWIM did not see it. */
+  /**
+   * Whether the change was requested by an operator or reported by a peer, rather than detected by
+   * SWIM.
+   */
   readonly forced?: boolean;
 }
 
-/** Until when changes are collected. */
+/** The timeouts that end a coalescing window. */
 export interface CoalescePeriods {
-  /** At most so long after the first; 0 collects nothing. */
+  /** Maximum time since the first change. 0 disables coalescing. */
   readonly coalesce: Millis;
-  /** At most so long after the last. */
+  /** Maximum time since the last change. */
   readonly quiescent: Millis;
 }
 
-/** What happened to one member in the open window. */
+/** The accumulated changes of one member in the current window. */
 interface Collected {
   readonly presence: Presence | "reaped";
-  /** With its newest data. */
+  /** The member's latest state. */
   readonly member: Member;
-  /** True if it joined, even if it has gone since. */
+  /** Whether the member joined during the window, even if it has since departed. */
   readonly came: boolean;
-  /** How it went before it came. */
+  /** How the member departed before it rejoined, if it did. */
   readonly went: Exclude<Presence, "here"> | undefined;
 }
 
 /**
- * The kinds of change in the order in which they are told: where each leaves the member, how it is counted, and
- * what Serf calls it in the log.
+ * The event kinds in emission order, each with the resulting presence, its counter and its name in
+ * Serf's log.
  */
 const kinds = {
   "member-join": { presence: "here", counter: "joins", logged: "EventMemberJoin" },
@@ -52,29 +55,28 @@ const kinds = {
 const order = Object.keys(kinds) as readonly MemberEventKind[];
 
 /**
- * Decides what is told of members: whether a change is a join or an update, who hears of it, and in which
- * order.
+ * Coalesces membership changes into events for handlers and streams.
  *
- * Between two joins of a name there is always a leave or a failure, and it has the address, port and tags
- * that were told of the member before. So a member that returns at another address has failed (or left)
- * there and joins here, even if it was not missed. An update is about a member that stays where it is.
- * A script that adds at a join and removes at a leave or failure thus has the right list. The log, the
- * counters and the snapshot hear of each change as it happens. Users hear at the end of a window, and only
- * of what has changed by then.
+ * Between two joins of the same name there is always a leave or failure, which carries the
+ * previously emitted address, port and tags. A member that returns at a new address therefore fails
+ * (or leaves) and then joins, even if it was never detected as failed. Updates never change the
+ * address. A script that adds on join and removes on leave or failure thus keeps a correct list.
+ * The log, counters and snapshot see every change immediately, while consumers see only the net
+ * change at the end of each window.
  *
- * Serf tells users the last thing that happened to each member in a window, unless the last thing told was
- * of the same kind. That loses a return at another address and the join of a member that sets a tag soon
- * after, repeats updates, and keeps every name for ever. Here what was told is
- * compared with what is ({@link newsOf}).
+ * Serf emits the last event of each member in a window, unless it has the same kind as the previous
+ * one. That loses address changes and joins that are quickly followed by a tag update, repeats
+ * updates, and retains every name forever. We instead diff the last emitted state against the
+ * current one ({@link diffEvents}).
  */
 export class MemberEvents {
-  /** When we first heard of another member. */
+  /** Time at which the first remote member was seen. */
   metOthersAt: Instant | undefined;
   readonly #ctx: SerfBaseContext;
   readonly #window: CoalesceWindow;
-  /** What was told of each member; one that was told to be forgotten is not in it. */
+  /** The last emitted state of each member. An entry is removed when its reap event is emitted. */
   readonly #told: RecordMap<LastTold>;
-  /** At most one for each member; emptied with every window. */
+  /** Changes in the current window, one entry per member. */
   readonly #seen = new Map<string, Collected>();
 
   constructor(ctx: SerfBaseContext) {
@@ -84,7 +86,7 @@ export class MemberEvents {
     this.#window = new CoalesceWindow(ctx.timers, { coalesce, quiescent }, () => this.#tellUsers());
   }
 
-  /** Names of which something was told or is to be told; for tests and limits. */
+  /** Number of tracked entries, both emitted and pending. Used by tests and limit checks. */
   get size(): number {
     return this.#told.size + this.#seen.size;
   }
@@ -93,7 +95,7 @@ export class MemberEvents {
     for (const step of stepsOf(change)) this.#tell(now, step);
   }
 
-  /** Tells users at once what was collected. */
+  /** Emits all pending events immediately. */
   flush(now: Instant): void {
     this.#window.close(now);
   }
@@ -112,8 +114,8 @@ export class MemberEvents {
   }
 
   /**
-   * Members that moved go first. Then joins are told before losses, so that a handler's list does not get empty
-   * in between.
+   * Emits the net changes of the window. Departures of members that moved come first. After that,
+   * joins precede departures, so that a handler's list is never temporarily empty.
    */
   #tellUsers(): void {
     const moving: MemberChange[] = [];
@@ -144,15 +146,21 @@ export class MemberEvents {
   }
 }
 
-/** The window in which changes are collected, so that many of them make one event; user events have one too. */
+/**
+ * Times a window during which changes are batched. It is used for both member events and user
+ * events.
+ */
 export class CoalesceWindow {
   readonly #timers: Timers;
   readonly #periods: CoalescePeriods;
   readonly #flush: (now: Instant) => void;
-  /** The end of the open window; undefined if nothing was collected. */
+  /** Deadline of the open window, or undefined if no window is open. */
   #endsAt: Instant | undefined;
   #quietAt: Instant = 0;
-  /** One timer waits at a time; it looks again when it finds that it came too early. */
+  /**
+   * Whether a timer is pending. There is at most one, and it re-arms itself if the window was
+   * extended.
+   */
   #armed = false;
 
   constructor(timers: Timers, periods: CoalescePeriods, flush: (now: Instant) => void) {
@@ -161,7 +169,7 @@ export class CoalesceWindow {
     this.#flush = flush;
   }
 
-  /** Something was collected. */
+  /** Opens the window, or restarts its quiescent period. Called for each change. */
   extend(now: Instant): void {
     this.#endsAt ??= now + this.#periods.coalesce;
     this.#quietAt = now + this.#periods.quiescent;
@@ -169,7 +177,7 @@ export class CoalesceWindow {
     else if (!this.#armed) this.#arm(this.#endsAt);
   }
 
-  /** Tells what was collected without waiting any longer. */
+  /** Closes the window and flushes immediately. */
   close(now: Instant): void {
     if (this.#endsAt === undefined) return;
     this.#endsAt = undefined;
@@ -187,12 +195,14 @@ export class CoalesceWindow {
   }
 }
 
-/** The members of updates as users know them, by name. */
+/** Returns the previously emitted state of each updated member, keyed by name. */
 function formerOf(updates: readonly MemberChange[]): ReadonlyMap<string, Member> {
   return new Map(updates.flatMap(({ before }) => (before ? [[before.name, before]] : [])));
 }
 
-/** The steps in which a change is told: a member is gone before it joins elsewhere, and before it is forgotten. */
+/**
+ * Expands a change so that a member always departs before it joins at a new address or is reaped.
+ */
 function stepsOf(change: MemberChange): readonly MemberChange[] {
   const { before, kind, member } = change;
   if (kind === "member-update" && before && !sameAddress(before.address, member.address)) {
@@ -218,7 +228,10 @@ function collectedAfter(before: Collected | undefined, { kind, member }: MemberC
   return { presence, member, came, went: isGone && !came ? presence : before?.went };
 }
 
-/** What to tell users, in order, so that they know what was seen. `known`: the last that they were told. */
+/**
+ * Returns the events that take consumers from the `last` emitted state to the `pending` one, in
+ * order.
+ */
 function newsOf(known: LastTold | undefined, seen: Collected): MemberChange[] {
   const { came, member, presence, went = "failed" } = seen;
   const joined = { kind: "member-join", member: asHere(member) } as const;
@@ -240,17 +253,24 @@ function newsOf(known: LastTold | undefined, seen: Collected): MemberChange[] {
   const cameAndWent = [joined, departure(presence, member)];
   if (known === undefined || (came && !looksSame(known.member, member))) return cameAndWent;
   if (known.presence === presence) return [];
-  // An operator may say of a failed member that it left; the other way round it was here again.
+  // A failed member can become left through a force-leave. A left member can only fail after
+  // rejoining.
   return presence === "left" ? [departure("left", known.member)] : cameAndWent;
 }
 
-/** A member that joined and went within one window is told to join as if it were still here. */
+/**
+ * Returns the member with status alive, for the join event of a member that joined and departed
+ * within one window.
+ */
 function asHere(member: Member): Member {
   const { status } = member;
   return status === "left" || status === "failed" ? { ...member, status: "alive" } : member;
 }
 
-/** True if both look the same to a handler. The status is not compared: the events are about it. */
+/**
+ * Returns true if a handler could not tell the two apart. The status is ignored, because the event
+ * kind conveys it.
+ */
 function looksSame(one: Member, other: Member): boolean {
   return (
     sameAddress(one.address, other.address) &&
@@ -264,7 +284,7 @@ function sameRange(one: VersionRange, other: VersionRange): boolean {
   return one.min === other.min && one.max === other.max && one.current === other.current;
 }
 
-/** As Serf logs it, for which scripts look. */
+/** Formats the log line exactly as Serf does, because scripts match it. */
 function logLine({ forced = false, kind, member: { address, name } }: MemberChange): string {
   const isShort = kind === "member-update" || (kind === "member-reap" && !forced);
   const who = isShort ? name : `${name} ${formatIp(address.ip)}`;

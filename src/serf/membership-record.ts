@@ -5,34 +5,37 @@ import type { SwimMember } from "../swim/member.js";
 import { decodeTags } from "../wire/serf-codec.js";
 import type { LamportTime } from "../wire/serf-messages.js";
 
-/** A leave that is true of a member if it goes under this incarnation: a higher one denies it. */
+/**
+ * An unconfirmed report that a member left. It takes effect if the member dies at this incarnation,
+ * and a higher incarnation refutes it.
+ */
 export interface LeaveRumour {
   readonly ltime: LamportTime;
   readonly incarnation: number;
 }
 
-/** What Serf holds to be true of one member. Only the membership table writes to it. */
+/** Serf's state for one member. Only `Membership` modifies it. */
 export interface MembershipRecord {
-  /** Replaced as a whole at every change. */
+  /** An immutable snapshot that is replaced on every change. */
   member: Member;
-  /** When, in Lamport time, it last said that it joins or leaves; 0 if we have not heard it. */
+  /** Lamport time of the member's latest join or leave intent, or 0 if none has been received. */
   statusLtime: LamportTime;
-  /** When it failed or left; undefined while it is here. */
+  /** Time at which the member failed or left. Undefined while it is active. */
   goneAt: Instant | undefined;
-  /** Others say that it left, and SWIM will prove them right or wrong; undefined if none does. */
+  /** A leave reported by a peer that SWIM has yet to confirm or refute. */
   rumour: LeaveRumour | undefined;
-  /** True while a timer waits to forget it. */
+  /** Whether a prune is scheduled for this member. */
   pruning: boolean;
 }
 
-/** A member as users see it, of what SWIM knows. */
+/** Converts a SWIM member to the user-facing representation. */
 export function memberOf(peer: SwimMember, status: MemberStatus): Member {
   const { address, meta, name, versions } = peer;
   const { delegate, protocol } = rangesOf(versions);
   return { name, address, tags: decodeTags(meta), status, protocol, delegate };
 }
 
-/** Members with equal versions share those bytes, and so these objects as well. */
+/** Memoized, so that members that share a version array also share the decoded ranges. */
 const rangesOf = oncePer((versions: Bytes) => {
   const version = (index: number): number => versions[index] ?? 0;
   return {
@@ -42,8 +45,8 @@ const rangesOf = oncePer((versions: Bytes) => {
 });
 
 /**
- * PMin, PMax, PCur, DMin, DMax, DCur: the least and the most version of memberlist's protocol that we
- * understand and the one we speak, then the same of Serf's.
+ * Returns the local version vector: PMin, PMax and PCur for the memberlist protocol, then DMin,
+ * DMax and DCur for the Serf protocol.
  */
 export function versionsOf(delegateVersion: number): Bytes {
   return Uint8Array.of(1, 5, 2, 2, 5, delegateVersion);

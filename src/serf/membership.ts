@@ -11,29 +11,35 @@ import { type LeaveRumour, type MembershipRecord, memberOf } from "./membership-
 type MembershipNeeds = SerfBaseContext & { readonly memberEvents: MemberEvents };
 
 /**
- * What to do with a leave intent: `spread` it further, `ignore` it, or `refute` it, for it is about
- * us and we are staying.
+ * How to handle a leave intent: rebroadcast it (`spread`), `ignore` it, or `refute` it because it
+ * is about the local node, which is not leaving.
  */
 export type LeaveVerdict = "spread" | "ignore" | "refute";
 
-/** Members remembered, here or gone. A push/pull names them all, and peers take no more than twice this. */
+/**
+ * Maximum number of members in any status. A push/pull lists them all, and peers accept at most
+ * twice this many.
+ */
 const defaultCapacity = 131_072;
 
 /**
- * All members that we know of, with what became of them: SWIM says which are there, intents say whether
- * a member goes on purpose.
+ * Serf's member table. SWIM reports whether each member is alive, and intents distinguish a
+ * graceful leave from a failure.
  */
 export class Membership {
   readonly intents: IntentBuffer;
   readonly failed: ReadonlyMap<string, MembershipRecord>;
   readonly left: ReadonlyMap<string, MembershipRecord>;
-  /** Members that are said to leave, by themselves or by others, and are still here for SWIM. */
+  /** Members that have a leave intent but are still alive according to SWIM. */
   readonly leaving: ReadonlyMap<string, MembershipRecord>;
   readonly #ctx: MembershipNeeds;
   readonly #capacity: number;
-  /** At most {@link #capacity}. Only {@link #own} ones are written to. */
+  /**
+   * Bounded by {@link #capacity}. Records may be shared, so modify them only through {@link
+   * #getMutable}.
+   */
   readonly #records: RecordMap<MembershipRecord>;
-  /** Those of {@link #records} that are not alive, by status, in the order in which they got it. */
+  /** Index of the members that are not alive, by status, in order of entering that status. */
   readonly #byStatus: Partial<Record<MemberStatus, Map<string, MembershipRecord>>>;
 
   constructor(ctx: MembershipNeeds, capacity = defaultCapacity) {
@@ -54,7 +60,7 @@ export class Membership {
     return this.#records.size;
   }
 
-  /** Members that have neither failed nor left, ourselves included. */
+  /** Number of members that have neither failed nor left, including the local node. */
   get here(): number {
     return this.#records.size - this.failed.size - this.left.size;
   }
@@ -63,7 +69,7 @@ export class Membership {
     return this.#records.get(name)?.member;
   }
 
-  /** When, in Lamport time, a member last said that it joins or leaves; undefined if it is unknown. */
+  /** Returns the Lamport time of a member's latest intent, or undefined for an unknown member. */
   statusLtime(name: string): LamportTime | undefined {
     return this.#records.get(name)?.statusLtime;
   }
@@ -72,7 +78,7 @@ export class Membership {
     return this.#records.values();
   }
 
-  /** True if a member other than us is here and not about to leave. */
+  /** Returns true if any remote member is alive and not leaving. */
   hasOthersAlive(): boolean {
     for (const { member } of this.#records.values()) {
       if (member.name !== this.#ctx.config.name && member.status === "alive") return true;
@@ -80,12 +86,12 @@ export class Membership {
     return false;
   }
 
-  /** True if a member other than us is here, even one that is about to leave. */
+  /** Returns true if any remote member is alive or leaving. */
   hasOthersHere(): boolean {
     return this.here > 1;
   }
 
-  /** SWIM has met `peer`, or met it again. */
+  /** Called when SWIM reports that `peer` joined or rejoined. */
   handleJoin(now: Instant, peer: SwimMember): void {
     const known = this.#own(peer.name);
     const record = known === undefined ? this.#admit(now, peer) : this.#readmit(now, known, peer);
@@ -93,7 +99,10 @@ export class Membership {
     this.#ctx.memberEvents.handle(now, { kind: "member-join", member: record.member });
   }
 
-  /** SWIM has found `peer` dead, or was told that it left: the intents we heard decide which it is. */
+  /**
+   * Called when SWIM reports `peer` as dead or left. The intents received so far decide whether it
+   * failed or left.
+   */
   handleLeave(now: Instant, peer: SwimMember): void {
     const record = this.#own(peer.name);
     if (record === undefined) return;
@@ -115,7 +124,7 @@ export class Membership {
     }
   }
 
-  /** `peer` announces other tags, or is at another address before it was missed. */
+  /** Called when `peer` changes its tags, or its address without having failed first. */
   handleUpdate(now: Instant, peer: SwimMember): void {
     const record = this.#own(peer.name);
     if (record === undefined) return;
@@ -125,14 +134,15 @@ export class Membership {
     this.#ctx.memberEvents.handle(now, { kind: "member-update", member, before });
   }
 
-  /** A member leaves, or is declared to; `staying` is true while we have no intention to leave. */
+  /** Applies a leave intent. `isActive` is true unless the local node is leaving. */
   handleLeaveIntent(now: Instant, intent: LeaveIntent, staying: boolean): LeaveVerdict {
     this.#ctx.clocks.member.witness(intent.ltime);
     const known = this.#records.get(intent.node);
     if (known === undefined) {
       return this.intents.add(now, intent.node, intent) ? "spread" : "ignore";
     }
-    // Others tell us of a time at which we joined or left, not which it was: at that time as well.
+    // Push/pull carries the time of our last intent but not its kind, so refute a leave at an equal
+    // time too.
     const isOurs = intent.node === this.#ctx.config.name && staying;
     if (isOurs && intent.ltime === known.statusLtime && intent.ltime > 0) return "refute";
     if (intent.ltime <= known.statusLtime) return "ignore";
@@ -149,15 +159,19 @@ export class Membership {
   }
 
   /**
-   * Others say that a member left at `ltime` that is here, and that SWIM suspects. If it goes
-   * under this incarnation it has left; if it refutes, it has come back and they have missed it.
+   * Records a peer's report that a member left, while the member is alive for Serf but suspect for
+   * SWIM. If it dies at this incarnation, it has left. If it refutes, it has rejoined and the
+   * peer's state is stale.
    */
   noteLeave(name: string, rumour: LeaveRumour): void {
     const record = this.#own(name);
     if (record !== undefined) record.rumour = rumour;
   }
 
-  /** A member joins, or denies to leave; true if others should hear of it. */
+  /**
+   * Applies a join intent, which also cancels an earlier leave intent. Returns true if it should be
+   * rebroadcast.
+   */
   handleJoinIntent(now: Instant, intent: JoinIntent): boolean {
     this.#ctx.clocks.member.witness(intent.ltime);
     const known = this.#records.get(intent.node);
@@ -172,7 +186,7 @@ export class Membership {
     return true;
   }
 
-  /** Forgets those that have been gone for too long, and intents whose members never came. */
+  /** Reaps failed and left members whose timeout has passed, and expires buffered intents. */
   reap(now: Instant): void {
     const { reconnectTimeout, tombstoneTimeout } = this.#ctx.config;
     for (const record of this.failed.values()) {
@@ -216,7 +230,10 @@ export class Membership {
     return record;
   }
 
-  /** Forgets the member that left longest ago, or else failed longest ago; false if all are here. */
+  /**
+   * Evicts the oldest left member or, if there is none, the oldest failed one. Returns false if all
+   * members are active.
+   */
   #makeRoom(now: Instant): boolean {
     const [oldest] = this.left.size > 0 ? this.left.values() : this.failed.values();
     if (oldest === undefined) return false;
@@ -224,16 +241,19 @@ export class Membership {
     return true;
   }
 
-  /** `forced`: it had failed, and turns out to have left, or an operator says so. */
+  /**
+   * Marks a member as left. `forced` means that it had failed and a later leave intent or
+   * force-leave changed its status.
+   */
   #leave(now: Instant, record: MembershipRecord, forced = false): void {
     this.#setStatus(record, "left");
     this.#ctx.memberEvents.handle(now, { kind: "member-leave", member: record.member, forced });
   }
 
   /**
-   * Forgets a member on request: one that is gone at once, one that is still here when its leave has
-   * had time to get around. Serf stands still for that long and then forgets it even if it turned
-   * out to be alive; here a member that has denied its leave by then stays.
+   * Removes a member on request. A failed or left member is removed immediately, and a leaving one
+   * after its intent has had time to propagate. Serf blocks for that time and then removes the
+   * member even if it is alive. We keep a member that has refuted the leave by then.
    */
   #prune(now: Instant, record: MembershipRecord): void {
     if (record.member.name === this.#ctx.config.name || record.pruning) return;
@@ -265,7 +285,7 @@ export class Membership {
     record.member = { ...member, status };
   }
 
-  /** The record of a known member to write to. */
+  /** Returns a mutable record for the member, or undefined if it is unknown. */
   #own(name: string): MembershipRecord | undefined {
     const known = this.#records.get(name);
     return known && this.#records.writable(name, known);

@@ -5,9 +5,7 @@ import { handleLeaveIntent, handleOwnStatus } from "./announcements.js";
 import type { SerfContext } from "./context.js";
 import { successor } from "./lamport.js";
 
-/*
- * Serf's part of a push/pull: clocks, statuses and recent user events.
- */
+/* Serf's user state in a push/pull: Lamport clocks, member statuses and recent user events. */
 
 export function encodeState(ctx: SerfContext): Bytes {
   const { clocks, membership, stateCodec, userEvents } = ctx;
@@ -23,8 +21,8 @@ export function encodeState(ctx: SerfContext): Bytes {
 }
 
 /**
- * Takes in what another member knows; nothing of it is gossiped. With `ignoreOld`, user events from
- * before now are not delivered.
+ * Merges a peer's state without rebroadcasting any of it. If `ignoreOld` is set, past user events
+ * are not delivered.
  */
 export function mergeState(
   ctx: SerfContext,
@@ -33,7 +31,7 @@ export function mergeState(
   ignoreOld: boolean,
 ): void {
   const { clocks, userEvents } = ctx;
-  // Nothing has been said at the remote times yet, only before.
+  // The remote clocks hold the next time to be used, so witness the time before it.
   if (remote.ltime > 0) clocks.member.witness(remote.ltime - 1);
   if (remote.eventLtime > 0) clocks.event.witness(remote.eventLtime - 1);
   if (remote.queryLtime > 0) clocks.query.witness(remote.queryLtime - 1);
@@ -49,16 +47,17 @@ export function mergeState(
 }
 
 /**
- * A member that left did so with the intent that the other side knows of last. Serf assumes one time later, which
- * only helps where we know of something else that was said at the same time.
+ * Applies the peer's member statuses as intents. A left member is assumed to have left at the
+ * peer's status time. Serf adds one to that time, which is needed only if we already have a
+ * different intent at the same time.
  *
- * A member that we have not met may have come back when we meet it, and others who
- * have met it since still tell that time. So for us it left one time before: whatever else was said
- * by then is older, and no member that is here is treated as leaving because of it, as in Serf.
+ * An unknown member may have rejoined by the time we see it, while peers still report the same
+ * time. We record its leave one tick earlier, so that an active member is not marked as leaving, as
+ * it would be in Serf.
  *
- * Members that are alive, also to SWIM now that it has heard the other side, came back and the other
- * side has missed it. Serf treats them as leaving from then on, and they do not contradict, since they
- * are not told. If SWIM suspects them it will find out ({@link Membership.noteLeave}).
+ * A member that SWIM still considers alive after the merge has rejoined without the peer noticing.
+ * Serf marks it as leaving, and it never refutes because it is not told. We skip it. If SWIM
+ * suspects it, the outcome of the suspicion decides ({@link Membership.setPendingLeave}).
  */
 function applyIntents(ctx: SerfContext, now: Instant, remote: SerfPushPull): void {
   const { config, membership, swim } = ctx;
@@ -80,7 +79,7 @@ function applyIntents(ctx: SerfContext, now: Instant, remote: SerfPushPull): voi
   }
 }
 
-/** A member that was pruned and turns out to be here, to SWIM and to others, is unknown no longer. */
+/** Re-adds a pruned member that both SWIM and the peer still consider active. */
 function meetAgain({ membership, swim }: SerfContext, now: Instant, node: string): void {
   if (membership.get(node) !== undefined) return;
   const peer = swim.members.get(node);
@@ -92,7 +91,10 @@ function cameBack({ config, membership, swim }: SerfContext, node: string): bool
   return swim.members.get(node)?.state === "alive";
 }
 
-/** When a member left of which `said` is known over there and `known`, if anything, here. */
+/**
+ * Returns the Lamport time at which to apply a leave, given the member's status time at the peer
+ * and, if known, locally.
+ */
 function leaveTime(said: LamportTime, known: LamportTime | undefined): LamportTime {
   if (known === undefined) return Math.max(0, said - 1);
   return said === known ? successor(said) : said;

@@ -9,49 +9,58 @@ import type { SerfContext } from "./context.js";
 import { plainQuestion, type RunningQuery } from "./queries.js";
 import type { KnownRival } from "./rivals.js";
 
-/** Where one member believes us to be; undefined if it does not know us. */
+/**
+ * A member's response to a conflict query: the address it has for our name, or undefined if it does
+ * not know us.
+ */
 export interface Opinion {
   readonly from: string;
   readonly address: Address | undefined;
 }
 
-/** The two that answer by one name. */
+/** The addresses of the two nodes that use the same name. */
 interface Claimants {
   readonly ours: Address;
   readonly theirs: Address;
 }
 
 interface Votes {
-  /** All that answered, also members that know nothing. */
+  /** Total number of responses, including those from members that do not know the name. */
   readonly responses: number;
   readonly ours: number;
   readonly theirs: number;
 }
 
-/** `tie`: neither has more votes than the other, and we did not join the other's group. */
+/**
+ * The outcome of a vote. `tie` means that both sides have the same number of votes and we are not
+ * the newcomer.
+ */
 type VoteVerdict = "stay" | "stop" | "tie";
 
-/** A rival that stays is told of again after this. */
+/** Minimum time before a persistent conflict is reported again. */
 const quietTime: Millis = minutes(1);
 
-/** How often, and how many times, we look whether a rival that lost is gone. */
+/**
+ * Interval between checks of whether the losing node has shut down. At most `maxWatches` checks are
+ * made.
+ */
 const watchInterval: Millis = seconds(3);
 const maxWatches = 10;
 
-/** Before a tie is final: one of the two may be about to end. */
+/** Delay before the second vote after a tie, in case one of the two nodes is about to shut down. */
 const tieBreak: Millis = seconds(5);
 
 interface Contest {
   readonly rival: KnownRival;
   readonly claimants: Claimants;
-  /** No member answers at the other address any more: the name is ours alone. */
+  /** Called when the other address stops responding to the name. */
   readonly won: (now: Instant) => void;
   isSecondVote: boolean;
 }
 
 /**
- * Two members answer by our name, and we are one of them: the members vote on which is the right one. The loser
- * ends itself.
+ * Resolves a conflict between the local node and another live node with the same name. The members
+ * vote on which address is correct, and the loser shuts down.
  */
 export class NameContest {
   readonly #ctx: SerfContext;
@@ -61,12 +70,15 @@ export class NameContest {
     this.#ctx = ctx;
   }
 
-  /** True while members vote; a rival that is met meanwhile waits. */
+  /** Whether a vote is in progress. Other conflicts are deferred until it ends. */
   get isOpen(): boolean {
     return this.#contest !== undefined;
   }
 
-  /** `won` is called if the rival falls silent, now or later: then the name may have to be taken back. */
+  /**
+   * Starts resolving a conflict. `onWon` is called if the other node stops responding, now or
+   * later, since the name may then have to be reclaimed.
+   */
   open(now: Instant, rival: KnownRival, won: (now: Instant) => void): void {
     const { config, counters, log, swim } = this.#ctx;
     const { address } = rival.latest;
@@ -103,8 +115,8 @@ export class NameContest {
       case "stay":
         log.info({}, `majority in name conflict resolution ${count}`);
         this.#contest = undefined;
-        // The loser may not have heard of us: members that believe it pass nothing on that we say.
-        // Their votes show that it is of our group.
+        // The loser may not know about us, because members that have its address do not rebroadcast
+        // our messages. Its votes show that it belongs to our cluster, so sync with it directly.
         if (votes.theirs > 0 && staying()) swim.exchange(now, claimants.theirs);
         this.#watch(now, contest, maxWatches);
         return;
@@ -113,7 +125,8 @@ export class NameContest {
         this.#later(now, tieBreak, contest, (then) => this.#vote(then, contest));
         return;
       case "stop":
-        // An agent that was about to end anyway is no rival.
+        // Check once more before stopping, because the other node may have been about to shut down
+        // anyway.
         this.#later(now, 0, contest, () => this.#lose(contest, count));
     }
   }
@@ -129,7 +142,10 @@ export class NameContest {
     own.outbox.push({ kind: "stop", reason });
   }
 
-  /** Goes on with `run` if the rival still answers after `wait`. */
+  /**
+   * Waits for `delay`, then calls `run` if the other node still responds. Otherwise the local node
+   * wins.
+   */
   #later(now: Instant, wait: Millis, contest: Contest, run: (now: Instant) => void): void {
     const { swim, timers } = this.#ctx;
     timers.at(now + wait, (then) => {
@@ -143,7 +159,10 @@ export class NameContest {
     });
   }
 
-  /** Some may have believed the one that lost: they are told when it is gone. */
+  /**
+   * Polls the losing node until it is gone, so that members that accepted its address can be
+   * corrected.
+   */
   #watch(now: Instant, contest: Contest, left: number): void {
     if (left === 0) return;
     const { staying, swim, timers } = this.#ctx;
@@ -158,10 +177,11 @@ export class NameContest {
 }
 
 /**
- * Asks all members where they believe us to be; a member with our name does not answer.
+ * Queries all members for the address that they have for the local name. Nodes with that name do
+ * not respond.
  *
- * `done` is called once: at the deadline of a query, or when `each`, which sees every answer and how
- * many have come, ended it.
+ * `onVote` receives each vote and the count so far, and may end the query early. `done` is called
+ * exactly once, when the query ends.
  */
 export function pollMembers(
   ctx: SerfContext,
@@ -170,7 +190,7 @@ export function pollMembers(
   each: (now: Instant, opinion: Opinion, running: RunningQuery, count: number) => void = () => {},
 ): void {
   const { config, log, queries } = ctx;
-  /** One for each member that may answer; {@link Queries} sees to that. */
+  /** {@link QueryManager} accepts at most one response per member. */
   const opinions: Opinion[] = [];
   const question = plainQuestion("_serf_conflict", encodeText(config.name));
   try {
@@ -208,9 +228,9 @@ export function countVotes(opinions: readonly Opinion[], { ours, theirs }: Claim
 }
 
 /**
- * Whether we keep a name that another one answers by as well: with the majority of all answers. Without any
- * answer both of Serf's claimants end; here only the `younger` does, the one that met the other by joining
- * its group: a member that takes a name cannot end the one that had it.
+ * Decides whether the local node keeps a contested name, which requires a majority of the
+ * responses. If nobody responds, Serf stops both nodes. We stop only the newcomer, which discovered
+ * the conflict by joining, so that a new node cannot evict the existing owner of a name.
  */
 export function judgeVotes({ ours, responses, theirs }: Votes, younger: boolean): VoteVerdict {
   if (ours >= majorityOf(responses)) return "stay";
@@ -223,7 +243,10 @@ function majorityOf(responses: number): number {
   return Math.floor(responses / 2) + 1;
 }
 
-/** True if we stay when the tie does not go away; any rule would do that both claimants apply alike. */
+/**
+ * Returns true if the local node wins a persistent tie. The rule is arbitrary, but both nodes reach
+ * the same result.
+ */
 export function winsTie({ ours, theirs }: Claimants): boolean {
   return formatAddress(ours) <= formatAddress(theirs);
 }

@@ -1,33 +1,33 @@
 import { RE2JS } from "re2js";
 import { setNewest } from "../base/collections.js";
 
-/** A longer expression is refused: a stock query, expressions included, has at most 1024 bytes. */
+/** Maximum expression length. A stock query, including its filters, is at most 1024 bytes. */
 const maxExpressionLength = 1_024;
 
-/** The most that one expression may cost to compile and to match, in {@link expressionCost}. */
+/** Maximum cost of one expression, as estimated by {@link expressionCost}. */
 const maxExpressionCost = 2_048;
 
-/** What costs more is compiled anew each time: while it is matched, it may take megabytes. */
+/** Expressions above this cost are not cached, because matching one can allocate megabytes. */
 const maxKeptCost = 256;
 
-/** Compiled expressions that are kept; monitoring asks the same ones again and again. */
+/** Capacity of the cache. Monitoring systems send the same expressions repeatedly. */
 const maxCompiled = 32;
 
-/** An expression in RE2's syntax, compiled. */
+/** A compiled regular expression in RE2 syntax. */
 export interface Pattern {
-  /** True if it matches anywhere in `text`. */
+  /** Returns true if the pattern matches anywhere in `text`. */
   test(text: string): boolean;
 }
 
 /**
- * Compiles expressions that come from peers: RE2 matches in linear time, so that no expression can
- * hang us, and what remains, the size of the program, is bounded here.
+ * Compiles and caches regular expressions received from peers. RE2 matches in linear time, which
+ * rules out catastrophic backtracking, and this class limits the size of the compiled program.
  */
 export class PatternCache {
-  /** At most {@link maxCompiled}; the one that was asked for longest ago goes first. */
+  /** An LRU cache of up to {@link maxCachedPatterns} entries. */
   readonly #compiled = new Map<string, Pattern | undefined>();
 
-  /** Undefined if `expression` is invalid or too large. */
+  /** Returns undefined if `expression` is invalid or too expensive. */
   compile(expression: string): Pattern | undefined {
     const cost = expressionCost(expression);
     if (cost > maxExpressionCost) return undefined;
@@ -39,12 +39,16 @@ export class PatternCache {
   }
 }
 
-/** Letters, digits and dots, anchored or not: nothing in it repeats or branches, so nothing can take long. */
+/**
+ * Matches simple expressions: word characters, dots and dashes with optional anchors. They have no
+ * repetition or alternation, so they cannot backtrack.
+ */
 const plainExpression = /^\^?[\w.-]{0,64}\$?$/;
 
 /**
- * Throws what RE2 objects to. Most expressions are a name or a role, and each drain asks all members with one.
- * These do without RE2, which would cost every agent 2 MB from then on.
+ * Compiles an RE2 expression, throwing if it is invalid. Simple expressions, such as the name or
+ * role that each drain query filters by, use the native RegExp, because loading RE2 costs every
+ * agent 2 MB.
  */
 export function compilePattern(expression: string): Pattern {
   if (!plainExpression.test(expression)) return RE2JS.compile(expression);
@@ -55,19 +59,19 @@ function compile(expression: string): Pattern | undefined {
   try {
     return compilePattern(expression);
   } catch {
-    // Whatever RE2 objects to, the expression is not one that we can match.
+    // Treat any RE2 error as an invalid expression.
     return undefined;
   }
 }
 
 /**
- * About how many instructions `expression` compiles to: one for each character, those under a
- * counted repetition as often as it may repeat. RE2 itself accepts `(...){1000}` of any size, which
- * takes seconds to compile. Infinite for one that is too long.
+ * Estimates the number of instructions that `expression` compiles to: one per character, multiplied
+ * by any enclosing counted repetitions. RE2 itself accepts `(...){1000}` around a group of any
+ * size, which can take seconds to compile. Returns Infinity if the expression is too long.
  */
 export function expressionCost(expression: string): number {
   if (expression.length > maxExpressionLength) return Number.POSITIVE_INFINITY;
-  /** What stands before each group that is open, innermost last; at most one per character. */
+  /** The cost accumulated before each open group, innermost last. */
   const open: number[] = [];
   let total = 0;
   let last = 0;
@@ -91,7 +95,10 @@ export function expressionCost(expression: string): number {
   return open.reduce((sum, outer) => sum + outer, total);
 }
 
-/** A quoted text, an escape, a class, a counted repetition, or one character. */
+/**
+ * Matches one token: a quoted literal, an escape, a character class, a counted repetition or a
+ * single character.
+ */
 const tokens =
   /\\Q[\s\S]*?(?:\\E|$)|\\[\s\S]|\[\^?\]?(?:\[:\^?[a-z]*:\]|\\[\s\S]|[^\]\\])*\]|\{\d+(?:,\d*)?\}|[\s\S]/g;
 

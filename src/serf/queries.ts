@@ -15,23 +15,26 @@ import type { QueryInbox } from "./query-inbox.js";
 
 type QueryNeeds = SerfBaseContext & { readonly broadcasts: Broadcasts; readonly inbox: QueryInbox };
 
-/** A question to the group. */
+/** The parameters of an outgoing query. */
 export interface QueryQuestion {
   readonly name: string;
   readonly payload: Bytes | undefined;
-  /** Only these answer; empty for all. */
+  /** Restricts the query to members with these names. Empty means all members. */
   readonly filterNodes: readonly string[];
-  /** Tag to regular expression, not anchored; only members that match all of them answer. */
+  /** Maps tag names to unanchored regular expressions. A member must match all of them. */
   readonly filterTags: ReadonlyMap<string, string>;
-  /** True if those that are meant say at once that they heard of it. */
+  /** Whether matching members should acknowledge the query on receipt. */
   readonly requestAck: boolean;
-  /** Through how many others each answer is sent as well, 0 to 255. */
+  /** Number of members through which each response is also relayed, 0 to 255. */
   readonly relayFactor: number;
-  /** How long answers count; undefined or not above 0: the default, which grows with the group. */
+  /**
+   * How long to collect responses. If undefined or not positive, the default applies, which scales
+   * with the cluster size.
+   */
   readonly timeout: Millis | undefined;
 }
 
-/** A question to all members that asks for no acks and no relays, with the default timeout. */
+/** Returns parameters for an unfiltered query with no acks, no relays and the default timeout. */
 export function plainQuestion(name: string, payload: Bytes): QueryQuestion {
   return {
     name,
@@ -44,58 +47,63 @@ export function plainQuestion(name: string, payload: Bytes): QueryQuestion {
   };
 }
 
-/** Hears the answers; called while a packet or a timer is handled. */
+/**
+ * Receives the results of a query. Its methods are called while a packet or timer is being handled.
+ */
 export interface QueryListener {
-  /** At most once for each `from`. */
+  /** Called at most once per member. */
   handleAck?(now: Instant, from: string): void;
-  /** At most once for each `from`; `payload` is the listener's. */
+  /** Called at most once per member. The listener owns `payload`. */
   handleResponse(now: Instant, from: string, payload: Bytes): void;
-  /** Once, at the deadline, or when {@link RunningQuery.end} is called. Nothing comes after it. */
+  /** Called exactly once, at the deadline or on {@link RunningQuery.end}. No other calls follow. */
   handleDone(now: Instant): void;
 }
 
-/** A query whose answers are still collected. */
+/** A query that is still collecting responses. */
 export interface RunningQuery {
   readonly deadline: Instant;
-  /** Stops collecting; does nothing if that has happened. */
+  /** Stops collecting responses. It is safe to call more than once. */
   end(now: Instant): void;
 }
 
 /** Serf's QueryTimeoutMult. */
 const timeoutMult = 16;
 
-/** Serf's protocol; members of older ones still answer. */
+/**
+ * The first Serf protocol version that can send queries. Members on older versions can still
+ * respond.
+ */
 const firstProtocolWithQueries = 4;
 
-/** Queries of ours at one time; any beyond are refused. */
+/** Maximum number of concurrent outgoing queries. */
 const maxRunning = 4_096;
 
 /**
- * How many may answer one query besides those that were here when it was asked: members that join
- * meanwhile. Further answers come from no real member.
+ * Number of responders accepted beyond the cluster size at the start of a query, to allow for
+ * members that join meanwhile. Any more cannot be real members.
  */
 const latecomers = 128;
 
-/** Ids have 31 random bits, as Serf's. */
+/** Query IDs have 31 random bits, as in Serf. */
 const idBound = 2 ** 31;
 
-/** Collects the answers to one query: one ack and one response of each sender. */
+/** The state of a running query. It accepts one ack and one response per member. */
 interface Collector extends RunningQuery {
   readonly ltime: LamportTime;
   readonly wantsAcks: boolean;
   readonly listener: QueryListener;
-  /** Each at most {@link capacity}. */
+  /** Names of the members that have acked or responded. Each set is bounded by {@link capacity}. */
   readonly acks: Set<string>;
   readonly responses: Set<string>;
   readonly capacity: number;
 }
 
-/** Queries of ours: each is gossiped, and its answers are collected until its deadline. */
+/** Broadcasts outgoing queries and collects their responses until the deadline. */
 export class Queries {
   readonly #ctx: QueryNeeds;
   /**
-   * By id, at most {@link maxRunning}. Serf goes by the Lamport time alone; here two queries of one
-   * time, as a clock at its end gives them, do not replace each other.
+   * Running queries by ID, bounded by {@link maxRunning}. Serf keys them by Lamport time, so two
+   * queries with the same time, which a saturated clock produces, would replace each other.
    */
   readonly #running = new Map<number, Collector>();
 
@@ -103,15 +111,15 @@ export class Queries {
     this.#ctx = ctx;
   }
 
-  /** How many collect answers now. */
+  /** Number of running queries. */
   get running(): number {
     return this.#running.size;
   }
 
   /**
-   * Asks all members, us included. Nothing reaches `listener` during the call. Throws
-   * {@link OperatorError} if the query is too long, too many are running, or we speak a protocol
-   * that has no queries.
+   * Sends a query to all members, including the local node. `listener` is never called
+   * synchronously. Throws {@link OperatorError} if the query is too large, too many are running, or
+   * the local protocol version does not support queries.
    */
   start(now: Instant, question: QueryQuestion, listener: QueryListener): RunningQuery {
     const { broadcasts, config, inbox, swim, timers } = this.#ctx;
@@ -138,7 +146,7 @@ export class Queries {
       end: (then) => {
         if (this.#running.get(id) !== collector) return;
         this.#running.delete(id);
-        // The timer holds on to the collector until the deadline.
+        // The timer keeps the collector alive until the deadline, so free the sets now.
         collector.acks.clear();
         collector.responses.clear();
         listener.handleDone(then);
@@ -151,7 +159,7 @@ export class Queries {
     return collector;
   }
 
-  /** Takes in an ack or a response; what belongs to no running query of ours is dropped. */
+  /** Handles an ack or response. It is dropped unless it belongs to a running query. */
   handleReply(now: Instant, reply: QueryResponse): void {
     const { counters, log } = this.#ctx;
     const { from, id, ltime } = reply;
@@ -160,7 +168,7 @@ export class Queries {
       log.debug({ ltime, id, from }, "reply for non-running query");
       return;
     }
-    // The timer may be late: what comes now is too late as well.
+    // Enforce the deadline even if its timer has not fired yet.
     if (now > collector.deadline) return;
     const isAck = (reply.flags & flagAck) !== 0;
     if (isAck && !collector.wantsAcks) return;

@@ -9,29 +9,34 @@ import { expressionCost, PatternCache } from "./pattern.js";
 import { type QueryOrigin, type ReplyParts, sendAck, sendResponse } from "./query-replies.js";
 import { noteDropped, RecentTimes } from "./recent-times.js";
 
-/** Queries of which the ids are remembered, all Lamport times together. */
+/** Maximum number of query IDs kept for deduplication, across all Lamport times. */
 const maxRemembered = 65_536;
 
-/** Queries that wait for an answer of ours; beyond, the one that came first cannot be answered any more. */
+/**
+ * Maximum number of queries awaiting a local response. Beyond it, the oldest is evicted and can no
+ * longer be answered.
+ */
 const maxOpen = 1_024;
 
-/** What all expressions of one query together may cost, see {@link expressionCost}. */
+/** Maximum total cost of the filter expressions in one query. See {@link expressionCost}. */
 const maxQueryCost = 4_096;
 
-/** A query that was delivered and may be answered. */
+/** A query that has been delivered and may still be responded to. */
 interface OpenQuery {
   readonly origin: QueryOrigin;
   readonly deadline: Instant;
   answered: boolean;
 }
 
-/** Queries of others: each is acked, delivered and passed on once. */
+/** Handles incoming queries. Each one is acked, delivered and rebroadcast at most once. */
 export class QueryInbox {
   readonly #ctx: ReplyParts;
   readonly recent: RecentTimes<undefined>;
   readonly #internal: InternalQueries;
   readonly #patterns = new PatternCache();
-  /** At most {@link maxOpen}; those past their deadline go when the next one comes. */
+  /**
+   * Bounded by {@link maxPendingQueries}. Expired entries are removed when the next query arrives.
+   */
   readonly #open = new Map<number, OpenQuery>();
   #lastId = 0;
 
@@ -41,12 +46,15 @@ export class QueryInbox {
     this.recent = new RecentTimes(ctx.clocks.query, ctx.config.queryBuffer, maxRemembered);
   }
 
-  /** Queries that may still be answered, or could until a while ago. */
+  /** Number of pending queries, including expired ones that have not been removed yet. */
   get open(): number {
     return this.#open.size;
   }
 
-  /** Takes in a query; true if it is new and others should hear of it, also if we are not meant. */
+  /**
+   * Handles a query. Returns true if it should be rebroadcast, which does not depend on whether its
+   * filters match.
+   */
   handle(now: Instant, message: QueryMessage): boolean {
     const { clocks, counters, meter } = this.#ctx;
     clocks.query.witness(message.ltime);
@@ -61,7 +69,10 @@ export class QueryInbox {
     return (message.flags & flagNoBroadcast) === 0;
   }
 
-  /** Answers a delivered query. Throws {@link OperatorError} if that is not possible (any more). */
+  /**
+   * Responds to a delivered query. Throws {@link OperatorError} if the query is unknown, expired or
+   * already answered, or if the response is too large.
+   */
   respond(now: Instant, id: number, payload: Bytes): void {
     const query = this.#open.get(id);
     if (query === undefined) throw new OperatorError("No pending queries matching ID");
@@ -99,8 +110,8 @@ export class QueryInbox {
 }
 
 /**
- * True if a query is meant for us: all its filters match. A filter that cannot be read, or an expression that
- * is invalid or too large, matches no member.
+ * Returns true if all filters match the local node. An undecodable filter, or an invalid or overly
+ * expensive expression, never matches.
  */
 export function matchesFilters(
   { config, log, own }: SerfBaseContext,
@@ -127,7 +138,7 @@ export function matchesFilters(
   });
 }
 
-/** What may be kept of a query when the packet it came in is gone. */
+/** Copies the fields needed to respond, so that they outlive the packet. */
 function originOf({ ltime, id, ip, port, sourceNode, relayFactor }: QueryMessage): QueryOrigin {
   return { ltime, id, ip: Uint8Array.from(ip), port, sourceNode, relayFactor };
 }

@@ -9,28 +9,32 @@ import type { SerfBaseContext } from "./base-context.js";
 import type { Membership } from "./membership.js";
 
 /*
- * Takes acks and responses to the member that asked, also through others if it wishes that.
+ * Sends query acks and responses to the originator, both directly and through any relays that it
+ * requested.
  */
 
 export type ReplyParts = SerfBaseContext & { readonly membership: Membership };
 
-/** What it takes to answer a query. */
+/** The fields of a query that are needed to respond to it. */
 export type QueryOrigin = Pick<
   QueryMessage,
   "ltime" | "id" | "ip" | "port" | "sourceNode" | "relayFactor"
 >;
 
-/** memberlist protocol from which on a member passes on what is relayed through it. */
+/** The first memberlist protocol version whose members relay responses. */
 const relayProtocol = 5;
 
-/** A response, unless `flags` make it an ack. */
+/** Encodes a query response, or an ack if `flags` includes `flagAck`. */
 export function encodeReply(ctx: SerfBaseContext, query: QueryOrigin, payload?: Bytes, flags = 0) {
   const { id, ltime } = query;
   const from = ctx.config.name;
   return encodeSerfMessage({ kind: "query-response", ltime, id, from, flags, payload });
 }
 
-/** Sends a response, unless it is too long or there is another `obstacle`: then it says why not. */
+/**
+ * Sends a response, unless it is too large or `blockingError` is set. Returns an error message if
+ * it was not sent.
+ */
 export function sendResponse(
   ctx: ReplyParts,
   query: QueryOrigin,
@@ -40,7 +44,7 @@ export function sendResponse(
   const limit = ctx.config.queryResponseSizeLimit;
   const response = encodeReply(ctx, query, payload);
   const reason = response.length > limit ? `response exceeds limit of ${limit} bytes` : obstacle;
-  // Serf words the failure of every response so, whatever the query.
+  // Serf uses this wording for all queries, not only key queries.
   if (reason !== undefined) return `failed to respond to key query: ${reason}`;
   sendReply(ctx, query, response);
   ctx.counters.responsesSent += 1;
@@ -52,7 +56,7 @@ export function sendAck(ctx: ReplyParts, query: QueryOrigin): void {
   ctx.counters.acksSent += 1;
 }
 
-/** Passes on what a member asked us to. */
+/** Forwards a relayed response to its destination. */
 export function forwardReply(ctx: SerfBaseContext, relay: RelayMessage): void {
   sendIfReachable(ctx, { ip: relay.destIp, port: relay.destPort }, relay.message);
 }
@@ -88,7 +92,7 @@ function pickHelpers({ config, membership, random }: ReplyParts, count: number):
   return picked;
 }
 
-/** False if there is no such address. */
+/** Sends `message` to `to`. Returns false without sending if the address is invalid. */
 function sendIfReachable({ log, swim }: SerfBaseContext, to: Address, message: Bytes): boolean {
   const valid = isIp(to.ip) && to.port > 0;
   if (valid) swim.sendUser(to, message);

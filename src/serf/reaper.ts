@@ -7,7 +7,10 @@ import { encodeSerfMessage } from "../wire/serf-codec.js";
 import type { LeaveIntent } from "../wire/serf-messages.js";
 import type { SerfContext } from "./context.js";
 
-/** Forgets members that have been gone for too long, and tries to find the others again. */
+/**
+ * Starts the periodic tasks that reap expired members, check on leaving members and reconnect to
+ * failed ones.
+ */
 export function startReaper(ctx: SerfContext, now: Instant): void {
   const { config, membership, timers } = ctx;
   let leaving: ReadonlySet<string> = new Set();
@@ -22,12 +25,12 @@ export function startReaper(ctx: SerfContext, now: Instant): void {
 }
 
 /**
- * Tells a member that we treat it as leaving, later than anything that was heard: if it stays it says
- * so to all. Serf lets it be treated as leaving as long as it is here.
+ * Sends a fresh leave intent to a member that is stuck in the leaving state, so that it can refute.
+ * Serf leaves it in that state for as long as it is alive.
  *
- * A member that leaves has left before the next look, or is dead. A few may treat one that stays as leaving
- * without its knowledge: they heard of the leave of its life before, or an operator said it at the
- * Lamport time of its own join.
+ * A member that is really leaving is gone before the next check. An active member can be marked as
+ * leaving without knowing it if we received the leave from before its restart, or a force-leave
+ * with the same Lamport time as its join.
  */
 function remind({ clocks, log, swim }: SerfContext, { address, name }: Member): void {
   log.debug({ member: name }, "telling a member that we treat it as leaving");
@@ -36,7 +39,10 @@ function remind({ clocks, log, swim }: SerfContext, { address, name }: Member): 
   swim.sendUser(address, encodeSerfMessage(intent));
 }
 
-/** So often that all members together try each failed one about once an interval. */
+/**
+ * Tries to reconnect to a random failed member. The attempt is throttled so that the cluster as a
+ * whole tries each failed member about once per interval.
+ */
 function reconnect(ctx: SerfContext, now: Instant): void {
   const { log, membership, random } = ctx;
   const failed = Array.from(membership.failed.values(), ({ member }) => member);

@@ -2,15 +2,16 @@ import type { LamportTime, QueryMessage, UserEventMessage } from "../wire/serf-m
 import type { SerfBaseContext } from "./base-context.js";
 import type { LamportClock } from "./lamport.js";
 
-/** Everything of one Lamport time, by what tells one thing from the other. */
+/** The entries for one Lamport time, keyed by their deduplication key. */
 export interface LamportSlot<T> {
   readonly ltime: LamportTime;
   readonly entries: ReadonlyMap<string, T>;
 }
 
 /**
- * What became of an entry. Only `new` ones are delivered and spread; `ignored` is before the time
- * from which we listen, `full` means that there is no room even without older times.
+ * The result of adding an entry. Only `new` entries are delivered and rebroadcast. `ignored` means
+ * that it predates the `ignoreBefore` time, and `full` that it does not fit even after evicting all
+ * older times.
  */
 export type Novelty = "new" | "duplicate" | "old" | "ignored" | "full";
 
@@ -20,36 +21,43 @@ interface WeighedSlot<T> extends LamportSlot<T> {
 }
 
 /**
- * What was said at the latest Lamport times, so that each thing is taken once: a ring with one slot for every
- * time modulo its length.
+ * Deduplicates recent events or queries, using a ring buffer indexed by Lamport time modulo its
+ * length.
  *
- * Serf bounds the slots but not what is in them. Here all entries together have a bound as well: when
- * it is reached the oldest times are forgotten, and from then on they count as too old.
+ * Serf limits the number of slots but not their contents. We also limit the total weight of the
+ * entries. At that limit the oldest times are evicted, and messages with those times are then
+ * rejected as too old.
  */
 export class RecentTimes<T> {
   readonly #clock: LamportClock;
-  /** Made with the first entry: thousands of simulated members never have one. */
+  /** Allocated on first use, because thousands of simulated nodes never need it. */
   #slots: (WeighedSlot<T> | undefined)[] = [];
   readonly #length: number;
   readonly #capacity: number;
-  /** The sum over all slots; at most {@link #capacity}. */
+  /** Total weight of all slots, at most {@link #capacity}. */
   #weight = 0;
   #ignoredBefore: LamportTime = 0;
   #forgottenBefore: LamportTime = 0;
 
-  /** `clock` is the one that the times are of; `capacity` bounds the weights of all entries. */
+  /**
+   * `clock` is the Lamport clock that the times belong to. `capacity` limits the total weight of
+   * the entries.
+   */
   constructor(clock: LamportClock, length: number, capacity: number) {
     this.#clock = clock;
     this.#length = length;
     this.#capacity = capacity;
   }
 
-  /** The sum of the weights of all entries. */
+  /** Total weight of all entries. */
   get weight(): number {
     return this.#weight;
   }
 
-  /** The latest `count` times, as a ring of that length; a push/pull shows it to others. */
+  /**
+   * Returns the latest `count` times as a ring of that length, which is the format used in a
+   * push/pull.
+   */
   latest(count: number): (LamportSlot<T> | undefined)[] {
     const ring = new Array<LamportSlot<T> | undefined>(count).fill(undefined);
     const { time } = this.#clock;
@@ -60,12 +68,15 @@ export class RecentTimes<T> {
     return ring;
   }
 
-  /** What was said before `ltime` does not concern us. */
+  /** Ignores all future entries with a time before `ltime`. */
   ignoreBefore(ltime: LamportTime): void {
     this.#ignoredBefore = Math.max(this.#ignoredBefore, ltime);
   }
 
-  /** Takes in what was said at `ltime`, which the clock has witnessed already. */
+  /**
+   * Adds an entry unless it is a duplicate or too old. The clock must already have witnessed
+   * `ltime`.
+   */
   add(ltime: LamportTime, identity: string, weight: number, entry: T): Novelty {
     if (ltime < this.#ignoredBefore) return "ignored";
     if (ltime < this.#forgottenBefore || ltime < this.#clock.time - this.#length) return "old";
@@ -84,7 +95,10 @@ export class RecentTimes<T> {
     return "new";
   }
 
-  /** Forgets times before `ltime`, oldest first, until `weight` fits; false if it never does. */
+  /**
+   * Evicts times before `ltime`, oldest first, until `weight` fits. Returns false if it still does
+   * not fit.
+   */
   #makeRoom(ltime: LamportTime, weight: number): boolean {
     while (this.#weight + weight > this.#capacity) {
       let oldest: WeighedSlot<T> | undefined;
@@ -104,7 +118,7 @@ export class RecentTimes<T> {
   }
 }
 
-/** Counts and logs why a user event or a query is not taken in. */
+/** Counts and logs a user event or query that was dropped. */
 export function noteDropped(
   { clocks, counters, log }: SerfBaseContext,
   kind: "event" | "query",

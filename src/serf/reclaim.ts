@@ -7,67 +7,70 @@ import type { SerfContext } from "./context.js";
 import { NameContest, type Opinion, pollMembers } from "./name-contest.js";
 import { isWorthAsking, type KnownRival, Rivals } from "./rivals.js";
 
-/** Waits before the members are asked (again) where they hold us, in gossip intervals. */
+/** Delay before each successive conflict query, in gossip intervals. */
 const pollRounds = [2, 2, 10, 25, 50] as const;
 
 /**
- * How long after the first member that holds us elsewhere others may say so too, in gossip intervals;
- * times the logarithm of the group, as for all that is gossiped.
+ * How long to collect further responses after the first one with a stale address, in gossip
+ * intervals. It is scaled by the logarithm of the cluster size, like other gossip timeouts.
  */
 const holdoutRounds = 3;
 
-/** Between two attempts to get our name back from one address. */
+/** Minimum time between two attempts to reclaim the name from the same address. */
 const pause: Millis = seconds(5);
 
-/** Different addresses that are asked for us before members are told that we left them. */
+/** Maximum number of stale addresses to probe before releasing them. */
 const maxAddressesAsked = 3;
 
-/** Members that are asked in full what they hold, when it was not enough to tell them. */
+/** Maximum number of stale peers to push/pull with if direct messages did not correct them. */
 const maxExchanges = 3;
 
-/** After how many gossip intervals a claim of ours is gossiped no more. */
+/** Number of gossip intervals after which our alive message is no longer being retransmitted. */
 const fadeRounds = 4;
 
-/** Time for both copies of a leave to arrive, in gossip intervals. */
+/** Number of gossip intervals allowed for both transmissions of the leave to arrive. */
 const arrivalRounds = 2;
 
-/** So long at most Serf's agent collects changes of members before it tells its handlers. */
+/** Maximum time for which Serf's agent coalesces member events. */
 const serfCoalescence: Millis = seconds(3);
 
-/** One attempt to get our name back. */
+/** The state of one attempt to reclaim the name. */
 interface Attempt {
   readonly rival: KnownRival;
   polls: number;
 }
 
-/** A member that holds us at `address`, which is not ours. */
+/** A member that has the local name on record at a stale `address`. */
 interface Holdout {
   readonly from: string;
   readonly address: Address;
 }
 
 /**
- * Gets our name back when we have returned at another address than the one the group holds.
+ * Reclaims the local name after the node restarts at a different address. This is an extension of
+ * Serf.
  *
- * The push/pull of a join tells us so. Then the old address is asked by name; if there is an answer, two
- * members use one name, which is {@link NameContest}'s. If not, our claim goes out straight and under a
- * higher incarnation. Members that run gossipd have asked the old address as well and believe it.
+ * The push/pull of the join reveals the old address, which we probe by name. If it responds, two
+ * nodes share the name and {@link NameConflictResolver} takes over. Otherwise we send an alive
+ * message with a higher incarnation directly to all members. gossipd members verify the old address
+ * themselves and accept it.
  *
- * memberlist believes it only of a member that has left; Serf holds a name for as long as it remembers
- * the failed member, 48 s and more. We find such members by Serf's own query for name conflicts, to which
- * every member answers where it believes us to be. Those that name another address are told that we
- * have left it, and shortly after that we are here.
+ * memberlist accepts a new address only for a node that has left, so Serf agents reserve the name
+ * for as long as they remember the failed node, 48 s or more. We find those members with Serf's
+ * conflict query, which returns each member's address for us. Any that report a stale address are
+ * told that we left it, and shortly afterwards that we are alive at the new one. Their handlers see
+ * a leave followed by a join.
  */
 export class Reclaim {
   readonly #ctx: SerfContext;
   readonly #rivals = new Rivals();
   readonly #nameContest: NameContest;
   #attempt: Attempt | undefined;
-  /** When those that we left are told of us next, or were last. */
+  /** Time of the most recent or next scheduled announcement to members that consider us left. */
   #announcedAt: Instant = Number.NEGATIVE_INFINITY;
-  /** When we last claimed to be here: that is on its way for a while. */
+  /** Time at which we last broadcast an alive message, which keeps circulating for a while. */
   #claimedAt: Instant = Number.NEGATIVE_INFINITY;
-  /** The incarnation in which members were last told that we left. */
+  /** The incarnation used in the most recent address release. */
   #released: number | undefined;
 
   constructor(ctx: SerfContext) {
@@ -75,11 +78,12 @@ export class Reclaim {
     this.#nameContest = new NameContest(ctx);
   }
 
-  /** We are held or claimed to be elsewhere. */
+  /** Called when a peer has the local name on record at another address. */
   handleRival(now: Instant, rival: Rival): void {
     const { staying, swim, timers } = this.#ctx;
     if (!staying()) return;
-    // A member that treats us as left believes us anywhere: we only tell all soon, unless we said that we left.
+    // A member that considers us left accepts any address, so an announcement is enough. Skip it
+    // while we are releasing an address ourselves.
     if (rival.state === "left") {
       if (now >= swim.self.hiddenUntil) this.#announceSoon(now);
       return;
@@ -90,11 +94,14 @@ export class Reclaim {
     if (!isWorthAsking(now, known, swim.local.incarnation)) return;
     const attempt = { rival: known, polls: 0 };
     this.#attempt = attempt;
-    // When the members that the same push/pull tells of are known.
+    // Defer until the other members in the same push/pull have been merged.
     timers.at(now, (then) => this.#ask(then, attempt));
   }
 
-  /** Once a round: one push/pull may say it as often as it names members, and each costs a packet to all. */
+  /**
+   * Announces the local node at most once per gossip interval. One push/pull can trigger this many
+   * times, and each announcement sends a packet to every member.
+   */
   #announceSoon(now: Instant): void {
     const { rounds, swim, timers } = this.#ctx;
     if (now < this.#announcedAt) return;
@@ -103,7 +110,10 @@ export class Reclaim {
     timers.at(soon, () => swim.self.announce());
   }
 
-  /** Members that run gossipd begin to ask when they hear of us first: the sooner all do, the better. */
+  /**
+   * Probes the old address. We announce first, so that gossipd members start their own verification
+   * as early as possible.
+   */
   #ask(now: Instant, attempt: Attempt): void {
     const { log, rounds, swim, timers } = this.#ctx;
     const { address, source } = attempt.rival.latest;
@@ -118,7 +128,7 @@ export class Reclaim {
     });
   }
 
-  /** Both of us are there: the members vote on which one stays. */
+  /** Starts a vote, because both addresses respond to the name. */
   #contest(now: Instant, rival: KnownRival): void {
     this.#attempt = undefined;
     this.#nameContest.open(now, rival, (then) => {
@@ -183,7 +193,7 @@ export class Reclaim {
     swim.self.announceTo(strangers.map(({ from }) => from));
     const [first] = holdouts;
     if (first !== undefined) {
-      // A member whose answer got lost is likely to hold what others do.
+      // Members whose response was lost probably have the same stale address.
       const heard = new Set(opinions.map(({ from }) => from));
       const likely = [...swim.members.all()]
         .filter((member) => member !== swim.local && !isGone(member) && !heard.has(member.name))
@@ -197,13 +207,16 @@ export class Reclaim {
     }
   }
 
-  /** What they hold may be another address than the one that we heard of, or one that woke up. */
+  /**
+   * Probes the stale addresses before releasing them. They may differ from the one probed earlier,
+   * or that one may have come back.
+   */
   #askForHoldouts(now: Instant, attempt: Attempt, holdouts: readonly Holdout[]): void {
     const { swim } = this.#ctx;
     const places = new Map(holdouts.map(({ address }) => [formatAddress(address), address]));
     const asked = [...places.values()].slice(0, maxAddressesAsked);
     if (attempt.polls > 1) {
-      // A push/pull tells us what exactly a member holds of us.
+      // A push/pull reveals the exact record that the member has for us.
       const names = holdouts.slice(0, maxExchanges).map(({ from }) => from);
       for (const { address } of swim.self.othersNamed(names)) swim.exchange(now, address);
     }
@@ -230,13 +243,14 @@ export class Reclaim {
   }
 
   /**
-   * Makes members that run Serf believe that we are elsewhere: first that we left the place where they
-   * hold us, then that we are here. memberlist lets only a member that left move.
+   * Moves the local name to its new address on Serf agents. memberlist lets only a node that has
+   * left change its address, so we send a leave for the old address and then an alive message for
+   * the new one.
    *
-   * Between the two lies as much time as Serf's agent collects changes of members. Of what it collected
-   * it tells the last, unless that is of the kind told before: of a leave and a join in one such window
-   * its handlers would hear nothing, and go on with the old address. We cannot
-   * know how quiet its group is: until then it gossips to our old address.
+   * The two are separated by Serf's full coalescing period. Serf emits only the last event in a
+   * window and suppresses it if it has the same kind as the previous one, so its handlers would
+   * otherwise see nothing and keep the old address. We cannot rely on the shorter quiescent period,
+   * because the agent gossips to our old address until then and we cannot tell whether it is idle.
    */
   #release(now: Instant, attempt: Attempt, holdouts: readonly Holdout[]): void {
     const { log, rounds, staying, swim, timers } = this.#ctx;
@@ -252,10 +266,11 @@ export class Reclaim {
     };
     const former = new Map(holdouts.map((holdout) => [holdout.from, placeOf(holdout.address)]));
     if (local.incarnation < held + 2) self.reassert(held);
-    // A claim that still is on its way would come right after the leave.
+    // Wait until our last alive message has stopped circulating, or it could arrive right after the
+    // leave.
     const releaseAt = Math.max(now, this.#claimedAt + rounds(fadeRounds));
     const claimAt = releaseAt + rounds(arrivalRounds) + serfCoalescence;
-    // Nor may one come in between.
+    // Hide from push/pull so that no alive state reaches the peers in between.
     self.hiddenUntil = claimAt;
     const release = (): void => {
       for (const [name, place] of former) self.release(name, place);
@@ -264,7 +279,7 @@ export class Reclaim {
       log.info({ members: former.size }, "members that hold us elsewhere are told that we left");
       this.#released = local.incarnation - 1;
       release();
-      // Either copy may get lost; a second one changes nothing.
+      // Send it twice in case one packet is lost. The duplicate is harmless.
       timers.at(then + rounds(1), release);
     });
     timers.at(claimAt, (then) => {

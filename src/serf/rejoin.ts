@@ -7,17 +7,17 @@ import type { SerfContext } from "./context.js";
 type KnownNode = { readonly name: string; readonly address: Address };
 
 /**
- * Finds the members again that a snapshot tells of: at start they are tried in random order until one
- * answers.
+ * Rejoins the members recorded in the snapshot, trying them in random order until one responds.
  *
- * Serf tries each once. Here, as long as we are alone, they are tried again after each reconnect
- * interval; and those that never came are tried for as long as failed members are, as rarely, for
- * they may be the other half of a group that was cut while we were down.
+ * Serf tries each member once. We retry after every reconnect interval while the node is alone.
+ * Members that never reappear are retried like failed members, because they may be on the other
+ * side of a partition that began while we were down.
  */
 export function startRejoin(ctx: SerfContext, startedAt: Instant): void {
   const { config, log, membership, own, random, staying, swim, timers } = ctx;
   const known = Array.from(config.snapshot?.alive ?? [], ([name, address]) => ({ name, address }));
-  // Under another name we may have been here as well: reaching ourselves is no success.
+  // Skip our own address, which may be recorded under a previous name. Reaching ourselves is not a
+  // rejoin.
   const targets = known.filter(
     ({ name, address }) => name !== config.name && !sameAddress(address, config.advertise),
   );
@@ -30,7 +30,7 @@ export function startRejoin(ctx: SerfContext, startedAt: Instant): void {
     tryNext(now, order);
   }
 
-  /** One after the other, until one answers or we are not alone any more. */
+  /** Tries the targets in sequence until one responds or another member is alive. */
   function tryNext(now: Instant, order: KnownNode[]): void {
     const isAlone = !membership.hasOthersAlive();
     const target = isAlone ? order.pop() : undefined;
@@ -51,7 +51,10 @@ export function startRejoin(ctx: SerfContext, startedAt: Instant): void {
     });
   }
 
-  /** So often that all members together try each missing one about once an interval. */
+  /**
+   * Tries a random missing member. The attempt is throttled so that the cluster as a whole tries
+   * each one about once per interval.
+   */
   function tryMissing(now: Instant): void {
     const late = now - startedAt > config.reconnectTimeout;
     const missing = late ? [] : targets.filter(({ name }) => !membership.get(name));

@@ -3,35 +3,46 @@ import { setNewest } from "../base/collections.js";
 import { type Instant, minutes, seconds } from "../base/units.js";
 import type { Rival } from "../swim/host.js";
 
-/** Addresses that our name was heard at; beyond, the one that was met first is forgotten. */
+/** Maximum number of tracked addresses. The oldest is evicted first. */
 const maxRivals = 16;
 
-/** An agent that has known other members for less than this may have met a rival by joining. */
+/**
+ * A node that saw its first peer less than this long ago counts as the newcomer in a conflict that
+ * it discovered by joining.
+ */
 const newcomerTime = seconds(10);
 
-/** How long an address that was silent is not asked again for gossip that we have overridden. */
+/**
+ * How long an unresponsive address is not probed again for gossip that we have already superseded.
+ */
 const staleTime = minutes(1);
 
-/** Another address that our name was heard at. */
+/** Another address at which the local name has been reported. */
 export interface KnownRival {
-  /** As it was heard of last. */
+  /** The most recent report for this address. */
   latest: Rival;
-  /** True if we met it by joining the group that it is in. */
+  /** Whether the local node discovered the conflict by joining the other node's cluster. */
   younger: boolean;
-  /** Until then it is not asked for again. */
+  /** The address is not probed again before this time. */
   quietUntil: Instant;
-  /** When we last asked there and got no answer. */
+  /** Time of the last probe that got no response. */
   silentAt: Instant | undefined;
 }
 
-/** Where else we were said to be. */
+/** Tracks the other addresses at which the local name has been reported. */
 export class Rivals {
-  /** Oldest first; at most {@link maxRivals}. */
+  /** Ordered oldest first, and bounded by {@link maxAddresses}. */
   readonly #known = new Map<string, KnownRival>();
-  /** The highest incarnation that was claimed for us elsewhere, and not by us. */
+  /**
+   * The highest incarnation reported for the local name at another address, excluding our own
+   * releases.
+   */
   held = 0;
 
-  /** `released` is the incarnation that we gave away ourselves, `metAt` when we first met a member. */
+  /**
+   * Records a report and returns the entry for its address. `releasedIncarnation` is the
+   * incarnation of our own last address release.
+   */
   note(now: Instant, rival: Rival, released: number | undefined, metAt = now): KnownRival {
     const place = formatAddress(rival.address);
     if (rival.incarnation !== released) this.held = Math.max(this.held, rival.incarnation);
@@ -52,7 +63,7 @@ export class Rivals {
   }
 }
 
-/** True if `rival` is to be asked for now; `own` is our incarnation. */
+/** Returns true if the conflicting address should be probed now. */
 export function isWorthAsking(now: Instant, rival: KnownRival, own: number): boolean {
   const { latest, quietUntil, silentAt } = rival;
   if (now < quietUntil) return false;

@@ -7,26 +7,31 @@ import { type Instant, type Millis, seconds } from "../base/units.js";
 import { joinGroups } from "./announcements.js";
 import type { SerfContext } from "./context.js";
 
-/** Where members are found: a DNS name, the local network, or anything else that knows addresses. */
+/** A source of seed addresses, such as a DNS name or mDNS discovery. */
 export interface SeedSource {
-  /** As an operator knows it. */
+  /** The name of the source as the operator wrote it, for log lines. */
   readonly text: string;
-  /** Says which members are there now, or why that is not known; `done` is called once, at once or in a later input. */
+  /**
+   * Resolves the source to addresses or to an error message. `done` is called exactly once, either
+   * synchronously or during a later input.
+   */
   find(now: Instant, done: (now: Instant, found: readonly Address[] | string) => void): void;
 }
 
-/** The seeds that the operator has us look for, and what the agent hears of the search. */
+/** The seeds to join, the retry policy and the callbacks that report progress. */
 export interface SeedPlan {
-  /** One of these has to be reached. */
+  /** Sources of which at least one must be reached. */
   readonly awaited: readonly SeedSource[];
-  /** These are looked for as well. */
+  /** Sources that are also tried but need not be reached. */
   readonly others: readonly SeedSource[];
   readonly replay: boolean;
-  /** The longest pause between two looks of a member that is alone. */
+  /** Maximum delay between two rounds while the node is alone. */
   readonly interval: Millis;
-  /** After so many intervals without success {@link onGiveUp} is called; 0: never. */
+  /**
+   * Number of intervals without success after which {@link onGiveUp} is called. 0 retries forever.
+   */
   readonly maxRetries: number;
-  /** Of the component `agent`. */
+  /** The logger of the `agent` component. */
   readonly log: Log;
   readonly onContact: () => void;
   readonly onGiveUp: () => void;
@@ -34,72 +39,90 @@ export interface SeedPlan {
 
 type Done = (now: Instant) => void;
 
-/** Asks one source or calls one target; `done` is called once, at once or in a later input. */
+/**
+ * Resolves one source or joins one target. `done` is called exactly once, either synchronously or
+ * during a later input.
+ */
 type SeedStep<Item> = (now: Instant, item: Item, done: Done) => void;
 
-/** A source or a target that is silent for so long does not keep us from the next any more. */
+/** How long to wait for a source or target before starting the next one in parallel. */
 const headStart: Millis = 250;
 
-/** Calls in one look; a name may stand for hundreds of addresses. */
+/** Maximum number of join attempts per round. One name may resolve to hundreds of addresses. */
 const maxCalls = 8;
 
-/** An exchange that brings no new member costs as much as so many unanswered calls. */
+/** Cost of a push/pull that adds no member, relative to a failed connection attempt. */
 const exchangeCost = 10;
 
-/** What the pause before the next look for missing seeds depends on. */
+/** The inputs to {@link seedRetryDelay}. */
 export interface SeedSearch {
-  /** How long a seed may have been missing: since our start, or since the last member went. */
+  /**
+   * How long a seed may have been missing: the time since startup or since a member last departed.
+   */
   readonly missingFor: Millis;
-  /** The longest pause of a member that is alone. */
+  /** Maximum delay for a node that is alone. */
   readonly interval: Millis;
-  /** Members that may look for the same seeds, ourselves and failed ones included. */
+  /**
+   * Number of members that may be retrying the same seeds, including the local node and failed
+   * members.
+   */
   readonly searching: number;
   readonly isAlone: boolean;
-  /** What the last look cost, in unanswered calls. */
+  /** Cost of the last round, in units of failed connection attempts. */
   readonly cost: number;
-  /** Between 0 and 1. */
+  /** A random number between 0 and 1. */
   readonly chance: number;
 }
 
-/** The shortest pause. */
+/** Lower bound of the backoff, before jitter. */
 const shortest: Millis = 500;
 
-/** A seed that was away for a minute is found within a tenth of it. */
+/**
+ * The backoff is the time a seed has been missing divided by this, so a seed that was down for a
+ * minute is found within six seconds.
+ */
 const share = 10;
 
-/** What all members of a group may cost together in a second. */
+/** Cluster-wide budget for retries, in cost units per second. */
 const costPerSecond = 25;
 
 /**
- * Finds the others, and finds them again: as long as we are a member, we call each seed that is not here.
+ * Joins the seeds, and keeps retrying any seed that is not an active member for as long as the node
+ * runs. This is an extension of Serf.
  *
- * Serf stops for good after the first success. So a seed without seeds of its own, as most load
- * balancers are, stays alone after a restart. Here one rule holds: of two members, of which one has the
- * other for a seed, neither stays without the other for long. {@link pauseOf} says how often we look.
- * Members that left and are no member's seeds are left alone.
+ * Serf stops retrying after its first success, so a seed that has no seeds of its own, like most
+ * load balancers, stays alone after a restart. Retrying guarantees that a node and its seed are
+ * never separated for long. {@link seedRetryDelay} limits the cost of seeds that are gone for good.
+ * Members that left and are nobody's seed are not contacted.
  */
 export class Seeds {
   readonly #plan: SeedPlan;
   readonly #ctx: SerfContext;
-  /** Sources that are asked, and addresses that are called. */
+  /** Sources being resolved and addresses being joined. */
   readonly #underWay = new Set<string>();
-  /** Why sources and addresses were not reached, the last reason of each; until that is told, or one is reached. */
+  /**
+   * The latest error for each source or address. Cleared once it has been logged or a seed is
+   * reached.
+   */
   readonly #failures = new Map<string, string>();
-  /** Members behind {@link SeedPlan.awaited} that were reached; undefined once we have said so. */
+  /**
+   * Addresses from {@link SeedOptions.required} that have been reached. Undefined once the initial
+   * join has completed.
+   */
   #reached: Set<string> | undefined;
   #begunAt: Instant = 0;
-  /** Since when a seed may be missing. */
+  /** Earliest time at which a seed may have gone missing. */
   #missingSince: Instant = 0;
-  /** Where members are that are here; undefined since the last change. */
+  /** Cached addresses of the active members. Invalidated by every membership change. */
   #places: ReadonlySet<string> | undefined;
-  /** Members that had left or failed at the last change. */
+  /** Number of failed and left members at the last membership change. */
   #gone = 0;
   #lastAt: Instant = 0;
   #nextAt: Instant = Number.POSITIVE_INFINITY;
-  /** Between 0 and 1: where in its pause the next look comes. */
+  /** Random number between 0 and 1 that jitters the next round. */
   #chance = 0;
   #toldAt: Instant = Number.NEGATIVE_INFINITY;
-  /** Of this look. */
+  /** Join attempts and their cost in the current round. */
   #calls = 0;
   #cost = 0;
 
@@ -120,7 +143,10 @@ export class Seeds {
     this.#look(now);
   }
 
-  /** The members have changed: one that has gone may be a seed, and back soon. */
+  /**
+   * Called on every membership change. A departure resets the backoff, because the member may be a
+   * seed that is restarting.
+   */
   noteChange(now: Instant): void {
     this.#places = undefined;
     const { failed, left } = this.#ctx.membership;
@@ -186,7 +212,8 @@ export class Seeds {
         if (failure !== undefined) {
           this.#noteFailure(key, `Failed to join ${key}: ${failure.reason}`);
         } else {
-          // A shared address is no member's, and a seed that is about to end does not come back.
+          // The address may not become a member's, for example if it is shared or the seed is
+          // shutting down. Charge for the wasted push/pull.
           if (this.#isHere(key)) log.info({ seed: key }, "joined a seed");
           else this.#cost += exchangeCost;
           noteContact();
@@ -198,7 +225,7 @@ export class Seeds {
     done(now);
   }
 
-  /** All sources and targets were tried, though some may be silent still. */
+  /** Called once all sources and targets have been tried. Some attempts may still be in flight. */
   #conclude(now: Instant): void {
     const { log, onGiveUp } = this.#plan;
     if (!this.#ctx.staying()) return;
@@ -222,7 +249,10 @@ export class Seeds {
     if (this.#reached !== undefined) this.#tell(now);
   }
 
-  /** Once an interval, as Serf, though there are more looks in the beginning. */
+  /**
+   * Logs the failures at most once per interval, like Serf, even though early rounds are more
+   * frequent.
+   */
   #tell(now: Instant): void {
     const { interval, log } = this.#plan;
     if (this.#failures.size === 0 || now < this.#toldAt + interval) return;
@@ -237,14 +267,17 @@ export class Seeds {
     if (this.#reached !== undefined) this.#failures.set(whose, reason);
   }
 
-  /** When Serf would try for the last time; never once a seed was reached, or if retries have no limit. */
+  /**
+   * The time of Serf's last retry. It is infinite once a seed has been reached or if retries are
+   * unlimited.
+   */
   get #lastChance(): Instant {
     const { interval, maxRetries } = this.#plan;
     const hasLimit = this.#reached !== undefined && maxRetries > 0;
     return hasLimit ? this.#begunAt + maxRetries * interval : Number.POSITIVE_INFINITY;
   }
 
-  /** Called again before the next look, this may only bring it forward. */
+  /** Schedules the next round. A repeated call can only move it earlier. */
   #schedule(now: Instant): void {
     const { membership, timers } = this.#ctx;
     const pause = pauseOf({
@@ -272,7 +305,10 @@ export class Seeds {
     return this.#places.has(place);
   }
 
-  /** Runs `step` for one after the other; the next does not wait for long. */
+  /**
+   * Runs `step` for each item in order, starting the next when the previous finishes or after
+   * `staggerDelay`.
+   */
   #inTurn<Item>(now: Instant, items: readonly Item[], step: SeedStep<Item>, end: Done): void {
     for (const [place, item] of items.entries()) {
       let isPast = false;
@@ -293,17 +329,18 @@ export class Seeds {
 }
 
 /**
- * How long we wait before we look for missing seeds again.
+ * Returns the delay before the next attempt to join missing seeds.
  *
- * The pauses grow with the time for which a seed has been missing: one that is restarted is back in a
- * moment, one that was removed for good costs next to nothing. In a large group no member knows who else
- * looks for the same seed, so each waits as if all did; together they find it at once.
+ * The backoff grows with the time a seed has been missing, so a restarting seed is found quickly
+ * and a decommissioned one costs almost nothing. A node cannot know which others share its seeds,
+ * so it assumes that all do and scales the delay by the cluster size. Together they still find the
+ * seed promptly.
  */
 export function pauseOf(search: SeedSearch): Millis {
   const { chance, cost, interval, isAlone, missingFor, searching } = search;
   const own = Math.min(Math.max(missingFor / share, shortest), interval) * (0.5 + chance / 2);
-  // Twice the mean, as the chance is between 0 and 1.
+  // The factor of 2 compensates for the jitter's mean of 0.5.
   const together = (2 * chance * seconds(1) * searching * Math.max(cost, 1)) / costPerSecond;
-  // A member that is alone cannot know whether the others look as well.
+  // A node that is alone cannot rely on others to retry.
   return Math.max(own, isAlone ? Math.min(together, interval) : together);
 }

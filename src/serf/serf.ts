@@ -29,22 +29,26 @@ import { SwimDelegate } from "./swim-delegate.js";
 import { encodeOwnTags } from "./tags.js";
 import { checkUserEventLimit } from "./user-events.js";
 
-/** Learns what went wrong, if anything. */
+/** Called when a command completes, with an error message if it failed. */
 type CommandDone = (error: string | undefined) => void;
 
 export interface Health {
-  /** There should be others, and we hear none of them. */
+  /** Whether other members are known but none of them has been heard from recently. */
   readonly isolated: boolean;
-  /** Lifeguard's local health: 0 is well; above, we are slow ourselves. */
+  /**
+   * Lifeguard's local health score. 0 is healthy, and higher values mean that the local node is
+   * degraded.
+   */
   readonly awareness: number;
 }
 
 /**
- * The whole of a member, without I/O: bytes, commands and time go in, outputs come out.
+ * A Serf node as a sans-IO state machine. It takes packets, commands and time as input and produces
+ * outputs for a driver.
  *
- * A driver feeds one input, carries out what {@link drain} gives, and arms one timer for
- * {@link deadline}. Nothing that a peer sends makes a call throw; what an operator asks for and cannot
- * have throws {@link OperatorError}.
+ * After each input, the driver executes the outputs from {@link drain} and arms a timer for {@link
+ * deadline}. No input from a peer can make a method throw. Invalid operator commands throw {@link
+ * OperatorError}.
  */
 export class Serf {
   readonly counters: SerfCounters;
@@ -56,7 +60,10 @@ export class Serf {
   readonly #swim: Swim;
   readonly #own: OwnState;
 
-  /** Throws {@link OperatorError} if the tags are too long or a limit is more than there can be. */
+  /**
+   * Throws {@link OperatorError} if the tags are too large or the user event size limit is out of
+   * range.
+   */
   constructor(config: SerfConfig, host: SerfHost) {
     checkUserEventLimit(config.userEventSizeLimit);
     encodeOwnTags(config.tags, config.delegateVersion);
@@ -69,7 +76,7 @@ export class Serf {
     this.#own = ctx.own;
   }
 
-  /** Begins to be a member; alone at first. */
+  /** Starts the node as a cluster of one. */
   start(now: Instant): void {
     const { broadcasts, config, meter, recorder, swim, timers } = this.#at(now);
     swim.start(now);
@@ -87,7 +94,10 @@ export class Serf {
     this.#swim.receivePacket(now, from, datagram);
   }
 
-  /** A peer connected; undefined if it is refused and to be closed at once. */
+  /**
+   * Registers an inbound connection. Returns undefined if it is rejected, in which case the driver
+   * must close it.
+   */
   acceptStream(now: Instant, from: Address): StreamId | undefined {
     return this.#at(now).swim.streams.accept(now, from);
   }
@@ -96,28 +106,28 @@ export class Serf {
     this.#at(now).swim.receiveStream(now, stream, chunk);
   }
 
-  /** A connection that we asked for stands. */
+  /** Called when an outbound connection has been established. */
   streamStands(stream: StreamId): void {
     this.#swim.streams.stands(stream);
   }
 
-  /** A stream is over: `reason` is undefined if the other side just closed it. */
+  /** Called when a stream ends. `reason` is undefined if the peer closed it normally. */
   streamClosed(now: Instant, stream: StreamId, reason: string | undefined, refused = false): void {
     this.#at(now).swim.streams.closed(now, stream, reason, refused);
   }
 
-  /** Runs what is due; to be called at {@link deadline}. */
+  /** Runs the timers that are due. The driver calls this at {@link deadline}. */
   handleTimeout(now: Instant): void {
     this.#own.now = now;
     this.#timers.runDue(now);
   }
 
-  /** When {@link handleTimeout} has something to do next. */
+  /** Returns the time at which {@link handleTimeout} must be called next. */
   deadline(): Instant | undefined {
     return this.#timers.deadline();
   }
 
-  /** What is to be done now, in order; each output is given once. */
+  /** Removes and returns the pending outputs, in order. */
   drain(): SerfOutput[] {
     const outputs = this.#own.outbox;
     this.#own.outbox = [];
@@ -125,7 +135,7 @@ export class Serf {
   }
 
   /**
-   * Joins the groups of `targets`. User events from before are delivered only if `replay` is true.
+   * Joins the cluster through `targets`. Past user events are delivered only if `replay` is true.
    * Throws {@link OperatorError} after a leave.
    */
   join(
@@ -137,26 +147,32 @@ export class Serf {
     joinGroups(this.#ctx, now, targets, replay, done);
   }
 
-  /** Joins seeds, and keeps us together with them; to be called once. */
+  /** Joins the seeds and keeps rejoining any that go missing. Call it at most once. */
   joinSeeds(now: Instant, plan: SeedPlan): void {
     const seeds = new Seeds(plan, this.#at(now));
     this.#own.seeds = seeds;
     seeds.start(now);
   }
 
-  /** Others reach us at `address` from now on: tells all, also members that let no name move (see `Reclaim`). */
+  /**
+   * Changes the advertised address and notifies all members, including Serf agents (see
+   * `NameReclaimer`).
+   */
   move(now: Instant, address: Address): void {
     this.#at(now).swim.self.move(now, address);
   }
 
-  /** Leaves the group; afterwards every member has been told. Throws if it leaves already. */
+  /**
+   * Leaves the cluster gracefully and calls `done` once the leave has propagated. Throws if a leave
+   * is already in progress.
+   */
   leave(now: Instant, done: () => void): void {
     leaveGroup(this.#at(now), now, done);
   }
 
   /**
-   * Declares that `node` has left: a failed member counts as left, with `prune` it is forgotten. An
-   * unknown name is no error.
+   * Forces `node` into the left state and, if `prune` is set, removes it from the member list. An
+   * unknown name is not an error.
    */
   forceLeave(now: Instant, node: string, prune: boolean, done: CommandDone): void {
     announceLeave(this.#at(now), now, { node, prune }, (_then, inTime) =>
@@ -164,7 +180,7 @@ export class Serf {
     );
   }
 
-  /** Replaces our tags. Throws {@link OperatorError} if they are too long. */
+  /** Replaces the local tags. Throws {@link OperatorError} if they are too large. */
   setTags(now: Instant, tags: ReadonlyMap<string, string>, done: CommandDone): void {
     const { config, own, swim, timers } = this.#at(now);
     encodeOwnTags(tags, config.delegateVersion);
@@ -175,14 +191,17 @@ export class Serf {
     });
   }
 
-  /** Says something to all members, us included. Throws {@link OperatorError} if it is too long. */
+  /**
+   * Broadcasts a user event to all members, including the local node. Throws {@link OperatorError}
+   * if it is too large.
+   */
   userEvent(now: Instant, name: string, payload: Bytes, coalesce: boolean): void {
     this.#at(now).userEvents.originate(now, name, payload, coalesce);
   }
 
   /**
-   * Asks all members, us included; nothing reaches `listener` during the call. Throws
-   * {@link OperatorError} if the question is too long or bears a name of Serf's own.
+   * Sends a query to all members, including the local node. `listener` is never called
+   * synchronously. Throws {@link OperatorError} if the query is too large or has a reserved name.
    */
   query(now: Instant, question: QueryQuestion, listener: QueryListener): RunningQuery {
     refuseInternal(question);
@@ -190,8 +209,9 @@ export class Serf {
   }
 
   /**
-   * Has all members install, use or remove `key`, or say which they have. `done` comes when all have
-   * answered, or at the deadline. Throws {@link OperatorError} if too many operations wait already.
+   * Installs, activates, removes or lists keys on all members. `done` is called when every member
+   * has responded or the query times out. Throws {@link OperatorError} if too many operations are
+   * queued.
    */
   keys(
     now: Instant,
@@ -203,7 +223,10 @@ export class Serf {
     this.#keys.ask(now, { operation, key, done });
   }
 
-  /** Answers a delivered query. Throws {@link OperatorError} if it is over, answered, or too long. */
+  /**
+   * Responds to a delivered query. Throws {@link OperatorError} if it has expired or been answered,
+   * or if the response is too large.
+   */
   respond(now: Instant, id: number, payload: Bytes): void {
     this.#at(now).inbox.respond(now, id, payload);
   }
@@ -212,75 +235,85 @@ export class Serf {
     return this.#own.state;
   }
 
-  /** Ourselves, from the start on. */
+  /** The local member. Available once `start` has been called. */
   get local(): Member {
     const member = this.#ctx.membership.get(this.#ctx.config.name);
     assert(member !== undefined, "a member knows itself once it was started");
     return member;
   }
 
-  /** A member that is remembered; undefined if there is none of that name. */
+  /** Returns the member with the given name, in any status, or undefined if it is unknown. */
   member(name: string): Member | undefined {
     return this.#ctx.membership.get(name);
   }
 
-  /** How many members are remembered. */
+  /** Number of members in any status. */
   get memberCount(): number {
     return this.#ctx.membership.size;
   }
 
-  /** All members that are remembered, sorted by name. */
+  /** Returns the members in any status, sorted by name. */
   members(): Member[] {
     const members = Array.from(this.#ctx.membership.records(), ({ member }) => member);
     return members.sort(byName);
   }
 
-  /** True while a member suspects `node` of having failed and that is not refuted. */
+  /** Returns true if `node` is currently suspected of having failed. */
   suspects(node: string): boolean {
     return this.#swim.suspects(node);
   }
 
-  /** All members of which {@link suspects} is true; to be read before the next input. */
+  /**
+   * Returns the suspicions for which {@link isSuspected} is true. Consume the result before the
+   * next input.
+   */
   suspicions(): Iterable<OpenSuspicion> {
     return this.#swim.suspicions();
   }
 
-  /** What we have to think of ourselves before we believe what we think of others. */
+  /**
+   * Returns the local node's health, which indicates how far its view of other members can be
+   * trusted.
+   */
   health(now: Instant): Health {
     return { isolated: this.#swim.isIsolated(now), awareness: this.#swim.health };
   }
 
-  /** The coordinate that `node` last had; undefined if it was never heard. */
+  /** Returns the latest network coordinate of `node`, or undefined if none has been received. */
   coordinate(node: string): Coordinate | undefined {
     return this.#ctx.coordinates.known(node);
   }
 
-  /** The estimated round-trip time between two members; undefined unless both are known. */
+  /**
+   * Returns the estimated RTT between two members, or undefined if either coordinate is unknown.
+   */
   rtt(one: string, other: string): Millis | undefined {
     return this.#ctx.coordinates.rtt(one, other);
   }
 
-  /** What became of the coordinates that others sent. */
+  /** Counters for network coordinate updates. */
   get coordinateCounters(): CoordinateCounters {
     return this.#ctx.coordinates.counters;
   }
 
-  /** What SWIM counted. */
+  /** Counters of the SWIM layer. */
   get swimCounters(): SwimCounters {
     return this.#swim.counters;
   }
 
-  /** All members as SWIM holds them, in no particular order; to be read before the next input. */
+  /**
+   * Returns SWIM's member records in no particular order. Consume the result before the next input.
+   */
   swimMembers(): Iterable<SwimMember> {
     return this.#swim.members.all();
   }
 
-  /** Claims that wait to be gossiped. */
+  /** Number of membership updates in SWIM's broadcast queue. */
   get queuedClaims(): number {
     return this.#swim.queuedClaims;
   }
 
-  /** How many members are in each state of SWIM. */
+  /** Returns the number of members in each SWIM state. */
   instances(): Readonly<Record<RemoteState, number>> {
     return this.#swim.instances();
   }
@@ -293,7 +326,7 @@ export class Serf {
     return statsOf(this.#ctx);
   }
 
-  /** Begins to handle an input. */
+  /** Records the time of the current input and returns the context. */
   #at(now: Instant): SerfContext {
     this.#own.now = now;
     return this.#ctx;

@@ -5,21 +5,21 @@ import type { LamportTime } from "../wire/serf-messages.js";
 import type { LamportClock } from "./lamport.js";
 import type { ClockKind, SnapshotRecord, SnapshotState } from "./snapshot.js";
 
-/** How often the clock of the members is looked at. */
+/** Interval at which the member clock is checked and recorded. */
 const clockInterval: Millis = 500;
 
 /**
- * Tells the snapshot file all that it needs for the next start, as it happens and before anything is
- * coalesced.
+ * Emits the snapshot records needed for the next start. It sees every change immediately, before
+ * event coalescing.
  */
 export class SnapshotRecorder {
   readonly #clock: LamportClock;
   readonly #record: (record: SnapshotRecord) => void;
-  /** The times that the file has. */
+  /** The last recorded time of each clock. */
   readonly #times: Record<ClockKind, LamportTime>;
   #leaving = false;
 
-  /** `recovered` is what the file says already, `clock` that of the members. */
+  /** `recovered` is the state already in the snapshot file, and `clock` is the member clock. */
   constructor(
     recovered: SnapshotState,
     clock: LamportClock,
@@ -42,19 +42,19 @@ export class SnapshotRecorder {
     this.#recordClock();
   }
 
-  /** A user event or a query of this time was taken in, even one of Serf's own. */
+  /** Records the Lamport time of an accepted user event or query, including internal queries. */
   witness(kind: "event-clock" | "query-clock", ltime: LamportTime): void {
     if (!this.#leaving) this.#advance(kind, ltime);
   }
 
-  /** We leave on purpose: what happens from now on is no matter of the next start. */
+  /** Records a graceful leave. Later member events, user events and queries are not recorded. */
   leave(): void {
     if (this.#leaving) return;
     this.#leaving = true;
     this.#record({ kind: "leave" });
   }
 
-  /** The last time that was seen, which is one before the next to be given. */
+  /** Records the last witnessed time, which is one less than the clock's current value. */
   #recordClock(): void {
     this.#advance("clock", this.#clock.time - 1);
   }
@@ -66,7 +66,7 @@ export class SnapshotRecorder {
   }
 }
 
-/** What a change of a member adds to the file: only its coming and its going count. */
+/** Returns the snapshot record for a member event. Only joins, leaves and failures are recorded. */
 export function snapshotRecordOf(
   kind: MemberEventKind,
   { address, name }: Member,

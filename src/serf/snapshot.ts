@@ -1,14 +1,14 @@
 import { type Address, formatAddress, parseIp } from "../base/address.js";
 import type { LamportTime } from "../wire/serf-messages.js";
 
-/** What one line of a snapshot file says. */
+/** One line of a snapshot file. */
 export type SnapshotRecord =
   | { readonly kind: "alive"; readonly name: string; readonly address: Address }
   | { readonly kind: "not-alive"; readonly name: string }
   | { readonly kind: ClockKind; readonly ltime: LamportTime }
   | { readonly kind: "leave" };
 
-/** The clocks as the file calls them, in its order, and as {@link SnapshotState} does. */
+/** Maps each clock's name in the file to its {@link SnapshotState} field, in file order. */
 const clocks = {
   clock: "clock",
   "event-clock": "eventClock",
@@ -19,27 +19,27 @@ export type ClockKind = keyof typeof clocks;
 
 const clockKinds = Object.keys(clocks) as readonly ClockKind[];
 
-/** What a snapshot file adds up to. The clocks are the last times that were seen. */
+/** The state obtained by replaying a snapshot file. Each clock holds the last witnessed time. */
 export interface SnapshotState {
-  /** Where the members are that were here. */
+  /** Addresses of the members that were alive, keyed by name. */
   readonly alive: ReadonlyMap<string, Address>;
   readonly clock: LamportTime;
   readonly eventClock: LamportTime;
   readonly queryClock: LamportTime;
 }
 
-/** A replayed file. */
+/** The result of replaying a snapshot file. */
 export interface Replay extends SnapshotState {
-  /** Lines that say nothing we understand; they were skipped. */
+  /** Unrecognized lines that were skipped. */
   readonly unknown: readonly string[];
 }
 
-/** Unknown lines that are kept to be reported; the others are only skipped. */
+/** Maximum number of unrecognized lines to report. Further ones are skipped silently. */
 const maxReported = 16;
 
 /**
- * The line of a record, newline included; undefined for a name with a newline, which would be read as
- * other lines (Serf writes it all the same).
+ * Formats a record as a newline-terminated line. Returns undefined if the name contains a newline,
+ * which would corrupt the file. Serf writes such names anyway.
  */
 export function formatRecord(record: SnapshotRecord): string | undefined {
   if (record.kind === "leave") return "leave\n";
@@ -49,7 +49,10 @@ export function formatRecord(record: SnapshotRecord): string | undefined {
   return `alive: ${record.name} ${formatAddress(record.address)}\n`;
 }
 
-/** The record of a line without its newline; "nothing" for a comment, undefined if it is neither. */
+/**
+ * Parses one line, without its newline. Returns "nothing" for a comment or legacy coordinate line,
+ * and undefined if the line is not recognized.
+ */
 export function parseRecord(line: string): SnapshotRecord | "nothing" | undefined {
   if (line.startsWith("#") || line.startsWith("coordinate: ")) return "nothing";
   if (line === "leave") return { kind: "leave" };
@@ -62,8 +65,8 @@ export function parseRecord(line: string): SnapshotRecord | "nothing" | undefine
 }
 
 /**
- * What a file adds up to. What follows its last newline was not written to the end and does not count.
- * A leave makes all before it void, unless `rejoinAfterLeave`.
+ * Replays a snapshot file. Text after the last newline is an incomplete write and is ignored. A
+ * leave record discards all earlier state unless `rejoinAfterLeave` is set.
  */
 export function replaySnapshot(text: string, rejoinAfterLeave: boolean): Replay {
   const tally = new SnapshotTally(rejoinAfterLeave);
@@ -78,7 +81,7 @@ export function replaySnapshot(text: string, rejoinAfterLeave: boolean): Replay 
   return { alive, clock, eventClock, queryClock, unknown };
 }
 
-/** The shortest file that says the same: all that are here, then the clocks. */
+/** Serializes `state` as a minimal snapshot: the alive members followed by the clocks. */
 export function compactSnapshot(state: SnapshotState): string {
   const records: SnapshotRecord[] = [];
   for (const [name, address] of state.alive) records.push({ kind: "alive", name, address });
@@ -86,12 +89,12 @@ export function compactSnapshot(state: SnapshotState): string {
   return records.map((record) => formatRecord(record) ?? "").join("");
 }
 
-/** The size from which on a file is to be compacted. */
+/** Returns the file size at which the snapshot should be compacted. */
 export function compactionBytes(aliveCount: number): number {
   return Math.max(131_072, 256 * aliveCount);
 }
 
-/** A name, which may have spaces, and `ip:port` or `[ip]:port`. */
+/** Parses a name, which may contain spaces, followed by `ip:port` or `[ip]:port`. */
 function parseAlive(rest: string): SnapshotRecord | undefined {
   const space = rest.lastIndexOf(" ");
   const place = rest.slice(space + 1);
@@ -101,16 +104,19 @@ function parseAlive(rest: string): SnapshotRecord | undefined {
   return { kind: "alive", name: rest.slice(0, space), address: { ip, port: Number(port) } };
 }
 
-/** What a snapshot adds up to, record by record. */
+/** Builds a {@link SnapshotState} by applying records one at a time. */
 export class SnapshotTally implements SnapshotState {
-  /** One entry for each name in the records that are read, or for each member that is here. */
+  /** Bounded by the number of names in the replayed records, or by the number of active members. */
   readonly alive = new Map<string, Address>();
   readonly #rejoinAfterLeave: boolean;
   clock: LamportTime = 0;
   eventClock: LamportTime = 0;
   queryClock: LamportTime = 0;
 
-  /** Goes on from `state`. A leave makes all before it void, unless `rejoinAfterLeave`. */
+  /**
+   * Starts from `state`, if given. A leave record discards all earlier state unless
+   * `rejoinAfterLeave` is set.
+   */
   constructor(rejoinAfterLeave: boolean, state?: SnapshotState) {
     this.#rejoinAfterLeave = rejoinAfterLeave;
     if (state === undefined) return;

@@ -1,6 +1,6 @@
 import type { SerfContext } from "./context.js";
 
-/** Numbers about a member, for `info`. */
+/** The node statistics that the `info` command reports. */
 export type SerfStats = Readonly<ReturnType<typeof statsOf>>;
 
 export function statsOf(ctx: SerfContext) {
@@ -21,31 +21,35 @@ export function statsOf(ctx: SerfContext) {
   };
 }
 
-/** What a member holds at a moment, piece by piece; each has a bound where it is declared. */
+/**
+ * The current size of each of the node's data structures. Each one's limit is documented at its
+ * declaration.
+ */
 export type Holdings = Readonly<ReturnType<typeof holdingsOf>>;
 
 export function holdingsOf(ctx: SerfContext) {
   const { coordinates, inbox, memberEvents, membership, queries, swim, timers, userEvents } = ctx;
   const { inquiries, openStreams, pendingAcks, questions } = swim.holdings();
-  // Named one by one: the simulator looks after every step, and copying them with `...` takes longer.
+  // List the fields explicitly. The simulator calls this after every step, and object spread is
+  // slower.
   return {
     pendingAcks,
     openStreams,
     questions,
     inquiries,
     timers: timers.length,
-    /** Members of which a coordinate is known, ourselves included. */
+    /** Number of cached coordinates, including the local one. */
     coordinates: coordinates.size,
-    /** Intents of members that were not met yet. */
+    /** Number of buffered intents for unknown members. */
     intents: membership.intents.size,
-    /** What the remembered user events weigh, in bytes. */
+    /** Size of the buffered user events, in bytes. */
     eventBytes: userEvents.recent.weight,
     queriesRemembered: inbox.recent.weight,
-    /** Our own, of which answers are collected. */
+    /** Number of outgoing queries that are collecting responses. */
     queriesRunning: queries.running,
-    /** Those of others that may still be answered. */
+    /** Number of incoming queries that are awaiting a response. */
     queriesOpen: inbox.open,
-    /** Names of which handlers were told, or will be. */
+    /** Number of emitted and pending entries in the member event coalescer. */
     namesTold: memberEvents.size,
   };
 }

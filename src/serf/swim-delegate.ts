@@ -17,7 +17,10 @@ import { forwardReply } from "./query-replies.js";
 import { Reclaim } from "./reclaim.js";
 import { encodeOwnTags } from "./tags.js";
 
-/** Serf as SWIM sees it: every message and the part that handles it. */
+/**
+ * Serf's implementation of the SWIM delegate. It dispatches each message to the component that
+ * handles it.
+ */
 export class SwimDelegate implements Delegate {
   readonly membership: Membership;
   readonly broadcasts: Broadcasts;
@@ -66,7 +69,8 @@ export class SwimDelegate implements Delegate {
     const message = this.#decode(payload, decodeSerfMessage);
     if (message === undefined) return;
     const kind = this.#dispatch(now, message);
-    // The bytes as they came: what this version of Serf does not know must reach members that do.
+    // Rebroadcast the original bytes, so that fields unknown to this version still reach newer
+    // members.
     if (kind !== undefined) broadcasts.add(kind, recentBytes(payload, 0, payload.length));
   }
 
@@ -85,7 +89,10 @@ export class SwimDelegate implements Delegate {
     mergeState(this.#ctx, now, remote, join && ours && own.joinsIgnoringOld > 0);
   }
 
-  /** Two addresses claim the name of another member; a conflict about our own is for {@link NameContest}. */
+  /**
+   * Logs a name conflict between two remote nodes. Conflicts over the local name go to {@link
+   * NameConflictResolver}.
+   */
   handleConflict({ address, name }: SwimMember, claimed: Address): void {
     const { counters, log } = this.#ctx;
     const [held, other] = [address, claimed].map(formatAddress);
@@ -97,7 +104,10 @@ export class SwimDelegate implements Delegate {
     this.#reclaim.handleRival(now, rival);
   }
 
-  /** The queue in which the message is passed on; undefined if it is not. */
+  /**
+   * Handles a message. Returns the queue in which to rebroadcast it, or undefined if it should not
+   * be rebroadcast.
+   */
   #dispatch(now: Instant, message: SerfMessage): BroadcastKind | undefined {
     const { inbox, log, membership, queries, userEvents } = this.#ctx;
     switch (message.kind) {
@@ -124,7 +134,7 @@ export class SwimDelegate implements Delegate {
     }
   }
 
-  /** Undefined if the bytes are nothing that we understand: the peer's fault, noted and dropped. */
+  /** Decodes `bytes`. If they are invalid, counts and logs the error and returns undefined. */
   #decode<Value>(bytes: Bytes, decode: (bytes: Bytes) => Value): Value | undefined {
     const decoded = tryDecode(decode, bytes);
     if (!(decoded instanceof DecodeError)) return decoded;

@@ -3,7 +3,10 @@ import type { Bytes } from "../base/units.js";
 import { maxMetaBytes } from "../wire/limits.js";
 import { encodeTags } from "../wire/serf-codec.js";
 
-/** Our own tags as alive claims carry them. Throws {@link OperatorError} if they are too long. */
+/**
+ * Encodes the local tags as node metadata. Throws {@link OperatorError} if they exceed the size
+ * limit.
+ */
 export function encodeOwnTags(tags: ReadonlyMap<string, string>, delegateVersion: number): Bytes {
   const meta = encodeTags(tags, delegateVersion);
   if (meta.length > maxMetaBytes) {
@@ -12,7 +15,7 @@ export function encodeOwnTags(tags: ReadonlyMap<string, string>, delegateVersion
   return meta;
 }
 
-/** True if both hold the same tags, in whatever order. */
+/** Returns true if both maps contain the same tags, regardless of order. */
 export function sameTags(
   one: ReadonlyMap<string, string>,
   other: ReadonlyMap<string, string>,

@@ -13,29 +13,34 @@ import { noteDropped, RecentTimes } from "./recent-times.js";
 
 type UserEventNeeds = SerfBaseContext & { readonly broadcasts: Broadcasts };
 
-/** No user event may be longer than this, whatever is configured (Serf's UserEventSizeLimit). */
+/**
+ * Hard limit on the size of a user event, regardless of configuration (Serf's UserEventSizeLimit).
+ */
 const maxUserEventBytes = 9_216;
 
 /**
- * What all remembered events together may weigh, in bytes: 512 of the longest ones there can be fit,
- * and what a push/pull says of them stays below the 20 MiB that a peer accepts.
+ * Maximum total size of the buffered events. It holds 512 events of the maximum size and keeps a
+ * push/pull below the 20 MiB that peers accept.
  */
 const capacityBytes = 8 * 1_048_576;
 
 /**
- * Events are remembered so many times longer than they are shown to others. Serf forgets them when it
- * has seen 512 newer ones, and takes what comes after that for old: of some hundred a second, those that
- * gossip brings late are lost.
+ * Length of the deduplication window as a multiple of `eventBuffer`. Serf rejects an event as too
+ * old once it has seen 512 newer ones, so at a few hundred events per second it drops those that
+ * gossip delivers late.
  */
 const memory = 8;
 
-/** What an event weighs besides its name and payload; keeps their number below what peers accept. */
+/**
+ * Fixed cost added to each event's size. It keeps the number of buffered events below what peers
+ * accept.
+ */
 const entryBytes = 128;
 
-/** After so many waiting events the window closes early. */
+/** Number of pending events at which the coalescing window is flushed early. */
 const maxPending = 4_096;
 
-/** User events: each is delivered once and passed on once. */
+/** Sends and receives user events. Each event is delivered and rebroadcast at most once. */
 export class UserEvents {
   readonly #ctx: UserEventNeeds;
   readonly recent: RecentTimes<EventSlot["events"][number]>;
@@ -49,7 +54,10 @@ export class UserEvents {
     this.recent = new RecentTimes(clocks.event, memory * config.eventBuffer, capacityBytes);
   }
 
-  /** Says something to all members, us included. Throws {@link OperatorError} if it is too long. */
+  /**
+   * Broadcasts a user event to all members, including the local node. Throws {@link OperatorError}
+   * if it is too large.
+   */
   originate(now: Instant, name: string, payload: Bytes, coalesce: boolean): void {
     const { clocks, config } = this.#ctx;
     const limit = config.userEventSizeLimit;
@@ -65,7 +73,7 @@ export class UserEvents {
     this.#ctx.broadcasts.add("event", encoded);
   }
 
-  /** Takes in an event; true if it is new, and others should hear of it. */
+  /** Handles a user event. Returns true if it is new and should be rebroadcast. */
   handle(now: Instant, message: UserEventMessage): boolean {
     const { clocks, counters, meter, recorder } = this.#ctx;
     const { ltime, name, coalesce } = message;
@@ -87,7 +95,7 @@ export class UserEvents {
     return true;
   }
 
-  /** What is remembered, as a push/pull shows it: one slot for each Lamport time of the buffer. */
+  /** Returns the event buffer in push/pull format, with one slot per Lamport time. */
   slots(): (EventSlot | undefined)[] {
     return this.recent
       .latest(this.#ctx.config.eventBuffer)
@@ -96,13 +104,16 @@ export class UserEvents {
 }
 
 /**
- * Of the user events of one name in a window, keeps those with the highest Lamport time. An event that is
- * not to be coalesced is told at once.
+ * Coalesces user events by name, keeping only those with the highest Lamport time in each window.
+ * Events that do not allow coalescing are emitted immediately.
  */
 export class UserCoalescer {
   readonly #window: CoalesceWindow;
   readonly #emit: (event: UserEvent) => void;
-  /** By name, all of the same Lamport time; together at most {@link maxPending}. */
+  /**
+   * Pending events by name. Events with the same name share a Lamport time. The total is bounded by
+   * {@link maxPending}.
+   */
   readonly #pending = new Map<string, UserEvent[]>();
   #count = 0;
 
@@ -129,7 +140,7 @@ export class UserCoalescer {
     if (this.#count >= maxPending) this.#window.close(now);
   }
 
-  /** Tells at once what was collected. */
+  /** Emits all pending events immediately. */
   flush(now: Instant): void {
     this.#window.close(now);
   }
@@ -142,7 +153,7 @@ export class UserCoalescer {
   }
 }
 
-/** Throws {@link OperatorError} if the configured limit of user events is more than there can be. */
+/** Throws {@link OperatorError} if the configured user event size limit exceeds the hard limit. */
 export function checkUserEventLimit(limit: number): void {
   if (limit > maxUserEventBytes) {
     throw new OperatorError(`user event size limit exceeds limit of ${maxUserEventBytes} bytes`);
