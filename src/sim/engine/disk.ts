@@ -9,25 +9,28 @@ import {
   type SnapshotRecord,
 } from "../../serf/snapshot.js";
 
-/** As the agent's snapshot file: lines wait so long at most. */
+/** Maximum time for which lines are buffered, matching the agent's snapshot file. */
 const flushInterval: Millis = 500;
 
 /**
- * What the end of a process leaves of its disk: all that was written (`kept`), without the end of the
- * last write (`torn`, the power failed), or nothing (`lost`).
+ * The state of a disk after its process ends: intact (`kept`), with the last write truncated as by
+ * a power failure (`torn`), or empty (`lost`).
  */
 export type DiskFate = "kept" | "torn" | "lost";
 
-/** The snapshot of one node, as the agent's snapshot file writes it. */
+/** Simulates one node's snapshot file, including the agent's write buffering and compaction. */
 export class VirtualDisk {
   #text = "";
-  /** Where the last write began. */
+  /** Offset at which the last write started. */
   #lastWrite = 0;
   #writtenAt: Instant = Number.NEGATIVE_INFINITY;
   #waiting = "";
   #rejoinsAfterLeave = false;
 
-  /** Takes a line; returns when it is to be written, undefined if it is or a write is due already. */
+  /**
+   * Buffers a record. Returns the time at which to flush, or undefined if it was written
+   * immediately or a flush is already scheduled.
+   */
   append(now: Instant, record: SnapshotRecord): Instant | undefined {
     const wasWaiting = this.#waiting !== "";
     this.#waiting += formatRecord(record) ?? "";
@@ -38,7 +41,7 @@ export class VirtualDisk {
     return wasWaiting ? undefined : this.#writtenAt + flushInterval;
   }
 
-  /** Writes what waits. */
+  /** Writes the buffered lines and compacts the snapshot if it has grown too large. */
   flush(now: Instant): void {
     if (this.#waiting === "") return;
     this.#lastWrite = this.#text.length;
@@ -52,7 +55,7 @@ export class VirtualDisk {
     this.#lastWrite = this.#text.length;
   }
 
-  /** The process ended: what it had not written is gone. */
+  /** Simulates the end of the process. Buffered lines are lost. */
   end(fate: DiskFate, random: Random): void {
     this.#waiting = "";
     const written = this.#text.length - this.#lastWrite;
@@ -63,7 +66,7 @@ export class VirtualDisk {
     this.#lastWrite = this.#text.length;
   }
 
-  /** What the next start finds; a torn line is cut off, as the agent does. */
+  /** Replays the snapshot at startup. Like the agent, it discards a torn last line. */
   recover(rejoinsAfterLeave = false): Replay {
     this.#rejoinsAfterLeave = rejoinsAfterLeave;
     this.#text = this.#text.slice(0, this.#text.lastIndexOf("\n") + 1);

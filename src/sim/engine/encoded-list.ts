@@ -3,12 +3,12 @@ import type { Bytes } from "../../base/units.js";
 import { concat, sameContents } from "../../wire/plain-bytes.js";
 
 /**
- * Values as they are encoded, one behind the other, which many members have alike: they are encoded once,
- * sent in one piece, and recognised by their bytes when others send them.
+ * A list of pre-encoded values in one contiguous buffer, shared by many nodes. The values are
+ * encoded once, sent without copying, and recognized by a byte comparison when a peer sends them.
  */
 export class EncodedList {
   readonly #bytes: Bytes;
-  /** Where each begins, and where the last ends. */
+  /** Start offset of each value, followed by the end offset of the last one. */
   readonly #starts: Float64Array;
 
   constructor(values: readonly Bytes[]) {
@@ -27,7 +27,10 @@ export class EncodedList {
     return this.#starts[place] as number;
   }
 
-  /** The bytes of all, in pieces, with others for those at some places (ascending); empty ones leave out. */
+  /**
+   * Returns the encoded list as chunks, with `changes` applied. The changes must be sorted by
+   * index.
+   */
   withChanges(changes: readonly ListChange[]): Bytes[] {
     const pieces: Bytes[] = [];
     let from = 0;
@@ -39,7 +42,7 @@ export class EncodedList {
     return pieces;
   }
 
-  /** True if the values from `first` up to `beyond` are what begins at `position`. */
+  /** Returns true if `bytes` contains the values [`first`, `endIndex`) at `position`. */
   isAt(bytes: Bytes, position: number, first: number, beyond: number): boolean {
     const [start, end] = [this.startOf(first), this.startOf(beyond)];
     const candidate = bytes.subarray(position, position + end - start);
@@ -47,23 +50,27 @@ export class EncodedList {
   }
 }
 
-/** What a list has differently at one place; nothing if `bytes` is empty. */
+/** Replaces the value at one index of an {@link EncodedList}. Empty `bytes` remove the value. */
 export interface ListChange {
   readonly place: number;
   readonly bytes: Bytes;
 }
 
 /**
- * Finds the values of a list in what a member sends, so that they need not be read. They come in the same
- * order, but others may stand between them or in place of them.
+ * Matches a peer's message against an {@link EncodedList}, so that runs of identical values can be
+ * skipped without decoding. The values are expected in list order, but the peer may have inserted
+ * or replaced some.
  */
 export class ListFinder {
   readonly #list: EncodedList;
   readonly #placeOf: (name: string) => number | undefined;
-  /** Places where we know better, so that what is there has to be looked at; ascending. */
+  /**
+   * Ascending indexes at which the local state differs from the list. The values there must be
+   * decoded.
+   */
   readonly #changed: readonly number[];
   #nextChange = 0;
-  /** Where the next one is expected. */
+  /** Index of the next expected value. */
   #place = 0;
 
   constructor(
@@ -76,12 +83,15 @@ export class ListFinder {
     this.#changed = changed;
   }
 
-  /** How many values of the list begin at `position`, at most `most`, and how many bytes they take. */
+  /**
+   * Returns the number of list values (at most `maxCount`) that match at `position`, and their size
+   * in bytes.
+   */
   find(bytes: Bytes, position: number, most: number): { count: number; size: number } {
     const list = this.#list;
     const first = this.#place;
     let beyond = Math.min(this.#reach(bytes.length - position), first + most);
-    // Mostly all are the same; if not, those before the first that is not are found by halving.
+    // Usually the whole run matches. Otherwise, halve it until a matching prefix is found.
     while (beyond > first && !list.isAt(bytes, position, first, beyond)) {
       beyond = first + ((beyond - first) >> 1);
     }
@@ -89,7 +99,7 @@ export class ListFinder {
     return { count: beyond - first, size: list.startOf(beyond) - list.startOf(first) };
   }
 
-  /** The value of `name` had to be read. */
+  /** Resumes matching after the value for `name`, which the caller had to decode. */
   noteRead(name: string): void {
     const place = this.#placeOf(name);
     if (place === undefined) return;
@@ -97,7 +107,7 @@ export class ListFinder {
     this.#place = place + 1;
   }
 
-  /** Up to where the list has no change, nor more than `room` bytes. */
+  /** Returns the end index of the longest run that has no local change and fits in `maxBytes`. */
   #reach(room: number): number {
     const list = this.#list;
     while ((this.#changed[this.#nextChange] ?? list.length) < this.#place) this.#nextChange += 1;

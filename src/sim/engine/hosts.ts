@@ -2,25 +2,28 @@ import type { Address } from "../../base/address.js";
 import { VirtualDisk } from "./disk.js";
 import type { Process } from "./process.js";
 
-/** A name with its disk, over all its lives. */
+/** A simulated node. Its name and disk persist across restarts. */
 export interface WorldNode {
   readonly index: number;
   readonly name: string;
   readonly disk: VirtualDisk;
-  /** Its latest life, which may be over; undefined before the first. */
+  /** The most recent process, which may have ended. Undefined before the first start. */
   process: Process | undefined;
-  /** Where it is, or was last. */
+  /** The current or last address. */
   address: Address;
-  /** False once its host went down with the process: nothing answers there then, not even a refusal. */
+  /**
+   * False if the host went down with the process, in which case connections time out instead of
+   * being refused.
+   */
   hostUp: boolean;
-  /** How often it was started. */
+  /** Number of times that the node has been started. */
   lives: number;
 }
 
-/** The nodes of a world, and which of them is at an address. */
+/** The nodes of a simulation, indexed by address. */
 export class Hosts {
   readonly nodes: WorldNode[] = [];
-  /** By the address as a number, wherever a node ever was. */
+  /** Nodes by numeric address, including their former addresses. */
   readonly #byAddress = new Map<number, WorldNode>();
 
   add(name: string, address = addressOf(this.nodes.length, 0)): WorldNode {
@@ -32,7 +35,7 @@ export class Hosts {
     return node;
   }
 
-  /** Gives `node` another address; by default one for its next life. */
+  /** Assigns a new address to `node`. Defaults to a fresh one for its next start. */
   move(node: WorldNode, address = addressOf(node.index, node.lives)): void {
     node.address = address;
     this.#byAddress.set(addressNumber(node.address), node);
@@ -49,14 +52,20 @@ export class Hosts {
   }
 }
 
-/** 10.life.high.low, from 11 on beyond 65,535 nodes: no two nodes ever share an address. */
+/**
+ * Returns 10.GENERATION.HIGH.LOW, continuing with 11 and up beyond 65,535 nodes, so that no two
+ * nodes ever share an address.
+ */
 function addressOf(index: number, life: number): Address {
   const number = index + 1;
   const ip = Uint8Array.of(10 + (number >> 16), life & 0xff, (number >> 8) & 0xff, number & 0xff);
   return { ip, port: 7946 };
 }
 
-/** Addresses of the world are IPv4, in 4 or 16 bytes, with one port. */
+/**
+ * Returns the address as an integer. Simulated addresses are IPv4, in 4 or 16 bytes, and all use
+ * the same port.
+ */
 export function addressNumber({ ip }: Address): number {
   const [a = 0, b = 0, c = 0, d = 0] = ip.length === 4 ? ip : ip.subarray(-4);
   return ((a << 24) | (b << 16) | (c << 8) | d) >>> 0;

@@ -1,19 +1,19 @@
 import { intBelow, type Random } from "../../base/random.js";
 import type { Bytes, Instant, Millis } from "../../base/units.js";
 
-/** How the network is while nothing is wrong with it. */
+/** Baseline network behaviour when no fault is injected. */
 export interface Conditions {
-  /** The least time that anything takes from one node to another. */
+  /** Minimum one-way latency. */
   readonly latency: Millis;
-  /** Up to so much is added, all values equally likely. */
+  /** Maximum additional latency, uniformly distributed. */
   readonly jitter: Millis;
-  /** The share of packets that meet a queue and take many times as long (a Pareto tail). */
+  /** Fraction of packets with a much higher latency, drawn from a Pareto tail. */
   readonly tail: number;
-  /** The share of packets that get lost. */
+  /** Fraction of packets that are dropped. */
   readonly loss: number;
-  /** The share of datagrams that arrive twice. */
+  /** Fraction of datagrams that are delivered twice. */
   readonly duplication: number;
-  /** The share of datagrams that others overtake, for up to {@link reorderTime}. */
+  /** Fraction of datagrams that are reordered by delaying them for up to {@link reorderTime}. */
   readonly reordering: number;
   readonly reorderTime: Millis;
 }
@@ -28,40 +28,46 @@ export const quietConditions: Conditions = {
   reorderTime: 50,
 };
 
-/** What a fault of the network hits: what goes from any of `from` to any of `to`. */
+/** The links that a fault affects: from any node in `from` to any node in `to`. */
 export interface Links {
   readonly from: readonly number[];
   readonly to: readonly number[];
-  /** True: also what goes back. */
+  /** Whether the reverse direction is affected too. */
   readonly both: boolean;
 }
 
-/** Something that is wrong with the network for a while. Nodes are numbers, wherever they are. */
+/** An injected network fault. Nodes are identified by index, regardless of their address. */
 export type NetworkFault =
-  /** Nothing passes. With a `period` it flaps: so long it is cut, so long it is whole. */
+  /**
+   * Drops all packets. With a non-zero `period`, the link flaps: down for one period, then up for
+   * one.
+   */
   | ({ readonly kind: "partition"; readonly period: Millis } & Links)
-  /** One of the two protocols does not pass. */
+  /** Drops all packets of one protocol. */
   | ({ readonly kind: "filter"; readonly protocol: Protocol } & Links)
   | ({ readonly kind: "loss"; readonly rate: number } & Links)
   | ({ readonly kind: "delay"; readonly extra: Millis } & Links)
   | ({ readonly kind: "duplication"; readonly rate: number } & Links)
   | ({ readonly kind: "reordering"; readonly rate: number; readonly time: Millis } & Links)
-  /** Bits of datagrams change on the way, or their end is missing. */
+  /** Flips bits in datagrams or truncates them. */
   | ({ readonly kind: "corruption"; readonly rate: number } & Links)
-  /** All that leaves these nodes shares so much; what would wait too long is dropped. */
+  /**
+   * Limits each node's outbound bytes per second. Packets that would queue for too long are
+   * dropped.
+   */
   | { readonly kind: "bandwidth"; readonly nodes: readonly number[]; readonly perSecond: number }
-  /** These nodes refuse connections, as with a listener that is gone. */
+  /** Makes these nodes refuse TCP connections, as if nothing were listening. */
   | { readonly kind: "refusal"; readonly nodes: readonly number[] };
 
 type Protocol = "udp" | "tcp";
 
-/** What waits longer than this at a full link is dropped. */
+/** Packets that would queue for longer than this on a saturated link are dropped. */
 const longestQueue: Millis = 500;
 
-/** What UDP or TCP and IP put around the bytes. */
+/** Approximate per-packet header overhead. */
 const headerBytes = 42;
 
-/** No tail is longer than so many times the usual latency. */
+/** Caps tail latency at this multiple of the normal latency. */
 const longestTail = 50;
 
 interface ActiveFault {
@@ -78,17 +84,17 @@ function hits({ both, from, to }: ActiveFault, source: number, target: number): 
 }
 
 /**
- * Decides what becomes of everything that is sent: when it arrives, how often, or that it never does.
- * It draws from one stream of chance, in the order of sending.
+ * The simulated network, which decides the delay, loss and duplication of every packet. It draws
+ * from a single random stream in send order, so runs are deterministic.
  */
 export class Network {
   conditions: Conditions;
   readonly #random: Random;
-  /** As many as the plan has. */
+  /** The active faults. Bounded by the number of faults in the plan. */
   #active: ActiveFault[] = [];
-  /** By node: when all is sent that waits at a full link. */
+  /** For each bandwidth-limited node, the time at which its send queue will be empty. */
   readonly #freeAt = new Map<number, Instant>();
-  /** What {@link datagram} found; the array is used again. */
+  /** Result buffer of {@link transmitDatagram}, reused between calls. */
   readonly #arrivals: Instant[] = [];
 
   constructor(random: Random, conditions: Conditions) {
@@ -106,13 +112,13 @@ export class Network {
     this.#active = this.#active.filter((active) => active.fault !== fault);
   }
 
-  /** Everything that is wrong ends. */
+  /** Clears all faults, including baseline loss, duplication and reordering. */
   heal(): void {
     this.#active = [];
     this.conditions = { ...this.conditions, loss: 0, duplication: 0, reordering: 0 };
   }
 
-  /** `payload` as it arrives: seldom other than it was sent. */
+  /** Returns `payload`, or a corrupted copy if a corruption fault triggers. */
   spoiled(from: number, to: number, payload: Bytes): Bytes {
     if (!this.#happens(this.#rate("corruption", from, to))) return payload;
     if (this.#happens(0.3)) return payload.slice(0, intBelow(this.#random, payload.length));
@@ -124,7 +130,10 @@ export class Network {
     return spoiled;
   }
 
-  /** When a datagram arrives, once for each copy; to be read before the next call. */
+  /**
+   * Returns the arrival time of each copy of a datagram. The array is valid only until the next
+   * call.
+   */
   datagram(now: Instant, from: number, to: number, bytes: number): readonly Instant[] {
     const arrivals = this.#arrivals;
     arrivals.length = 0;
@@ -137,12 +146,12 @@ export class Network {
     return arrivals;
   }
 
-  /** True if `node` takes no connections. */
+  /** Returns true if `node` refuses TCP connections. */
   refuses(node: number): boolean {
     return this.#active.some(({ fault, to }) => fault.kind === "refusal" && to.has(node));
   }
 
-  /** How long one packet takes; undefined if it gets lost. */
+  /** Returns the delay of one packet, or undefined if it is dropped. */
   segment(
     now: Instant,
     from: number,
@@ -151,7 +160,8 @@ export class Network {
     protocol: Protocol = "tcp",
   ): Millis | undefined {
     const { jitter, latency, loss, tail } = this.conditions;
-    // Always as many draws, so that a fault that is left out changes as little as possible.
+    // Always draw three numbers, so that removing a fault from a plan perturbs the run as little as
+    // possible.
     const [fate, spread, late] = [this.#random.next(), this.#random.next(), this.#random.next()];
     let delay = latency + jitter * spread;
     if (late < tail) delay *= Math.min(longestTail, tail / (late + tail / longestTail));

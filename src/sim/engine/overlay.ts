@@ -1,14 +1,14 @@
 import type { RecordMap } from "../../base/record-map.js";
 
 /**
- * A map that begins with the entries of another one, which it shares and never changes: it takes memory
- * only for what is different.
+ * A map layered over a shared, immutable base map. It uses memory only for entries that differ from
+ * the base.
  */
 export class Overlay<Value> implements RecordMap<Value> {
   readonly #base: ReadonlyMap<string, Value>;
-  /** Added, or in place of what the base has. */
+  /** Entries that were added or that replace a base entry. */
   readonly #own = new Map<string, Value>();
-  /** Names of the base that are no longer here. */
+  /** Keys of the base map that have been deleted. */
   readonly #gone = new Set<string>();
   #size: number;
 
@@ -27,12 +27,15 @@ export class Overlay<Value> implements RecordMap<Value> {
     return this.#base.get(name);
   }
 
-  /** What was set here, and is not shared. */
+  /** Returns the entry only if it was set on this map, ignoring the base. */
   own(name: string): Value | undefined {
     return this.#own.get(name);
   }
 
-  /** The entry to write to: a copy of `shared` at first, and the same object from then on. */
+  /**
+   * Returns an entry that is safe to mutate. The first call copies `shared`, and later calls return
+   * the same copy.
+   */
   writable(name: string, shared: Value): Value {
     const own = this.#own.get(name);
     if (own !== undefined) return own;
@@ -41,12 +44,12 @@ export class Overlay<Value> implements RecordMap<Value> {
     return copy;
   }
 
-  /** The entries that were set here. */
+  /** Returns the entries that were set on this map, ignoring the base. */
   ownEntries(): Iterable<[string, Value]> {
     return this.#own.entries();
   }
 
-  /** Names of the base that are no longer here. */
+  /** Returns the keys of the base map that have been deleted. */
   goneNames(): Iterable<string> {
     return this.#gone;
   }
@@ -64,7 +67,7 @@ export class Overlay<Value> implements RecordMap<Value> {
     if (this.#base.has(name)) this.#gone.add(name);
   }
 
-  /** First what the base has, in its order, then what was added. */
+  /** Iterates over the base entries in their original order, followed by the added entries. */
   values(): Iterable<Value> {
     return this.#base.size === 0 ? this.#own.values() : this.#merged();
   }

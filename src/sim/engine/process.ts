@@ -10,10 +10,16 @@ import { Serf } from "../../serf/serf.js";
 import type { SnapshotState } from "../../serf/snapshot.js";
 import type { JoinResult } from "../../swim/join.js";
 
-/** What a process that does not read can have waiting; what comes then is dropped (Linux: rmem_max). */
+/**
+ * Size of the UDP receive buffer (Linux rmem_max). While the process is not reading, further
+ * datagrams are dropped.
+ */
 const socketBufferBytes = 212_992;
 
-/** What a blocked process can want to send; what it wants then is dropped. More than minutes of gossip. */
+/**
+ * Maximum outputs queued by a blocked process, enough for several minutes of gossip. Further
+ * outputs are dropped.
+ */
 const maxUnsent = 65_536;
 
 const ignore = (): void => {};
@@ -25,7 +31,9 @@ export const silent: Log = {
   error: ignore,
 };
 
-/** It shows `offset` at virtual time 0, and runs too fast or too slow unless `rate` is 1. */
+/**
+ * A process clock that reads `offset` at virtual time 0 and advances at `rate` times virtual time.
+ */
 export interface DriftingClock {
   readonly offset: Instant;
   readonly rate: number;
@@ -33,13 +41,13 @@ export interface DriftingClock {
 
 export interface ProcessOptions {
   readonly clock?: DriftingClock;
-  /** Where the node keeps its keys; throws {@link OperatorError}. */
+  /** Persists the node's keyring. Throws {@link OperatorError} on failure. */
   readonly saveKeyring?: (keys: readonly Bytes[]) => void;
-  /** Another member than {@link Serf}: one that is broken on purpose. */
+  /** Creates a replacement for {@link Serf}, such as a deliberately broken mutant. */
   readonly newSerf?: ((...parts: ConstructorParameters<typeof Serf>) => Serf) | undefined;
 }
 
-/** What a process asks of the world around it. */
+/** The simulator services that a process depends on. */
 interface Surroundings {
   readonly now: Instant;
   readonly observer: { touched?(process: Process): void } | undefined;
@@ -48,36 +56,40 @@ interface Surroundings {
 }
 
 /**
- * One life of a node, from a start to the leave or crash that ends it. It drives its {@link Serf} as the
- * agent's driver does: feed one input, carry out what was drained, arm one timer.
+ * One simulated process of a node, from its start until it leaves or crashes. It drives {@link
+ * Serf} the way the agent's driver does: dispatch one input, execute the drained outputs, arm one
+ * timer.
  */
 export class Process {
-  /** The node that it is a life of. */
+  /** Index of the node that this process belongs to. */
   readonly node: number;
   readonly name: string;
   address: Address;
   readonly serf: Serf;
   readonly startedAt: Instant;
-  /** What its disk told it when it was started; undefined without a snapshot. */
+  /** The state recovered from the snapshot at startup, or undefined if snapshots are disabled. */
   readonly recovered: SnapshotState | undefined;
-  /** False once it has ended, however that came. */
+  /** False once the process has ended for any reason. */
   up = true;
-  /** True while its event loop stands still. */
+  /** Whether the event loop is paused. */
   paused = false;
-  /** True while it neither sends nor handles messages, though its timers run. */
+  /** Whether message sending and handling are blocked. Timers still run. */
   blocked = false;
-  /** True if, blocked, whatever wants to send stops there and comes no further. */
+  /** Whether, while blocked, a task that tries to send hangs until the process is unblocked. */
   hangs = false;
   readonly #world: Surroundings;
   readonly #clock: DriftingClock;
-  /** In virtual time; infinite while no timer is armed. */
+  /** Virtual time of the armed timer, or infinity if none is armed. */
   #wakeAt: Instant = Number.POSITIVE_INFINITY;
-  /** What came while it did not read; datagrams up to {@link socketBufferBytes}. */
+  /**
+   * Input received while the process was not reading. Datagrams are limited to {@link
+   * socketBufferBytes}.
+   */
   readonly #inbox: (() => void)[] = [];
   #inboxBytes = 0;
-  /** What it wanted to send while it was blocked, in order; up to {@link maxUnsent}. */
+  /** Outputs queued while the process was blocked, in order. Holds at most {@link maxUnsent}. */
   readonly #unsent: SerfOutput[] = [];
-  /** What was about to send then: one for each periodic task, probe and relayed ping. */
+  /** Timers that hang on a send: one per periodic task, probe and relayed ping. */
   readonly #held: TimerCallback[] = [];
 
   constructor(
@@ -107,22 +119,22 @@ export class Process {
     });
   }
 
-  /** What its own clock shows. */
+  /** The current time on the process's own clock. */
   get now(): Instant {
     return this.#clock.offset + this.#world.now * this.#clock.rate;
   }
 
-  /** True if it is up and its event loop runs. */
+  /** Whether the process is up and not paused. */
   get runs(): boolean {
     return this.up && !this.paused;
   }
 
-  /** True if what comes to it is handled at once. */
+  /** Whether input is handled immediately. */
   get #reads(): boolean {
     return this.runs && !this.blocked;
   }
 
-  /** Gives it one input, and does what it wants done. */
+  /** Applies one input and executes the resulting outputs. */
   feed<Result>(input: (now: Instant) => Result): Result {
     assert(this.runs, "only a process that runs takes inputs");
     try {
@@ -141,13 +153,13 @@ export class Process {
     this.feed((now) => this.serf.join(now, targets, replay, done));
   }
 
-  /** Gives it news of a connection, at once or when it reads again. */
+  /** Delivers a stream event now, or when the process resumes reading. */
   offer(input: (now: Instant) => void): void {
     if (this.#reads) this.feed(input);
     else if (this.up) this.#inbox.push(() => this.offer(input));
   }
 
-  /** Gives it a datagram, at once or when it reads again. */
+  /** Delivers a datagram now, or when the process resumes reading. */
   receive(from: Address, payload: Bytes): void {
     if (this.#reads) {
       this.serf.receivePacket(this.now, from, payload);
@@ -158,7 +170,7 @@ export class Process {
     }
   }
 
-  /** A timer is due, though an earlier one may have replaced it. */
+  /** Called when a timer fires. Ignores timers that an earlier one has superseded. */
   handleTimer(): void {
     if (this.#wakeAt === this.#world.now && this.runs) this.wake();
   }
@@ -169,7 +181,10 @@ export class Process {
     this.#settle();
   }
 
-  /** Does what it could not do while it stood still or was blocked, if it can now: it sends, then reads. */
+  /**
+   * After a pause or block, sends the queued outputs and then handles the queued input. Does
+   * nothing while the process is still not reading.
+   */
   catchUp(): void {
     if (!this.#reads) return;
     if (this.#held.length > 0) {
@@ -195,7 +210,10 @@ export class Process {
     this.#arm();
   }
 
-  /** As the driver's timer: in whole milliseconds, at least one, and only replaced by an earlier one. */
+  /**
+   * Mirrors the agent's timer: whole milliseconds, at least one, and replaced only by an earlier
+   * deadline.
+   */
   #arm(): void {
     const deadline = this.serf.deadline();
     if (deadline === undefined) return;
@@ -206,7 +224,7 @@ export class Process {
   }
 }
 
-/** True for what goes to another process. */
+/** Returns true for outputs that are sent to another process. */
 function isMessage({ kind }: SerfOutput): boolean {
   return kind === "packet" || kind === "dial" || kind === "write" || kind === "close";
 }

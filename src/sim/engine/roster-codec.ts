@@ -34,23 +34,23 @@ import type { Overlay } from "./overlay.js";
  * the seeded fault histories use the default ones.
  */
 
-/** What a push/pull says of all members, at hand as bytes. */
+/** The pre-encoded push/pull entries of all members. */
 interface PreparedEntries {
   /** The number of entries in {@link encoded}. */
   readonly length: number;
-  /** In pieces, each of any length. */
+  /** Returns the encoded entries as chunks of arbitrary length. */
   encoded(): Bytes[];
-  /** Finds what need not be read, since it is what we hold. */
+  /** Returns a matcher for incoming entries that equal ours and need not be decoded. */
   known(): ListFinder;
 }
 
-/** How the entries of one list follow from the records that a member holds. */
+/** Describes how one pre-encoded list is derived from a node's records. */
 interface Entries<Held> {
   readonly list: EncodedList;
-  /** Where `name` is in the list; undefined if it is not. */
+  /** Returns the index of `name` in the list, or undefined if it is absent. */
   placeOf(name: string): number | undefined;
   encode(record: Held, name: string): Bytes;
-  /** True if the list says the same of the member at `place`. */
+  /** Returns true if `record` matches the shared entry at `index`. */
   isShared(record: Held, place: number): boolean;
 }
 
@@ -173,8 +173,9 @@ function readChangedLtimes(
 }
 
 /**
- * What a member says of all others in a push/pull, and what it need not read of what they say: as long as
- * no member believes anything else, both are one piece of memory and one comparison.
+ * Encodes a node's push/pull state from the shared list, and identifies the entries of a peer's
+ * state that need no decoding. While all views agree, encoding reuses one buffer and merging is one
+ * comparison.
  */
 export function sharedEntries<Held>(
   records: Overlay<Held>,
@@ -211,12 +212,12 @@ export function sharedEntries<Held>(
   };
 }
 
-/** As a push/pull carries it. */
+/** Encodes one member's entry in a push/pull. */
 export function encodeMemberState(member: PushedMember): Bytes {
   return encode(memberState, member);
 }
 
-/** An entry of {@link SerfPushPull.statusLtimes}. */
+/** Encodes one entry of {@link SerfPushPull.statusLtimes}. */
 export function encodeStatusLtime(name: string, ltime: LamportTime): Bytes {
   writer.begin().key(name).int(ltime);
   return writer.take();

@@ -17,12 +17,12 @@ import {
 } from "./roster-codec.js";
 
 /**
- * Members that know each other from the beginning, all of them alive: one list for the tables of all of
- * them, which hold only what they believe differently. Without it, the views of 10,000 members would be
- * 100 million records.
+ * An initial member list, all alive, shared copy-on-write by every simulated node. Each node stores
+ * only the records in which its view differs. Without sharing, 10,000 nodes would need 100 million
+ * records.
  */
 export class Roster {
-  /** They cannot be written to: a member that would gets a copy. */
+  /** The shared records. They are frozen; a node copies a record before changing it. */
   readonly records: readonly Readonly<MemberRecord>[];
   readonly #byName: ReadonlyMap<string, MemberRecord>;
   readonly #states: EncodedList;
@@ -39,10 +39,10 @@ export class Roster {
     this.#places = new Map(this.records.map((record, place) => [record.name, place]));
   }
 
-  /** Where `name` is in {@link records}; undefined if it is not. */
+  /** Returns the index of `name` in {@link records}, or undefined if it is absent. */
   readonly placeOf = (name: string): number | undefined => this.#places.get(name);
 
-  /** For one member of the roster. */
+  /** Creates one node's copy-on-write member store. */
   store(): MemberStore {
     const records = new Overlay(this.#byName);
     const states = sharedEntries(records, {
@@ -56,7 +56,7 @@ export class Roster {
   }
 }
 
-/** Data are replaced and never written into. */
+/** Compares by identity, which is valid because these values are replaced rather than mutated. */
 function sameClaim(record: MemberRecord, shared: Readonly<MemberRecord> | undefined): boolean {
   return (
     record.state === shared?.state &&
@@ -67,16 +67,18 @@ function sameClaim(record: MemberRecord, shared: Readonly<MemberRecord> | undefi
   );
 }
 
-/** A {@link Roster} with what Serf holds of its members, as after joins of long ago. */
+/**
+ * A {@link SharedMemberList} plus Serf's per-member state, as in a cluster that converged long ago.
+ */
 export class SerfRoster {
   readonly #swim: Roster;
   readonly #membership = new Map<string, MembershipRecord>();
-  /** What users were told of each member. */
+  /** The last event emitted for each member. */
   readonly #told = new Map<string, LastTold>();
-  /** When each member said last that it joins, as a push/pull has it. */
+  /** The Lamport time of each member's last join intent, encoded as in a push/pull. */
   readonly #ltimes: EncodedList;
 
-  /** All are configured alike, and have been there since `since`. */
+  /** All members have the same configuration and have been alive since `since`. */
   constructor(
     members: readonly { readonly name: string; readonly address: Address }[],
     config: Pick<SerfConfig, "tags" | "delegateVersion">,
@@ -103,7 +105,7 @@ export class SerfRoster {
     );
   }
 
-  /** For one member of the roster. */
+  /** Creates one node's copy-on-write Serf stores. */
   stores(): SerfStores {
     const membership = new Overlay<MembershipRecord>(this.#membership);
     const ltimes = sharedEntries(membership, {
@@ -122,15 +124,18 @@ export class SerfRoster {
   }
 }
 
-/** A roster in its order, as far as nothing was moved: memory goes by what was. */
+/**
+ * A probe ring over the shared member list that stores only the positions that differ from the
+ * shared order.
+ */
 class RosterRing implements Ring {
   length: number;
   /** True once the node has learned of a member that was not in its table. */
   hasAddedMembers = false;
   readonly #roster: Roster;
-  /** The member's own records stand for those of the same name in the roster. */
+  /** The node's own records, which override shared records of the same name. */
   readonly #records: Overlay<MemberRecord>;
-  /** Which member is at which place, where that is not as in the roster; emptied with every round. */
+  /** The positions that differ from the shared order. Cleared on every probe round. */
   readonly #moved = new Map<number, MemberRecord>();
 
   constructor(roster: Roster, records: Overlay<MemberRecord>) {
@@ -156,7 +161,7 @@ class RosterRing implements Ring {
     this.length += 1;
   }
 
-  /** Begins anew with the roster's order, less those that were ever dropped. */
+  /** Resets the ring to the shared order, without the members that were removed or fail `keep`. */
   retain(keep: (record: MemberRecord) => boolean): void {
     const gone: number[] = [];
     const added: MemberRecord[] = [];
@@ -170,7 +175,8 @@ class RosterRing implements Ring {
     }
     this.#moved.clear();
     this.length = this.#roster.records.length;
-    // From the end on, so that the member that takes a free place is not gone as well.
+    // Remove from the end, so that the member moved into a freed position is never one that must be
+    // removed too.
     for (const place of gone.reverse()) this.#remove(place);
     for (const record of added) this.push(record);
   }

@@ -7,29 +7,29 @@ import type { Hosts } from "./hosts.js";
 import type { Network } from "./network.js";
 import type { Process } from "./process.js";
 
-/** What TCP asks of the world around it. */
+/** The simulator services that the TCP model depends on. */
 interface StreamSurroundings {
   readonly network: Network;
   readonly now: Instant;
   at(when: Instant, run: () => void): void;
 }
 
-/** Bytes; or `end`: no more comes from there; or `reset`: the other side is gone. */
+/** Data, `end` (FIN) or `reset` (RST). */
 type Segment = Bytes | "end" | "reset";
 
-/** One end of a connection. */
+/** One endpoint of a TCP connection. */
 class StreamEnd {
-  /** Undefined until a process listens there. */
+  /** Undefined until a listener accepts the connection. */
   process: Process | undefined;
-  /** Undefined until the process was told of it. */
+  /** Undefined until the process has been notified of the connection. */
   id: StreamId | undefined;
-  /** False once the core has closed it, or was told that it is broken. */
+  /** False once the process has closed the connection or been notified that it failed. */
   open = true;
-  /** What is to be sent, in order; the first may be under way again and again. */
+  /** Segments waiting to be sent, in order. The first one may be in retransmission. */
   readonly unsent: Segment[] = [];
-  /** True while an event takes care of {@link unsent}. */
+  /** Whether a scheduled event will continue sending {@link unsent}. */
   sending = false;
-  /** When what was sent last arrives: nothing overtakes it. */
+  /** Arrival time of the last segment sent. Later segments never arrive earlier. */
   lastArrival: Instant = 0;
   readonly peer: StreamEnd;
 
@@ -38,25 +38,25 @@ class StreamEnd {
   }
 }
 
-/** Waits before a connection is tried again and before a segment is sent again, as Linux has them. */
+/** Backoff schedules for SYN and data retransmission, as on Linux. */
 const connectWaits: readonly Millis[] = [1_000, 2_000, 4_000, 8_000, 16_000, 32_000];
 const resendWaits: readonly Millis[] = [200, 400, 800, 1_600, 3_200, 6_400, 12_800, 25_600];
 
-/** What one segment holds. */
+/** Maximum segment size. */
 const segmentBytes = 1_448;
 
 const resetReason = "connection reset by peer";
 
 /**
- * TCP as a driver tells of it: nothing is lost or overtaken, but it may take long; a process that has
- * ended resets its connections, one that stands still takes them and is silent, and behind a cut there
- * is nothing at all until the patience of one end is over.
+ * Simulates TCP as the driver sees it: reliable and ordered, but possibly slow. A dead process
+ * resets its connections, a paused process accepts them but never replies, and across a partition
+ * nothing arrives until one side times out.
  */
 export class SimulatedTcp {
   readonly #world: StreamSurroundings;
   readonly #hosts: Hosts;
   readonly #random: Random;
-  /** The open ends of each process that is up. */
+  /** The open endpoints of each running process. */
   readonly #ends = new Map<Process, Map<StreamId, StreamEnd>>();
 
   constructor(world: StreamSurroundings, hosts: Hosts, random: Random) {
@@ -77,7 +77,7 @@ export class SimulatedTcp {
     const end = this.#ends.get(process)?.get(id);
     if (end === undefined) return;
     for (let from = 0; from < bytes.length; ) {
-      // Segments are read one by one or many together.
+      // Vary the chunk size, because a reader may receive one segment or many at once.
       const size = segmentBytes * (1 + intBelow(this.#random, 16));
       end.unsent.push(bytes.slice(from, from + size));
       from += size;
@@ -91,7 +91,10 @@ export class SimulatedTcp {
     if (end !== undefined) this.#finish(end, "end");
   }
 
-  /** The process has ended; if its host has as well, its peers are not told. */
+  /**
+   * Resets the connections of a process that ended. If its host went down too, peers are not
+   * notified.
+   */
   cut(process: Process, hostEnded: boolean): void {
     for (const end of this.#ends.get(process)?.values() ?? []) {
       end.open = false;
@@ -110,7 +113,8 @@ export class SimulatedTcp {
     const { network, now } = this.#world;
     const { process } = here;
     if (process?.up !== true) return;
-    // Gone already: but the listener would see a connection that ends at once.
+    // The client has closed and has nothing left to send. If it does, the connection attempt
+    // continues.
     if (!here.open && here.unsent.length === 0) return;
     const node = this.#hosts.nodeAt(to);
     const way = node?.hostUp ? network.segment(now, process.node, node.index, 0) : undefined;
@@ -136,7 +140,7 @@ export class SimulatedTcp {
     });
   }
 
-  /** The system takes the connection, whether the process looks or not. */
+  /** The kernel accepts the connection even if the process is not reading. */
   #accept(there: StreamEnd, listener: Process, from: Address): void {
     there.process = listener;
     listener.offer((now) => {
@@ -152,7 +156,10 @@ export class SimulatedTcp {
     if (!end.sending) this.#send(end, 0);
   }
 
-  /** Head of line first: what follows waits until it has got through. */
+  /**
+   * Sends queued segments in order. A lost segment blocks those behind it until it is
+   * retransmitted.
+   */
   #send(end: StreamEnd, attempt: number): void {
     const { network, now } = this.#world;
     const [from, to] = [end.process, end.peer.process];

@@ -16,7 +16,7 @@ import { SimulatedTcp } from "./streams.js";
 
 export type { WorldNode };
 
-/** What is the same for all nodes of a world, if a node is not started with something else. */
+/** Serf configuration for simulated nodes. Individual nodes can override it at start. */
 export type NodeConfig = Partial<
   Omit<SerfConfig, "name" | "advertise" | "bindPort" | "snapshot" | "stores">
 >;
@@ -28,27 +28,27 @@ interface WorldOptions {
   readonly history?: WorldHistory;
 }
 
-/** Takes down all that happens, so that two runs can be compared. */
+/** Records everything that happens in a run, so that two runs can be compared. */
 export interface WorldHistory {
-  /** Something that users are told, or that is done to the group. */
+  /** Records an emitted event or an action on the cluster. */
   line(at: Instant, text: string): void;
   number(value: number): void;
   bytes(bytes: Bytes): void;
 }
 
 export interface StartOptions extends ProcessOptions {
-  /** True: at an address where this node never was. */
+  /** Whether to start at an address that the node has never used. */
   readonly elsewhere?: boolean;
-  /** True: with a snapshot on the node's disk, which is read first. */
+  /** Whether to use the snapshot on the node's disk, which is replayed first. */
   readonly snapshot?: boolean;
-  /** True: what the disk remembers of others counts also after a leave. */
+  /** Whether to rejoin the members in the snapshot even after a leave. */
   readonly rejoins?: boolean;
   readonly config?: NodeConfig;
 }
 
-/** Hears of what happens, at the virtual time at which it does. */
+/** Receives simulation events at the virtual time at which they occur. */
 export interface Observer {
-  /** A process was given an input, and all that it wanted was done. */
+  /** Called after a process has handled an input and its outputs have been executed. */
   touched?(process: Process): void;
   sent?(process: Process, payload: Bytes): void;
   told?(process: Process, event: SerfEvent): void;
@@ -56,18 +56,22 @@ export interface Observer {
   stopped?(process: Process, reason: string): void;
 }
 
-/** What is under way. Those that come a million times are plain objects, the others functions. */
+/**
+ * An item in the event queue. Timers and datagrams, which occur millions of times, avoid allocating
+ * a closure.
+ */
 type Scheduled =
   | Process
   | (() => void)
   | { readonly from: Address; readonly to: Address; readonly payload: Bytes };
 
 /**
- * Many members in virtual time: the other driver of {@link Serf}. Same calls as the agent's, no
- * sockets. What happens is determined by the seed and by what is done to the world.
+ * A deterministic cluster simulator that drives many {@link Serf} instances in virtual time. It
+ * makes the same calls as the agent, but without sockets. A run depends only on the seed and the
+ * actions applied to it.
  */
 export class World {
-  /** Virtual time. */
+  /** The current virtual time. */
   now: Instant = 0;
   readonly network: Network;
   readonly #history: WorldHistory | undefined;
@@ -88,12 +92,12 @@ export class World {
     this.#streams = new SimulatedTcp(this, this.#hosts, this.#random);
   }
 
-  /** A node that was not started yet; at `address` it takes the place of an earlier one. */
+  /** Adds a node without starting it. If `address` is in use, the new node takes it over. */
   add(name: string, address?: Address): WorldNode {
     return this.#hosts.add(name, address);
   }
 
-  /** The host gets another address while its process runs, which is not told so. */
+  /** Changes a host's address without notifying its running process. */
   move(node: WorldNode, address: Address): void {
     this.#hosts.move(node, address);
     if (node.process !== undefined) node.process.address = address;
@@ -105,7 +109,7 @@ export class World {
     return node;
   }
 
-  /** Begins a life of `node`, which is alone then. */
+  /** Starts a new process for `node`. It does not join any cluster. */
   start(node: WorldNode, options: StartOptions = {}, roster?: SerfRoster): Process {
     assert(node.process?.up !== true, "a node has one process at a time");
     if (options.elsewhere === true) this.#hosts.move(node);
@@ -134,9 +138,9 @@ export class World {
   }
 
   /**
-   * Adds nodes that know each other from the beginning, as after joins of long ago: they are told
-   * nothing of each other, have nothing to gossip, and share what they believe ({@link SerfRoster}).
-   * One that is started anew is alone, as anywhere.
+   * Adds and starts nodes as a cluster that converged long ago: they emit no join events, have
+   * nothing to gossip, and share their member list ({@link SharedSerfState}). A node that is
+   * restarted later starts alone, as usual.
    */
   populate(names: readonly string[]): readonly Process[] {
     const nodes = names.map((name) => this.add(name));
@@ -145,7 +149,7 @@ export class World {
     return nodes.map((node) => this.start(node, {}, roster));
   }
 
-  /** The process ends at once; with its host, no peer learns that its connections are gone. */
+  /** Kills the node's process. With `hostDown`, its peers do not see their connections reset. */
   crash(node: WorldNode, disk: DiskFate = "kept", hostEnds = false): void {
     const { process } = node;
     if (process?.up !== true) return;
@@ -162,7 +166,9 @@ export class World {
     node.process.paused = true;
   }
 
-  /** As in the agent's driver, what waits to be read is read before any timer runs. */
+  /**
+   * Resumes a paused process. As in the agent's driver, pending input is handled before any timer.
+   */
   resume(node: WorldNode): void {
     const { process } = node;
     if (process?.up !== true || !process.paused) return;
@@ -173,11 +179,11 @@ export class World {
   }
 
   /**
-   * Lifeguard's anomaly (section V of the paper): the process neither sends nor handles messages, but its
-   * timers run. What comes waits in its sockets, and what it wants to send waits as well.
+   * Injects the anomaly from section V of the Lifeguard paper: the process neither sends nor
+   * handles messages, but its timers run. Inbound and outbound messages are queued.
    *
-   * With `hangs`, what wants to send gets stuck there and does nothing more until then, as each of
-   * memberlist's threads does that the paper stopped: there is one ping under way then, not one a second.
+   * With `hangs`, a task that tries to send hangs until the process is unblocked, like the
+   * memberlist threads in the paper. Only one ping is then in flight, instead of one per second.
    */
   block(node: WorldNode, hangs = false): void {
     if (node.process?.up !== true) return;
@@ -214,12 +220,12 @@ export class World {
     this.now = end;
   }
 
-  /** The processes that are up, paused ones included, by node. */
+  /** Returns the processes that are up, including paused ones, in node order. */
   processes(): Process[] {
     return this.nodes.flatMap(({ process }) => (process?.up === true ? process : []));
   }
 
-  /** What the latest lives of all nodes have counted together. */
+  /** Returns the sum of a counter over the latest process of every node. */
   total(counter: "packetsSent" | "packetBytesSent" | "streamBytesSent" | "pushPulls"): number {
     return this.nodes.reduce(
       (sum, { process }) => sum + (process?.serf.swimCounters[counter] ?? 0),

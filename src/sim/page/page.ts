@@ -1,12 +1,12 @@
 import uPlot from "uplot";
 import type { Axis, Plot, Series } from "../report/plots.js";
 
-/** A series with its colour in the scheme that is shown. */
+/** A series with its stroke colour for the current colour scheme. */
 type StrokedSeries = Series & { readonly stroke: string };
 
 const height = 300;
 
-/** Colour-blind readers can tell these apart, on white and on black. */
+/** Colour-blind-safe palettes for light and dark backgrounds. */
 const palettes = {
   light: ["#0b6bcb", "#c2410c", "#15803d", "#7c3aed", "#b8860b", "#be185d", "#0e7490", "#525252"],
   dark: ["#6cb2ff", "#ff9a5c", "#5fd38a", "#b79bff", "#e8c15a", "#ff86b8", "#55cfe0", "#b5b5b5"],
@@ -61,7 +61,7 @@ function scaleOf({ log, unit }: Axis, xs: readonly number[]): uPlot.Scale {
   const common = { time: false, ...(log ? { distr: 3 as const } : {}) };
   if (unit === "%") return { ...common, range: [0, 102] };
   const [first, last] = [xs[0], xs.at(-1)];
-  // A little room beside the outermost sizes, which would stand on the edge.
+  // Pad the range so that the smallest and largest sizes are not on the edge.
   if (log && first !== undefined && last !== undefined) {
     return { ...common, range: [first * 0.7, last * 1.4] };
   }
@@ -81,7 +81,7 @@ function axisOf(axis: Axis, ink: string, grid: string, xs: readonly number[]): u
     ticks: { stroke: grid, width: 1 },
     values: (_chart, splits) => splits.map((split) => (split === null ? "" : tick(split))),
   };
-  // Sizes are few: each has its own place on the axis.
+  // There are only a few cluster sizes, so each gets its own tick.
   if (axis.log && xs.length > 0) {
     return { ...base, splits: () => [...xs], filter: (_chart, splits) => splits };
   }
@@ -114,7 +114,7 @@ function seriesOptions(
   };
 }
 
-/** Shows all values at the place that is pointed at or touched. */
+/** A uPlot plugin that shows the values of all series at the cursor. */
 function tooltip(plot: Plot, lines: readonly StrokedSeries[]): uPlot.Plugin {
   const tip = document.createElement("div");
   tip.className = "tip";

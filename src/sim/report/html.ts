@@ -15,11 +15,11 @@ import { type Plot, plotsOf } from "./plots.js";
 import type { ReportTable } from "./tables.js";
 import { bytes, count, time } from "./units.js";
 
-/** What a page says. */
+/** The content of an HTML report. */
 interface Report {
-  /** What was simulated, in a sentence without its dot. */
+  /** One-sentence description of the simulation, without a final full stop. */
   readonly about: string;
-  /** What makes the same page again. */
+  /** The command that reproduces the report. */
   readonly command: string;
   readonly version: string;
   readonly results: readonly SizeResult[];
@@ -27,8 +27,9 @@ interface Report {
 }
 
 /**
- * Gives what writes the whole page to `path`, or nothing. `assets` is the folder with the built script and style.
- * Both throw {@link OperatorError}: the operator hears before a long run that its report cannot be written.
+ * Returns a function that atomically writes the report to `path`. `assets` is the directory with
+ * the built script and stylesheet. Both functions throw {@link OperatorError}; the path is checked
+ * up front so that a long run is not wasted.
  */
 export function reportWriter(path: string, assets: URL): (report: Report) => void {
   const unwritable = (cause: unknown): OperatorError =>
@@ -54,7 +55,10 @@ export function reportWriter(path: string, assets: URL): (report: Report) => voi
   };
 }
 
-/** A page that needs nothing but itself: script, style and figures are in it, and its policy lets it load nothing. */
+/**
+ * Renders a self-contained page. Script, style and data are inlined, and its CSP forbids loading
+ * anything else.
+ */
 function htmlPage({ about, command, results, tables, version }: Report, assets: URL): string {
   const title = reportTitle(results);
   const plots = plotsOf(results);
@@ -95,7 +99,7 @@ ${script.replaceAll("</script", "<\\/script")}</script>
 `;
 }
 
-/** `Simulated: clusters of 10, 100 and 1,000 members`. */
+/** Returns a title such as `Simulated: clusters of 10, 100 and 1,000 members`. */
 function reportTitle(results: readonly SizeResult[]): string {
   const sizes = results.map(({ nodes }) => count(nodes));
   const last = sizes.pop();
@@ -103,7 +107,7 @@ function reportTitle(results: readonly SizeResult[]): string {
   return `Simulated: ${of} ${last} members`;
 }
 
-/** What operators ask first, of the largest group. */
+/** Renders the key figures for the largest cluster. */
 function headlinesOf(results: readonly SizeResult[]): string[] {
   const [largest] = results.toSorted((one, other) => other.nodes - one.nodes);
   if (largest === undefined) return [];
@@ -156,7 +160,7 @@ function escapeHtml(text: string): string {
   return text.replace(/[&<>"']/g, (character) => entities[character] ?? character);
 }
 
-/** JSON that cannot end the script it stands in. */
+/** Serialises JSON so that it cannot close the enclosing script element. */
 function escapeJson(value: unknown): string {
   return JSON.stringify(value).replaceAll("<", "\\u003c");
 }

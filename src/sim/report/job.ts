@@ -5,15 +5,15 @@ import type { SizeSummary } from "../engine/scenario/summary.js";
 
 export type ProfileName = keyof typeof profiles;
 
-/** What differs between the groups that are compared. */
+/** The parameters that differ between the compared clusters. */
 export type Size = Pick<
   Scenario,
   "nodes" | "killed" | "hostsLost" | "leaving" | "stalled" | "start"
 >;
 
-/** What is to be simulated: each size with each seed. */
+/** A simulation job, which runs every size with every seed. */
 export interface Job {
-  /** The profile is named, so that the command needs nothing of the core. */
+  /** The profile is passed by name, so that the CLI need not import the core. */
   readonly common: Omit<Scenario, keyof Size | "seed" | "timing"> & {
     readonly profile: ProfileName;
   };
@@ -21,28 +21,31 @@ export interface Job {
   readonly seeds: readonly [number, ...number[]];
 }
 
-/** All that was measured of one size: times in milliseconds, traffic per member and second. */
+/**
+ * The measurements for one cluster size. Times are in milliseconds and traffic is per member and
+ * second.
+ */
 export interface SizeResult extends SizeSummary {
   readonly scenario: Job["common"] & Size;
   readonly cost: Cost;
 }
 
-/** What the simulation itself took, over all runs of a size. */
+/** Resources used by the simulator over all runs of one size. */
 interface Cost {
   readonly cpu: Millis;
-  /** The most that the process had; what runs before it left behind is part of it. */
+  /** Peak RSS of the process, including memory left over from earlier runs. */
   readonly memoryBytes: number;
 }
 
-/** What the worker says. */
+/** A message from the worker thread. */
 export type WorkerMessage =
   | ({ readonly kind: "progress" } & JobProgress)
   | { readonly kind: "result"; readonly results: readonly SizeResult[] };
 
 export interface JobProgress {
-  /** The share of all that is done, 0 to 1. */
+  /** Completed fraction of the job, from 0 to 1. */
   readonly done: number;
-  /** What is being run. */
+  /** Cluster size and seed of the current run. */
   readonly nodes: number;
   readonly seed: number;
 }

@@ -2,7 +2,10 @@ import type { Curve } from "../engine/scenario/quantiles.js";
 import type { SizeResult } from "./job.js";
 import { count } from "./units.js";
 
-/** A plot as the page's script draws it. All series have a value, or none, at each of {@link xs}. */
+/**
+ * A plot as the report's script renders it. Every series has a value or null for each of {@link
+ * xs}.
+ */
 export interface Plot {
   readonly title: string;
   readonly note: string;
@@ -14,28 +17,28 @@ export interface Plot {
 
 export interface Axis {
   readonly label: string;
-  /** What stands behind a value where one is shown: `s`, `%`, `B/s`. */
+  /** Unit suffix for displayed values, such as `s`, `%` or `B/s`. */
   readonly unit: string;
   readonly log: boolean;
 }
 
 export interface Series {
   readonly label: string;
-  /** Which colour it has; those that belong together have the same. */
+  /** Palette index. Related series share a colour. */
   readonly colour: number;
   readonly dashed: boolean;
-  /** Values hold until the next one; otherwise lines connect them. */
+  /** Whether to draw steps instead of interpolating between points. */
   readonly stepped: boolean;
   readonly ys: readonly (number | null)[];
 }
 
-/** What is drawn over time has so many points. */
+/** Number of samples in a plot over time. */
 const points = 400;
 
 const seconds = (label: string): Axis => ({ label, unit: "s", log: false });
 const percent = (label: string): Axis => ({ label, unit: "%", log: false });
 
-/** All plots that the results have something to show for. */
+/** Builds all plots for which the results have data. */
 export function plotsOf(results: readonly SizeResult[]): Plot[] {
   return [
     joinPlot(results),
@@ -109,7 +112,7 @@ function newsPlot(results: readonly SizeResult[]): Plot {
   );
 }
 
-/** Sizes take different times, so each is drawn as far as it went. */
+/** Plots traffic over time. Runs differ in length, so each series ends where its run did. */
 function trafficPlot(results: readonly SizeResult[]): Plot {
   const end = Math.max(...results.map(({ timeline }) => timeline.at(-1)?.at ?? 0));
   const xs = Array.from({ length: points + 1 }, (_, index) => ((index / points) * end) / 1_000);
@@ -129,7 +132,7 @@ function trafficPlot(results: readonly SizeResult[]): Plot {
       ys: xs.map((x) => {
         const sample = timeline.find(({ at }) => at >= x * 1_000);
         if (sample === undefined) return null;
-        // Nothing at all has no place on a logarithmic axis.
+        // Zero cannot be shown on a logarithmic axis.
         return Math.max(1, sample.udpBytes + sample.tcpBytes);
       }),
     })),
@@ -138,7 +141,7 @@ function trafficPlot(results: readonly SizeResult[]): Plot {
 
 type Measure = (result: SizeResult) => { readonly median: number | undefined } | undefined;
 
-/** What changes with the size of the group; nothing if there is only one size. */
+/** Plots metrics against cluster size. Returns no plots if there is only one size. */
 function sizePlots(results: readonly SizeResult[]): Plot[] {
   const sorted = results.toSorted((one, other) => one.nodes - other.nodes);
   const xs = sorted.map(({ nodes }) => nodes);
@@ -182,7 +185,7 @@ function sizePlots(results: readonly SizeResult[]): Plot[] {
   ];
 }
 
-/** Points of a line: seconds and what there is from then on. */
+/** A step line. Each point is a time in seconds and the value from then on. */
 interface Line extends Pick<Series, "label" | "colour" | "dashed"> {
   readonly points: readonly (readonly [number, number])[];
 }
@@ -194,7 +197,7 @@ function curveLine(label: string, colour: number, curve: Curve, dashed = false):
   return { label, colour, dashed, points: known };
 }
 
-/** Draws lines that begin at nothing, on a common grid. */
+/** Resamples step lines that start at zero onto a common time grid. */
 function overTime(title: string, note: string, x: Axis, y: Axis, lines: readonly Line[]): Plot {
   const last = Math.max(0, ...lines.flatMap(({ points }) => points.at(-1)?.[0] ?? 0));
   const xs = Array.from({ length: points + 1 }, (_, index) => (index / points) * last * 1.02);

@@ -6,23 +6,26 @@ import { memory } from "./units.js";
 
 const bytesPerMiB = 2 ** 20;
 
-/** What is left to the rest of the machine, and to what the heap's limit does not count. */
+/**
+ * Fraction of free memory used for the heap. The rest is left for off-heap memory and other
+ * processes.
+ */
 const heapShare = 0.8;
 
 /**
- * Young objects live for a packet or a second of virtual time: a larger nursery copies fewer. V8 takes a
- * third of it for what is alive: with 10,000 members that is more than it has by default, and each
- * collection would copy all of it.
+ * Maximum young generation size. Most objects live for one packet or one virtual second, so a
+ * larger nursery copies fewer of them. V8 uses a third of it for survivors; with 10,000 members the
+ * default is too small, and every collection would copy all of them.
  */
 const largestNurseryMiB = 384;
 
-/** Of all memory, where there is little of it. */
+/** Caps the nursery at this fraction of the heap when memory is scarce. */
 const nurseryShare = 0.25;
 
 /**
- * Runs all sizes in a thread of its own, with most of the memory that is free; `workerFile` is the
- * built worker.ts. Rejects with {@link OperatorError} if that does not suffice. Resolves with undefined
- * as soon as `interrupted` resolves.
+ * Runs a job in a worker thread that may use most of the free memory. `workerFile` is the built
+ * worker.ts. Rejects with {@link OperatorError} if the worker runs out of memory, and resolves with
+ * undefined as soon as `interrupted` resolves.
  */
 export async function simulate(
   workerFile: URL,
@@ -56,7 +59,7 @@ export async function simulate(
   }
 }
 
-/** Of the heap, or of what lies beside it. */
+/** Returns true if either the heap or an off-heap allocation ran out of memory. */
 function isOutOfMemory(error: unknown): boolean {
   if (systemCode(error) === "ERR_WORKER_OUT_OF_MEMORY") return true;
   return error instanceof RangeError && /allocation failed|maximum size/.test(error.message);

@@ -2,16 +2,16 @@ import type { DetectionSummary, SpreadSummary } from "../engine/scenario/summary
 import type { SizeResult } from "./job.js";
 import { bytes, count, digits, memory, none, range, time } from "./units.js";
 
-/** Figures with a row for each size. */
+/** A table of results with one row per cluster size. */
 export interface ReportTable {
   readonly title: string;
-  /** What the figures are, in a sentence or two. */
+  /** A short explanation of the values. */
   readonly note: string;
   readonly columns: readonly string[];
   readonly rows: readonly (readonly string[])[];
 }
 
-/** All tables that the results have something to say for. */
+/** Builds all tables for which the results have data. */
 export function tablesOf(results: readonly SizeResult[], compression: boolean): ReportTable[] {
   return [
     joinTable(results),
@@ -51,7 +51,7 @@ function spreadCells({ all, half, missed, most }: SpreadSummary): string[] {
   return [...[half, most, all].map((one) => range(one, time)), count(missed)];
 }
 
-/** Over all pairs of one that left and one that should know of it. */
+/** Returns percentiles over all pairs of departed member and observer. */
 function leaveCells({ curve, missed }: DetectionSummary): string[] {
   return [...[50, 99, 100].map((percent) => time(curve[percent])), count(missed)];
 }
@@ -107,7 +107,7 @@ function alarmTable(results: readonly SizeResult[]): ReportTable {
   };
 }
 
-/** How many members were declared failed, and at how many others. */
+/** Formats how many members were declared failed, and in how many views. */
 function excused(members: number, views: number): string {
   return members === 0 ? count(0) : `${count(members)} at ${count(views)}`;
 }
@@ -125,7 +125,10 @@ function costTable(results: readonly SizeResult[]): ReportTable {
   };
 }
 
-/** A row for each size: its number of members, then its `cells`, whose keys are the heads of the columns. */
+/**
+ * Builds one row per size, starting with the member count. The keys returned by `cells` become the
+ * column headers.
+ */
 function rowForEach(
   results: readonly SizeResult[],
   cells: (of: SizeResult) => Record<string, string>,
@@ -134,7 +137,7 @@ function rowForEach(
   return { columns: Object.keys(records[0] ?? {}), rows: records.map(Object.values) };
 }
 
-/** Tables for a terminal: figures end at the same place in each column. */
+/** Formats tables for a terminal, with right-aligned columns. */
 export function toText(heading: string, tables: readonly ReportTable[]): string {
   return [heading, ...tables.map(tableText)].join("\n\n");
 }
@@ -147,7 +150,7 @@ function tableText({ columns, note, rows, title }: ReportTable): string {
   const laidOut = lines.map((line) =>
     line.map((cell, column) => cell.padStart(widths[column] ?? 0)).join("  "),
   );
-  // Whole words, in lines of at most 80 characters.
+  // Word-wrap at 80 columns.
   const noteLines = note.match(/\S.{0,79}(?= |$)|\S+/g) ?? [];
   return [title.toUpperCase(), ...noteLines, ...laidOut].join("\n");
 }

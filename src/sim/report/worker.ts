@@ -6,7 +6,7 @@ import { runScenario, type ScenarioReport } from "../engine/scenario/run.js";
 import { summarise } from "../engine/scenario/summary.js";
 import type { Job, Size, SizeResult, WorkerMessage } from "./job.js";
 
-/** How often the worker tells how far it is, in milliseconds of real time. */
+/** Minimum interval between progress messages, in wall-clock milliseconds. */
 const tellInterval = 100;
 
 const { common, seeds, sizes } = workerData as Job;
@@ -48,7 +48,10 @@ function post(message: WorkerMessage): void {
   parentPort.postMessage(message);
 }
 
-/** How much there is to do in a run, in no unit: when all join at once, all hear of all. */
+/**
+ * Estimates the relative cost of a run. A cold start is quadratic because every node learns of
+ * every other.
+ */
 function workOf({ nodes, start }: Size): number {
   return start === "cold" ? nodes + nodes ** 2 / 100 : nodes;
 }

@@ -4,7 +4,7 @@ import type { Process } from "../process.js";
 import type { Observer, World } from "../world.js";
 import { Spread } from "./spread.js";
 
-/** Members that were wrongly declared failed, and how often a member was told so. */
+/** Counts false positives: the members wrongly declared failed, and how many views recorded it. */
 class Alarms {
   readonly members = new Set<number>();
   views = 0;
@@ -16,13 +16,16 @@ class Alarms {
 }
 
 /**
- * Makes measures out of what members are told, as they are told it: nothing here takes longer in a
- * larger group.
+ * Collects a scenario's metrics from member events as they are emitted. The cost per event does not
+ * depend on the cluster size.
  */
 export class Onlooker implements Observer {
-  /** When each view was complete for the first time. */
+  /** Tracks when each node first saw the complete cluster. */
   readonly join: Spread;
-  /** What is on its way, by the member that it is about or comes from; see {@link expect}. */
+  /**
+   * The disseminations in progress, keyed by the member that they concern or come from. See {@link
+   * track}.
+   */
   readonly news = {
     event: new Map<number, Spread>(),
     tags: new Map<number, Spread>(),
@@ -31,15 +34,15 @@ export class Onlooker implements Observer {
   };
   readonly #world: World;
   readonly #indices: ReadonlyMap<string, number>;
-  /** By node: 1 if it stays, and is to hear all news. */
+  /** 1 for each node that stays in the cluster and should receive every update. */
   readonly #audience: Uint8Array;
   readonly #stalled: ReadonlySet<number>;
-  /** By viewer: how many members it sees as alive. */
+  /** Number of members that each node considers alive. */
   readonly #known: Uint32Array;
   readonly #alarms = { well: new Alarms(), stalled: new Alarms(), leaving: new Alarms() };
-  /** By viewer, then by member that is well: since when the viewer believes that it has failed. */
+  /** For each observer, the healthy members that it considers failed, and since when. */
   readonly #believed = new Map<number, Map<number, Instant>>();
-  /** How long the alarms that are over were believed. */
+  /** Durations of the false positives that have been refuted. */
   readonly #refuted: Millis[] = [];
 
   constructor(world: World, staying: readonly number[], stalled: readonly number[]) {
@@ -52,7 +55,7 @@ export class Onlooker implements Observer {
     this.join = new Spread(world.now, new Uint8Array(world.nodes.length).fill(1));
   }
 
-  /** News about `member` begin to spread now. */
+  /** Starts tracking the dissemination of an update about `member`. */
   expect(kind: keyof Onlooker["news"], member: number): Spread {
     const spread = new Spread(this.#world.now, this.#audience, member);
     this.news[kind].set(member, spread);
@@ -77,10 +80,13 @@ export class Onlooker implements Observer {
     }
   }
 
-  /** An alarm about a member that stood still or left is excused: that member was not quite well. */
+  /**
+   * Reports false positives. Those about a stalled or leaving member are counted separately,
+   * because that member was not fully healthy.
+   */
   alarmReport() {
     const { leaving, stalled, well } = this.#alarms;
-    // Undefined for an alarm that was believed to the end.
+    // Undefined for a false positive that was never refuted.
     const believedFor = Array.from({ length: well.views }, (_, index) => this.#refuted[index]);
     return {
       falseAlarms: { members: well.members.size, views: well.views, believedFor },

@@ -1,18 +1,21 @@
 /**
- * The least of `sorted` that `share` of `total` values do not exceed (nearest rank); undefined if
- * there are not so many, because some never came.
+ * Returns the nearest-rank quantile of `total` values, of which `sorted` holds those that were
+ * observed. Returns undefined if the rank falls among the missing values.
  */
 export function quantile(
   sorted: ArrayLike<number>,
   share: number,
   total = sorted.length,
 ): number | undefined {
-  // A tenth of a thousand is a hundred, whatever floating point makes of it.
+  // The epsilon guards against floating-point error pushing an exact rank up by one.
   const rank = Math.max(1, Math.ceil(share * total - 1e-9));
   return sorted[rank - 1];
 }
 
-/** When so many per cent have come, 0 (the first) to 100; undefined where it never came so far. */
+/**
+ * The time at each percentile from 0 (the first value) to 100, or undefined where it was never
+ * reached.
+ */
 export type Curve = readonly (number | undefined)[];
 
 export function curveOf(sorted: ArrayLike<number>, total = sorted.length): Curve {
@@ -21,7 +24,10 @@ export function curveOf(sorted: ArrayLike<number>, total = sorted.length): Curve
 
 export type Range = ReturnType<typeof rangeOf>;
 
-/** The middle of several runs, with the least and the most; what never came counts as longer than anything. */
+/**
+ * Returns the median, minimum and maximum of several runs. Missing values count as infinitely
+ * large.
+ */
 export function rangeOf(values: readonly (number | undefined)[]) {
   const sorted = sortedTimes(values);
   return {
@@ -31,7 +37,7 @@ export function rangeOf(values: readonly (number | undefined)[]) {
   };
 }
 
-/** How the values of many lie; `missing` never came, and count as longer than anything. */
+/** Returns the main percentiles of `values`. Missing values count as infinitely large. */
 export function distributionOf(values: readonly (number | undefined)[]) {
   const sorted = sortedTimes(values);
   const count = values.length;
@@ -45,7 +51,7 @@ export function distributionOf(values: readonly (number | undefined)[]) {
   };
 }
 
-/** Those that came, the least first. */
+/** Returns the defined values in ascending order. */
 export function sortedTimes(values: readonly (number | undefined)[]): number[] {
   return values.filter((value) => value !== undefined).sort((one, other) => one - other);
 }

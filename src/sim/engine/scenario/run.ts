@@ -12,31 +12,37 @@ import { Onlooker } from "./onlooker.js";
 import { reportSpreads, type Spread } from "./spread.js";
 import { TrafficMeter, type TrafficRate } from "./traffic.js";
 
-/** A group, what befalls it, and for how long it is watched. The same scenario gives the same report. */
+/**
+ * The parameters of a simulation run: the cluster, its faults and how long it is observed. The same
+ * scenario always yields the same report.
+ */
 export interface Scenario {
   readonly nodes: number;
-  /** How many members have which fate; at least two have none, and stay. */
+  /** Number of members with each kind of fault. At least two members are unaffected. */
   readonly killed: number;
   readonly hostsLost: number;
   readonly leaving: number;
   readonly stalled: number;
   readonly seed: number;
-  /** How the group begins: `cold`, all at once and all join the first; or `settled` long ago. */
+  /**
+   * `cold` starts all nodes at once and joins them through the first; `settled` starts with a
+   * converged cluster.
+   */
   readonly start: "cold" | "settled";
   readonly timing: Timing;
   readonly conditions: Conditions;
   readonly compression: boolean;
   /** Whether refused connections count as evidence of a crash. */
   readonly refusals: boolean;
-  /** How long nothing happens, for the steady traffic. */
+  /** Duration of the idle phase in which steady-state traffic is measured. */
   readonly steady: Millis;
-  /** Kills happen by chance within so long; 0: all at the same moment. */
+  /** Kills happen at random times within this interval. 0 makes them simultaneous. */
   readonly killSpread: Millis;
-  /** How long stalled members stand still. */
+  /** Duration of the pause of stalled members. */
   readonly stallTime: Millis;
   /**
-   * How long the group is watched after the faults began; undefined: until all members know of all, and
-   * at most as long as the longest suspicion lasts.
+   * How long to observe the cluster after injecting faults. If undefined, observation lasts until
+   * every member has detected every failure, up to the maximum suspicion timeout.
    */
   readonly watch: Millis | undefined;
 }
@@ -45,32 +51,32 @@ export type ScenarioReport = ReturnType<ScenarioRun["run"]>;
 
 type PhaseName = "join" | "settle" | "steady" | "event" | "tags" | "leave" | "faults";
 
-/** Hears now and then the share that is done, 0 to 1. */
+/** Called periodically with the completed fraction, from 0 to 1. */
 type Progress = (done: number) => void;
 
-/** One run of a group in virtual time, measured. */
+/** Runs a scenario in virtual time and returns its measurements. */
 export function runScenario(scenario: Scenario, progress: Progress = () => {}): ScenarioReport {
   return new ScenarioRun(scenario, progress).run();
 }
 
-/** How often the run looks whether a phase is over. */
+/** Interval at which the run checks whether a phase has finished. */
 const stepTime: Millis = 100;
 const sampleTime = seconds(1);
 
-/** A storm that has not ended by then is reported as it is. */
+/** A join storm that has not converged after this long is reported as incomplete. */
 const longestJoin = seconds(180);
 
-/** After a join all that has to be gossiped gets so long at most, and anything gets so long at least. */
+/** Upper and lower bounds on the time allowed for the gossip queues to drain. */
 const longestSettling = seconds(60);
 const shortestSettling = seconds(5);
 
-/** News that have not reached all members by then go on unwatched, to be heard of late. */
+/** Maximum time to wait for an update to reach all members. Later arrivals are still recorded. */
 const longestNews = seconds(20);
 
-/** After all members know, false alarms get so long to be raised. */
+/** Extra observation time after all failures are detected, to catch late false positives. */
 const afterglow = seconds(5);
 
-/** What one run of a scenario does, in order, and what it measures. */
+/** Executes the phases of one scenario in order and collects their measurements. */
 class ScenarioRun {
   readonly #scenario: Scenario;
   readonly #progress: Progress;
@@ -80,7 +86,7 @@ class ScenarioRun {
   readonly #onlooker: Onlooker;
   readonly #meter: TrafficMeter;
   readonly #phases: { name: PhaseName; at: Instant }[] = [];
-  /** What was sent per member and second in the time before `at`. */
+  /** Traffic samples, each per member and second over the interval that ends at `at`. */
   readonly #timeline: ({ at: Instant } & TrafficRate)[] = [];
   readonly #sample: () => TrafficRate;
 
@@ -89,7 +95,8 @@ class ScenarioRun {
     this.#scenario = scenario;
     this.#progress = progress;
     this.#random = new SeededRandom(seed, 0xf00d);
-    // Members tell at once what they know: handlers hear of it later, when changes have been collected.
+    // Disable coalescing, so that events are measured when a member learns of them rather than when
+    // handlers would.
     const config = { timing, compression, refusals, coalescePeriod: 0, userCoalescePeriod: 0 };
     this.#world = new World({ seed, conditions, config });
     const names = Array.from({ length: nodes }, (_, index) => `n${index + 1}`);
@@ -144,7 +151,7 @@ class ScenarioRun {
     };
   }
 
-  /** All at once, as after a power cut: the hardest way to begin. */
+  /** Starts and joins all nodes at once, as after a power outage. This is the worst case. */
   #join(): void {
     this.#begin("join");
     for (const node of this.#world.nodes) {
@@ -154,7 +161,7 @@ class ScenarioRun {
     this.#advance(longestJoin, () => this.#onlooker.join.isComplete);
   }
 
-  /** Until no member has anything left to say. */
+  /** Runs until no member has queued broadcasts. */
   #settle(): void {
     this.#begin("settle");
     this.#advance(shortestSettling);
@@ -164,7 +171,7 @@ class ScenarioRun {
       this.#advance(sampleTime);
   }
 
-  /** A member that stays has something to say. */
+  /** Broadcasts from a random unaffected member and tracks the dissemination. */
   #spread(kind: "event" | "tags", say: (serf: Serf, now: Instant) => void): Spread {
     this.#begin(kind);
     const { staying } = this.#roles;
@@ -176,7 +183,9 @@ class ScenarioRun {
     return spread;
   }
 
-  /** Gracefully, and the process ends when the leave is done. */
+  /**
+   * Makes the leaving members leave gracefully, and stops each process when its leave completes.
+   */
   #leave(): void {
     const { leaving } = this.#roles;
     if (leaving.length === 0) return;
@@ -194,7 +203,7 @@ class ScenarioRun {
     this.#advance(longestNews, () => areComplete(this.#onlooker.news.leave));
   }
 
-  /** Processes are killed, hosts are lost, others stand still. */
+  /** Kills processes, takes hosts down and pauses the stalled members. */
   #strike(): void {
     this.#begin("faults");
     const { hostsLost, killed, stalled } = this.#roles;
@@ -241,7 +250,7 @@ class ScenarioRun {
     this.#phases.push({ name, at: this.#world.now });
   }
 
-  /** Lets time pass, until `isOver` or for so long at most. */
+  /** Advances virtual time until `isDone` returns true or `limit` has passed. */
   #advance(limit: Millis, isOver: () => boolean = () => false): void {
     const world = this.#world;
     const end = world.now + limit;
@@ -250,13 +259,14 @@ class ScenarioRun {
       if (world.now >= (this.#timeline.at(-1)?.at ?? 0) + sampleTime) {
         this.#timeline.push({ at: world.now, ...this.#sample() });
       }
-      // Phases end when they are over, so the share is a guess that comes nearer and nearer to 1.
+      // Phase lengths are not known in advance, so progress is an estimate that approaches 1
+      // asymptotically.
       this.#progress(1 - Math.exp((-2 * world.now) / expectedTime(this.#scenario)));
     }
   }
 }
 
-/** The members of each fate, and those that stay. */
+/** Randomly assigns members to each kind of fault. The rest stay healthy. */
 function drawRoles(scenario: Scenario, random: Random) {
   const staying = Array.from({ length: scenario.nodes }, (_, index) => index);
   shuffle(random, staying);
@@ -271,7 +281,10 @@ function areComplete(spreads: ReadonlyMap<number, Spread>): boolean {
   return [...spreads.values()].every((spread) => spread.isComplete);
 }
 
-/** How long faults are watched at most: the longest suspicion that there can be, and some probes. */
+/**
+ * Returns the maximum observation time after faults: the longest possible suspicion timeout plus
+ * ten probe intervals.
+ */
 function longestWatch(scenario: Scenario): Millis {
   const { killSpread, nodes, stallTime, stalled, timing } = scenario;
   const suspicion = minSuspicion(timing.suspicionMult, nodes, timing.probeInterval);
@@ -280,7 +293,7 @@ function longestWatch(scenario: Scenario): Millis {
   return longest + killSpread + stall;
 }
 
-/** What a run usually takes. */
+/** Estimates the virtual duration of a run, for progress reporting. */
 function expectedTime(scenario: Scenario): Millis {
   const { nodes, start, steady, timing, watch } = scenario;
   const suspicion = minSuspicion(timing.suspicionMult, nodes, timing.probeInterval);

@@ -4,16 +4,18 @@ import { curveOf, quantile, sumOf } from "./quantiles.js";
 export type SpreadReport = ReturnType<Spread["report"]>;
 export type SpreadsReport = ReturnType<typeof reportSpreads>;
 
-/** One piece of news on its way: which members have heard of it, and how long after it began. */
+/** Tracks the dissemination of one update: which members have received it, and after how long. */
 export class Spread {
   readonly #begun: Instant;
-  /** By node: 1 while it is still to hear. */
+  /** 1 for each node that has not received the update yet. */
   readonly #left: Uint8Array;
-  /** In the order of hearing, so it is sorted; as many as are in the audience. */
+  /** Delays in order of receipt, and therefore sorted. Has one slot per node in the audience. */
   readonly #times: Float64Array;
   #reached = 0;
 
-  /** `audience` has a 1 for each node that is to hear; `source` knows the news by itself. */
+  /**
+   * `audience` has a 1 for each node that should receive the update. `source` is excluded from it.
+   */
   constructor(begun: Instant, audience: Uint8Array, source?: number) {
     this.#begun = begun;
     this.#left = audience.slice();
@@ -25,7 +27,7 @@ export class Spread {
     return this.#reached === this.#times.length;
   }
 
-  /** When each heard of it, counted from its beginning; sorted. */
+  /** The delays recorded so far, in ascending order. */
   get times(): Float64Array {
     return this.#times.subarray(0, this.#reached);
   }
@@ -37,7 +39,10 @@ export class Spread {
     this.#reached += 1;
   }
 
-  /** A time is undefined if the news did not come so far while the group was watched. */
+  /**
+   * Returns the dissemination percentiles. A time is undefined if it was not reached while the
+   * cluster was observed.
+   */
   report() {
     const { times } = this;
     const audience = this.#times.length;
@@ -54,8 +59,9 @@ export class Spread {
 }
 
 /**
- * The news of several members that went in the same way. `first` and `all` are by member; `missed` and
- * `curve` are over all pairs of a member that went and one that should hear of it.
+ * Combines the trackers of several members that departed in the same way. `first` and `all` have
+ * one value per departed member; `missed` and `curve` cover all pairs of departed member and
+ * observer.
  */
 export function reportSpreads(spreads: readonly Spread[]) {
   const reports = spreads.map((spread) => spread.report());

@@ -7,7 +7,10 @@ export type SizeSummary = ReturnType<typeof summarise>;
 export type SpreadSummary = ReturnType<typeof summariseSpreads>;
 export type DetectionSummary = ReturnType<typeof summariseEnds>;
 
-/** Several runs of one size, with different seeds. `-format json` prints this, with its keys in this order. */
+/**
+ * Summarises runs of one cluster size with different seeds. `-format json` prints the result with
+ * its keys in this order.
+ */
 export function summarise(reports: readonly [ScenarioReport, ...ScenarioReport[]]) {
   const [first] = reports;
   const excused = reports.map(({ excusedAlarms }) => excusedAlarms);
@@ -40,7 +43,7 @@ export function summarise(reports: readonly [ScenarioReport, ...ScenarioReport[]
   };
 }
 
-/** How soon news reached half, 99 % and all of the members that should hear of it. */
+/** Summarises how long updates took to reach half, 99 % and all of their audience. */
 function summariseSpreads(spreads: readonly SpreadReport[]) {
   return {
     half: rangeOf(spreads.map(({ half }) => half)),
@@ -51,7 +54,10 @@ function summariseSpreads(spreads: readonly SpreadReport[]) {
   };
 }
 
-/** How soon the first other member knew that a member went, and how soon all did; over all runs. */
+/**
+ * Summarises, over all runs, how long it took until the first member and all members detected a
+ * departure.
+ */
 function summariseEnds(ends: readonly SpreadsReport[]) {
   const first = ends.flatMap((end) => end.first);
   const all = ends.flatMap((end) => end.all);
@@ -65,7 +71,7 @@ function summariseEnds(ends: readonly SpreadsReport[]) {
   };
 }
 
-/** At each per cent the middle of the runs. */
+/** Returns the median of the curves at each percentile. */
 function middleOf(curves: readonly Curve[]): Curve {
   const [first = []] = curves;
   return first.map((_, percent) => rangeOf(curves.map((curve) => curve[percent])).median);

@@ -1,21 +1,24 @@
 import type { Instant, Millis } from "../../../base/units.js";
 import type { World } from "../world.js";
 
-/** What IPv4 and UDP put around each packet. */
+/** Combined size of the IPv4 and UDP headers. */
 const packetHeaderBytes = 28;
 
-/** What a member sends on average, per second. */
+/** Average outbound traffic per member and second. */
 export interface TrafficRate {
   readonly packets: number;
-  /** Of packets with the {@link packetHeaderBytes} around each. */
+  /** UDP bytes, including {@link packetHeaderBytes} per packet. */
   readonly udpBytes: number;
-  /** Without headers: push/pulls and pings over TCP, both ways of each. */
+  /** TCP payload bytes of push/pulls and fallback pings, in both directions. */
   readonly tcpBytes: number;
-  /** Those that it takes part in, no matter which side began. */
+  /** Push/pulls that the member takes part in, whichever side initiated them. */
   readonly pushPulls: number;
 }
 
-/** How much all members send; it is asked rarely, since it looks at every member. */
+/**
+ * Measures the outbound traffic of all members. Each reading visits every member, so it should be
+ * taken rarely.
+ */
 export class TrafficMeter {
   readonly #world: World;
   #up = 0;
@@ -26,7 +29,7 @@ export class TrafficMeter {
     this.#world = world;
   }
 
-  /** So many more members are up now, or fewer. */
+  /** Adjusts the number of running members by `delta`. */
   count(change: number): void {
     const { now } = this.#world;
     this.#memberTime += this.#up * (now - this.#since);
@@ -34,7 +37,10 @@ export class TrafficMeter {
     this.#up += change;
   }
 
-  /** Each call of the result tells the traffic since the call before, the first since now. */
+  /**
+   * Starts a measurement. Each call of the returned function yields the traffic rate since the
+   * previous call.
+   */
   measure(): () => TrafficRate {
     let after = this.#totals();
     return () => {
