@@ -9,39 +9,45 @@ import { type Environment, ignores, signalGroup, signalProcess } from "../system
 import { ownEntry } from "../system/processes.js";
 import type { Guard } from "./guard.js";
 
-/** What is run: the program and its arguments, no shell in between. */
+/** The program to run and its arguments. They are not interpreted by a shell. */
 export interface Launch {
   readonly program: string;
   readonly args: readonly string[];
   readonly environment: Environment;
 }
 
-/** How an application ended, or why it never began. */
+/** How the application exited, or why it could not be started. */
 export type Ending =
   | { readonly kind: "exited"; readonly status: number }
   | { readonly kind: "signalled"; readonly signal: NodeJS.Signals }
-  /** By a person, who typed ctrl-C at its terminal. */
+  /** The user pressed Ctrl-C in the application's terminal. */
   | { readonly kind: "interrupted"; readonly status: number }
   | { readonly kind: "not started"; readonly status: 126 | 127; readonly reason: string };
 
-/** What a supervisor needs of an application. */
+/** The application interface that the supervisor depends on. */
 export type Application = Pick<ProcessApplication, keyof ProcessApplication>;
 
-/** How long what an application leaves behind has to end, once it has ended itself. */
+/** Grace period for processes that remain in the group after the application has exited. */
 const remnantGrace: Millis = seconds(2);
 
-/** How often the agent looks whether a group is gone: the system does not tell. */
+/**
+ * Interval for polling whether a process group is empty. The OS provides no notification for this.
+ */
 const groupInterval: Millis = 20;
 
 /**
- * Node.js gives a child process the agent's process group, or a session without the terminal. A shell with job
- * control gives the application what it needs: a group of its own in the agent's session, in front of the terminal.
- * So a ctrl-C reaches the application alone, and a signal that reaches the agent is meant for the agent.
+ * Shell wrapper that runs the application as the terminal's foreground process group.
  *
- * The shell tells the group before the application begins, waits for it, and takes the terminal back. What
- * ctrl-Z suspends goes on at once: no shell could bring it back, and its member would fail meanwhile. A loop
- * would end in bash when its job is suspended again. A lower status means that the terminal is gone. Without
- * a trap all shells but bash end when a ctrl-C ends their job, and leave the terminal without an owner.
+ * Node.js can only spawn a child in the agent's process group or in a new session without a
+ * terminal. A shell with job control can give it its own group in the agent's session. Ctrl-C then
+ * reaches only the application, and any signal that the agent receives is meant for the agent.
+ *
+ * The shell writes the process group ID to fd 3 before the application starts, waits for it, and
+ * reclaims the terminal. A job suspended with Ctrl-Z is resumed immediately, because no interactive
+ * shell could resume it and the member would fail in the meantime. `resume` is recursive because
+ * bash breaks out of a loop when the job is suspended again. A status of 128 or less from `fg`
+ * means that the terminal is gone. Without the trap, shells other than bash exit when Ctrl-C kills
+ * their job and leave the terminal without an owner.
  */
 const script = `[ -n "$BASH_VERSION" ] || trap : INT
 set -m
@@ -51,29 +57,37 @@ resume() { [ "$status" -gt 128 ] && kill -s 0 %1 2>/dev/null && { fg %1 >/dev/nu
 resume
 exit "$status"`;
 
-/** The status by which that shell tells of a ctrl-C. */
+/** The wrapper shell's exit status after Ctrl-C (128 + SIGINT). */
 const interruptedStatus = 130;
 
 /**
- * One life of the application, from its start until nothing of it is left. It has the agent's standard input,
- * output and error, and leads a process group of its own: a signal reaches all that it started, and none that is
- * meant for the agent. In front of a terminal it takes the agent's place there, and gets what a person types;
- * elsewhere its session is its own as well.
+ * One run of the supervised application, from spawn until its process group is empty.
+ *
+ * The application inherits the agent's stdio and leads its own process group, so a signal to the
+ * group reaches all its descendants and signals for the agent do not reach it. If the agent is in
+ * the foreground of a terminal, the application takes over the foreground. Otherwise it runs in its
+ * own session.
  */
 export class ProcessApplication {
   readonly #started = deferred();
   readonly #outlived = deferred();
   readonly #ended = deferred<Ending>();
-  /** Resolves once it runs; never if it cannot be started. */
+  /** Resolves when the process is running. Stays pending if the spawn fails. */
   readonly started = this.#started.promise;
-  /** Resolves if it has ended itself while others of its process group are left, which are being ended then. */
+  /**
+   * Resolves if the main process exits while other processes remain in its group. Those are then
+   * terminated.
+   */
   readonly outlived = this.#outlived.promise;
-  /** Resolves when it and all that stayed in its process group are gone. Never rejects. */
+  /** Resolves when the application and all processes in its group have exited. Never rejects. */
   readonly ended = this.#ended.promise;
   readonly #guard: Guard;
   readonly #isAtTerminal: boolean;
   #limit: NodeJS.Timeout | undefined;
-  /** Has the number of its first process; undefined until that is known, and when nothing is left of it. */
+  /**
+   * The process group ID, which is the PID of the main process. Undefined before it is known and
+   * after the group is gone.
+   */
   #group: number | undefined;
   #isStopping = false;
   #killedAt = Number.POSITIVE_INFINITY;
@@ -84,31 +98,34 @@ export class ProcessApplication {
     this.#start(launch);
   }
 
-  /** undefined if it could not be started. */
+  /** The PID of the main process, or undefined if the application is not running. */
   get pid(): number | undefined {
     return this.#group;
   }
 
-  /** Sends a signal to the application itself. */
+  /** Sends a signal to the main process only. */
   signal(signal: NodeJS.Signals): void {
     this.#withGroup((group) => signalProcess(group, signal));
   }
 
-  /** Sends a signal to its whole group, and SIGKILL to what is left after `grace`. */
+  /**
+   * Sends a signal to the process group, then SIGKILL to any process that remains after `grace`.
+   */
   stop(signal: NodeJS.Signals, grace: Millis): void {
     if (this.#isStopping) return;
     this.#isStopping = true;
     this.#withGroup((group) => {
-      // Interactive shells heed only the end of their terminal, and pass that on to all they have started.
+      // Interactive shells ignore the usual stop signals. They exit on SIGHUP and forward it to
+      // their jobs.
       const heeded = this.#isAtTerminal && ignores(group, signal) ? "SIGHUP" : signal;
       signalGroup(group, heeded);
-      // One that was suspended hears nothing else.
+      // A stopped process does not handle the signal until it is continued.
       signalGroup(group, "SIGCONT");
       this.#limit = setTimeout(() => this.kill(), Math.min(grace, longestTimer));
     });
   }
 
-  /** Sends SIGKILL to its whole group. */
+  /** Sends SIGKILL to the process group. */
   kill(): void {
     this.#withGroup((group) => {
       signalGroup(group, "SIGKILL");
@@ -116,7 +133,10 @@ export class ProcessApplication {
     });
   }
 
-  /** Calls `run` at once, or as soon as the application runs; never if nothing is left of it. */
+  /**
+   * Calls `run` with the process group ID as soon as it is known. Does nothing if the group is
+   * already gone.
+   */
   #withGroup(run: (group: number) => void): void {
     if (this.#group !== undefined) run(this.#group);
     else void this.started.then(() => this.#group !== undefined && run(this.#group));
@@ -133,7 +153,8 @@ export class ProcessApplication {
         ? spawnAtTerminal({ ...launch, environment: env }, (group) => this.#lead(group))
         : spawn(program, args, { env, stdio: "inherit", detached: true });
     } catch (thrown) {
-      // What execve or Node itself refuse: a NUL in an argument, too long a command line.
+      // `spawn` throws synchronously on errors such as a NUL in an argument or a command line that
+      // is too long.
       fail(thrown);
       return;
     }
@@ -158,14 +179,18 @@ export class ProcessApplication {
     return { kind: "exited", status: status ?? 1 };
   }
 
-  /** Workers that outlive their master hold ports that a restart needs. */
+  /**
+   * Terminates processes left in the group, because orphaned workers may hold ports that a restart
+   * needs.
+   */
   #endRemnants(ending: Ending): void {
     if (this.#isLeft()) {
       this.#outlived.resolve();
       this.stop("SIGTERM", remnantGrace);
     }
     const look = (): void => {
-      // A process that is never reaped stays in its group for ever.
+      // A zombie that is never reaped stays in the group forever, so stop waiting some time after
+      // SIGKILL.
       const isHopeless = performance.now() - this.#killedAt > remnantGrace;
       if (this.#isLeft() && !isHopeless) setTimeout(look, groupInterval);
       else this.#conclude(ending);
@@ -186,20 +211,25 @@ export class ProcessApplication {
 }
 
 /**
- * Whether `launch` is to run in front of a terminal, where a person may sit: the agent does, and there is a
- * shell. What is part of a pipeline stays behind: others in it may need the terminal.
+ * Whether to run the application in the terminal's foreground. This requires that the agent is in
+ * the foreground and that /bin/sh exists. In a pipeline the application stays in the background,
+ * because other commands may need the terminal.
  */
 function isForTerminal({ environment, program }: Launch): boolean {
   if (!isatty(0) || !isatty(1)) return false;
-  // What cannot be started is found out, and told, without a shell in between.
+  // Spawn a missing program directly, so that the error is reported by us and not by the wrapper
+  // shell.
   if (["/bin/sh", program].some((one) => findInPath(one, environment.PATH) === undefined))
     return false;
-  // The group in front is the one that gets what is typed.
+  // Check that the agent's group is the terminal's foreground process group.
   const own = ownEntry();
   return own !== undefined && own.group === own.front;
 }
 
-/** Starts it there; `tell` hears which process group it leads. */
+/**
+ * Spawns the application in the terminal's foreground and calls `onGroup` with its process group
+ * ID.
+ */
 export function spawnAtTerminal(
   { args, environment, program }: Launch,
   tell: (group: number) => void,
@@ -209,13 +239,16 @@ export function spawnAtTerminal(
     env: environment,
     stdio: ["inherit", "inherit", "inherit", "pipe"],
   });
-  // There are no pipes if no file descriptor was left for them; the child's error says so.
+  // `stdio` is undefined if we ran out of file descriptors. The child then emits an error.
   const [, , , teller] = child.stdio ?? [];
   teller?.once("data", (text: Buffer) => tell(Number(text)));
   return child;
 }
 
-/** A shell passes no variables on whose names it could not use itself, such as `discovery.type`: env does. */
+/**
+ * Returns an `env` command prefix for variables that a shell would drop because their names are not
+ * valid identifiers, such as `discovery.type`.
+ */
 function hiddenVariables(environment: Environment): string[] {
   const hidden = Object.entries(environment)
     .filter(([name, value]) => value !== undefined && !/^[A-Za-z_]\w*$/.test(name))
@@ -223,7 +256,10 @@ function hiddenVariables(environment: Environment): string[] {
   return hidden.length === 0 ? [] : ["/usr/bin/env", ...hidden];
 }
 
-/** Why `program` could not be started, with a shell's status: 127 if there is none, 126 if it is none. */
+/**
+ * Explains why `program` could not be started, with the shell's exit status: 127 if it was not
+ * found, 126 if it is not executable.
+ */
 function notStarted(program: string, environment: Environment, thrown: unknown): Ending {
   const code = systemCode(thrown);
   const found = placesOf(program, environment.PATH).find((path) => existsSync(path));
@@ -235,7 +271,8 @@ function notStarted(program: string, environment: Environment, thrown: unknown):
   if (code === "ENOENT" && found === undefined) {
     return because(127, program.includes("/") ? "no such file" : "no such program in PATH");
   }
-  // The system says the same of a program whose interpreter or loader is missing.
+  // ENOENT is also returned when the program exists but its interpreter or dynamic loader is
+  // missing.
   if (code === "ENOENT") return because(126, `the interpreter that ${found} needs is missing`);
   if (code === "EACCES" && found !== undefined && kindOfPath(found) === "folder") {
     return because(126, "is a directory");

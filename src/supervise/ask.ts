@@ -8,13 +8,16 @@ import type { Environment } from "../system/process-group.js";
 import { inTime } from "../system/timers.js";
 import type { ReadyCheck } from "./checks.js";
 
-/** What a check found wrong; undefined: nothing. */
+/** The reason why a check failed, or undefined if it passed. */
 type Complaint = string | undefined;
 
-/** How much of what a command says is kept: its last line is told. */
+/** Amount of command output to retain. Only the last line is reported. */
 const keptBytes = 512;
 
-/** Runs all checks at once, and resolves with the fault of the first that has one. Never rejects. */
+/**
+ * Runs all checks concurrently and resolves with the first failure in list order, if any. Never
+ * rejects.
+ */
 export async function askAll(
   checks: readonly ReadyCheck[],
   timeout: Millis,
@@ -49,7 +52,9 @@ async function askTcp(host: string, port: number, limit: Millis): Promise<Compla
   return fault === undefined ? undefined : `TCP ${host}:${port}: ${systemFault(fault)}`;
 }
 
-/** A redirection counts as an answer, and is not followed. The certificate is not verified. */
+/**
+ * Passes on a 2xx or 3xx status. Redirects are not followed and TLS certificates are not verified.
+ */
 async function askHttp(url: string, limit: Millis): Promise<Complaint> {
   const isSecure = url.startsWith("https:");
   const { request } = isSecure ? await import("node:https") : await import("node:http");
@@ -70,7 +75,10 @@ async function askHttp(url: string, limit: Millis): Promise<Complaint> {
   });
 }
 
-/** A command that takes too long is ended, and in any case what it leaves running. */
+/**
+ * Runs a shell command and passes if it exits with 0. Its process group is killed on timeout and
+ * after it exits.
+ */
 async function askCommand(
   command: string,
   limit: Millis,
@@ -83,9 +91,9 @@ async function askCommand(
     isBound: true,
   });
   const end = await inTime(limit, child.exited);
-  // What each check leaves behind would grow without end.
+  // Kill leftover processes, which would otherwise accumulate with every check.
   child.signal("SIGKILL");
-  // What it said last may still be in the pipe.
+  // Drain any output that is still in the pipe.
   await new Promise((resolve) => setImmediate(resolve));
   child.closeOutput();
   const fault = end === undefined ? `no end in ${limit} ms` : complaintAbout(end);

@@ -1,17 +1,17 @@
 import { OperatorError } from "../base/errors.js";
 
-/** One question whose answer tells whether the application can take requests. */
+/** A readiness check, which determines whether the application can accept requests. */
 export type ReadyCheck =
   | { readonly kind: "tcp"; readonly target: string; readonly host: string; readonly port: number }
-  /** The target is a URL, or a command line for the shell. */
+  /** `target` is a URL for `http` and a shell command for `exec`. */
   | { readonly kind: "http" | "exec"; readonly target: string };
 
-/** More would be asked at once. */
+/** Maximum number of checks. They all run concurrently. */
 const maxChecks = 32;
 
 export type CheckTexts = Readonly<Record<`check${"Tcp" | "Http" | "Exec"}`, readonly string[]>>;
 
-/** Reads what an operator wants checked. Throws {@link OperatorError}. */
+/** Parses the configured readiness checks. Throws {@link OperatorError} if one is invalid. */
 export function parseChecks({ checkExec, checkHttp, checkTcp }: CheckTexts): readonly ReadyCheck[] {
   const checks = [
     ...checkTcp.map(parseTcpCheck),
@@ -24,7 +24,7 @@ export function parseChecks({ checkExec, checkHttp, checkTcp }: CheckTexts): rea
   );
 }
 
-/** `8080`, `:8080`, `host:8080` or `[::1]:8080`. */
+/** Parses `8080`, `:8080`, `host:8080` or `[::1]:8080`. */
 function parseTcpCheck(text: string): ReadyCheck {
   const [, host = "", port] = /^(?:(\[[\da-fA-F:.]+\]|[^\s:[\]/]*):)?(\d{1,5})$/.exec(text) ?? [];
   if (port === undefined || !isPort(Number(port))) {
@@ -36,7 +36,10 @@ function parseTcpCheck(text: string): ReadyCheck {
   return { kind: "tcp", target: `${address.host}:${address.port}`, ...address };
 }
 
-/** A URL, or the end of one that begins with `http://127.0.0.1`. */
+/**
+ * Parses a full URL, or a shorthand such as `8080/health` that is completed with
+ * `http://127.0.0.1`.
+ */
 function parseHttpCheck(text: string): ReadyCheck {
   const whole = /^https?:\/\//i.test(text) ? text : `http://${withHost(text)}`;
   const url = URL.canParse(whole) ? new URL(whole) : undefined;

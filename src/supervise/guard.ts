@@ -2,14 +2,16 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import type { Environment } from "../system/process-group.js";
 
-/** Marks the processes of one start of the application in their environment. */
+/** Environment variable that identifies the processes of one application run. */
 const markName = "RUN_BY_GOSSIPD";
 
 /**
- * Reads what there is of the application, each time that this changes: the number of its process group,
- * nothing, or, while it is being started and has no number yet, its mark. Ends the last of them when its
- * input ends: then the agent is gone, however it died. Signals that are meant for all of a session or
- * a service leave the guard be. HUP is what interactive shells end by, and pass on to all they have started.
+ * The watchdog's shell script. Each line on stdin replaces its target: a process group ID, an empty
+ * line for none, or the marker variable while the application is starting and has no PID yet.
+ *
+ * EOF on stdin means that the agent has died, and the script then terminates the current target. It
+ * ignores signals that are sent to a whole session or service. SIGHUP precedes SIGKILL because
+ * interactive shells exit on it and forward it to their jobs.
  */
 const script = `trap '' HUP INT QUIT TERM USR1 USR2
 application=
@@ -30,7 +32,9 @@ reach HUP && sleep 0.1
 reach KILL
 exit 0`;
 
-/** A shell that ends the application should the agent die without having done so. */
+/**
+ * A detached shell process that terminates the application if the agent dies without stopping it.
+ */
 export class Guard {
   readonly #child: ChildProcess;
 
@@ -40,24 +44,30 @@ export class Guard {
       detached: true,
     });
     this.#child.unref();
-    // Without a shell there is no guard.
+    // If /bin/sh cannot be spawned, run without a watchdog.
     this.#child.on("error", () => {});
     this.#child.stdin?.on("error", () => {});
   }
 
-  /** Told before each start of the application; returns the environment that it needs for that. */
+  /**
+   * Must be called before each spawn. Returns `environment` plus the marker by which the watchdog
+   * finds the new process.
+   */
   expect(environment: Environment): Environment {
     const mark = randomUUID();
     this.#tell(`${markName}=${mark}`);
     return { ...environment, [markName]: mark };
   }
 
-  /** The process group that has begun; undefined when it is gone. */
+  /**
+   * Sets the process group to terminate if the agent dies. Pass undefined when the group has
+   * exited.
+   */
   watch(group: number | undefined): void {
     this.#tell(group === undefined ? "" : String(group));
   }
 
-  /** What is watched then is left alone. */
+  /** Shuts down the watchdog without terminating the watched process group. */
   end(): void {
     this.watch(undefined);
     this.#child.stdin?.end();

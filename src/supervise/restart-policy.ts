@@ -2,13 +2,15 @@ import { constants } from "node:os";
 import { OperatorError } from "../base/errors.js";
 import { type Millis, seconds } from "../base/units.js";
 
-/** When an application that ended by itself is started again. */
+/** Determines whether an application that exits on its own is restarted. */
 export type RestartPolicy =
   | { readonly kind: "no" }
   | { readonly kind: "on-failure"; readonly limit: number }
   | { readonly kind: "always" };
 
-/** Reads `no`, `on-failure`, `on-failure:N` or `always`. Throws {@link OperatorError}. */
+/**
+ * Parses `no`, `on-failure`, `on-failure:N` or `always`. Throws {@link OperatorError} otherwise.
+ */
 export function parseRestartPolicy(text: string): RestartPolicy {
   if (text === "no" || text === "always") return { kind: text };
   const [, limit] = /^on-failure(?::([1-9]\d{0,8}))?$/.exec(text) ?? [undefined, ""];
@@ -23,20 +25,23 @@ export function parseRestartPolicy(text: string): RestartPolicy {
 const shortestRest: Millis = 100;
 const longestRest: Millis = seconds(30);
 
-/** An application that lived so long counts as having been well: the next rest is the shortest again. */
+/** Uptime after which the application is considered stable and the backoff is reset. */
 const healthyLife: Millis = seconds(10);
 
-/** How long an application rests before it is started again, if it is. */
+/** Applies the restart policy and computes the exponential backoff between restarts. */
 export class Restarts {
   readonly #policy: RestartPolicy;
-  /** Lives in a row that were short. */
+  /** Number of consecutive restarts since the application was last stable. */
   #short = 0;
 
   constructor(policy: RestartPolicy) {
     this.#policy = policy;
   }
 
-  /** After a life of `life` that ended with `status`; undefined: it stays ended. */
+  /**
+   * Returns the delay before restarting an application that exited with `status` after `uptime`, or
+   * undefined if it must not be restarted.
+   */
   restAfter(life: Millis, status: number): Millis | undefined {
     const policy = this.#policy;
     if (life >= healthyLife) this.#short = 0;
@@ -50,7 +55,10 @@ export class Restarts {
   }
 }
 
-/** Reads `TERM`, `SIGTERM` or `15`. Throws {@link OperatorError}. */
+/**
+ * Parses a signal name or number such as `TERM`, `SIGTERM` or `15`. Throws {@link OperatorError} if
+ * it is unknown.
+ */
 export function parseStopSignal(text: string): NodeJS.Signals {
   const upper = text.toUpperCase();
   const wanted = upper.startsWith("SIG") ? upper : `SIG${upper}`;

@@ -5,34 +5,40 @@ import { type Instant, type Millis, seconds } from "../base/units.js";
 import type { Application, Ending } from "./application.js";
 import { type RestartPolicy, Restarts } from "./restart-policy.js";
 
-/** All that a supervisor can reach, and what it tells. */
+/** The supervisor's dependencies and callbacks. */
 export interface SupervisorHost {
   readonly log: Log;
   now(): Instant;
-  /** Calls `run` after `delay`, unless the function that is returned is called before. */
+  /** Calls `run` after `delay`. Returns a function that cancels the timer. */
   after(delay: Millis, run: () => void): () => void;
   start(): Application;
-  /** Resolves with what is wrong with the application, undefined if nothing is. Never rejects. */
+  /**
+   * Runs the readiness checks. Resolves with the failure reason, or undefined if all pass. Never
+   * rejects.
+   */
   check(): Promise<string | undefined>;
-  /** Whether the application can take requests, each time that changes; at first it cannot. */
+  /** Called when the application's readiness changes. It is initially not ready. */
   ready(isReady: boolean): void;
-  /** The application has ended and stays so, whether by itself or because it was told to. */
+  /** Called when the application has exited or was stopped, and will not be restarted. */
   over(status: number): void;
 }
 
 export interface SupervisorRule {
   readonly restart: RestartPolicy;
-  /** False: the application is ready as soon as it runs. */
+  /**
+   * Whether readiness checks are configured. Without checks, the application is ready as soon as it
+   * runs.
+   */
   readonly isChecked: boolean;
-  /** From the end of one check to the beginning of the next. */
+  /** Delay between the end of one check and the start of the next. */
   readonly interval: Millis;
-  /** So many good checks in a row make the application ready. */
+  /** Number of consecutive passing checks after which the application is ready. */
   readonly rise: number;
-  /** So many bad ones in a row take that back. */
+  /** Number of consecutive failing checks after which the application is no longer ready. */
   readonly fall: number;
 }
 
-/** How an application fares before its supervisor has begun. */
+/** The state reported for an application whose supervisor has not started yet. */
 export const notBegun: Supervisor["condition"] = {
   phase: "waiting",
   pid: null,
@@ -43,30 +49,37 @@ export const notBegun: Supervisor["condition"] = {
   complaint: null,
 };
 
-/** Until it is ready an application is checked so often at least, so that a start takes no longer than it must. */
+/**
+ * Maximum check interval while the application is not ready, so that readiness is detected quickly.
+ */
 const startInterval: Millis = 200;
 
-/** One that ended before and is not checked has to live so long, or it would be ready for a moment each time. */
+/**
+ * Minimum uptime before a restarted application without checks is ready. This keeps a crash loop
+ * from flapping readiness.
+ */
 const settledAfter: Millis = seconds(1);
 
-/** Starts the application, again and again if it should, and finds out when it can take requests. */
+/**
+ * Starts the application, restarts it according to the restart policy, and tracks its readiness.
+ */
 export class Supervisor {
   readonly #host: SupervisorHost;
   readonly #rule: SupervisorRule;
   readonly #restarts: Restarts;
   #application: Application | undefined;
-  /** It has ended itself, and others of its process group are still being ended. */
+  /** Whether the main process has exited and the rest of its group is still being terminated. */
   #isOutlived = false;
-  /** As the host was told. */
+  /** The readiness last reported to the host. */
   #isReady = false;
   #startedAt: Instant = 0;
   #cancel: () => void = () => {};
-  /** What the checks found last; the log says it once, not at each check. */
+  /** The latest check failure. It is kept so that the same failure is logged only once. */
   #complaint: string | undefined;
   #lives = 0;
   #isStopping = false;
   #lastEnding: Ending | undefined;
-  /** When the application is started again; undefined unless it rests. */
+  /** Time of the next restart. Only set during backoff. */
   #nextStart: Instant | undefined;
   #status: number | undefined;
 
@@ -76,12 +89,12 @@ export class Supervisor {
     this.#restarts = new Restarts(rule.restart);
   }
 
-  /** Of the application that has ended for good; undefined before. */
+  /** The final exit status, or undefined while the application is running or may be restarted. */
   get status(): number | undefined {
     return this.#status;
   }
 
-  /** How the application fares; `ApplicationState` says what the fields mean. */
+  /** The application's current state. See `ApplicationState` for the meaning of the fields. */
   get condition() {
     const isRunning = this.#application !== undefined;
     const next = this.#nextStart;
@@ -110,12 +123,16 @@ export class Supervisor {
     void application.ended.then((ending) => this.#ended(ending));
   }
 
-  /** Passed on to the application as it is; lost while there is none. */
+  /**
+   * Forwards a signal to the application. The signal is dropped if the application is not running.
+   */
   signal(signal: NodeJS.Signals): void {
     this.#application?.signal(signal);
   }
 
-  /** Ends the application for good; the host is told when it has ended. */
+  /**
+   * Stops the application without restarting it. The host's `onExit` is called when it has exited.
+   */
   stop(signal: NodeJS.Signals, grace: Millis): void {
     if (this.#isStopping) return;
     this.#isStopping = true;
@@ -125,7 +142,7 @@ export class Supervisor {
     else this.#conclude();
   }
 
-  /** As {@link stop}, without grace. */
+  /** Like {@link stop}, but sends SIGKILL immediately. */
   kill(): void {
     this.stop("SIGKILL", 0);
     this.#application?.kill();
@@ -139,7 +156,10 @@ export class Supervisor {
     else this.#cancel = this.#host.after(settledAfter, () => this.#becomeReady());
   }
 
-  /** `contrary`: how many checks in a row before this one have contradicted what the host was told. */
+  /**
+   * Runs the checks and schedules the next run. `streak` is the number of consecutive earlier
+   * results that disagree with the reported readiness.
+   */
   async #check(application: Application, contrary = 0): Promise<void> {
     const fault = await this.#host.check();
     if (this.#application !== application || this.#isOutlived || this.#isStopping) return;
@@ -180,7 +200,10 @@ export class Supervisor {
     this.#host.log.info({ fault }, "application is not ready yet");
   }
 
-  /** Workers without their master are told to end, and take no requests meanwhile. */
+  /**
+   * Called when the main process exits and leaves workers behind. The application is not ready
+   * while they are terminated.
+   */
   #outlived(application: Application): void {
     if (this.#application !== application || this.#isStopping) return;
     this.#cancel();
@@ -197,14 +220,14 @@ export class Supervisor {
     const { log } = this.#host;
     const life = Math.round(this.#host.now() - this.#startedAt);
     const end = endingText(ending);
-    // What its checks found belongs to a life that is over.
+    // The last check failure applied to the process that just exited.
     this.#complaint = undefined;
     if (this.#isStopping) {
       log.info({ end }, "application stopped");
       this.#conclude();
       return;
     }
-    // A person who interrupts it at the terminal wants it to end, whatever the policy.
+    // Ctrl-C means that the user wants the application to stop, regardless of the restart policy.
     const rest = ending.kind === "interrupted" ? undefined : this.#restarts.restAfter(life, status);
     if (rest === undefined) {
       if (ending.kind === "not started") log.error({ end }, "application could not be started");
@@ -224,12 +247,14 @@ export class Supervisor {
   }
 }
 
-/** The status that a shell would have of it: 128 and the signal's number for one that was ended by a signal. */
+/**
+ * Returns the exit status that a shell would report: 128 plus the signal number if the process was
+ * killed by a signal.
+ */
 function shellStatus(ending: Ending): number {
   return ending.kind === "signalled" ? 128 + system.signals[ending.signal] : ending.status;
 }
 
-/** As it stands in the log. */
 function endingText(ending: Ending): string {
   switch (ending.kind) {
     case "exited":
