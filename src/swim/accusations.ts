@@ -13,20 +13,28 @@ import type { Gone } from "./observation.js";
 import { minSuspicion } from "./scaling.js";
 import { Suspicion, type SuspicionBounds } from "./suspicion.js";
 
-/*
- * What follows from the claim that a member is suspect or dead, and when we declare a suspect dead ourselves.
- */
+/* Handles suspect and dead messages, and declares a suspect dead when its suspicion times out. */
 
-/** `ignore`: it is old or known. `accept`: believe it and gossip it on. `refute`: it is about us and wrong. */
+/**
+ * How to handle a dead message. `ignore`: it is stale or a duplicate. `accept`: apply and
+ * rebroadcast it. `refute`: it wrongly declares the local node dead.
+ */
 type DeadVerdict = "ignore" | "accept" | "refute";
 
-/** `confirm`: one more member suspects. */
+/**
+ * How to handle a suspect message. `confirm` means that it is a further vote for an active
+ * suspicion.
+ */
 type SuspectVerdict = DeadVerdict | "confirm";
 
-/** `exchange`: a push/pull, which names no accuser. `isolation`: a probe of ours while we heard no member. */
+/**
+ * The origin of a suspicion. `claim`: a suspect message or a failed probe. `exchange`: a push/pull,
+ * which does not identify the accuser. `isolation`: a local probe that failed while no packets were
+ * arriving.
+ */
 type SuspicionSource = "claim" | "exchange" | "isolation";
 
-/** memberlist state.go, suspectNode. */
+/** Decides how to handle a suspect message (memberlist state.go, suspectNode). */
 export function judgeSuspect(claim: Suspect, { known, local }: ClaimContext): SuspectVerdict {
   if (known === undefined || claim.incarnation < known.incarnation) return "ignore";
   if (known.state === "suspect") return "confirm";
@@ -34,24 +42,33 @@ export function judgeSuspect(claim: Suspect, { known, local }: ClaimContext): Su
   return local ? "refute" : "accept";
 }
 
-/** memberlist state.go, deadNode. Whether it means failed or left is {@link stateAfter}'s to say. */
+/**
+ * Decides how to handle a dead message (memberlist state.go, deadNode). {@link deadMessageState}
+ * distinguishes a failure from a graceful leave.
+ */
 export function judgeDead(claim: Dead, { known, local, leaving }: ClaimContext): DeadVerdict {
   if (known === undefined || claim.incarnation < known.incarnation) return "ignore";
   if (isGone(known)) return "ignore";
   return local && !leaving ? "refute" : "accept";
 }
 
-/** A member that says of itself that it is dead has left. */
+/**
+ * Returns the state that a dead message implies. A node that declares itself dead has left
+ * gracefully.
+ */
 export function stateAfter(claim: Dead): "dead" | "left" {
   return claim.from === claim.node ? "left" : "dead";
 }
 
-/** Our own claim that `node` is suspect. */
+/** Creates a suspect message about `node`, with the local node as the accuser. */
 export function suspectClaim({ local }: SwimContext, node: string, incarnation: number): Suspect {
   return { kind: "suspect", node, incarnation, from: local.name };
 }
 
-/** Our own claim that a member is dead; about ourselves, that we leave. */
+/**
+ * Creates a dead message from the local node. If it is about the local node, it announces a
+ * graceful leave.
+ */
 export function deadClaim({ local }: SwimContext, { incarnation, name }: SwimMember): Dead {
   return { kind: "dead", node: name, incarnation, from: local.name };
 }
@@ -70,7 +87,10 @@ export function handleSuspect(
   else if (verdict === "refute") refute(ctx, claim, source === "exchange");
 }
 
-/** `finished` as in {@link Sender.spread}, if the claim is believed. */
+/**
+ * Handles a dead message. If the message is accepted, `onFinished` is passed to {@link
+ * Sender.broadcast}.
+ */
 export function handleDead(
   ctx: SwimContext,
   now: Instant,
@@ -102,7 +122,10 @@ export function handleDead(
   delegate.membership.handleLeave(now, known);
 }
 
-/** A member is heard: those that we suspect only because we heard none are suspected no longer. */
+/**
+ * Called when a peer is heard from. Withdraws the suspicions that were raised only because the
+ * local node was isolated.
+ */
 export function handleSound({ host, isolation, members }: SwimContext, now: Instant): void {
   for (const name of isolation.end(now)) {
     const held = members.get(name);
@@ -117,7 +140,10 @@ export function handleSound({ host, isolation, members }: SwimContext, now: Inst
   }
 }
 
-/** Ends a suspicion: its time is over, or there is better evidence than silence (see {@link Refusals}). */
+/**
+ * Declares a suspect dead, either because the suspicion timed out or because its host refuses
+ * connections (see {@link RefusalDetector}).
+ */
 export function declareDead(
   ctx: SwimContext,
   now: Instant,
@@ -133,7 +159,10 @@ export function declareDead(
   handleDead(ctx, now, deadClaim(ctx, known), why);
 }
 
-/** Returns true if the isolation check is on and we have received nothing for suspiciously long. */
+/**
+ * Returns true if the isolation check is enabled and nothing has been received for
+ * `silentProbeIntervals` probe intervals.
+ */
 function isSilent({ config, isolation }: SwimContext, now: Instant): boolean {
   const since = now - silentProbeIntervals * config.timing.probeInterval;
   return config.isolation === true && isolation.silentSince(since);
@@ -189,17 +218,20 @@ function confirm(ctx: SwimContext, now: Instant, known: KnownMember, claim: Susp
   if (!isNews) return;
   sender.spread(claim, claim.node);
   host.log.debug({ member: known.name, from: claim.from }, "suspicion is confirmed");
-  // One timer more with every confirmation; the one that comes first ends the suspicion.
+  // Timers cannot be cancelled, so each confirmation adds one. The first timer to fire ends the
+  // suspicion.
   if (suspicion.deadline <= now) expire(ctx, now, known, suspicion);
   else host.timers.at(suspicion.deadline, (then) => expire(ctx, then, known, suspicion));
 }
 
 /**
- * Confirmations are hoped for only if there are enough members besides us and the suspect; two fewer
- * than the multiplier, so that the shortest time is reached two probe intervals early.
+ * Computes the timeout bounds for a new suspicion. We expect `suspicionMult - 2` confirmations, so
+ * that the minimum timeout is reached two probe intervals early, or none if the cluster has too few
+ * other members.
  *
- * Members that are gone neither confirm nor need to hear of it. memberlist counts them until it has
- * forgotten them, after the grace time; we remember them for longer.
+ * Dead and left members are not counted, because they neither confirm nor need the message.
+ * memberlist counts them until it reaps them after `gossipToTheDeadTime`, but we retain them for
+ * longer.
  */
 function suspicionBounds({ config, lifeguard, members }: SwimContext): SuspicionBounds {
   const { probeInterval, suspicionMaxTimeoutMult, suspicionMult } = config.timing;
@@ -219,7 +251,7 @@ function expire(ctx: SwimContext, now: Instant, known: KnownMember, suspicion: S
     host.timers.at(suspicion.deadline, (then) => expire(ctx, then, known, suspicion));
     return;
   }
-  // The suspect may have refuted without our receiving it.
+  // While we are isolated, the suspect may have refuted without us receiving the message.
   if (isSilent(ctx, now) && now < suspicion.latest) {
     const next = Math.min(suspicion.latest, now + probeInterval);
     host.timers.at(next, (then) => expire(ctx, then, known, suspicion));

@@ -1,17 +1,20 @@
 import type { Address } from "../base/address.js";
 import type { Bytes, Instant } from "../base/units.js";
 
-/** Waits for the answer to a ping. */
+/** Callbacks for the response to a ping. */
 export interface AckHandler {
-  /** `from` is where it came from: the target, or a helper that passes it on. */
+  /** Called for the first ack. `from` is the target itself, or the relay that forwarded the ack. */
   handleAck(now: Instant, payload: Bytes | undefined, from: Address): void;
-  /** A helper could not reach the target either. Does not end the waiting. */
+  /** Called when a relay could not reach the target either. The handler stays registered. */
   handleNack?(now: Instant): void;
 }
 
-/** The pings that are not answered yet, by sequence number. */
+/** Ack handlers for the pings in flight, keyed by sequence number. */
 export class PendingAcks {
-  /** One of our own probe, those of the relay and of questions, which have limits; their owners forget them. */
+  /**
+   * Holds the current probe, relayed pings and name probes, all of which are bounded. Owners must
+   * unregister their handlers.
+   */
   readonly #handlers = new Map<number, AckHandler>();
   #lastSeq = 0;
 
@@ -19,19 +22,22 @@ export class PendingAcks {
     return this.#handlers.size;
   }
 
-  /** The sequence number to ping with: 1 at first, 32 bits. */
+  /**
+   * Registers a handler and returns the sequence number to ping with. Sequence numbers start at 1
+   * and wrap at 32 bits.
+   */
   expect(handler: AckHandler): number {
     this.#lastSeq = (this.#lastSeq + 1) >>> 0;
     this.#handlers.set(this.#lastSeq, handler);
     return this.#lastSeq;
   }
 
-  /** From now on an ack to `seq` is ignored. */
+  /** Removes the handler for `seq`, so that a later ack is ignored. */
   forget(seq: number): void {
     this.#handlers.delete(seq);
   }
 
-  /** The first ack counts, later ones and unexpected ones are ignored. */
+  /** Dispatches the first ack for `seq`. Duplicate and unexpected acks are ignored. */
   handleAck(now: Instant, seq: number, payload: Bytes | undefined, from: Address): void {
     const handler = this.#handlers.get(seq);
     this.#handlers.delete(seq);

@@ -14,34 +14,41 @@ import {
 } from "./member.js";
 
 /*
- * What follows from the claim that a member is alive: whether we believe it, and whether it is a join then.
+ * Handles alive messages: decides whether to apply one, and whether it represents a join or an
+ * update.
  */
 
 /**
- * `ignore`: it is old or known. `introduce`: the first that we hear of this member. `accept`: believe it and
- * gossip it on. `inquire`: it puts a member elsewhere, ask there. `rival`: it puts us elsewhere. `refute`: it
- * is about us and wrong.
+ * How to handle an alive message.
+ *
+ * - `ignore`: it is stale or a duplicate.
+ * - `introduce`: it is about an unknown member.
+ * - `accept`: apply and rebroadcast it.
+ * - `inquire`: it changes a member's address, which must be verified first.
+ * - `rival`: it associates the local name with another address.
+ * - `refute`: it carries wrong data about the local node.
  */
 type AliveVerdict = "ignore" | "introduce" | "accept" | "inquire" | "rival" | "refute";
 
 interface AliveContext extends ClaimContext {
   /**
-   * True if it has been gone for so long that an alive claim cannot be one from before: memberlist
-   * has forgotten it by then, and so any claim is news.
+   * Whether the member has been dead or left for longer than `gossipToTheDeadTime`. memberlist has
+   * reaped it by then, so any alive message counts as new.
    */
   readonly lapsed: boolean;
 }
 
 /**
- * The most that name and meta of a member may take together: with more, its alive claim would not fit
- * into a packet, and no memberlist could gossip it. Stock agents stay below 512 for the meta alone.
+ * Maximum combined size of a member's name and metadata. A larger alive message would not fit in a
+ * packet, so memberlist could not gossip it. Stock agents limit the metadata to 512 bytes.
  */
 const maxDescription = 1_280;
 
 export function handleAlive(ctx: SwimContext, now: Instant, received: Alive): void {
   const { config, members } = ctx;
   const held = members.get(received.node);
-  // The claim that we believed last is no news of a member that is here, whatever its incarnation is by now.
+  // Fast path: a duplicate of the last applied message cannot change an active member, whatever its
+  // current incarnation.
   if (held?.believed === received && !isGone(held)) return;
   const claim = received.port === 0 ? { ...received, port: config.bindPort } : received;
   if (!isSound(claim)) refuseClaim(ctx, claim, "alive claim is unsound");
@@ -51,9 +58,9 @@ export function handleAlive(ctx: SwimContext, now: Instant, received: Alive): vo
 }
 
 /**
- * False for an alive claim that no real member makes. The newest memberlist looks at the versions
- * alone and at no more than three of them; but every member sends six, and passing on fewer would kill
- * a memberlist 0.2.2. Nor can a member reach an address that is neither IPv4 nor IPv6.
+ * Returns false for an alive message that no real node would send. The latest memberlist checks
+ * only the first three version bytes, but every node sends six and forwarding fewer would crash
+ * memberlist 0.2.2. The address must also be IPv4 or IPv6 to be reachable.
  */
 export function isSound({ node, ip, meta, versions }: Alive): boolean {
   const [min = 0, max = 0] = versions;
@@ -61,15 +68,20 @@ export function isSound({ node, ip, meta, versions }: Alive): boolean {
   return node.length > 0 && node.length + (meta?.length ?? 0) <= maxDescription;
 }
 
-/** memberlist state.go, aliveNode; what that calls a conflict is inquired into here. */
+/**
+ * Decides how to handle an alive message (memberlist state.go, aliveNode). Where memberlist reports
+ * an address conflict, we verify the address change instead.
+ */
 export function judgeAlive(claim: Alive, knowledge: AliveContext): AliveVerdict {
   const { known, local, leaving, lapsed } = knowledge;
   if (local && leaving) return "ignore";
-  // memberlist makes an entry for incarnation 0 that is dead at once; a peer cannot tell it from none.
+  // For incarnation 0, memberlist adds an entry that is already dead, which peers cannot
+  // distinguish from no entry.
   if (known === undefined) return claim.incarnation > 0 ? "introduce" : "ignore";
   if (lapsed) return claim.incarnation > 0 ? "accept" : "ignore";
   if (!sameAddress(known.address, claim)) {
-    // The name of a member that left is free; that of a failed one once it is forgotten.
+    // A name can be reused immediately after a graceful leave. After a failure, it is reserved
+    // until the entry expires.
     if (known.state === "left") return "accept";
     return local ? "rival" : "inquire";
   }
@@ -78,8 +90,9 @@ export function judgeAlive(claim: Alive, knowledge: AliveContext): AliveVerdict 
 }
 
 /**
- * A member that crashed and came back begins again at incarnation 1: the same number may then stand
- * for other data, and only a higher one can tell the others.
+ * Decides how to handle an alive message about the local node. A node restarts at incarnation 1
+ * after a crash, so a message with our incarnation may carry stale data. Only a refutation with a
+ * higher incarnation can correct that.
  */
 function judgeAliveAboutUs(claim: Alive, known: SwimMember): AliveVerdict {
   if (claim.incarnation !== known.incarnation) {
@@ -165,7 +178,7 @@ function believe(
     const [before, after] = [known.address, claim].map(formatAddress);
     host.log.info({ incarnation }, `Member ${known.name} moved from ${before} to ${after}`);
   }
-  // In the form that the member gives it now, see Address.
+  // Adopt the IP encoding that the member now advertises (see `Address`).
   if (moved || !sameBytes(known.address.ip, claim.ip)) {
     known.address = { ip: claim.ip, port: claim.port };
   }
@@ -182,7 +195,10 @@ function believe(
   if (refuted) host.noteSuspicion?.();
 }
 
-/** Before the claim is taken over. */
+/**
+ * Reports the effect of an alive message to the observer. Must be called before the message is
+ * applied.
+ */
 function observe(host: Host, now: Instant, known: SwimMember, claim: Alive, isNew: boolean): void {
   const { address, changedAt, name: node, state } = known;
   const { incarnation } = claim;
@@ -207,7 +223,10 @@ function observe(host: Host, now: Instant, known: SwimMember, claim: Alive, isNe
   });
 }
 
-/** Nearly all members have the same six bytes as we have: these are kept once. */
+/**
+ * Reuses an existing equal array, because nearly all members have the same six version bytes as the
+ * local node.
+ */
 function keepVersions({ local }: SwimContext, versions: Bytes, known: Bytes): Bytes {
   if (sameBytes(versions, known)) return known;
   return sameBytes(versions, local.versions) ? local.versions : versions;

@@ -5,23 +5,27 @@ import { pickOthers, type SwimBaseContext } from "./base-context.js";
 import type { Sender } from "./sender.js";
 import type { Streams } from "./streams.js";
 
-/** Called once: with true at the first answer, with false after a gossip interval without one. */
+/**
+ * Called exactly once: with true on the first ack, or with false if none arrives within one gossip
+ * interval.
+ */
 type Answered = (now: Instant, answered: boolean) => void;
 
 type AskingNeeds = SwimBaseContext & { readonly sender: Sender; readonly streams: Streams };
 
 /**
- * Finds out which member is at an address, by pings that carry a name: a member with another one stays silent,
- * and over TCP closes, in all versions of memberlist.
+ * Checks whether a node with a given name is running at an address. In every memberlist version, a
+ * node ignores a UDP ping for another name and closes the connection on a TCP ping for another
+ * name.
  *
- * Each question goes by UDP and TCP at once. Halfway, by UDP again and through as many others as help
- * with a probe: it may be only our own way to that address that is broken.
+ * The ping is sent over UDP and TCP at the same time. Halfway to the timeout it is repeated over
+ * UDP and through `indirectChecks` relays, in case only our own route to the address is broken.
  */
 export class Asking {
   readonly #ctx: AskingNeeds;
   /**
-   * What ends the questions that are open, by the number of their pings: two of an inquiry, a few of our
-   * own.
+   * Completion callbacks of the probes in flight, keyed by sequence number. There are two per
+   * address verification, plus a few for the local name.
    */
   readonly #open = new Map<number, Answered>();
 
@@ -29,12 +33,12 @@ export class Asking {
     this.#ctx = ctx;
   }
 
-  /** Questions that are open. */
+  /** Number of probes in flight. */
   get size(): number {
     return this.#open.size;
   }
 
-  /** Learns whether a member answers by `name` at `address`; our own answer does not count. */
+  /** Checks whether `name` responds at `address`. A response from the local node does not count. */
   ask(now: Instant, name: string, address: Address, done: Answered): void {
     const { acks, config, host, sender, streams } = this.#ctx;
     const { gossipInterval: time, indirectChecks } = config.timing;
@@ -46,7 +50,8 @@ export class Asking {
     const seq = acks.expect({ handleAck: (then) => end(then, true) });
     this.#open.set(seq, end);
     const ping = sender.ping(seq, name);
-    // Alone: the process there may belong to another group, which is not to hear of this one.
+    // Do not piggyback broadcasts, because the process at that address may belong to another
+    // cluster.
     sender.sendAlone(address, ping);
     streams.dial(address, ping, now + time, (then, outcome) => {
       if (outcome.kind === "ack" && outcome.seq === seq) end(then, true);
@@ -62,8 +67,8 @@ export class Asking {
   }
 
   /**
-   * A ping that we are about to answer. If it is our own, the address that we ask at leads to ourselves,
-   * as when we were told to advertise another one: no other member answers there.
+   * Called before the local node acks a ping. If the ping is our own, the probed address routes
+   * back to us, for example because we advertise a different address, so the probe fails.
    */
   handlePing(now: Instant, { seq, sourceIp, sourceNode, sourcePort }: Ping): void {
     const { address, name } = this.#ctx.local;
@@ -72,7 +77,10 @@ export class Asking {
   }
 }
 
-/** Asks for `name` at all `addresses` at once; `done` learns in their order where a member answered. */
+/**
+ * Probes `name` at all `addresses` in parallel. `done` receives one result per address, in the same
+ * order.
+ */
 export function askAtEach(
   asking: Pick<Asking, "ask">,
   now: Instant,

@@ -23,7 +23,10 @@ import { Neighbours } from "./neighbours.js";
 import type { PushPullCodec } from "./push-pull-codec.js";
 import { copiedTo } from "./scaling.js";
 
-/** Claims that wait to be gossiped: one for each member, and a refutation; push/pull carries the rest. */
+/**
+ * Capacity of the broadcast queue, which holds one update per member plus a refutation. Push/pull
+ * recovers any that are dropped.
+ */
 const maxBroadcasts = 65_536;
 
 /**
@@ -70,7 +73,7 @@ export function createSwimBaseContext(
   const { advertise: address, name, store = emptyStore(), versions } = config;
   const { lifeguard = wholeLifeguard, thoroughness = wholeThoroughness } = config;
   const { awarenessMaxMultiplier, retransmitMult } = config.timing;
-  // No more members than a push/pull can carry.
+  // The table is limited to what a push/pull can carry.
   const members = new Members(host.random, maxPushPullMembers, store);
   const known = members.get(name);
   const local = known
@@ -98,7 +101,10 @@ export function createSwimBaseContext(
   };
 }
 
-/** Up to `count` members by chance that are alive, and neither we nor the one called `except`. */
+/**
+ * Returns up to `count` random alive members, excluding the local node and the member named
+ * `except`.
+ */
 export function pickOthers({ local, members }: SwimBaseContext, count: number, except?: string) {
   return members.pick(
     count,
@@ -106,7 +112,7 @@ export function pickOthers({ local, members }: SwimBaseContext, count: number, e
   );
 }
 
-/** Counts and logs what `peer` sent that is no message; throws on what is not a peer's fault. */
+/** Counts and logs a {@link DecodeError} caused by `peer`. Rethrows any other error. */
 export function noteFault(
   { counters, host }: SwimBaseContext,
   peer: Address,

@@ -1,42 +1,51 @@
 import type { Bytes } from "../base/units.js";
 import { retransmitLimit } from "./scaling.js";
 
-/** What {@link BroadcastQueue.add} takes besides the message. */
+/** Options for {@link BroadcastQueue.add}. */
 interface BroadcastOptions {
-  /** A broadcast replaces the waiting one of the same name; without a name it replaces none. */
+  /**
+   * A broadcast invalidates any queued broadcast with the same name. Unnamed broadcasts invalidate
+   * nothing.
+   */
   readonly name?: string | undefined;
-  /** Called once: when the last copy was taken, or when it was replaced or dropped. */
+  /** Called once, after the last transmission or when the broadcast is invalidated or dropped. */
   readonly finished?: (() => void) | undefined;
 }
 
 export interface BroadcastQueueConfig {
   readonly retransmitMult: number;
-  /** The number that the copies grow with; asked at every {@link BroadcastQueue.take}. */
+  /**
+   * Returns the cluster size used for the retransmit limit. Called on every {@link
+   * BroadcastQueue.take}.
+   */
   readonly population: () => number;
-  /** At most so many wait; beyond, the one that matters least is dropped. */
+  /** Maximum queue length. Beyond it, the lowest-priority broadcast is dropped. */
   readonly capacity: number;
 }
 
 interface Broadcast extends BroadcastOptions {
   readonly message: Bytes;
-  /** Of the message: to choose, it need not be looked at. */
+  /** Cached `message.length`, so that selection does not have to touch the message. */
   readonly length: number;
   readonly id: number;
-  /** Copies taken so far; the index of the tier it waits in. */
+  /** Number of transmissions so far, which is also the index of the broadcast's tier. */
   transmits: number;
 }
 
 /**
- * Messages that are sent a limited number of times each, the least sent first (memberlist's
- * transmit-limited queue). One serves SWIM's claims, which have names, and
- * three serve Serf.
+ * A queue that retransmits each message a limited number of times, preferring the least
+ * transmitted, then the longest, then the newest (memberlist's TransmitLimitedQueue). SWIM uses one
+ * queue for membership updates, and Serf uses three more.
+ *
+ * Broadcasts are grouped by transmit count (`Tier`), then by length (`SizeBucket`), and sorted by
+ * ID within each bucket.
  */
 export class BroadcastQueue {
-  /** By copies taken. */
+  /** Indexed by transmit count. */
   readonly #tiers: Tier[] = [];
   readonly #named = new Map<string, Broadcast>();
   readonly #config: BroadcastQueueConfig;
-  /** Told of every message that is added, before it may be dropped. */
+  /** Called for every added message, before the queue is pruned. */
   onAdd: () => void = () => {};
   #length = 0;
   #bytes = 0;
@@ -50,12 +59,12 @@ export class BroadcastQueue {
     return this.#length;
   }
 
-  /** Of all messages together. */
+  /** Total size of the queued messages. */
   get bytes(): number {
     return this.#bytes;
   }
 
-  /** `message` is kept as it is: it must not be written to any more, nor be empty. */
+  /** Queues `message` without copying it. It must not be empty or be mutated afterwards. */
   add(message: Bytes, { finished, name }: BroadcastOptions = {}): void {
     const { length } = message;
     const broadcast = { message, length, name, finished, id: ++this.#lastId, transmits: 0 };
@@ -69,8 +78,9 @@ export class BroadcastQueue {
   }
 
   /**
-   * Messages to send now, all together at most `budget` long, each counted with `overhead`: from the
-   * least sent upwards the longest that still fits, of equal ones the newest.
+   * Returns the messages to transmit in one packet. Their total size, including `overhead` bytes
+   * for each, is at most `budget`. Starting with the least transmitted, it picks the longest
+   * message that fits, and the newest among equals.
    */
   take(overhead: number, budget: number): Bytes[] {
     if (this.#length === 0) return [];
@@ -81,12 +91,15 @@ export class BroadcastQueue {
       if (broadcast.transmits < limit) this.#insert(broadcast);
       else this.#forget(broadcast);
     }
-    // Only now: a `finished` callback may add to this queue.
+    // Run the callbacks last, because `onFinished` may add to this queue.
     for (const broadcast of taken) if (broadcast.transmits >= limit) broadcast.finished?.();
     return taken.map((broadcast) => broadcast.message);
   }
 
-  /** Drops the most sent, of these the shortest, of these the oldest, until at most `keep` wait. */
+  /**
+   * Drops broadcasts until at most `maxLength` remain, and returns how many were dropped. The most
+   * transmitted go first, then the shortest, then the oldest.
+   */
   prune(keep: number): number {
     const dropped: Broadcast[] = [];
     while (this.#length > keep) {
@@ -99,7 +112,10 @@ export class BroadcastQueue {
     return dropped.length;
   }
 
-  /** Takes out what goes into one packet; it is put back only after, so that nothing goes twice. */
+  /**
+   * Removes the broadcasts for one packet. The caller requeues them afterwards, so none is selected
+   * twice.
+   */
   #select(overhead: number, budget: number): Broadcast[] {
     const selected: Broadcast[] = [];
     let free = budget - overhead;
@@ -134,12 +150,14 @@ export class BroadcastQueue {
   }
 }
 
-/** The broadcasts of which as many copies were taken. */
+/** The broadcasts that have the same transmit count. */
 class Tier {
-  /** One for each length that there is, the shortest first: members' claims have few lengths. */
+  /**
+   * One bucket per message length, shortest first. Membership updates have few distinct lengths.
+   */
   readonly #shelves: Shelf[] = [];
 
-  /** The shortest, of equal ones the oldest; undefined if there is none. */
+  /** The shortest broadcast, and the oldest among equals. Undefined if the tier is empty. */
   get first(): Broadcast | undefined {
     return this.#shelves[0]?.oldest;
   }
@@ -159,11 +177,14 @@ class Tier {
     this.#dropIfEmpty(position, shelf);
   }
 
-  /** The longest with at most `length` bytes, of equal ones the newest; undefined if there is none. */
+  /**
+   * Removes and returns the longest broadcast of at most `length` bytes, and the newest among
+   * equals.
+   */
   takeLongest(length: number): Broadcast | undefined {
     const shelves = this.#shelves;
     let position = shelves.length - 1;
-    // Only the end of a packet has no room for the longest.
+    // The longest message usually fits, so search only when the packet is nearly full.
     if (position >= 0 && (shelves[position] as Shelf).length > length) {
       position = this.#position(length + 1) - 1;
     }
@@ -178,7 +199,10 @@ class Tier {
     if (shelf.size === 0) this.#shelves.splice(position, 1);
   }
 
-  /** Where the broadcasts of `length` bytes are, or belong. Written out: each packet asks, and `firstIndex` is slower. */
+  /**
+   * Returns the index of the bucket for `length`, or its insertion point. The search is inlined
+   * because it runs for every packet and `binarySearch` is slower.
+   */
   #position(length: number): number {
     const shelves = this.#shelves;
     let low = 0;
@@ -193,15 +217,15 @@ class Tier {
 }
 
 /**
- * The broadcasts of a tier that are equally long, oldest first.
+ * A deque of the broadcasts in a tier that have the same length, oldest first.
  *
- * New ones are the newest; of those that were sent, the newest came first, so that each is older than
- * those before: nearly all are put at one of the two ends, where nothing has to be looked for or moved.
+ * New broadcasts are appended. Requeued ones arrive newest first and are prepended. Almost every
+ * insertion is therefore at one end and needs no search or shifting.
  */
 class Shelf {
-  /** In bytes. */
+  /** Message length in bytes. */
   readonly length: number;
-  /** From {@link #first} on; before are as many free places at most. */
+  /** Entries start at {@link #first}. The slots before it are spare capacity for prepending. */
   #broadcasts: (Broadcast | undefined)[];
   #first = 0;
 
@@ -218,7 +242,7 @@ class Shelf {
     return this.#broadcasts[this.#first];
   }
 
-  /** To one that is not empty. */
+  /** Inserts a broadcast in ID order. The bucket must not be empty. */
   add(broadcast: Broadcast): void {
     const { id } = broadcast;
     if (id > this.#idAt(this.#broadcasts.length - 1)) this.#broadcasts.push(broadcast);
@@ -247,7 +271,7 @@ class Shelf {
     return (this.#broadcasts[position] as Broadcast).id;
   }
 
-  /** Where `id` is, or belongs. */
+  /** Returns the index of `id`, or its insertion point. */
   #position(id: number): number {
     let low = this.#first;
     let high = this.#broadcasts.length;

@@ -3,13 +3,13 @@ import type { Bytes } from "../base/units.js";
 import type { Keyring } from "../wire/keyring.js";
 import type { MemberStore } from "./member-store.js";
 
-/** What a profile fixes; times are {@link Millis}. */
+/** The parameters of a timing profile. Durations are in {@link Millis}. */
 export type Timing = Readonly<typeof lan>;
 
 const lan = {
-  /** How long a whole exchange over a stream may take. */
+  /** Timeout for a complete request and response over TCP. */
   streamTimeout: 10_000,
-  /** How many others are asked to ping a silent member. */
+  /** Number of relays asked to ping a member that does not ack a direct ping. */
   indirectChecks: 3,
   retransmitMult: 4,
   suspicionMult: 4,
@@ -23,7 +23,7 @@ const lan = {
   gossipToTheDeadTime: 30_000,
 };
 
-/** The three profiles of Serf; `lan` is the default. */
+/** Serf's three timing profiles. `lan` is the default. */
 export const profiles = {
   lan,
   wan: {
@@ -50,33 +50,48 @@ export const profiles = {
   },
 } as const satisfies Record<string, Timing>;
 
-/** Which parts of Lifeguard are on; the simulator takes them away one by one, as the paper does. */
+/**
+ * Selects the enabled Lifeguard components. The simulator disables them individually, as in the
+ * paper's evaluation.
+ */
 export type LifeguardParts = Readonly<typeof wholeLifeguard>;
 
 export const wholeLifeguard = {
-  /** LHA-Probe: a member that does badly probes more slowly, and is told by nacks that it does. */
+  /**
+   * LHA-Probe: a degraded node probes more slowly, and uses missing nacks to detect that it is
+   * degraded.
+   */
   probe: true,
-  /** LHA-Suspicion: a suspect has longer until others confirm; without it always the shortest time. */
+  /**
+   * LHA-Suspicion: the suspicion timeout starts high and shrinks with each confirmation. If
+   * disabled, the minimum timeout always applies.
+   */
   suspicion: true,
-  /** Buddy System: the ping to a suspect tells it that it is one. */
+  /** Buddy System: a ping to a suspect carries the suspect message. */
   buddy: true,
 };
 
-/** What we do beyond memberlist, without another word on the wire, so that gossip misses no member. */
+/**
+ * Extensions to memberlist that make dissemination more reliable. None of them changes the wire
+ * protocol.
+ */
 export type Thoroughness = Readonly<typeof wholeThoroughness>;
 
 export const wholeThoroughness = {
-  /** Some copies go to our {@link Neighbours}, and a small group gets as many as one of ten. */
+  /**
+   * Sends some transmissions to the ring {@link Neighbours}, and gives small clusters the
+   * retransmit limit of a ten-node cluster.
+   */
   neighbours: true,
-  /** The first copies of what is new go at once, see {@link Gossiper}. */
+  /** Sends the first transmissions of a new broadcast immediately. See {@link Gossiper}. */
   promptness: true,
-  /** A member that saw many come at once makes sure of them, see {@link Surge}. */
+  /** Runs extra push/pulls after many members join at once. See {@link JoinStormSync}. */
   surge: true,
-  /** The first push/pull comes within an interval, see {@link PushPull.start}. */
+  /** Runs the first push/pull within one interval of startup. See `startAntiEntropy`. */
   earlyExchange: true,
 };
 
-/** How memberlist, and so Serf, spreads what is new. */
+/** Disables all extensions, which matches the behaviour of memberlist and Serf. */
 export const memberlistThoroughness: Thoroughness = {
   neighbours: false,
   promptness: false,
@@ -86,36 +101,47 @@ export const memberlistThoroughness: Thoroughness = {
 
 export interface SwimConfig {
   readonly name: string;
-  /** Where others reach us; announced with every alive claim. */
+  /**
+   * The address that other members use to reach this node. It is included in every alive message.
+   */
   readonly advertise: Address;
-  /** Where we listen: stands in for a missing port in alive claims and indirect pings. */
+  /**
+   * The local listening port. It is also the default for alive messages and indirect pings that
+   * have no port.
+   */
   readonly bindPort: number;
   readonly timing: Timing;
   readonly compression: boolean;
-  /** Present if and only if the cluster is encrypted. Shared with its owner: changes take effect at once. */
+  /**
+   * Undefined if encryption is disabled. The keyring is shared with its owner, so changes take
+   * effect immediately.
+   */
   readonly keyring: Keyring | undefined;
-  /** Empty for none; stock agents know none. */
+  /** The cluster label, or empty for none. Stock Serf agents do not support labels. */
   readonly label: string;
-  /** PMin, PMax, PCur, DMin, DMax, DCur. */
+  /** Protocol versions: PMin, PMax, PCur, DMin, DMax, DCur. */
   readonly versions: Bytes;
-  /** Believe only in members whose names have no {@link nodeNameFault}; off unless set. */
+  /** Whether to reject members whose names fail {@link validateNodeName}. Defaults to false. */
   readonly validateNames?: boolean;
   /**
-   * False: we do not ask for a member that is claimed to be elsewhere, and do not believe the claim.
-   * That is memberlist's way; tests have members of both kinds.
+   * Whether to verify alive messages that change a member's address. If false, they are ignored, as
+   * in memberlist. Defaults to true; tests mix both kinds of node.
    */
   readonly inquires?: boolean;
   /**
-   * True: members whose hosts refuse connections are declared dead as soon as others confirm it, see
-   * {@link Refusals}. Off unless set; it is nothing that memberlist does.
+   * Whether to declare a member dead as soon as other members confirm that its host refuses
+   * connections. See {@link RefusalDetector}. memberlist has no equivalent. Defaults to false.
    */
   readonly refusals?: boolean;
-  /** True: a member that hears no other keeps its suspicions to itself, see {@link Isolation}. Off unless set. */
+  /**
+   * Whether a node that receives no packets keeps its suspicions private. See {@link Isolation}.
+   * Defaults to false.
+   */
   readonly isolation?: boolean;
-  /** {@link wholeLifeguard} unless set; plain SWIM has none of it. */
+  /** Defaults to {@link fullLifeguard}. Disabling every component gives plain SWIM. */
   readonly lifeguard?: LifeguardParts;
-  /** {@link wholeThoroughness} unless set; simulations have members without parts of it. */
+  /** Defaults to {@link allGossipExtensions}. Simulations disable individual extensions. */
   readonly thoroughness?: Thoroughness;
-  /** An empty one unless set. */
+  /** The initial member store. Defaults to an empty one. */
   readonly store?: MemberStore | undefined;
 }

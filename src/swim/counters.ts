@@ -1,75 +1,80 @@
 import { noFaults } from "../wire/errors.js";
 import type { PacketMessage, StreamMessage } from "../wire/swim-messages.js";
 
-/** What happened since the start; plain numbers that only grow. */
+/** Monotonic counters of SWIM activity since startup. */
 export class SwimCounters {
   packetsSent = 0;
   packetBytesSent = 0;
   packetsReceived = 0;
   packetBytesReceived = 0;
-  /** The same, and what is whole of the streams, by what it was for. */
+  /** Packets and complete stream messages, broken down by message kind. */
   readonly traffic = new Traffic();
 
   streamsDialled = 0;
   streamsAccepted = 0;
-  /** Refused or cut because too many were open or held too many bytes. */
+  /** Inbound streams that were rejected or closed because of the connection or buffer limits. */
   streamsRefused = 0;
   streamBytesSent = 0;
   streamBytesReceived = 0;
 
-  /** Claims that were believed, news or not; those about ourselves that we refuted are not among them. */
+  /**
+   * Membership updates that were applied, whether or not they changed anything. Refuted updates are
+   * not counted.
+   */
   aliveClaims = 0;
   suspectClaims = 0;
   deadClaims = 0;
-  /** Alive claims that no member could have made, and names the full table had no place for. */
+  /** Alive messages that were rejected because they were invalid or the member table was full. */
   claimsRefused = 0;
   conflicts = 0;
-  /** Claims that put a member elsewhere and made us ask for it. */
+  /** Address changes that triggered a verification. */
   inquiries = 0;
   refutations = 0;
 
   probes = 0;
   probesFailed = 0;
-  /** Probes with an interval stretched by our own bad health. */
+  /** Probes whose interval was extended because of degraded local health. */
   probesDegraded = 0;
-  /** Suspicions that ran out before all the confirmations came that were hoped for. */
+  /** Suspicions that timed out before all expected confirmations arrived. */
   suspicionsDegraded = 0;
-  /** Suspicions that we ended early, because the suspect's host refused connections. */
+  /** Suspicions that ended early because the suspect's host refused connections. */
   suspicionsShortened = 0;
-  /** Connections to members that did not answer a ping which their hosts refused. */
+  /** TCP pings that failed with "connection refused". */
   refusalsSeen = 0;
-  /** Indirect pings of others, answered or not. */
+  /** Indirect pings relayed for other members, whether or not they were acked. */
   pingsRelayed = 0;
   relaysRefused = 0;
 
   pushPulls = 0;
   pushPullsFailed = 0;
 
-  /** Bytes that were no message, by what was wrong with them. */
+  /** Decode errors by reason. */
   readonly faults = { ...noFaults };
 }
 
-/** How many packets or messages there were, and how many bytes they had. */
+/** A number of packets or messages and their total size. */
 export interface Tally {
   count: number;
   bytes: number;
 }
 
-/** What a packet is for, by its first message; claims and more may travel along. */
+/** The kind of a packet, determined by its first message. Other messages may be piggybacked. */
 export type PacketKind = "ping" | "indirect-ping" | "ack" | "nack" | "gossip";
 
-/** Nothing could be read of the one that is `unreadable`. */
+/** The kind of a received packet. `unreadable` means that no message could be decoded. */
 export type ReceivedPacketKind = PacketKind | "unreadable";
 
-/** What went over the network by what it was for: made once, and only added to. */
+/** Cumulative network traffic by message kind. */
 export class Traffic {
   readonly sent = newPacketTallies();
   readonly received = { ...newPacketTallies(), unreadable: none() } as const;
-  /** Messages over TCP; what was received of one that never got whole is not in here. */
+  /** Messages over TCP. Partially received messages are not counted. */
   readonly streamed = { sent: newStreamTallies(), received: newStreamTallies() } as const;
 }
 
-/** Claims, and whatever the layer above has to say, are gossip. */
+/**
+ * Classifies a packet by its first message. Membership updates and user messages count as gossip.
+ */
 export function packetKindOf({ kind }: PacketMessage): PacketKind {
   const isClaim = kind === "alive" || kind === "suspect" || kind === "dead";
   return isClaim || kind === "user" ? "gossip" : kind;

@@ -4,41 +4,48 @@ import type { KnownMember, SwimMember } from "./member.js";
 import { packetRoom } from "./sender.js";
 
 /**
- * So many times as many members are told when more of the layer above waits than the usual ones have room
- * for. memberlist never tells more, so that beyond some hundred events a second messages wait until they
- * are too old to be taken.
+ * Maximum factor by which the fanout grows when the backlog of user broadcasts exceeds what one
+ * tick can send. memberlist's fanout is fixed, so above a few hundred events per second its
+ * messages are queued until they are too old to be accepted.
  */
 const haste = 4;
 
-/** So many turns' packets may go at once after a silence. */
+/** Burst size of the token bucket, in ticks' worth of packets. */
 const savedTurns = 3;
 
-/** The first turn goes to the nearest neighbours, the second to the next ones, the last to random members only. */
+/**
+ * Length of the target cycle. The first tick includes the nearest ring neighbours, the second the
+ * next nearest, and the third only random members.
+ */
 const turnsInRound = 3;
 
 /**
- * Sends what is new to a few members at a time (SWIM section 4.1): to our {@link Neighbours} first, and
- * beside and after them to any member.
+ * Disseminates broadcasts to a few members per tick (SWIM section 4.1): the ring {@link Neighbours}
+ * first, then random members.
  *
- * memberlist draws all by chance, and lets what is new wait for the next turn: at each member that
- * passes it on, so that the time to reach all is nearly all waiting. Here the first copies go as soon as
- * the input at hand is done with. They are no more than before, and not more packets than the turns alone
- * could send: when there is much to say it waits for the turns, that pack it together.
+ * memberlist picks all targets at random and holds a new broadcast until the next tick. That delay
+ * is paid on every hop and dominates convergence time. With `eagerGossip`, we send the first
+ * transmissions as soon as the current input has been handled. The retransmit limit is unchanged,
+ * and a token bucket keeps the packet rate within what the ticks alone could send. Under load,
+ * broadcasts wait for the tick and are batched.
  *
- * Turns come at fixed times, the first after a random part of the interval, so that members that start
- * together do not act together. While nothing is new they are left out: a group at rest costs nothing.
+ * Ticks run at a fixed interval with a random initial offset, so that nodes that start together are
+ * not synchronized. They are suspended while the queues are empty.
  */
 export class Gossiper {
   readonly #ctx: SwimContext;
-  /** The next turn, or while we sleep the first that was left out; undefined before the start. */
+  /** Time of the next tick or, while idle, of the first skipped tick. Undefined before `start`. */
   #due: Instant | undefined;
   #asleep = true;
   readonly #allowance: Allowance;
-  /** Which of the {@link turnsInRound} comes next. */
+  /** Position of the next tick within the cycle of {@link ticksPerCycle}. */
   #turn = 0;
-  /** True while first copies wait for the end of the input at hand. */
+  /** Whether an eager send is scheduled for after the current input. */
   #hurrying = false;
-  /** The last turn, or the start. It lies in the past, so a timer for it is due at once. */
+  /**
+   * Time of the last tick, or of startup. It is in the past, so a timer set for it fires
+   * immediately.
+   */
   #latest: Instant = 0;
 
   constructor(ctx: SwimContext) {
@@ -55,7 +62,7 @@ export class Gossiper {
     if (this.#isNeeded()) this.wake();
   }
 
-  /** Something new is to be gossiped. */
+  /** Called when a new broadcast has been queued. */
   wake(): void {
     const { config, host, thoroughness } = this.#ctx;
     const due = this.#due;
@@ -66,7 +73,8 @@ export class Gossiper {
     }
     if (!this.#asleep) return;
     this.#asleep = false;
-    // `due` may lie in the past: the timer then tells us the time, and from that follows the next turn.
+    // `due` may be in the past. The timer then supplies the current time, from which we compute the
+    // next tick.
     host.sendTimers.at(due, (now) => {
       const { gossipInterval } = config.timing;
       const next = due + Math.ceil((now - due) / gossipInterval) * gossipInterval;
@@ -84,7 +92,7 @@ export class Gossiper {
     for (const target of targets) if (!this.#ctx.sender.gossip(target)) return;
   }
 
-  /** Turns that are missed because the driver came late are left out. */
+  /** Runs one gossip tick. Ticks that were missed because the driver ran late are skipped. */
   #take(due: Instant, now: Instant): void {
     const { gossipInterval } = this.#ctx.config.timing;
     const next = due + gossipInterval * (Math.floor((now - due) / gossipInterval) + 1);
@@ -125,32 +133,29 @@ export class Gossiper {
 }
 
 /**
- * A member that failed may hear that it is treated as dead and refute, if it is told for a while; one
- * that left does not care.
+ * Returns true if `member` should receive gossip. A dead member still does for
+ * `gossipToTheDeadTime`, so that it can refute. A member that left does not.
  */
 function hears(member: SwimMember, now: Instant, graceTime: number): boolean {
   if (member.state === "dead") return now - member.changedAt <= graceTime;
   return member.state !== "left";
 }
 
-/**
- * How many packets may be sent at once without sending more than a steady stream would: a bucket that
- * fills with time.
- */
+/** A token bucket that permits bursts of packets without exceeding a long-term rate. */
 export class Allowance {
   readonly #burst: number;
   readonly #perMilli: number;
   #left: number;
   #at: Instant = Number.NEGATIVE_INFINITY;
 
-  /** `count` for every `interval`, and up to `burst` that were saved. */
+  /** Refills `count` tokens per `interval`, up to a capacity of `burst`. */
   constructor(count: number, interval: Millis, burst: number) {
     this.#burst = burst;
     this.#perMilli = count / interval;
     this.#left = burst;
   }
 
-  /** False, and nothing is taken, if there are not so many. */
+  /** Consumes `count` tokens. Returns false and consumes nothing if too few are available. */
   take(now: Instant, count: number): boolean {
     this.#fill(now);
     if (this.#left < count) return false;
@@ -158,7 +163,7 @@ export class Allowance {
     return true;
   }
 
-  /** Counts what was sent whether it was allowed or not. */
+  /** Consumes `count` tokens unconditionally. The balance never drops below zero. */
   spend(now: Instant, count: number): void {
     this.#fill(now);
     this.#left = Math.max(0, this.#left - count);

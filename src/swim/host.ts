@@ -7,94 +7,119 @@ import type { Bytes, Instant, Millis } from "../base/units.js";
 import type { SwimMember } from "./member.js";
 import type { Observation } from "./observation.js";
 
-/** Names one TCP connection between the core and its driver; given by the core, never used twice. */
+/**
+ * Identifies a TCP connection between the core and its driver. IDs are assigned by the core and
+ * never reused.
+ */
 export type StreamId = number;
 
-/** What the core wants done. A driver carries the outputs out in order. */
+/** An I/O request from the core. The driver executes outputs in order. */
 export type SwimOutput =
   /** Send one datagram from the gossip socket. */
   | { readonly kind: "packet"; readonly to: Address; readonly payload: Bytes }
-  /** Connect; what is written before the connection stands waits for it. */
+  /** Open a connection. Writes are buffered until it is established. */
   | { readonly kind: "dial"; readonly stream: StreamId; readonly to: Address }
   | { readonly kind: "write"; readonly stream: StreamId; readonly bytes: Bytes }
-  /** Send what was written, then close. The driver says nothing more of this stream. */
+  /** Flush pending writes and close. The driver reports no further events for the stream. */
   | { readonly kind: "close"; readonly stream: StreamId };
 
-/** All that the SWIM core can reach. */
+/** The environment of the SWIM core, provided by the agent or the simulator. */
 export interface Host {
   readonly timers: Timers;
   /**
-   * For what sends when its time comes. The same as {@link timers}, but for a simulation that holds back
-   * a member that is about to send, as memberlist's threads are when the system takes no more.
+   * Timers whose callbacks send packets. Normally the same as {@link timers}. A simulation can
+   * delay them separately, to model memberlist's goroutines blocking on a full send buffer.
    */
   readonly sendTimers: Timers;
   readonly random: Random;
   readonly log: Log;
   emit(output: SwimOutput): void;
-  /** 12 bytes that are never used twice with one key; unpredictable in an agent, seeded in a simulation. */
+  /**
+   * Returns a 12-byte nonce that never repeats for the same key. It is unpredictable in an agent
+   * and seeded in a simulation.
+   */
   nonce(): Bytes;
   /**
-   * A suspicion has begun or was refuted. Called in the middle of handling an input: a driver that wants to
-   * know more asks later.
+   * Called when a suspicion starts or is refuted. This happens while an input is being handled, so
+   * the driver must defer any queries to the core.
    */
   readonly noteSuspicion?: () => void;
   readonly meter: Meter;
-  /** Hears what the failure detector finds out; called in the middle of handling an input. */
+  /** Receives failure detector events. Called synchronously while an input is being handled. */
   readonly observe?: ((observation: Observation) => void) | undefined;
 }
 
 export type ClaimSource = "gossip" | "exchange" | "join";
 
-/** A member says, or holds from before, that our name belongs to another address. */
+/** A peer's record that associates the local node's name with a different address. */
 export interface Rival extends Omit<SwimMember, "changedAt" | "name"> {
-  /** How we heard of it: in gossip, in a push/pull, or in one that we joined a group with. */
+  /**
+   * How the record arrived: by gossip, in a periodic push/pull, or in the push/pull of our own
+   * join.
+   */
   readonly source: ClaimSource;
 }
 
-/** Hears which members come, go and change. */
+/** Receives membership changes, like memberlist's EventDelegate. */
 interface MemberListener {
-  /** A new member, or one that had been dead or left. Also called for the local member at start. */
+  /**
+   * Called for a new member, or one that was dead or left. Also called for the local node at
+   * startup.
+   */
   handleJoin(now: Instant, member: SwimMember): void;
-  /** Dead or left, see {@link SwimMember.state}. */
+  /** Called when a member dies or leaves. {@link SwimMember.state} tells which. */
   handleLeave(now: Instant, member: SwimMember): void;
-  /** Same member, other meta or, if it came back before it was missed, other address. */
+  /**
+   * Called when a member's metadata changes, or when it moves to a new address before being
+   * declared dead.
+   */
   handleUpdate(now: Instant, member: SwimMember): void;
 }
 
-/** What the layer above wants gossiped; it calls {@link Swim.noteBroadcast} when there is more. */
+/**
+ * The delegate's pending broadcasts. The delegate calls {@link Swim.notifyBroadcast} when it queues
+ * more.
+ */
 interface UserBroadcasts {
-  /** False if {@link take} has nothing to give. */
+  /** Whether {@link take} has anything to return. */
   readonly waiting: boolean;
-  /** What all waiting messages take in packets, once each. */
+  /** Number of packet bytes needed to transmit every pending message once. */
   readonly waitingBytes: number;
-  /** Messages for a packet with `budget` bytes left, `overhead` counted for each. */
+  /** Returns messages that fit in `budget` bytes, counting `overhead` bytes for each. */
   take(overhead: number, budget: number): readonly Bytes[];
 }
 
-/** What SWIM asks and tells the layer above. Called in the middle of handling an input. */
+/** Callbacks from SWIM into Serf. They are called synchronously while an input is being handled. */
 export interface Delegate {
   readonly membership: MemberListener;
   readonly broadcasts: UserBroadcasts;
-  /** The encoded tags to announce; read at start and by {@link Swim.updateMeta}. */
+  /** Returns the encoded tags to advertise. Called at startup and by {@link Swim.updateMeta}. */
   meta(): Bytes;
-  /** The payload of an ack to a UDP ping. */
+  /** Returns the payload to include in an ack to a UDP ping. */
   ackPayload(): Bytes | undefined;
-  /** A direct ping of `member` was acked in time. */
+  /** Called when a direct ping to `member` is acked within the probe timeout. */
   handleRoundTrip(member: SwimMember, rtt: Millis, payload: Bytes | undefined): void;
-  /** `payload` is never empty. It is a view: copy it to keep it. */
+  /**
+   * Called for each user message. `payload` is a non-empty view into the receive buffer and must be
+   * copied to be retained.
+   */
   handleUserMessage(now: Instant, payload: Bytes): void;
-  /** What a push/pull carries for the layer above. */
+  /** Returns the user state to send in a push/pull. */
   localState(): Bytes;
-  /** `ours` is true if this exchange is one that {@link Swim.join} began. */
+  /**
+   * Merges a peer's user state from a push/pull. `isLocalJoin` is true if {@link Swim.join}
+   * initiated it.
+   */
   mergeRemoteState(now: Instant, state: Bytes, join: boolean, ours: boolean): void;
   /**
-   * An alive claim puts a name that `existing` holds at `claimed`, and both answer by it; the claim was
-   * not believed. Called once a minute for as long as the claims come.
+   * Called when an alive message places `existing` at the address `claimed` and both addresses
+   * respond to that name. The message is not applied. Repeats at most once a minute while such
+   * messages keep arriving.
    */
   handleConflict(existing: SwimMember, claimed: Address): void;
   /**
-   * Our own name is held or claimed elsewhere; we have not asked there yet. Called for each such claim,
-   * in a push/pull before all members of it are known.
+   * Called for each record that places the local name at another address, before that address has
+   * been probed. During a push/pull, it may be called before all members have been merged.
    */
   handleRival(now: Instant, rival: Rival): void;
 }

@@ -6,30 +6,45 @@ import { type Asking, askAtEach } from "./asking.js";
 import type { SwimBaseContext } from "./base-context.js";
 import type { KnownMember, SwimMember } from "./member.js";
 
-/** Members that are asked for at one time; claims about more are dropped, and come again. */
+/**
+ * Maximum number of concurrent verifications. Further alive messages are dropped, and gossip
+ * redelivers them.
+ */
 const maxInquiries = 64;
 
-/** Answers and silences that are remembered; beyond, the one that was found first is forgotten. */
+/** Maximum number of cached probe results. The oldest is evicted first. */
 const maxFindings = 256;
 
-/** Gossip intervals for which the silence of an address is good for the claim that follows. */
+/** Number of gossip intervals for which a "no response" result stays valid. */
 const silentRounds = 10;
 
-/** A claim comes again with every packet that carries it: each pair is news once in so long. */
+/**
+ * Minimum time between reports of the same conflict, whose alive message is retransmitted many
+ * times.
+ */
 const quietPeriod = minutes(1);
 
-/** Pairs that are news in one {@link quietPeriod}; a forger could name a new address with every packet. */
+/**
+ * Maximum number of conflicts reported per {@link conflictReportInterval}. An attacker could use a
+ * new address in every packet.
+ */
 const maxPairs = 256;
 
-/** What becomes of a claim that was inquired into. */
+/** Receives the outcome of an address verification. */
 interface InquiryListener {
-  /** No member answers where `known` was held: the claim wins. */
+  /**
+   * Called when `member` no longer responds at its old address, so the alive message should be
+   * applied.
+   */
   handleMove(now: Instant, known: KnownMember, claim: Alive): void;
-  /** Meanwhile the member was learned to be elsewhere, to have left, or was forgotten. */
+  /**
+   * Called when the member moved, left or was reaped during the verification, so the message must
+   * be evaluated again.
+   */
   reconsider(now: Instant, claim: Alive): void;
 }
 
-/** What an inquiry found at the address where a member was held. */
+/** The cached result of probing a member's recorded address. */
 interface InquiryResult {
   readonly address: Address;
   readonly answered: boolean;
@@ -37,21 +52,29 @@ interface InquiryResult {
 }
 
 /**
- * Asks before a name moves. memberlist believes no claim that gives a known member another address,
- * so that a member that was killed and returns elsewhere is not believed until it is forgotten. Here
- * the address where it was is asked for it, and so is the new one:
+ * Verifies address changes before applying them. This is an extension of SWIM.
  *
- * - If the old one answers, nothing changes; if both do, two members use one name.
- * - If it is silent, a newer incarnation is believed, and an older one if it answers itself: a silent
- *   address cannot be the member, and a restarted stock agent begins again at 1.
+ * memberlist ignores any alive message that changes a known member's address, so a node that is
+ * killed and restarts elsewhere cannot rejoin until it has been reaped. We probe the name at both
+ * addresses instead:
+ *
+ * - If the old address responds, nothing changes. If both respond, it is a name conflict.
+ * - If the old address does not respond, a newer incarnation is accepted. An older one is accepted
+ *   if the new address responds, because a restarted stock agent begins again at incarnation 1.
+ *
+ * A live node that is unreachable for the duration of the probe can lose its name to a duplicate.
+ * Setting `SwimConfig.verifyAddressChanges` to false disables the extension.
  */
 export class Inquiries {
   readonly #ctx: SwimBaseContext;
   readonly #asking: Asking;
   readonly #conflicts = new Conflicts();
-  /** By name, the claim with the highest incarnation so far; at most {@link maxInquiries}. */
+  /**
+   * The alive message with the highest incarnation for each name being verified. Bounded by {@link
+   * maxVerifications}.
+   */
   readonly #open = new Map<string, Alive>();
-  /** By name, oldest first; at most {@link maxFindings}. */
+  /** Cached probe results by name, oldest first. Bounded by {@link maxCachedResults}. */
   readonly #findings = new Map<string, InquiryResult>();
 
   constructor(ctx: SwimBaseContext, asking: Asking) {
@@ -59,12 +82,15 @@ export class Inquiries {
     this.#asking = asking;
   }
 
-  /** Members that are inquired for. */
+  /** Number of verifications in progress. */
   get size(): number {
     return this.#open.size;
   }
 
-  /** Looks into a claim that puts `known`, which is not us and has not left, at another address. */
+  /**
+   * Verifies an alive message that gives `member` a new address. `member` must be a remote member
+   * that has not left.
+   */
   inquire(now: Instant, known: KnownMember, claim: Alive, listener: InquiryListener): void {
     const { counters, host, members } = this.#ctx;
     const finding = this.#findingAbout(now, known);
@@ -83,7 +109,8 @@ export class Inquiries {
       return;
     }
     counters.inquiries += 1;
-    // A record of our own: it is compared with what the table holds in the end.
+    // Use the mutable record, whose identity is stable, so that it can be compared with the table
+    // entry afterwards.
     this.#begin(now, members.own(known), claim, listener);
   }
 
@@ -130,7 +157,7 @@ export class Inquiries {
 
   #remember(now: Instant, { name }: KnownMember, address: Address, answered: boolean): void {
     const { gossipInterval, probeInterval } = this.#ctx.config.timing;
-    // Each claim could be forged to make us ask, so we ask only once in a while.
+    // Cache the result so that forged alive messages cannot trigger a probe each.
     const until = now + (answered ? probeInterval : silentRounds * gossipInterval);
     setNewest(this.#findings, name, { address, answered, until }, maxFindings);
   }
@@ -144,12 +171,15 @@ export class Inquiries {
   }
 }
 
-/** Which conflicts, two addresses that claim one name, are worth telling of. */
+/** Rate-limits reports of name conflicts, in which two addresses use the same name. */
 export class Conflicts {
-  /** When each pair was news last, oldest first; at most {@link maxPairs}. */
+  /**
+   * Time at which each conflict was last reported, oldest first. Bounded by {@link
+   * maxReportedConflicts}.
+   */
   readonly #told = new Map<string, Instant>();
 
-  /** True if nothing was told of this pair lately; it counts as told then. */
+  /** Returns true if this conflict has not been reported recently, and records it as reported. */
   isNews(now: Instant, existing: SwimMember, claimed: Address): boolean {
     for (const [pair, since] of this.#told) {
       if (now - since < quietPeriod) break;

@@ -4,15 +4,18 @@ import type { SwimContext } from "./context.js";
 import { type PrivateVerdict, silentProbeIntervals } from "./isolation.js";
 import { exchangeWithAnyMember } from "./push-pull.js";
 
-/** A privately dead member that misses this many pings while we are connected is really dead. */
+/**
+ * Number of pings that a privately dead member may miss, once we are reconnected, before it is
+ * confirmed dead.
+ */
 const maxAttempts = 3;
 
-/** Bounds the burst of pings, and of refutations, after a long isolation from a large cluster. */
+/** Limits the burst of pings and refutations after a long isolation from a large cluster. */
 const maxPingsPerRound = 64;
 
 /**
- * Brings our view up to date when contact resumes after a long silence. This is part of the isolation
- * check, which isolation.ts describes.
+ * Resynchronizes the member list when contact resumes after a long isolation. This is part of the
+ * isolation check described in isolation.ts.
  *
  * Recovery runs in rounds, one probe interval apart, because links often come back one at a time.
  */
@@ -30,14 +33,14 @@ export class IsolationRecovery {
     const { config, host, isolation, members } = this.#ctx;
     const silence = silentProbeIntervals * config.timing.probeInterval;
     if (config.isolation !== true || !isolation.silentSince(now - silence)) return;
-    // The first contact of a new member ends no isolation.
+    // A newly started node's first contact is not the end of an isolation.
     if (!Number.isFinite(isolation.lastContact) && !isolation.hasPrivateState) return;
     // A member that was suspected before the silence may have refuted during it.
     for (const { suspicion } of members.all()) suspicion?.postponeOnce(now + silence);
     for (const verdict of this.#verdicts()) verdict.attempts = 0;
     this.#generation += 1;
     const generation = this.#generation;
-    // The timer lets the packet that ended the silence be handled first.
+    // Defer the first round until the packet that ended the isolation has been handled.
     host.sendTimers.at(now, (then) => this.#runRound(then, generation, 0));
   }
 
@@ -55,15 +58,17 @@ export class IsolationRecovery {
     if (round > 0 && pending.length === 0) return;
     for (const verdict of pending.slice(0, maxPingsPerRound)) this.#challenge(now, verdict);
     if (round < maxAttempts) {
-      // By then the members that answered are alive again, so there is a peer to pick.
+      // After the probe timeout, the members that responded are alive again, so there is a peer to
+      // pick.
       host.sendTimers.at(now + probeTimeout, (then) => exchangeWithAnyMember(this.#ctx, then));
     }
     host.sendTimers.at(now + probeInterval, (then) => this.#runRound(then, generation, round + 1));
   }
 
   /**
-   * Sends the verdict to the member alone, so that it refutes. A ping by name comes first: another member
-   * may have taken over the address, and that one would accept the verdict and gossip it.
+   * Sends the dead message only to the member concerned, so that it can refute. We ping it by name
+   * first, because another node may have taken over the address and would accept and gossip the
+   * message.
    */
   #challenge(now: Instant, verdict: PrivateVerdict): void {
     const { acks, config, host, isolation, sender } = this.#ctx;

@@ -2,52 +2,66 @@ import type { Instant } from "../base/units.js";
 import type { KnownMember, MemberRecord } from "./member.js";
 
 /*
- * Isolation check: an extension of SWIM that Serf does not have. It adds nothing to the wire protocol.
+ * Isolation check: an extension of SWIM that Serf does not have. It adds nothing to the wire
+ * protocol.
  *
- * Problem. A member that receives nothing cannot tell whether its peers have failed or its own network
- * has. In memberlist it suspects them all, declares them dead, and spreads those verdicts when it is
- * reconnected. Healthy members are then suspected throughout the cluster, and load balancers drain them.
- * Lifeguard's local health sees the same silence, but only slows down later probes.
+ * Problem. A node that receives nothing cannot tell whether its peers or its own network have
+ * failed. In memberlist it suspects them all, declares them dead, and gossips those verdicts when
+ * it reconnects. Healthy members are then suspected throughout the cluster, and load balancers
+ * drain them. Lifeguard's local health reacts to the same symptoms, but only slows down later
+ * probes.
  *
- * Mechanism. Whatever we conclude while we receive nothing stays private:
+ * Mechanism. Conclusions reached while no packets arrive stay private:
  *
- * - A suspicion raised in silence is neither gossiped nor included in a push/pull, and it is withdrawn
- *   on the first contact (accusations.ts, push-pull.ts).
- * - No suspicion expires in silence before Lifeguard's maximum timeout. The verdict that follows applies
- *   locally, so the last survivor of a cluster still detects failures, but it is private too.
- * - A probe whose pings were all sent in silence is retried once if contact resumes before its
+ * - A suspicion raised while isolated is neither gossiped nor included in a push/pull, and it is
+ *   withdrawn on the first contact (suspect-dead.ts, push-pull.ts).
+ * - While isolated, no suspicion expires before Lifeguard's maximum timeout. The resulting verdict
+ *   applies locally, so the last survivor of a cluster still detects failures, but it is private
+ *   too.
+ * - A probe whose pings were all sent while isolated is retried once if contact resumes before its
  *   deadline (prober.ts).
- * - After a long silence we fetch the refutations that we missed, and give each privately dead member
- *   the chance to refute (isolation-recovery.ts).
+ * - After a long isolation we fetch the refutations that we missed, and give each privately dead
+ *   member a chance to refute (isolation-recovery.ts).
  *
- * How it can go wrong. Any packet counts as contact, so the check does not cover a partition with several
- * members on each side. A firewall that rejects connections produces refusals, which count as evidence
- * (refusals.ts). A quiet moment in a small cluster can pass for isolation, which delays the detection of
- * a real failure by a probe, or by two probe intervals once the member is suspected.
+ * How it can go wrong. Any packet counts as contact, so the check does not cover a partition with
+ * several members on each side. A firewall that rejects connections produces refusals, which count
+ * as evidence (refusal-detector.ts). A quiet moment in a small cluster can be mistaken for
+ * isolation, which delays the detection of a real failure by one probe, or by two probe intervals
+ * once the member is suspected.
  *
- * `-disable-isolation-check` (SwimConfig.isolation) turns it off; the silence is then only reported.
+ * `-disable-isolation-check` (SwimConfig.isolation) turns the check off. Isolation is then only
+ * reported.
  */
 
-/** A silence of this many probe intervals is rare while a peer is reachable, so it suggests isolation. */
+/**
+ * Number of probe intervals without any packet after which the node assumes that it is isolated.
+ * Such a gap is rare while any peer is reachable.
+ */
 export const silentProbeIntervals = 2;
 
 /** A member that we declared dead while isolated. */
 export interface PrivateVerdict {
   readonly member: MemberRecord;
   readonly declaredAt: Instant;
-  /** The pings sent to the member since contact resumed. */
+  /** Number of pings sent to the member since contact resumed. */
   attempts: number;
 }
 
-/** Tracks when we last received anything, and what we have concluded since. */
+/**
+ * Tracks the time of the last contact with any peer, and the suspicions and verdicts reached since
+ * then.
+ */
 export class Isolation {
   #lastContact: Instant = Number.NEGATIVE_INFINITY;
-  /** The members that we began to suspect since the last contact, each at most once. */
+  /** Names of the members that became suspect since the last contact, without duplicates. */
   #suspects: string[] = [];
-  /** By name. The table gains no member during a silence, and each recovery prunes this map. */
+  /**
+   * Private verdicts by member name. No members are added during an isolation, and each recovery
+   * prunes this map.
+   */
   readonly #verdicts = new Map<string, PrivateVerdict>();
 
-  /** Negative infinity before the first contact. */
+  /** Time of the last contact with any peer, or negative infinity if there has been none. */
   get lastContact(): Instant {
     return this.#lastContact;
   }
@@ -57,7 +71,7 @@ export class Isolation {
     return this.#lastContact < instant;
   }
 
-  /** Returns true if {@link isPrivate} may be true of any member. */
+  /** Whether any member may have a private suspicion or verdict (see {@link isPrivate}). */
   get hasPrivateState(): boolean {
     return this.#suspects.length > 0 || this.#verdicts.size > 0;
   }

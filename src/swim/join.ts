@@ -3,7 +3,7 @@ import type { Instant } from "../base/units.js";
 import type { SwimContext } from "./context.js";
 import { exchange } from "./push-pull.js";
 
-/** How a join ended; it succeeded if any member was contacted. */
+/** The outcome of a join. It succeeded if at least one member was contacted. */
 export interface JoinResult {
   readonly contacted: number;
   readonly failures: readonly JoinFailure[];
@@ -14,7 +14,10 @@ interface JoinFailure {
   readonly reason: string;
 }
 
-/** Exchanges all with each of `targets`, one after the other as Serf does, also after a success. */
+/**
+ * Runs a push/pull with each of `targets` in sequence. Like Serf, it continues after the first
+ * success.
+ */
 export function joinAll(
   ctx: SwimContext,
   now: Instant,

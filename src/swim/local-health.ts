@@ -1,15 +1,15 @@
 import type { Millis } from "../base/units.js";
 
 /**
- * How well we ourselves do (Lifeguard, LHA-Probe): 0 is healthy; it rises when our probes fail
- * without nacks and when we have to refute, and falls with every probe that succeeds.
+ * Lifeguard's local health score (LHA-Probe), where 0 is healthy. The score rises when a probe
+ * fails without nacks or when the node has to refute, and falls with each successful probe.
  */
 export class Awareness {
   #score = 0;
   readonly #multiplier: number;
   readonly #onChange: ((score: number) => void) | undefined;
 
-  /** The score stays below `multiplier`. */
+  /** The score is capped at `multiplier - 1`. */
   constructor(multiplier: number, onChange?: (score: number) => void) {
     this.#multiplier = multiplier;
     this.#onChange = onChange;
@@ -25,7 +25,7 @@ export class Awareness {
     if (this.#score !== before) this.#onChange?.(this.#score);
   }
 
-  /** Stretches the probe interval, and nothing else. */
+  /** Scales the probe interval by the health score. No other timeout is scaled. */
   scale(interval: Millis): Millis {
     return interval * (this.#score + 1);
   }

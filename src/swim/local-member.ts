@@ -11,24 +11,30 @@ import type { Sender } from "./sender.js";
 
 type LocalMemberNeeds = SwimBaseContext & { readonly sender: Sender };
 
-/** A place where a member still holds us. */
+/** A previous address of the local node that some member still has on record. */
 export type FormerPlace = Pick<SwimMember, "address" | "meta" | "versions">;
 
-/** Members that are told something straight, in one go; the others hear of it by gossip. */
+/**
+ * Maximum number of members that are sent a message directly in one batch. The rest receive it by
+ * gossip.
+ */
 const maxTold = 256;
 
 const highestIncarnation = 0xffff_ffff;
 
-/** What we claim about ourselves; only we may raise our incarnation. */
+/** Broadcasts the local node's own state. Only the local node may increment its incarnation. */
 export class LocalMember {
-  /** True once we began to leave; there is no way back. */
+  /** Whether the node has started to leave. This is irreversible. */
   leaving = false;
   /**
-   * True once a member held our name elsewhere. From then on each refutation leaves one incarnation
-   * out, so that there is one between ours and theirs ({@link release}).
+   * Whether any member has had our name at another address. Once set, each refutation skips an
+   * incarnation, which leaves one free for {@link releaseAddress}.
    */
   #contested = false;
-  /** Until then no push/pull tells of us: none begins by itself, and our answers leave us out. */
+  /**
+   * Until this time the local node is hidden from push/pull: it starts no periodic ones and omits
+   * itself from its responses.
+   */
   hiddenUntil: Instant = Number.NEGATIVE_INFINITY;
 
   readonly #ctx: LocalMemberNeeds;
@@ -38,8 +44,8 @@ export class LocalMember {
   }
 
   /**
-   * Enters ourselves into the table, with incarnation 1, and tells the group; unless the table was filled
-   * from the beginning: then we are known to all.
+   * Adds the local node to the member table at incarnation 1 and broadcasts it. Does nothing if the
+   * table was prepopulated, because all members then know the node already.
    */
   introduce(now: Instant, meta: Bytes): void {
     const { delegate, local, members } = this.#ctx;
@@ -51,8 +57,8 @@ export class LocalMember {
   }
 
   /**
-   * Takes over the form in which the group that we come to knows our IPv4 address, from a life of ours before
-   * this one: Serf's agents treat the other form as another member.
+   * Adopts the 4- or 16-byte encoding under which the cluster knows our IPv4 address from before a
+   * restart. Serf agents would treat the other encoding as a different address.
    */
   heedForm({ incarnation, ip, node, port }: Omit<Alive, "kind">, source: ClaimSource): void {
     const { local } = this.#ctx;
@@ -61,7 +67,10 @@ export class LocalMember {
     if (isNews && sameAddress(local.address, { ip, port })) local.address = { ip, port };
   }
 
-  /** Others reach us at `address` from now on; the place where they still hold us is a rival to our name. */
+  /**
+   * Changes the advertised address. The old address, which other members still have on record, is
+   * handled as a name conflict.
+   */
   move(now: Instant, address: Address): void {
     const { delegate, host, local, neighbours } = this.#ctx;
     if (this.leaving || sameAddress(local.address, address)) return;
@@ -75,7 +84,7 @@ export class LocalMember {
     this.meetRival(now, { ...before, state: "alive" }, "exchange");
   }
 
-  /** Tells the layer above that a member holds our name elsewhere. */
+  /** Notifies the delegate that a member has the local name on record at another address. */
   meetRival(now: Instant, held: PushedMember, source: ClaimSource): void {
     const { delegate } = this.#ctx;
     const { incarnation, ip, meta = noBytes, port, state, versions } = held;
@@ -84,7 +93,9 @@ export class LocalMember {
     delegate.handleRival(now, { address, incarnation, meta, versions, state, source });
   }
 
-  /** Tells the group our data under a new incarnation; `finished` as in {@link Sender.spread}. */
+  /**
+   * Broadcasts `meta` with a new incarnation. `onFinished` is passed to {@link Sender.broadcast}.
+   */
   update(now: Instant, meta: Bytes, finished: () => void): void {
     const { delegate, local } = this.#ctx;
     const changed = !sameBytes(local.meta, meta);
@@ -93,10 +104,11 @@ export class LocalMember {
   }
 
   /**
-   * Overrides an accusation, and counts it against our own health: others had reason to make it.
+   * Refutes an accusation and lowers our local health, because being accused suggests that we are
+   * slow to respond.
    *
-   * It waits under our address, not our name, as memberlist has it, so that it does not replace what
-   * waits there.
+   * As in memberlist, the broadcast is keyed by our address instead of our name, so that it does
+   * not invalidate a broadcast queued under the name.
    */
   refute(accused: number): void {
     const { awareness, counters, local, sender } = this.#ctx;
@@ -106,7 +118,10 @@ export class LocalMember {
     sender.spread(this.#claim(), formatIp(local.address.ip));
   }
 
-  /** Claims our name anew, at least two above what others hold: one stays free for {@link release}. */
+  /**
+   * Broadcasts an alive message at least two incarnations above `remoteIncarnation`, leaving one
+   * free for {@link releaseAddress}.
+   */
   reassert(held: number): void {
     const { local, sender } = this.#ctx;
     if (this.leaving) return;
@@ -114,7 +129,7 @@ export class LocalMember {
     sender.spread(this.#claim(), local.name);
   }
 
-  /** Sends our claim straight to all members, or to {@link maxTold} of them. */
+  /** Sends our alive message directly to up to {@link maxDirectRecipients} members. */
   announce(): void {
     const { local, members, sender } = this.#ctx;
     if (this.leaving) return;
@@ -127,9 +142,10 @@ export class LocalMember {
   }
 
   /**
-   * Lets `name` believe that we have left `place`, which is the one thing that makes memberlist free a
-   * name at once. A member that failed is not told to have left; so it is said to be
-   * back before. The incarnation is one below ours: a member that knows where we are is above that.
+   * Tells the member `name` that we have left the `previous` address, which is the only way to make
+   * memberlist free a name immediately. memberlist ignores a leave for a dead node, so an alive
+   * message precedes it. Both use our incarnation minus one, so members that know our current
+   * address ignore them.
    */
   release(name: string, place: FormerPlace): void {
     const { local, sender } = this.#ctx;
@@ -141,7 +157,10 @@ export class LocalMember {
     sender.tell(this.othersNamed([name]), back, left);
   }
 
-  /** Members other than us, at most {@link maxTold}; none once we leave. */
+  /**
+   * Yields the remote members with the given names, up to {@link maxDirectRecipients}. Yields
+   * nothing once the node is leaving.
+   */
   *othersNamed(names: Iterable<string>): Iterable<KnownMember> {
     const { local, members } = this.#ctx;
     if (this.leaving) return;
@@ -156,7 +175,7 @@ export class LocalMember {
     }
   }
 
-  /** What we say of ourselves now. */
+  /** Builds an alive message from the local node's current state. */
   #claim(): Alive {
     const { address, incarnation, meta, name, versions } = this.#ctx.local;
     const { ip, port } = address;
@@ -173,8 +192,8 @@ export class LocalMember {
 }
 
 /**
- * The incarnation that overrides an accusation at `accused`. It is a u32: an accusation at the highest
- * one (only forged ones get there) cannot be refuted.
+ * Returns an incarnation that overrides an accusation at `accused`. Incarnations are uint32, so an
+ * accusation at the maximum value, which can only be forged, cannot be refuted.
  */
 export function refutingIncarnation(own: number, accused: number): number {
   return Math.min(Math.max(own, accused) + 1, highestIncarnation);

@@ -3,28 +3,28 @@ import type { MemberRecord } from "./member.js";
 import { defaultPushPullCodec, type PushPullCodec } from "./push-pull-codec.js";
 
 /**
- * Where a member keeps what it knows of the others. It may be filled from the beginning, ourselves included,
- * and share what it has with other members of the process.
+ * Backing storage for the member table. It may be prepopulated, including the local node, and may
+ * share records with other nodes in the same process.
  */
 export interface MemberStore {
   readonly records: RecordMap<MemberRecord>;
-  /** The same members in the order in which they are probed. */
+  /** The same members as in `records`, in probe order. */
   readonly ring: Ring;
   readonly codec: PushPullCodec;
 }
 
-/** Members at places from 0 on, which can be changed in pairs. */
+/** An indexable list of members that can be shuffled in place to produce the probe order. */
 export interface Ring {
   readonly length: number;
   at(place: number): MemberRecord;
   swap(one: number, other: number): void;
-  /** Puts a member at the end. */
+  /** Appends a member. */
   push(record: MemberRecord): void;
-  /** Drops those that `keep` does not want; the order of the others may change. */
+  /** Removes the members for which `keep` returns false. The remaining members may be reordered. */
   retain(keep: (record: MemberRecord) => boolean): void;
 }
 
-/** All members in an array. */
+/** A {@link ProbeRing} backed by a plain array. */
 class ArrayRing implements Ring {
   #records: MemberRecord[] = [];
 
@@ -51,7 +51,7 @@ class ArrayRing implements Ring {
   }
 }
 
-/** A store of our own that is empty. */
+/** Creates an empty, unshared store. */
 export function emptyStore(): MemberStore {
   return { records: new OwnedRecordMap(), ring: new ArrayRing(), codec: defaultPushPullCodec };
 }

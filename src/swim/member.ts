@@ -4,17 +4,20 @@ import type { Alive, PushedMember, RemoteState } from "../wire/swim-messages.js"
 import type { Suspicion } from "./suspicion.js";
 
 /**
- * What SWIM holds to be true of one member. The layer above reads it and never changes it.
+ * SWIM's view of one member. It is read-only for the delegate.
  *
- * It stays the same object while the member is known, and its fields change with what is learned;
- * `address`, `meta` and `versions` are replaced, never written into.
+ * The object keeps its identity while the member is known, and its fields are updated in place.
+ * `address`, `meta` and `versions` are replaced, never mutated.
  */
 export interface SwimMember {
   readonly name: string;
   readonly address: Address;
-  /** The encoded tags; at most 512 bytes of our own, whatever a peer sent of others. */
+  /**
+   * The encoded tags. They are limited to 512 bytes for the local node; for other members, they are
+   * stored as received.
+   */
   readonly meta: Bytes;
-  /** PMin, PMax, PCur, DMin, DMax, DCur. */
+  /** Protocol versions: PMin, PMax, PCur, DMin, DMax, DCur. */
   readonly versions: Bytes;
   readonly incarnation: number;
   readonly state: RemoteState;
@@ -22,49 +25,55 @@ export interface SwimMember {
   readonly changedAt: Instant;
 }
 
-/** The longest name that is valid. */
 const maxLength = 128;
 
-/** True for a member that is not in the group any more, whether it failed or left. */
 export function isGone(member: Pick<SwimMember, "state">): boolean {
   return member.state === "dead" || member.state === "left";
 }
 
-/** True if the member speaks this version of memberlist's protocol. */
+/** Returns true if the member supports the given memberlist protocol version. */
 export function understands(member: SwimMember, version: number): boolean {
   return (member.versions[1] ?? 0) >= version;
 }
 
-/** As a push/pull describes it. */
+/** Converts a member to its push/pull entry. */
 export function asPushed(member: SwimMember): PushedMember {
   const { address, incarnation, meta, name, state, versions } = member;
   return { node: name, incarnation, ip: address.ip, port: address.port, meta, state, versions };
 }
 
-/** A member as the table holds it. Only what {@link Members.own} gives may be written to. */
+/**
+ * An entry in the member table. Only records returned by {@link Members.getMutable} may be mutated.
+ */
 export interface MemberRecord extends Mutable<SwimMember> {
-  /** Present if and only if the state is suspect. */
+  /** Set exactly when the state is suspect. */
   suspicion: Suspicion | undefined;
-  /** What we believed last of what it claims; most claims that come are this very one once more. */
+  /**
+   * The last alive message applied to this member. Most incoming alive messages are duplicates of
+   * it.
+   */
   believed?: Alive | undefined;
 }
 
-/** A record that other members of the process may share. */
+/** A member record that may be shared with other nodes in the same process. */
 export type KnownMember = Readonly<MemberRecord>;
 
-/** What decides about a claim besides the claim itself. */
+/** The local state against which a membership update is evaluated. */
 export interface ClaimContext {
-  /** What we hold of the member that the claim names. */
+  /** The current record of the member that the update is about, if any. */
   readonly known: SwimMember | undefined;
-  /** True if that is ourselves. */
+  /** Whether the update is about the local node. */
   readonly local: boolean;
-  /** True once we have begun to leave. */
+  /** Whether the local node has started to leave. */
   readonly leaving: boolean;
 }
 
 type Mutable<T> = { -readonly [Field in keyof T]: T[Field] };
 
-/** A member that was unknown so far. It is dead until its first claim is believed, so that this is a join. */
+/**
+ * Creates a record for a new member. It starts out dead, so that applying its first alive message
+ * counts as a join.
+ */
 export function newRecord(
   now: Instant,
   { address, meta, name, versions }: Pick<SwimMember, "address" | "meta" | "name" | "versions">,
@@ -83,8 +92,8 @@ export function newRecord(
 }
 
 /**
- * What is wrong with a name by the rules of Serf's `ValidateNodeNames`, undefined if nothing is.
- * Without that setting any name will do.
+ * Checks a name against the rules of Serf's `ValidateNodeNames` option. Returns an error message,
+ * or undefined if the name is valid. Without that option, any name is allowed.
  */
 export function nodeNameFault(name: string): string | undefined {
   if (/[^A-Za-z0-9.-]/.test(name)) {

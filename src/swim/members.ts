@@ -5,25 +5,31 @@ import type { RemoteState } from "../wire/swim-messages.js";
 import { isGone, type KnownMember, type MemberRecord, type SwimMember } from "./member.js";
 import { emptyStore, type Ring } from "./member-store.js";
 
-/** How long a member that is gone stays in the table; a cluster's restarts take less. */
+/**
+ * How long dead and left members stay in the table, as a multiple of `gossipToTheDeadTime`. This
+ * outlasts a restart of the cluster.
+ */
 const graceTimesRemembered = 10;
 
 /**
- * All members that we know of, the local one included, in the order in which they are probed.
+ * The member table, including the local node, and its probe order.
  *
- * The order is random and drawn anew with every round, so that each member is probed once a round and
- * no member can tell when (SWIM section 4.3). It is drawn one by one, as the round goes on (Fisher and
- * Yates): so a new member, wherever it is put, comes at a random time of what is left of the round, and
- * one that is known from the beginning needs no place of its own before its turn.
+ * The order is reshuffled every round, so each member is probed once per round at an unpredictable
+ * time (SWIM section 4.3). The Fisher-Yates shuffle runs incrementally, one step per probe. A new
+ * member is therefore probed at a random point in the rest of the round, and a prepopulated member
+ * needs no slot of its own until it is probed.
  */
 export class Members {
-  /** As many as `capacity` allows; names are kept until they are purged. */
+  /** Bounded by `capacity`. Dead and left members are kept until they are reaped. */
   readonly #records: RecordMap<MemberRecord>;
   readonly #ring: Ring;
-  /** PMin, PMax, PCur, DMin, DMax, DCur of all members that there ever were; undefined if they differ. */
+  /**
+   * The protocol versions of the first member. They are common to all members unless
+   * `#versionsDiffer` is set.
+   */
   #commonVersions: Bytes | undefined;
   #versionsDiffer = false;
-  /** The members before it were probed in this round. */
+  /** Index of the next member to probe. Those before it have been probed in this round. */
   #cursor = 0;
   #here: number;
   readonly #random: Random;
@@ -38,12 +44,12 @@ export class Members {
     this.#commonVersions = ring.length > 0 ? ring.at(0).versions : undefined;
   }
 
-  /** Whatever their state. */
+  /** Number of members in any state. */
   get known(): number {
     return this.#ring.length;
   }
 
-  /** Alive or suspect, the local member included. */
+  /** Number of alive or suspect members, including the local node. */
   get here(): number {
     return this.#here;
   }
@@ -56,12 +62,15 @@ export class Members {
     return this.#versionsDiffer ? undefined : this.#commonVersions;
   }
 
-  /** To be read only: others may share it. It may be another object once it has changed. */
+  /**
+   * Returns a read-only record, which may be shared. Its identity may change when it is first
+   * modified.
+   */
   get(name: string): KnownMember | undefined {
     return this.#records.get(name);
   }
 
-  /** The record of a known member to write to; from then on it stays the same. */
+  /** Returns a mutable record for a known member. Its identity is stable from then on. */
   own(known: KnownMember): MemberRecord {
     return this.#records.writable(known.name, known);
   }
@@ -70,7 +79,7 @@ export class Members {
     return this.#records.values();
   }
 
-  /** A member that is not known. */
+  /** Adds a member that is not in the table yet. */
   add(record: MemberRecord): void {
     this.#records.set(record.name, record);
     this.#ring.push(record);
@@ -78,14 +87,17 @@ export class Members {
     if (!isGone(record)) this.#here += 1;
   }
 
-  /** Equal ones are the same object (see alive-claims.ts). */
+  /**
+   * Sets a member's versions. They are compared by identity, so equal arrays must be interned (see
+   * alive.ts).
+   */
   setVersions(record: MemberRecord, versions: Bytes): void {
     record.versions = versions;
     this.#commonVersions ??= versions;
     if (versions !== this.#commonVersions) this.#versionsDiffer = true;
   }
 
-  /** Also stamps the change, if it is one. */
+  /** Sets a member's state and, if it changed, updates `changedAt`. */
   setState(record: MemberRecord, state: RemoteState, now: Instant): void {
     if (record.state === state) return;
     if (!isGone(record)) this.#here -= 1;
@@ -95,14 +107,16 @@ export class Members {
   }
 
   /**
-   * The member whose turn it is; undefined if there is none to probe. Each round begins with
-   * forgetting those that have been gone for longer than {@link graceTimesRemembered} times `graceTime`.
+   * Returns the next member to probe, or undefined if there is none. Each round starts by reaping
+   * members that have been dead or left for more than {@link retentionMult} times
+   * `gossipToTheDeadTime`.
    *
-   * memberlist 0.2.2 forgets the dead after the grace time and keeps those that left for ever: names
-   * of short-lived members pile up, and with them the size of the group that timeouts and copies grow
-   * with. Newer ones forget both; then a member that comes back through a member that has forgotten it
-   * is not told that others still treat it as gone, and those ignore its first incarnation. Here
-   * no member ignores it after the grace time ({@link judgeAlive}), and all tell it for much longer.
+   * memberlist 0.2.2 reaps dead nodes after `gossipToTheDeadTime` but keeps left nodes forever, so
+   * short-lived members inflate the cluster size that scales timeouts and retransmits. Newer
+   * versions reap both. A node that rejoins through a peer that has reaped it then never learns
+   * that others still consider it dead, and they ignore its first incarnation. We accept any
+   * incarnation after `gossipToTheDeadTime` ({@link judgeAlive}) but keep reporting the record for
+   * much longer.
    */
   nextToProbe(now: Instant, local: SwimMember, graceTime: Millis): KnownMember | undefined {
     const ring = this.#ring;
@@ -118,14 +132,15 @@ export class Members {
   }
 
   /**
-   * Up to `count` different members that `accept` allows, all combinations equally likely.
+   * Returns a uniform random sample of up to `count` distinct members that pass `filter`.
    *
-   * As exhaustive as the newest memberlist is in small groups; older ones may miss some, which costs
-   * them the copies of a broadcast. Nothing is copied: a draw looks at as many members as it needs.
+   * The search is exhaustive, like that of the latest memberlist in small clusters. Older versions
+   * may miss eligible members and so lose transmissions. The list is not copied, and only as many
+   * members as needed are examined.
    */
   pick(count: number, accept: (member: KnownMember) => boolean): KnownMember[] {
     const picked: KnownMember[] = [];
-    /** A shuffle of the ring that only notes what it has moved. */
+    /** A sparse Fisher-Yates shuffle that records only the indexes it has swapped. */
     const moved = new Map<number, number>();
     for (let left = this.#ring.length; left > 0 && picked.length < count; left -= 1) {
       const draw = intBelow(this.#random, left);

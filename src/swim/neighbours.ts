@@ -3,7 +3,7 @@ import { scatter } from "../base/random.js";
 import { isGone, type KnownMember, type SwimMember } from "./member.js";
 import type { Members } from "./members.js";
 
-/** How many we know on each side of us: the second is there for when the first is not. */
+/** Number of neighbours tracked in each direction. The second is a fallback for the first. */
 const perSide = 2;
 
 interface Neighbour {
@@ -11,25 +11,29 @@ interface Neighbour {
   readonly distance: number;
 }
 
-/** The nearest on each side, in order; at most {@link perSide} each. */
+/**
+ * The nearest members in each direction, nearest first, with at most {@link neighboursPerSide} in
+ * each list.
+ */
 interface Sides {
   readonly after: Neighbour[];
   readonly before: Neighbour[];
 }
 
 /**
- * The members next to us on a ring that all see alike, in whatever order they learned of each other:
- * the ring of all addresses, each at a place that is made of its bytes.
+ * Tracks the local node's neighbours on a hash ring of member addresses. Every node computes the
+ * same ring, regardless of the order in which it learned of the members.
  *
- * Copies that go to members drawn by chance leave one out now and then: of 8 copies by each member,
- * one member in 3,000 gets none. If each member sends one to each of its neighbours as well, a member is
- * missed only if its neighbours have missed it too, or are gone (Voulgaris and van Steen, Hybrid
- * Dissemination, Middleware 2007). Members that do not do so, like Serf's, still are neighbours of others.
+ * Purely random gossip occasionally misses a node: with 8 transmissions per node, one node in 3,000
+ * receives none. If each node also sends to its ring neighbours, a node is missed only if its
+ * neighbours were missed too or have failed (Voulgaris and van Steen, Hybrid Dissemination,
+ * Middleware 2007). Nodes without this extension, such as Serf agents, still count as neighbours.
+ * `GossipExtensions.neighbours` disables it.
  */
 export class Neighbours {
   readonly #members: Members;
   readonly #local: SwimMember;
-  /** Undefined until it is asked for, and again when one of them has gone. */
+  /** Computed lazily, and invalidated when a neighbour is removed. */
   #sides: Sides | undefined;
 
   constructor(members: Members, local: SwimMember) {
@@ -37,7 +41,10 @@ export class Neighbours {
     this.#local = local;
   }
 
-  /** One of each side at most: with `rank` 0 the nearest, with 1 the next, if they are others. */
+  /**
+   * Returns up to one neighbour per direction: the nearest for `rank` 0, and the next nearest for
+   * `rank` 1. Members that appear at a lower rank are excluded.
+   */
   at(rank: number): KnownMember[] {
     this.#sides ??= this.#find();
     const { after, before } = this.#sides;
@@ -51,19 +58,22 @@ export class Neighbours {
     return [...names].slice(nearer).flatMap((name) => this.#members.get(name) ?? []);
   }
 
-  /** We are at another place of the ring. */
+  /** Called when the local address, and with it our ring position, changes. */
   move(): void {
     this.#sides = undefined;
   }
 
-  /** A member is here that was not, or not there. */
+  /** Called when a member joins or changes its address. */
   arrive(member: SwimMember): void {
     if (this.#sides === undefined) return;
     this.depart(member);
     if (this.#sides !== undefined) this.#weigh(this.#sides, member);
   }
 
-  /** A member is gone. If it was next to us, the next call of {@link at} looks at all members again. */
+  /**
+   * Called when a member dies or leaves. If it was a neighbour, the next call to {@link at} rescans
+   * all members.
+   */
   depart({ name }: SwimMember): void {
     const { after = [], before = [] } = this.#sides ?? {};
     const isIt = (place: Neighbour): boolean => place.name === name;
@@ -94,7 +104,10 @@ function insert(side: Neighbour[], place: Neighbour): void {
 
 const ringSize = 2 ** 32;
 
-/** Scattered, so that members that stand and fall together are not next to each other here. */
+/**
+ * Hashes an address to a ring position, so that members in the same failure domain are unlikely to
+ * be adjacent.
+ */
 function placeOf({ ip, port }: Address): number {
   return scatter(unmapped(ip), port);
 }

@@ -1,8 +1,8 @@
 import type { Millis } from "../base/units.js";
 
 /**
- * What one member's failure detector found out, told as it happens (see {@link Host.observe}): facts for
- * an operator who later asks why. Plain values that JSON can carry; nothing here decides anything.
+ * An event from the local failure detector (see {@link Host.observe}), recorded to help operators
+ * diagnose membership changes. Observations are JSON-serializable and never influence the protocol.
  */
 export type Observation =
   | Acked
@@ -19,107 +19,132 @@ export type Observation =
   | HealthChanged;
 
 interface AboutMember {
-  /** Our own name if it is about us, so that all records about one member are found by it. */
+  /**
+   * Name of the member concerned. Observations about the local node use its own name, so all
+   * records can be looked up by name.
+   */
   readonly node: string;
 }
 
-/** Our own ping of `node` was acked in time. */
+/** A direct ping to `node` was acked in time. */
 export interface Acked extends AboutMember {
   readonly kind: "acked";
   readonly rtt: Millis;
 }
 
 /**
- * A probe of ours that the direct ping alone did not answer in time (SWIM section 3.1).
+ * Describes a probe whose direct ping was not acked in time (SWIM section 3.1). The outcomes are:
  *
- * `late`: the ack of the direct ping came after the timeout, or only to the ping that we repeat after a
- * refusal. `helped`: only a helper got an answer.
- * `tcp`: only the ping over TCP was answered, so UDP is blocked on the way. `lost`: no member got an answer;
- * the member is suspected for it.
+ * - `late`: the direct ping was acked after the timeout, or only when it was repeated after a
+ *   refused connection.
+ * - `helped`: only an indirect ping was acked.
+ * - `tcp`: only the TCP fallback was acked, which suggests that UDP is blocked.
+ * - `lost`: nothing was acked, and the member is now suspected.
  */
 export interface TroubledProbe extends AboutMember {
   readonly kind: "probe";
   readonly outcome: "late" | "helped" | "tcp" | "lost";
-  /** From the ping to the outcome. */
+  /** Time from the first ping to the outcome. */
   readonly took: Millis;
-  /** Members that were asked to ping it for us; at most three. */
+  /** Names of the relays that were sent a ping-req, at most three. */
   readonly helpers: readonly string[];
-  /** How many of these said that they got no answer either. */
+  /** Number of relays that replied with a nack. */
   readonly nacks: number;
   /**
-   * What the ping over TCP came to. `silent`: the connection stood and nothing came, as with a process
-   * that is stopped. `closed`: it stood and was ended without an answer, as by another program that listens
-   * there now, or by a process that ends. `refused`: no process listens there. `unreachable`: the connection
-   * did not come to be in time, or a router said no. `untried`: it was not begun, or nothing was known of
-   * it at the end.
+   * The result of the TCP fallback ping.
+   *
+   * - `silent`: connected, but no response arrived, as with a stopped process.
+   * - `closed`: connected, but closed without a response, as with an exiting process or another
+   *   program on the port.
+   * - `refused`: nothing is listening on the port.
+   * - `unreachable`: the connection attempt timed out or a router rejected it.
+   * - `untried`: it was not attempted, or was still pending when the probe ended.
    */
   readonly tcp: "acked" | "silent" | "closed" | "refused" | "unreachable" | "untried";
-  /** True if we heard no member at all since the ping was sent. */
+  /** Whether the local node received nothing from any member since the ping was sent. */
   readonly unheard: boolean;
-  /** True if packets of the member itself came meanwhile: then only the way to it is blocked. */
+  /**
+   * Set if other packets arrived from the target during the probe, which means that only the path
+   * to it is blocked.
+   */
   readonly heard?: true | undefined;
-  /** How late our own timers came meanwhile, if that was much: an answer may have waited for us. */
+  /**
+   * How late the local timers fired, if significantly. The ack may have been waiting to be
+   * processed.
+   */
   readonly delay?: Millis | undefined;
 }
 
-/** A suspicion of `node` began here. */
+/** The local node started to suspect `node`. */
 interface Suspected extends AboutMember {
   readonly kind: "suspected";
-  /** The accuser: our own name if it is our own verdict. */
+  /** Name of the accuser, which is the local node if its own probe failed. */
   readonly by: string;
   /**
-   * True if it came with a push/pull, which names no accuser: `by` is our own name then, as memberlist
-   * has it, though we found nothing out ourselves.
+   * Set if the suspicion came from a push/pull, which does not identify the accuser. As in
+   * memberlist, `by` is then the local name even though no local probe failed.
    */
   readonly exchanged?: true | undefined;
   readonly incarnation: number;
-  /** True if we keep it to ourselves, because we hear no member (see `Isolation`). */
+  /** Whether the suspicion is private because the local node is isolated (see `Isolation`). */
   readonly unheard: boolean;
 }
 
-/** Another member suspects `node` as well; at most 15 of each suspicion. */
+/** Another member also suspects `node`. Emitted at most 15 times per suspicion. */
 interface Confirmed extends AboutMember {
   readonly kind: "confirmed";
   readonly by: string;
-  /** How many agree with the first accuser by now. */
+  /** Number of accusers so far, excluding the first. */
   readonly confirmations: number;
 }
 
-/** A suspicion is over and the member is here: it refuted, or we were cut off and hear members again. */
+/**
+ * A suspicion ended with the member alive, because it refuted or because the local node is no
+ * longer isolated.
+ */
 interface Cleared extends AboutMember {
   readonly kind: "cleared";
   readonly why: "refuted" | "we were cut off";
   readonly incarnation: number;
-  /** How long it was suspected here. */
+  /** How long the local node suspected the member. */
   readonly after: Millis;
 }
 
-/** `node` counts as failed or left from now on. */
+/** `node` was marked as failed or left. */
 export interface Gone extends AboutMember {
   readonly kind: "gone";
   readonly state: "failed" | "left";
-  /** The member that says so: our own name if we decided it, the member's own if it left. */
+  /**
+   * Name of the node that declared it: the local node for a local verdict, or the member itself if
+   * it left.
+   */
   readonly by: string;
-  /** `timeout`: the suspicion ran out here. `refused`: its host refuses connections. `told`: by others. */
+  /**
+   * The cause. `timeout`: the local suspicion timed out. `refused`: its host refuses connections.
+   * `told`: a peer reported it.
+   */
   readonly why: "timeout" | "refused" | "told";
   readonly incarnation: number;
-  /** How many members agreed with the first accuser, as far as we heard. */
+  /** Number of accusers known to the local node, excluding the first. */
   readonly confirmations: number;
 }
 
-/** `node` is new here, or back after it was gone. */
+/** `node` joined, or rejoined after it had failed or left. */
 interface Appeared extends AboutMember {
   readonly kind: "appeared";
-  /** `ip:port`. */
+  /** The member's address as `ip:port`. */
   readonly address: string;
-  /** What it was to us before; undefined: unknown. */
+  /** The member's previous status, or undefined if it was unknown. */
   readonly before?: "failed" | "left" | undefined;
-  /** Where it was before, if that was elsewhere. */
+  /** The member's previous address, if it was different. */
   readonly from?: string | undefined;
   readonly incarnation: number;
 }
 
-/** `node` lives and is elsewhere now: it was replaced before it was missed, or its host got another address. */
+/**
+ * `node` is alive at a new address, because it was replaced before it was declared dead or its host
+ * was readdressed.
+ */
 interface Moved extends AboutMember {
   readonly kind: "moved";
   readonly from: string;
@@ -127,33 +152,36 @@ interface Moved extends AboutMember {
   readonly incarnation: number;
 }
 
-/** `node` is missed where it says that it is, and its packets, or its host, have another address. */
+/** `node` is suspect or dead at its advertised address, but it has been seen at a different one. */
 interface Strayed extends AboutMember {
   readonly kind: "strayed";
-  /** `ip:port` where the others look for it, and where it is. */
+  /** `held` is the advertised `ip:port`, and `seen` is the observed one. */
   readonly held: string;
   readonly seen: string;
 }
 
-/** Two agents have the name `node`: asked by it, both addresses answered. Of each pair once in a minute. */
+/**
+ * Two agents use the name `node`, and both responded to a ping for it. Emitted at most once a
+ * minute per pair of addresses.
+ */
 interface Contested extends AboutMember {
   readonly kind: "contested";
-  /** `ip:port` where we go on holding it, and where the other agent is. */
+  /** `held` is the `ip:port` that stays on record, and `claimed` is that of the other agent. */
   readonly held: string;
   readonly claimed: string;
 }
 
-/** We ourselves were said to be suspect or dead, and refuted that. */
+/** The local node refuted a suspect or dead message about itself. */
 interface Accused extends AboutMember {
   readonly kind: "accused";
   readonly by: string;
-  /** As in {@link Suspected}. */
+  /** Set if the accusation came from a push/pull. See {@link MemberSuspected}. */
   readonly exchanged?: true | undefined;
   readonly of: "suspect" | "dead";
   readonly incarnation: number;
 }
 
-/** Our own Lifeguard score changed: 0 is healthy. */
+/** The local Lifeguard health score changed. 0 is healthy. */
 interface HealthChanged extends AboutMember {
   readonly kind: "health";
   readonly score: number;

@@ -9,18 +9,23 @@ import { isGone } from "./member.js";
 import { exchange } from "./push-pull.js";
 import type { SendReply } from "./streams.js";
 
-/** Gossip has this long to introduce a caller. */
+/**
+ * How long to wait for gossip to announce an unknown sender before starting a push/pull with it.
+ */
 const patience: Millis = seconds(1);
 
-/** Pings under way for others; each ends after ProbeTimeout. */
+/** Maximum number of relayed pings in flight. Each one ends after the probe timeout. */
 const maxRelays = 1_024;
 
-/** Answers the pings of other members, pings on their behalf, and learns from their pings. */
+/** Acks pings, relays indirect pings, and uses incoming pings to detect stale membership state. */
 export class Pings {
   readonly #ctx: SwimContext;
   readonly #strays = new Conflicts();
   #relays = 0;
-  /** True while a stranger is waited for or asked; one at a time is enough, as it knows the others. */
+  /**
+   * Whether a sync with an unknown sender is pending. One at a time is enough, because its state
+   * includes the other unknown members.
+   */
   #isAsking = false;
 
   constructor(ctx: SwimContext) {
@@ -40,7 +45,7 @@ export class Pings {
     reply({ kind: "ack", seq: ping.seq, payload: seenAs(ping, from) });
   }
 
-  /** Pings a member for another that got no answer from it (SWIM section 3.1). */
+  /** Handles a ping-req by pinging the target on behalf of the requester (SWIM section 3.1). */
   relay(now: Instant, request: IndirectPing, from: Address): void {
     const { acks, config, counters, host, sender } = this.#ctx;
     if (this.#relays >= maxRelays || !isIp(request.targetIp)) {
@@ -56,7 +61,7 @@ export class Pings {
       this.#relays -= 1;
       acks.forget(seq);
     };
-    // A number of our own: the asker's may be one that we use ourselves.
+    // Use a fresh sequence number, because the requester's may collide with one of ours.
     const seq = acks.expect({
       handleAck: () => {
         end();
@@ -83,7 +88,7 @@ export class Pings {
     return false;
   }
 
-  /** A member that is missed where it says that it is may be somewhere else. */
+  /** Reports a suspect or dead member whose ping comes from an IP other than its advertised one. */
   #noteOrigin(now: Instant, node: string, { ip }: Address): void {
     const { host, members } = this.#ctx;
     const known = members.get(node);
@@ -95,12 +100,12 @@ export class Pings {
   }
 
   /**
-   * Members ping members: one whose view of us differs from ours of it is
-   * told so, where memberlist waits for a push/pull, which comes by chance.
+   * Repairs a disagreement that a ping reveals, where memberlist would wait for a random push/pull.
    *
-   * - A member that we treat as gone is here: it was restarted, or its group has become one with ours. It
-   *   hears what we believe, and refutes it.
-   * - A member that we do not know takes us for the member that was here before our restart. We ask it for the others.
+   * - If we consider the sender dead or left, it has restarted or a partition has healed. We send
+   *   it the dead message so that it can refute.
+   * - If we do not know the sender, it remembers us from before our restart. We run a push/pull
+   *   with it to learn the cluster.
    */
   #compareViews(now: Instant, node: string, address: Address): void {
     const { local, members, sender } = this.#ctx;
@@ -125,14 +130,18 @@ export class Pings {
   }
 }
 
-/** Where an answer goes: to the address that the ping gives, else to where it came from. */
+/**
+ * Returns the address to reply to: the source in the ping if it has one, and otherwise the packet's
+ * origin.
+ */
 function returnAddress({ sourceIp, sourcePort }: Ping | IndirectPing, from: Address): Address {
   return isIp(sourceIp) && sourcePort > 0 ? { ip: sourceIp, port: sourcePort } : from;
 }
 
 /**
- * A sender that names neither itself nor us is no member: one of our agents wants to know from which address it
- * is seen. memberlist names both in a ping over TCP, and looks at no payload of the answer.
+ * Returns the sender's observed IP if the ping names neither a source nor a target. gossipd agents
+ * send such pings to discover their own address. memberlist always names both in a TCP ping and
+ * ignores the ack's payload.
  */
 function seenAs({ node, sourceNode, sourcePort }: Ping, from: Address): Bytes | undefined {
   return node === "" && sourceNode === "" && sourcePort === 0 ? from.ip : undefined;

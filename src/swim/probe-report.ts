@@ -8,10 +8,13 @@ import type { Probe } from "./probe.js";
  * operator can find out later why a member was suspected.
  */
 
-/** Timers come this late only in an overloaded process. */
+/** Timer lag that indicates an overloaded process and is included in probe reports. */
 const muchDelay: Millis = 20;
 
-/** Before anything follows from it: evidence comes first. At most once for each probe. */
+/**
+ * Reports the probe to the observer, at most once. Call it before acting on the result, so that the
+ * evidence precedes its effects in the history.
+ */
 export function reportProbe(
   { host, isolation }: SwimBaseContext,
   now: Instant,
@@ -40,7 +43,10 @@ export function noteDelay({ diagnostics, sentAt }: Probe, now: Instant, after: M
   diagnostics.delay = Math.max(diagnostics.delay, now - sentAt - after);
 }
 
-/** `over`: the time for it is over, so that a connection that is still being made is none. */
+/**
+ * Classifies the result of the TCP fallback. Past the deadline, a connection that is still pending
+ * counts as unreachable.
+ */
 function foundOverTcp(probe: Probe, over: boolean): TroubledProbe["tcp"] {
   const { contacted, diagnostics, dialled, refusalState } = probe;
   if (contacted) return "acked";

@@ -6,21 +6,27 @@ import type { Dialled } from "./streams.js";
 export class Probe {
   readonly seq: number;
   readonly target: KnownMember;
-  /** When we last knew better: a claim that comes meanwhile is not overridden by our verdict. */
+  /**
+   * The target's incarnation when the probe started. A refutation that arrives during the probe
+   * takes precedence over our suspicion.
+   */
   readonly incarnation: number;
   readonly sentAt: Instant;
   readonly deadline: Instant;
-  /** True once the ack may come from a helper, or be that of a later ping. */
+  /**
+   * Whether an ack may now come from a relay or belong to a repeated ping, which makes it unusable
+   * as an RTT sample.
+   */
   indirect = false;
-  /** The members that were asked to ping it for us. */
+  /** The members that were sent a ping-req. */
   helpers: readonly KnownMember[] = [];
   expectedNacks = 0;
   nacks = 0;
-  /** True if the target answered over TCP. */
+  /** Whether the target acked the TCP ping. */
   contacted = false;
-  /** The last connection to it. */
+  /** The most recent TCP connection to the target. */
   dialled: Dialled | undefined;
-  /** When the retry ends, if the probe was retried (see {@link Prober.handleContact}). */
+  /** Deadline of the retry, if the probe was retried (see {@link Prober.handleContact}). */
   retryDeadline: Instant | undefined;
   readonly refusalState = new ProbeRefusalState();
   readonly diagnostics = new ProbeDiagnostics();
@@ -36,9 +42,9 @@ export class Probe {
 
 /** The evidence that a probe has gathered for refusal detection (see refusals.ts). */
 class ProbeRefusalState {
-  /** Connections that its host refused; at most two. */
+  /** Number of connections that the target's host refused, at most two. */
   refusals = 0;
-  /** True once it is accused for these, before the probe is over. */
+  /** Whether the refused connections caused a suspicion before the probe ended. */
   accused = false;
 }
 
@@ -46,10 +52,10 @@ class ProbeRefusalState {
 class ProbeDiagnostics {
   /** True if the most recent TCP fallback ping ended without a response. */
   dialFailed = false;
-  /** True once the host heard that it failed. */
+  /** Whether a report for this probe has been sent to the observer. */
   observed = false;
-  /** True once a packet of the target came that does not answer this probe. */
+  /** Whether an unrelated packet from the target arrived during the probe. */
   heard = false;
-  /** The most that a timer of it came late. */
+  /** The largest lag of any of this probe's timers. */
   delay: Millis = 0;
 }

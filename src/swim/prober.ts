@@ -8,12 +8,18 @@ import { Probe } from "./probe.js";
 import { noteDelay, reportProbe } from "./probe-report.js";
 import type { Refusals } from "./refusals.js";
 
-/** The failure detector: a ping, then help from others, then a verdict (SWIM section 3.1). */
+/**
+ * The failure detector. It sends a direct ping, then indirect pings, and suspects the target if
+ * none is acked (SWIM section 3.1).
+ */
 export class Prober {
   readonly #ctx: SwimContext;
   readonly #refusals: Refusals;
   #current: Probe | undefined;
-  /** True if a turn came while the last probe was still open; the next one then begins at its end. */
+  /**
+   * Whether a tick fired while a probe was in flight. The next probe then starts as soon as that
+   * one ends.
+   */
   #behind = false;
 
   constructor(ctx: SwimContext, refusals: Refusals) {
@@ -22,8 +28,8 @@ export class Prober {
   }
 
   /**
-   * The first turn comes after a random part of the interval, so that members that start together do not act
-   * together. Turns that are missed because the driver came late are left out.
+   * Starts probing. The first tick has a random offset, so that nodes that start together are not
+   * synchronized. Ticks that are missed because the driver ran late are skipped.
    */
   start(now: Instant): void {
     const { config, host } = this.#ctx;
@@ -38,7 +44,7 @@ export class Prober {
     host.timers.at(due, takeTurn);
   }
 
-  /** A packet came that could be read. */
+  /** Called for each packet that decodes successfully. */
   noteSound(from: Address): void {
     const probe = this.#current;
     if (probe === undefined || probe.diagnostics.heard) return;
@@ -48,9 +54,9 @@ export class Prober {
   /**
    * Must be called for every contact, before the contact is recorded.
    *
-   * If all pings of the current probe were sent while we received nothing, their loss may have been our
-   * own network's fault, so the probe is retried (see isolation.ts). This happens at most once per probe,
-   * because the contact ends the silence.
+   * If all pings of the current probe were sent while we were isolated, our own network may have
+   * lost them, so the probe is retried (see isolation.ts). This happens at most once per probe,
+   * because the contact ends the isolation.
    */
   handleContact(now: Instant): void {
     const { config, host, isolation } = this.#ctx;
@@ -61,7 +67,7 @@ export class Prober {
       return;
     const { probeTimeout } = config.timing;
     probe.retryDeadline = now + 2 * probeTimeout;
-    // The packet at hand may be an ack or a nack, which makes the retry unnecessary.
+    // The current packet may be an ack or a nack, which makes the retry unnecessary.
     const needsRetry = (): boolean => this.#current === probe && probe.nacks === 0;
     host.sendTimers.at(now, () => {
       if (needsRetry()) this.#ping(probe);
@@ -92,26 +98,31 @@ export class Prober {
     const probe = new Probe(now, seq, target, interval);
     this.#current = probe;
     this.#ping(probe);
-    // Nearly all are answered by then: one timer does for them.
+    // Almost all probes are acked by half the timeout, so they need only this one timer.
     host.timers.at(now + probeTimeout / 2, (then) => this.#awaitLonger(then, probe));
   }
 
   /**
-   * Half of the timeout is over. With refusals as evidence the fallback over TCP begins now, not after
-   * the timeout: so a refusal can be had twice when that comes, at no cost to probes that are answered.
+   * Called after half the probe timeout. With refusal detection enabled, the TCP fallback starts
+   * now, so that two refusals can be seen by the time the ping times out. Probes that are acked
+   * promptly are not affected.
    */
   #awaitLonger(now: Instant, probe: Probe): void {
     if (this.#current !== probe) return;
     const { config, host } = this.#ctx;
     noteDelay(probe, now, config.timing.probeTimeout / 2);
     if (config.refusals === true) this.#pingOverTcp(now, probe);
-    // Not stretched with the interval: waiting does not help a packet that was lost (Lifeguard).
+    // The timeout is not scaled by local health, because waiting longer does not help a lost packet
+    // (Lifeguard).
     const timeout = probe.sentAt + config.timing.probeTimeout;
     host.sendTimers.at(timeout, (then) => this.#askOthers(then, probe));
     host.sendTimers.at(probe.deadline, (then) => this.#conclude(then, probe));
   }
 
-  /** A suspect is told that it is one, so that it can refute at once (Lifeguard, Buddy System). */
+  /**
+   * Sends the direct ping. A ping to a suspect includes the suspect message, so that it can refute
+   * immediately (Lifeguard, Buddy System).
+   */
   #ping({ seq, target }: Probe): void {
     const { lifeguard, sender } = this.#ctx;
     const { address, incarnation, name, state } = target;
@@ -134,6 +145,10 @@ export class Prober {
     this.#end(now, probe, -1);
   }
 
+  /**
+   * Called when the direct ping times out. Sends ping-req to random relays (SWIM section 3.1) and
+   * starts the TCP fallback.
+   */
   #askOthers(now: Instant, probe: Probe): void {
     if (this.#current !== probe) return;
     const { config, host } = this.#ctx;
@@ -158,7 +173,10 @@ export class Prober {
     }
   }
 
-  /** Tells a member that is gone from a network that lets no UDP through. */
+  /**
+   * Sends the TCP fallback ping, which distinguishes a failed member from a network that blocks
+   * UDP.
+   */
   #pingOverTcp(now: Instant, probe: Probe): void {
     if (this.#current !== probe || !understands(probe.target, 3)) return;
     const { host, sender, streams } = this.#ctx;
@@ -179,7 +197,10 @@ export class Prober {
     });
   }
 
-  /** After the first one, waits until the ping has timed out, too; a process may have been replaced. */
+  /**
+   * Handles a refused connection. After the first refusal we retry once the ping has timed out,
+   * because the process may be restarting. The second refusal raises a suspicion.
+   */
   #handleRefusal(now: Instant, probe: Probe): void {
     const { config, counters, host } = this.#ctx;
     const { refusalState, target } = probe;
@@ -187,7 +208,8 @@ export class Prober {
     counters.refusalsSeen += 1;
     if (this.#current !== probe || !this.#refusals.isMeaningful(target)) return;
     if (refusalState.refusals === 1) {
-      // Of a member behind a firewall that refuses connections, it may be only a ping that was lost.
+      // If a firewall rejects TCP, the member may be healthy and only the UDP ping was lost, so
+      // repeat it.
       const { probeTimeout } = config.timing;
       this.#pingAgain(probe);
       host.timers.at(now + probeTimeout / 4, () => this.#pingAgain(probe));
@@ -234,10 +256,10 @@ export class Prober {
     const source = isCutOff ? "isolation" : "claim";
     reportProbe(this.#ctx, now, probe, "lost");
     handleSuspect(this.#ctx, now, suspectClaim(this.#ctx, name, probe.incarnation), source);
-    // Helpers that send no nack either: it may be our own network or machine that is at fault.
+    // Missing nacks suggest that our own network or host is at fault (Lifeguard, LHA-Probe).
     const missingNacks = Math.max(0, probe.expectedNacks - probe.nacks);
     const blame = probe.expectedNacks > 0 ? missingNacks : 1;
-    // Unless a refusal came back to us: then both work.
+    // A refused connection proves that our network and host work, so there is no penalty.
     this.#end(now, probe, accused ? 0 : blame);
   }
 

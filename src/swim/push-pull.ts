@@ -12,26 +12,31 @@ import { pushPullInterval } from "./scaling.js";
 import type { SendReply, StreamOutcome } from "./streams.js";
 
 /*
- * Two members tell each other all they know, over a stream: a newcomer and one it joins, and now and
- * then any two. What gossip lost is found here.
+ * Push/pull anti-entropy. Two nodes exchange their full state over TCP, on join and periodically
+ * afterwards. This repairs anything that gossip has missed.
  */
 
-/** How an exchange ended; `failure` is undefined if both sides know the same now. */
+/** Called when a push/pull ends. `failure` is undefined on success. */
 type ExchangeDone = (now: Instant, failure: string | undefined) => void;
 
-/** One member of either side; versions that are empty or cut short count as zeros. */
+/**
+ * The protocol versions of a local or remote member. Missing or truncated versions count as zeros.
+ */
 export type Versioned = Pick<SwimMember, "name" | "state" | "versions">;
 
-/** Where the numbers of each protocol stand in a member's versions, and what messages call it. */
+/**
+ * The offset of each protocol's min, max and current values in the version vector, and its name in
+ * error messages.
+ */
 const protocols = [
   { first: 0, title: "protocol" },
   { first: 3, title: "delegate protocol" },
 ];
 
 /**
- * The first exchange comes within an interval: that of a small group, for a member starts alone. memberlist
- * waits for another, scaled one before it; but the sooner a newcomer hears what others hold of it from
- * before, the sooner it can refute that.
+ * Starts periodic push/pull. The first one runs within one interval, which is unscaled because a
+ * node starts alone. memberlist waits a further, scaled interval, but an early push/pull lets a
+ * restarted node refute stale state about itself sooner.
  */
 export function startExchanges(ctx: SwimContext, start: Instant): void {
   const { config, host, members, self, thoroughness } = ctx;
@@ -49,7 +54,7 @@ export function startExchanges(ctx: SwimContext, start: Instant): void {
   host.sendTimers.at(start + host.random.next() * interval(), first);
 }
 
-/** Begins an exchange; `join` says that we want to become one group with the other side's. */
+/** Starts a push/pull with `to`. `join` marks it as a request to join the peer's cluster. */
 export function exchange(
   ctx: SwimContext,
   now: Instant,
@@ -75,7 +80,7 @@ export function exchange(
   });
 }
 
-/** Begins an exchange with any member that is there. */
+/** Starts a push/pull with a random alive member. */
 export function exchangeWithAnyMember(ctx: SwimContext, now: Instant): void {
   const { host, self } = ctx;
   if (now < self.hiddenUntil) return;
@@ -87,7 +92,7 @@ export function exchangeWithAnyMember(ctx: SwimContext, now: Instant): void {
   });
 }
 
-/** Answers an exchange that `from` began. */
+/** Responds to a push/pull initiated by `from`. */
 export function answerExchange(
   ctx: SwimContext,
   now: Instant,
@@ -101,7 +106,8 @@ export function answerExchange(
   // member, as after a restart, ignores what we report about others.
   const isPeer = ({ address }: SwimMember): boolean =>
     request.members.length <= 1 || sameAddress(address, { ip: from.ip, port: address.port });
-  // Before merging: the newcomer must not be told of itself as if we had known it.
+  // Reply before merging, so that a joining node is not sent its own entry as if we already knew
+  // it.
   reply(localState(ctx, now, request.join, isPeer));
   const failure = merge(ctx, now, from, request, false);
   if (failure === undefined) return;
@@ -109,7 +115,7 @@ export function answerExchange(
   host.log.warn({ from: formatAddress(from) }, `Failed push/pull merge: ${failure}`);
 }
 
-/** Undefined if the members were merged, else why not. */
+/** Merges a peer's state. Returns an error message if the protocol versions are incompatible. */
 function merge(
   ctx: SwimContext,
   now: Instant,
@@ -127,13 +133,13 @@ function merge(
   for (const state of remote.members) mergeMember(ctx, now, state, source);
   const theirs = remote.members.reduce((count, state) => count + (isGone(state) ? 0 : 1), 0);
   const differed = counters.aliveClaims !== believed || theirs !== members.here;
-  // A newcomer knows no members: that is no sign that gossip has missed any.
+  // A joining node knows no members, so a difference does not mean that gossip missed any.
   surge?.noteExchange(differed && !remote.join);
   if (remote.userState.length === 0) return undefined;
   try {
     delegate.mergeRemoteState(now, remote.userState, remote.join, ours);
   } catch (thrown) {
-    // The groups are one all the same, and Serf counts the exchange as a success.
+    // The member lists are already merged, and Serf counts such a push/pull as a success.
     noteFault(ctx, peer, thrown);
   }
   return undefined;
@@ -148,7 +154,8 @@ function mergeMember(
   const { local, self } = ctx;
   const { incarnation, node, state } = pushed;
   self.heedForm(pushed, source);
-  // Gossip does not say which address a suspicion or a departure is about; here we learn that it is not ours.
+  // Unlike gossiped suspect and dead messages, a push/pull entry includes the address, so we can
+  // tell that it is not about us.
   const isElsewhere = node === local.name && !sameAddress(local.address, pushed);
   if (isElsewhere && !self.leaving && isSound({ ...pushed, kind: "alive" })) {
     self.meetRival(now, pushed, source);
@@ -159,7 +166,8 @@ function mergeMember(
   } else if (state === "left") {
     handleDead(ctx, now, { kind: "dead", node, incarnation, from: node });
   } else {
-    // Not dead at once: the member gets the time to refute that gossip would have given it.
+    // Treat a remote "dead" as a suspicion, so that the member has the same chance to refute as it
+    // would with gossip.
     handleSuspect(ctx, now, suspectClaim(ctx, node, incarnation), "exchange");
   }
 }
@@ -195,8 +203,9 @@ function versioned({ node, state, versions }: PushedMember): Versioned {
 }
 
 /**
- * Why two groups cannot become one: a member speaks a version that not all alive ones understand.
- * Undefined if they can. The member may be of any state (memberlist, verifyProtocol).
+ * Checks that every member, in any state, speaks a protocol version that all alive members support
+ * (memberlist, verifyProtocol). Returns an error message, or undefined if the clusters are
+ * compatible.
  */
 export function findIncompatible(
   local: readonly Versioned[],
@@ -221,8 +230,9 @@ export function findIncompatible(
 }
 
 /**
- * True if all of `remote` speak as all members here do: with `common` versions, which are undefined if
- * those differ. Then {@link findIncompatible} need not look at thousands that are all the same.
+ * Returns true if all remote members have the `common` versions of the local members, which is
+ * undefined if those differ. This fast path avoids running {@link findVersionMismatch} over
+ * thousands of identical entries.
  */
 function speakAlike(common: Bytes | undefined, remote: readonly PushedMember[]): boolean {
   if (common === undefined) return false;

@@ -7,65 +7,76 @@ import type { SwimContext } from "./context.js";
 import type { MemberRecord } from "./member.js";
 import { isConclusive, type Suspicion } from "./suspicion.js";
 
-/** Suspects that are looked at, or were and may be again; beyond, others are left to Lifeguard. */
+/**
+ * Maximum number of suspects that are tracked. Any others are left to the normal Lifeguard timeout.
+ */
 const maxCases = 64;
 
-/** Of these, so many are looked at at one time: each look is a connection. */
+/** Maximum number of suspects probed concurrently. Each probe opens a TCP connection. */
 const maxLooks = 16;
 
-/** Rounds in which a suspect is looked at without a new accusation in between. */
+/** Maximum number of rounds for which a suspect is probed without a new accusation. */
 const maxRounds = 10;
 
-/** Members that are told of our verdict at once, besides those that gossip tells. */
+/** Number of members that are sent our dead message directly, in addition to gossip. */
 const maxAnnounced = 8;
 
-/** A suspect that we look at. */
+/** The state of refusal detection for one suspect. */
 interface Case {
   readonly suspect: MemberRecord;
   readonly address: Address;
-  /** The case is over when this is. */
+  /** The check ends when this suspicion does. */
   readonly suspicion: Suspicion;
-  /** True once we accuse it ourselves. */
+  /** Whether the local node has accused the suspect. */
   accused: boolean;
-  /** As in {@link CrashEvidence}. */
+  /** See {@link CrashEvidence.rounds}. */
   rounds: number;
-  /** Rounds since the last accusation by another member. */
+  /** Number of rounds since the last accusation by another member. */
   roundsInVain: number;
   looking: boolean;
 }
 
-/** What came of a connection. */
+/** The result of a TCP ping. */
 type DialAnswer = "refusal" | "ack" | "none";
 
 /**
- * Weighs evidence against suspects. To Lifeguard all silence is the same, and it has much patience with
- * it, rightly: a stopped, overloaded or cut off process is silent. But of a process that was killed the
- * host is left, which answers connections with a refusal at once, while the kernel of a process that is
- * only stopped takes them. Serf does not use that, and its members need 5 to 9 s to see a kill.
+ * Refusal detection: an extension of SWIM that uses "connection refused" as evidence of a crash.
  *
- * - A member whose ping was not answered in time and which refused two connections of the prober, half
- *   a timeout apart, is accused at once, and some others are told at once: an ordinary suspect claim.
- * - A member that hears of a suspicion from its accuser, or by chance from another, looks for itself:
- *   a ping that tells the suspect, so that it can refute, and a connection. If that is refused, and the
- *   ping not answered, it accuses as well: an ordinary confirmation. So a handful looks, in a group of
- *   any size, and each once, after a random wait.
- * - An accuser that was refused looks on, round by round, and declares the suspect dead as soon as
- *   {@link isConclusive} says so. All others, and all memberlists, simply hear that dead claim.
+ * Problem. Lifeguard waits a long time for an unresponsive member, because it may only be stopped,
+ * overloaded or partitioned. Serf therefore takes 5 to 9 s to detect a killed process. Yet the host
+ * of a killed process refuses connections immediately, whereas the kernel still accepts them for a
+ * stopped one.
  *
- * Whatever else a connection comes to (a timeout, a reset, "unreachable") is silence. Any answer of the
- * suspect clears it with us: Lifeguard goes on. And a member that answers pings but refuses connections,
- * as behind a firewall that rejects TCP, has refusals that mean nothing: we remember that of it.
+ * Mechanism. It uses only ordinary suspect and dead messages:
+ *
+ * - If a ping times out and two connections, half a probe timeout apart, are refused, the prober
+ *   suspects the member immediately and notifies a few peers directly.
+ * - Those peers, and a small random sample of the others, check for themselves after a random
+ *   delay. They ping the suspect with the suspect message, so that it can refute, and open a
+ *   connection. If there is no ack and the connection is refused, they confirm. The number of
+ *   checkers does not depend on the cluster size.
+ * - An accuser that was refused keeps probing in rounds, and declares the suspect dead once {@link
+ *   isCrashConfirmed} returns true.
+ *
+ * How it can go wrong. A firewall that rejects TCP also produces refusals, so we remember members
+ * that ack pings but refuse connections and ignore their refusals. Timeouts, resets and
+ * "unreachable" errors are not evidence, and any response from the suspect resets the check.
+ *
+ * `-disable-refusal-detection` turns it off.
  */
 export class Refusals {
   readonly #ctx: SwimContext;
-  /** By name; at most {@link maxCases}. */
+  /** Checks by member name. Bounded by {@link maxChecks}. */
   readonly #cases = new Map<string, Case>();
-  /** Suspicions of which we have decided once whether to look. */
+  /** Suspicions for which the random sampling decision has already been made. */
   readonly #considered = new WeakSet<Suspicion>();
-  /** Where members refused connections that were there; until a connection comes to be. */
+  /**
+   * Members that ack pings but refuse TCP connections, and the address at which they did. Cleared
+   * when a TCP ping succeeds.
+   */
   readonly #deaf = new WeakMap<MemberRecord, Address>();
   readonly #hoped: number;
-  /** So many members look at a suspect, in a group of any size. */
+  /** Approximate number of members that check a suspect, independent of the cluster size. */
   readonly #handful: number;
   readonly #roundTime: Millis;
   #looks = 0;
@@ -77,12 +88,12 @@ export class Refusals {
     this.#roundTime = ctx.config.timing.probeTimeout / 2;
   }
 
-  /** True if refusals of this member mean anything. */
+  /** Returns true if a refused connection to this member counts as evidence of a crash. */
   isMeaningful(member: MemberRecord): boolean {
     return this.#ctx.config.refusals === true && this.#deaf.get(member) !== member.address;
   }
 
-  /** A probe of ours was refused twice, and its ping not answered in time. */
+  /** Suspects a member after a local probe's ping timed out and two connections were refused. */
   accuse(now: Instant, suspect: MemberRecord, incarnation: number): void {
     const { host, sender } = this.#ctx;
     const { name } = suspect;
@@ -99,12 +110,12 @@ export class Refusals {
     const opened = known ?? this.#open(suspect, suspicion);
     if (opened === undefined) return;
     opened.accused = true;
-    // Told at once: gossip alone would take them a few hundred milliseconds.
+    // Notify some peers directly, because gossip alone would take a few hundred milliseconds.
     sender.tell(pickOthers(this.#ctx, this.#handful, name), claim);
     this.#look(now, opened);
   }
 
-  /** A suspicion that came from `from`, after it was believed or not. */
+  /** Called for each suspect message received from `from`, after it has been applied or ignored. */
   handleSuspicion(now: Instant, claim: Suspect, from: Address): void {
     if (this.#ctx.config.refusals !== true) return;
     const { host, local, members } = this.#ctx;
@@ -113,7 +124,8 @@ export class Refusals {
     const { suspicion } = suspect;
     const known = this.#caseOf(suspect);
     if (known !== undefined) {
-      // A new voice, perhaps the one that was missing: but our own evidence must not be old.
+      // This may be the last confirmation that we need. Probe again so that our own evidence is
+      // fresh.
       known.roundsInVain = 0;
       if (known.accused && !known.looking) this.#look(now, known);
       return;
@@ -129,7 +141,7 @@ export class Refusals {
     const opened = this.#open(suspect, suspicion);
     if (opened === undefined) return;
     opened.looking = true;
-    // Not all at once: the suspect's host has to answer them.
+    // Add jitter so that the suspect's host is not probed by all members at once.
     const wait = (host.random.next() * this.#roundTime) / 2;
     host.timers.at(now + wait, (then) => {
       opened.looking = false;
@@ -138,8 +150,8 @@ export class Refusals {
   }
 
   /**
-   * A member that refused a connection answered a ping after all. If it was only restarted, it takes
-   * connections now; if not, it never does.
+   * Called when a member acks a ping after refusing a connection. Another TCP ping tells whether it
+   * was restarting or always rejects TCP.
    */
   handleAnswer(now: Instant, member: MemberRecord): void {
     if (!this.isMeaningful(member)) return;
@@ -151,12 +163,12 @@ export class Refusals {
     });
   }
 
-  /** A connection to the member came to be. */
+  /** Called when the member acks a TCP ping. */
   handleContact(member: MemberRecord): void {
     this.#deaf.delete(member);
   }
 
-  /** Undefined as well if the case was about an earlier suspicion. */
+  /** Returns the active check for `suspect`. A check for an earlier suspicion is discarded. */
   #caseOf(suspect: MemberRecord): Case | undefined {
     const known = this.#cases.get(suspect.name);
     if (known === undefined || isOpen(known)) return known;
@@ -185,8 +197,9 @@ export class Refusals {
   }
 
   /**
-   * One round: two pings that tell the suspect that it is one; then, when there was time to answer
-   * them, a connection, so that a refusal is never older than what follows from it.
+   * Runs one round: two UDP pings that carry the suspect message, then a TCP ping once they have
+   * had time to be acked. The TCP ping comes last so that a verdict always rests on a fresh
+   * refusal.
    */
   #look(now: Instant, open: Case): void {
     if (!isOpen(open) || open.looking || this.#looks >= maxLooks) return;
@@ -220,7 +233,7 @@ export class Refusals {
     });
   }
 
-  /** Connects and asks by name; waits half a round. */
+  /** Sends a TCP ping by name, with a timeout of half a round. */
   #dial(
     now: Instant,
     { address, name }: MemberRecord,
@@ -245,7 +258,7 @@ export class Refusals {
       return;
     }
     if (answer === "none") {
-      // Of a member that never refused, silence is all there is to know.
+      // Without an earlier refusal, a timeout tells us nothing new, so stop probing.
       if (open.accused) this.#again(now, open);
       return;
     }
@@ -271,7 +284,10 @@ export class Refusals {
     this.#ctx.host.timers.at(now + this.#roundTime / 2, (then) => this.#look(then, open));
   }
 
-  /** Accuses, and tells the other accusers at once: they may wait for it. */
+  /**
+   * Confirms the suspicion and notifies the other accusers directly, because they may be waiting
+   * for this confirmation.
+   */
   #confirm(now: Instant, { suspect, suspicion }: Case): void {
     const { host, local, members, sender } = this.#ctx;
     const { incarnation, name } = suspect;
@@ -285,9 +301,9 @@ export class Refusals {
   }
 
   /**
-   * When many timers run out, many say so at about the same time; here it is one member. In a group of
-   * less than ten a claim has so few copies that a member might get none, and keep its own patience:
-   * such a group is told directly.
+   * Declares the suspect dead and notifies some members directly. A normal timeout fires on many
+   * nodes at about the same time, but this verdict comes from only one. In a cluster of fewer than
+   * ten, the retransmit limit is so low that gossip alone could miss a member.
    */
   #convict(now: Instant, suspect: MemberRecord): void {
     const ctx = this.#ctx;
@@ -297,12 +313,14 @@ export class Refusals {
   }
 }
 
-/** False once the suspicion is over, however that came, or the member is elsewhere. */
+/**
+ * Returns false once the suspicion has ended for any reason or the member has changed its address.
+ */
 function isOpen({ address, suspect, suspicion }: Case): boolean {
   return suspect.suspicion === suspicion && suspect.address === address;
 }
 
-/** Whatever we found before, it was there meanwhile. */
+/** Discards the evidence collected so far, because the suspect has responded. */
 function acquit(open: Case): void {
   open.accused = false;
   open.rounds = 0;

@@ -3,25 +3,27 @@ import { type SwimConfig, wholeThoroughness } from "./config.js";
 import type { Members } from "./members.js";
 
 /**
- * A smaller group sends only 4 copies, and one rumour in twenty to a hundred misses a member until the
- * next push/pull. So it sends as many as a group of ten, which is still few.
+ * Minimum cluster size used for the retransmit limit. Smaller clusters would transmit only 4 times,
+ * and 1 to 5% of broadcasts would miss a member until the next push/pull.
  */
 const leastCopiedTo = 10;
 
-/** Up to this many members a push/pull keeps its interval. */
+/** Cluster size above which the push/pull interval is scaled. */
 const pushPullThreshold = 32;
 
 /**
- * How often a broadcast is sent before it is forgotten; `known` counts the members that we know of,
- * whatever their state. The logarithm is what an epidemic needs to reach all members (SWIM section 4.1).
+ * Returns how many times a broadcast is transmitted. `memberCount` includes members in any state.
+ * Epidemic dissemination needs a logarithmic number of transmissions to reach everyone (SWIM
+ * section 4.1).
  */
 export function retransmitLimit(mult: number, known: number): number {
   return mult * Math.ceil(Math.log10(known + 1));
 }
 
 /**
- * For how many members copies are made; memberlist makes them for those that are known. Where one tick
- * reaches all others, more copies would only make a leave take longer.
+ * Returns the cluster size to use for the retransmit limit. memberlist uses the total member count.
+ * We apply a minimum, except when a single tick reaches all peers, where extra transmissions would
+ * only slow down a leave.
  */
 export function copiedTo(
   { here, known }: Pick<Members, "here" | "known">,
@@ -32,21 +34,24 @@ export function copiedTo(
 }
 
 /**
- * How long a suspect has at least to refute, in a group of `count` members (Lifeguard, LHA-Suspicion:
- * Min). The logarithm is cut to three decimals, as memberlist does.
+ * Returns the minimum suspicion timeout for a cluster of `count` members (Lifeguard,
+ * LHA-Suspicion). As in memberlist, the logarithm is truncated to three decimals.
  */
 export function minSuspicion(mult: number, count: number, probeInterval: Millis): Millis {
   const scale = Math.max(1, Math.log10(Math.max(1, count)));
   return (mult * Math.floor(scale * 1_000) * probeInterval) / 1_000;
 }
 
-/** Between two push/pulls: their cost grows with the group, so a large group exchanges less often. */
+/**
+ * Scales the push/pull interval with the cluster size, because the cost of each push/pull grows
+ * with it.
+ */
 export function pushPullInterval(interval: Millis, known: number): Millis {
   if (known <= pushPullThreshold) return interval;
   return interval * (Math.ceil(Math.log2(known) - Math.log2(pushPullThreshold)) + 1);
 }
 
-/** How long a query waits for answers by default; `alive` counts the members that can answer. */
+/** Returns the default query timeout. `alive` is the number of members that can respond. */
 export function queryTimeout(gossipInterval: Millis, mult: number, alive: number): Millis {
   return gossipInterval * mult * Math.ceil(Math.log10(alive + 1));
 }

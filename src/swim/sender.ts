@@ -11,20 +11,21 @@ import { type SwimMember, understands } from "./member.js";
 
 const none: readonly Bytes[] = [];
 
-/** memberlist protocol 5 brought the checksum. */
+/** The memberlist protocol version that introduced checksums. */
 const checksumProtocol = 5;
 
-/** What memberlist puts into one datagram; the checksum comes on top. */
+/** memberlist's UDP buffer size, which does not include the checksum. */
 const packetBytes = 1_400;
 
-/** What a message of the layer above costs in a packet besides its own bytes, the type byte included. */
+/** Overhead of a user message in a compound: the length prefix and the type byte. */
 export const userPartBytes = compoundPartBytes + 1;
 
 /**
  * Packs messages into datagrams.
  *
- * We add a checksum where memberlist does: to gossip and to the ping to a suspect, if the receiver
- * understands it. For all other packets memberlist does not look up the receiver, and so adds none.
+ * Like memberlist, we add a checksum only to gossip and to pings to a suspect, and only if the
+ * receiver supports it. For other packets, memberlist does not look up the receiver and so adds
+ * none.
  */
 export class Sender {
   readonly #ctx: SwimBaseContext;
@@ -40,36 +41,46 @@ export class Sender {
     this.#sealingWithChecksum = { ...this.#sealing, checksum: true };
   }
 
-  /** A ping with our source fields, so that the answer finds us behind whatever address it came from. */
+  /**
+   * Builds a ping that includes our advertised address, so that the ack is sent there regardless of
+   * the packet's source address.
+   */
   ping(seq: number, node: string): Ping {
     const { address, name } = this.#ctx.local;
     const { ip, port } = address;
     return { kind: "ping", seq, node, sourceIp: ip, sourcePort: port, sourceNode: name };
   }
 
-  /** Asks a helper to ping `node` at `address` for us. */
+  /** Builds a ping-req that asks a relay to ping `node` at `address`. */
   indirectPing(seq: number, node: string, address: Address, nack: boolean): IndirectPing {
     const { ip: targetIp, port: targetPort } = address;
     return { ...this.ping(seq, node), kind: "indirect-ping", targetIp, targetPort, nack };
   }
 
-  /** Sends `message` and, in what room it leaves, whatever is to be gossiped. */
+  /** Sends `message` and piggybacks as many broadcasts as fit. */
   send(to: Address, message: PacketMessage): void {
     const frame = encodePacketMessage(message);
     const room = packetRoom(this.#ctx.config) - frame.length;
-    // Only the name in a forged indirect ping makes a message that long; we do not amplify it.
+    // Only a forged ping-req with a huge name produces such a large message. Drop it to avoid
+    // amplification.
     if (room < 0) return;
     const others = this.#takeBroadcasts(room);
     const whole = others.length === 0 ? frame : packCompound([frame, ...others]);
     this.#seal(to, whole, false, packetKindOf(message));
   }
 
-  /** Sends exactly `message`, to any program that listens there. */
+  /**
+   * Sends `message` without piggybacked broadcasts. This is safe even if the recipient is not a
+   * member.
+   */
   sendAlone(to: Address, message: PacketMessage): void {
     this.#seal(to, encodePacketMessage(message), false, packetKindOf(message));
   }
 
-  /** Sends exactly `messages` to each of `members`; the first message says what the packet is for. */
+  /**
+   * Sends `messages` in one packet to each of `members`, without piggybacking. The first message
+   * determines the packet kind in the traffic counters.
+   */
   tell(members: Iterable<SwimMember>, ...messages: [PacketMessage, ...PacketMessage[]]): void {
     const frame = packCompound(messages.map(encodePacketMessage));
     for (const to of members) {
@@ -77,7 +88,7 @@ export class Sender {
     }
   }
 
-  /** Sends what is to be gossiped; false if there was nothing. */
+  /** Sends a packet of queued broadcasts. Returns false if there were none. */
   gossip(to: SwimMember): boolean {
     const frames = this.#takeBroadcasts(packetRoom(this.#ctx.config));
     if (frames.length === 0) return false;
@@ -86,20 +97,22 @@ export class Sender {
   }
 
   /**
-   * Lets a claim travel with what is sent from now on; it replaces the waiting one of the same name.
-   * `finished` is called once, as soon as it needs no more copies or is replaced.
+   * Queues a membership update for gossip and piggybacking, invalidating any queued broadcast with
+   * the same `name`. `onFinished` is called once, when the update reaches its retransmit limit or
+   * is invalidated.
    */
   spread(claim: Claim, name: string, finished?: () => void): void {
     const message = encodePacketMessage(claim);
     if (message.length + compoundPartBytes > packetRoom(this.#ctx.config)) {
-      // Only a claim with a forged accuser is that long. It would wait for ever.
+      // Only an update with a forged accuser name is this large. It would never fit in a packet and
+      // would stay queued forever.
       finished?.();
       return;
     }
     this.#ctx.queue.add(message, { name, finished });
   }
 
-  /** Claims come first; the layer above gets the room they leave. */
+  /** Fills `budget` with membership updates first, then with the delegate's broadcasts. */
   #takeBroadcasts(room: number): readonly Bytes[] {
     const { delegate, queue } = this.#ctx;
     if (queue.length === 0 && !delegate.broadcasts.waiting) return none;
@@ -124,7 +137,10 @@ export class Sender {
   }
 }
 
-/** What a packet can carry besides the overhead of its envelope and of a compound. */
+/**
+ * Returns the number of bytes available for messages in a packet, after the envelope and compound
+ * overhead.
+ */
 export function packetRoom(secrets: Pick<SwimConfig, "keyring" | "label">): number {
   return packetBytes - compoundOverheadBytes - envelopeOverheadBytes(secrets);
 }

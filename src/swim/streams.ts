@@ -7,22 +7,25 @@ import { add } from "./counters.js";
 import type { StreamId } from "./host.js";
 import type { OutgoingPushPull } from "./push-pull-codec.js";
 
-/** Connections of others that are open at once. */
+/** Maximum number of concurrent inbound connections. */
 const maxInboundStreams = 2_048;
 
-/** Of these, so many may have sent a part of their message (memberlist's maxPushPullRequests less one). */
+/**
+ * Maximum number of inbound connections with a partially received message (memberlist's
+ * maxPushPullRequests minus one).
+ */
 const maxInboundReading = 127;
 
-/** What all these parts may take together; one message may have 20 MiB. */
+/** Maximum total size of partially received messages. A single message may be up to 20 MiB. */
 const maxInboundBytes = 64 * 1_048_576;
 
-/** How an exchange that we began ended: with what the other side sent, or with why it did not. */
+/** The result of an outbound request: the peer's response, or the reason for the failure. */
 export type StreamOutcome =
   | Exclude<StreamMessage, ErrorMessage>
-  /** `refused` as in {@link Streams.closed}. */
+  /** For `refused`, see {@link Streams.handleClose}. */
   | { readonly kind: "failure"; readonly reason: string; readonly refused?: boolean };
 
-/** Answers what came on a stream that another member opened; `reply` sends before the stream closes. */
+/** Handles a request on an inbound stream. `reply` sends a response before the stream is closed. */
 type Serve = (from: Address, message: StreamMessage, reply: SendReply) => void;
 
 /** A message that can be written to a stream. */
@@ -30,42 +33,50 @@ type SentStreamMessage = Exclude<StreamMessage, PushPullMessage> | OutgoingPushP
 
 export type SendReply = (message: SentStreamMessage) => void;
 
-/** A connection of ours that is open, or is being made. */
+/** The status of an outbound connection. */
 export type Dialled = Readonly<Pick<OpenStream, "stood" | "ended">>;
 
 interface OpenStream {
   readonly stream: StreamId;
   readonly peer: Address;
   readonly reader: StreamReader;
-  /** Present if and only if we dialled. */
+  /** The completion callback. It is set only for outbound streams. */
   readonly done: ((now: Instant, outcome: StreamOutcome) => void) | undefined;
-  /** True once it stood: the other side's kernel took it, or a byte came. */
+  /**
+   * Whether the connection was established, as reported by the driver or implied by received data.
+   */
   stood: boolean;
-  /** True once it was ended by the other side, or broke. */
+  /** Whether the peer closed the connection or it failed. */
   ended: boolean;
   receivedBytes: number;
 }
 
-/** The TCP connections: each carries one message, usually one in return, and has a deadline. */
+/**
+ * Manages TCP connections. Each one carries a single request, usually a single response, and has a
+ * deadline.
+ */
 export class Streams {
-  /** Inbound streams within the limits above, and ours: a probe's, a push/pull's and the joins'. */
+  /**
+   * All open streams. Inbound streams are bounded by `maxInboundStreams`; outbound ones belong to
+   * probes, push/pulls and joins.
+   */
   readonly #open = new Map<StreamId, OpenStream>();
   readonly #ctx: SwimBaseContext;
   #lastStream: StreamId = 0;
   #inbound = 0;
-  /** Inbound streams that have sent a part of their message; the one that was heard last stands last. */
+  /** Inbound streams with a partially received message, from least to most recently active. */
   readonly #halfRead = new Set<OpenStream>();
 
   constructor(ctx: SwimBaseContext) {
     this.#ctx = ctx;
   }
 
-  /** Connections that are open or being made. */
+  /** Number of open or connecting streams. */
   get size(): number {
     return this.#open.size;
   }
 
-  /** Connects and sends `message`; `done` is called once, at `deadline` at the latest. */
+  /** Connects and sends `message`. `done` is called exactly once, no later than `deadline`. */
   dial(
     to: Address,
     message: SentStreamMessage,
@@ -79,13 +90,16 @@ export class Streams {
     return open;
   }
 
-  /** A connection of ours stands; the core needs that only to say later how it failed. */
+  /**
+   * Called when an outbound connection is established. This is used only to classify a later
+   * failure.
+   */
   stands(stream: StreamId): void {
     const open = this.#open.get(stream);
     if (open !== undefined) open.stood = true;
   }
 
-  /** Undefined if there are too many already. */
+  /** Registers an inbound connection. Returns undefined if the connection limit is reached. */
   accept(now: Instant, from: Address): StreamId | undefined {
     const { config, counters, host } = this.#ctx;
     if (this.#inbound >= maxInboundStreams) {
@@ -99,7 +113,7 @@ export class Streams {
     return this.#begin(from, now + config.timing.streamTimeout, undefined).stream;
   }
 
-  /** `chunk` is ours from now on. */
+  /** Handles received data and takes ownership of `chunk`. */
   receive(now: Instant, stream: StreamId, chunk: Bytes, serve: Serve): void {
     const open = this.#open.get(stream);
     if (open === undefined) return;
@@ -121,9 +135,9 @@ export class Streams {
   }
 
   /**
-   * The peer closed (no `reason`), the connection broke, or it could not be made. `refused` is true only
-   * if the peer's host answered that no process listens there: timeouts, resets of a connection that stood
-   * and what routers say (unreachable, prohibited) are no such answer.
+   * Called when the peer closes the connection (no `reason`), or when it fails or cannot be
+   * established. `refused` must be true only for ECONNREFUSED, not for timeouts, resets or ICMP
+   * errors such as "unreachable" or "prohibited".
    */
   closed(now: Instant, stream: StreamId, reason: string | undefined, refused = false): void {
     const open = this.#open.get(stream);
@@ -142,12 +156,13 @@ export class Streams {
     const reader = new StreamReader(secrets, pushPullCodec.readMembers);
     const open = { stream, peer, reader, done, stood: false, ended: false, receivedBytes: 0 };
     this.#open.set(stream, open);
-    // By number: what a stream held is let go when it closes, not when its time is over.
+    // Capture only the ID, so that the stream's buffers are freed when it closes and not at the
+    // deadline.
     host.timers.at(deadline, (now) => this.#fail(now, stream, "i/o timeout"));
     return open;
   }
 
-  /** Closes a stream that brought no message, unless it is over already. */
+  /** Closes a stream that did not deliver a message. Does nothing if it is already closed. */
   #fail(now: Instant, stream: StreamId, reason: string): void {
     const open = this.#open.get(stream);
     if (open === undefined) return;
@@ -174,8 +189,9 @@ export class Streams {
   }
 
   /**
-   * If the half-read inbound streams hold too much, we cut the one that was silent longest.
-   * memberlist cuts the newest: strangers who send one byte and wait would keep all others out.
+   * Closes the least recently active inbound streams while partial messages exceed the limits.
+   * memberlist rejects the newest connection instead, which lets clients that send one byte and
+   * stall lock out real peers.
    */
   #hold(open: OpenStream, chunkBytes: number): void {
     if (open.done !== undefined || chunkBytes === 0) return;

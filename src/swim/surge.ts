@@ -1,41 +1,45 @@
 import { type Instant, type Millis, seconds } from "../base/units.js";
 import type { SwimBaseContext } from "./base-context.js";
 
-/** So many members may come between two exchanges without being a surge. */
+/** Up to this many joins between two push/pulls never count as a join storm. */
 const fewArrivals = 2;
 
-/** Nor is it one if it is at most this share of those that are here. */
+/** Joins count as a storm only if they also exceed this fraction of the active members. */
 const smallShare = 1 / 8;
 
-/** Before the first exchange; each further one waits twice as long. */
+/** Delay before the first extra push/pull. It doubles for each further one. */
 const firstWait: Millis = seconds(1);
 
-/** In one surge; then regular push/pulls have to do. */
+/** Maximum number of extra push/pulls per storm. After that, periodic anti-entropy takes over. */
 const maxExchanges = 5;
 
 /**
- * When many come at once, makes sure that gossip has missed none of them.
+ * Runs extra push/pulls after many members join at once, in case gossip missed some of them.
  *
- * Serf leaves it to the push/pull that comes after half a minute or, in a large group, minutes. Here
- * one follows soon, and others until one has brought nothing new to either side. In a group where
- * few members come or none, there are no such exchanges.
+ * Serf relies on the periodic push/pull, which takes 30 s, or minutes in a large cluster. We start
+ * one after about a second and repeat with exponential backoff until one finds no differences. A
+ * cluster with few joins runs no extra push/pulls. `GossipExtensions.joinStormSync` disables the
+ * extension.
  */
 export class Surge {
   readonly #ctx: SwimBaseContext;
   readonly #exchange: (now: Instant) => void;
-  /** Members that came since we and another one told each other all. */
+  /** Number of members that joined since the last push/pull. */
   #arrived = 0;
   #isSurging = false;
-  /** False once an exchange brought nothing new, until the next member comes. */
+  /** Set by each join, and cleared by a push/pull that finds no differences. */
   #unsure = false;
 
-  /** `exchange` tells any one member all, and hears all from it. */
+  /** `pushPull` starts a push/pull with a random member. */
   constructor(ctx: SwimBaseContext, exchange: (now: Instant) => void) {
     this.#ctx = ctx;
     this.#exchange = exchange;
   }
 
-  /** A member has come that was not known; the members that found one gone tell of its return. */
+  /**
+   * Called when a previously unknown member joins. Rejoins are not counted, because the members
+   * that saw the failure gossip them.
+   */
   noteArrival(now: Instant): void {
     const few = Math.max(fewArrivals, smallShare * this.#ctx.members.here);
     this.#arrived += 1;
@@ -46,18 +50,19 @@ export class Surge {
   }
 
   /**
-   * We and another member have told each other all, no matter which began; `news` if either did not know
-   * all.
+   * Called after each push/pull, whichever side initiated it. `stateDiffered` is true if either
+   * side was missing something.
    */
   noteExchange(news: boolean): void {
     this.#arrived = 0;
     this.#unsure = news;
   }
 
-  /** `exchanges`: how many this surge has had. */
+  /** Schedules the next push/pull. `attempts` is the number already run during this storm. */
   #lookLater(now: Instant, exchanges: number): void {
     const { random, sendTimers } = this.#ctx.host;
-    // Not all at once: a member that has had an exchange before its own is due may be sure by then.
+    // Add jitter. A node that is contacted before its own push/pull is due may then be able to skip
+    // it.
     const wait = firstWait * 2 ** exchanges * (0.5 + random.next());
     sendTimers.at(now + wait, (then) => {
       this.#isSurging = this.#unsure && exchanges < maxExchanges;

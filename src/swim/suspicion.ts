@@ -1,18 +1,19 @@
 import type { Instant, Millis } from "../base/units.js";
 
-/** The shortest and the longest time to refute. */
+/** The minimum and maximum suspicion timeout. */
 export interface SuspicionBounds {
   readonly min: Millis;
   readonly max: Millis;
-  /** How many confirmations bring it down to {@link min}. */
+  /** Number of confirmations that reduce the timeout to {@link min}. */
   readonly expected: number;
 }
 
 /**
- * How long a suspect has to refute before it is declared dead.
+ * Returns how long a suspect has to refute before it is declared dead.
  *
- * The timeout starts at `max` and falls to `min` with the logarithm of the confirmations, so the
- * first few count most (Lifeguard, LHA-Suspicion). Whole milliseconds, as in memberlist.
+ * The timeout starts at `max` and decays logarithmically to `min` as independent confirmations
+ * arrive, so the first few count most (Lifeguard, LHA-Suspicion). It is rounded down to whole
+ * milliseconds, as in memberlist.
  */
 export function suspicionTimeout(confirmations: number, bounds: SuspicionBounds): Millis {
   const { min, max, expected } = bounds;
@@ -21,20 +22,26 @@ export function suspicionTimeout(confirmations: number, bounds: SuspicionBounds)
   return Math.max(min, Math.floor(max - progress * (max - min)));
 }
 
-/** Accusers of one suspect that are remembered, also those that no confirmation is hoped for from. */
+/**
+ * Maximum number of accusers recorded per suspicion, including those beyond the expected
+ * confirmations.
+ */
 const maxAccusers = 16;
 
-/** One running suspicion: its accusers and when it ends. */
+/** An active suspicion, with its accusers and deadline. */
 export class Suspicion {
-  /** How many independent members agree with the first accuser; at most `bounds.expected`. */
+  /** Number of independent confirmations, capped at `bounds.expected`. */
   confirmations = 0;
 
-  /** True if we began it while we heard no member: it is not told, and over as soon as we hear one. */
+  /**
+   * Whether the suspicion was raised while the local node was isolated. If so, it is not gossiped
+   * and is withdrawn on the first contact.
+   */
   readonly unheard: boolean;
 
   readonly #start: Instant;
   readonly #bounds: SuspicionBounds;
-  /** The first one does not count as a confirmation. At most {@link maxAccusers}. */
+  /** Bounded by {@link maxAccusers}. The first accuser does not count as a confirmation. */
   readonly #accusers: Set<string>;
   #notBefore: Instant = Number.NEGATIVE_INFINITY;
 
@@ -45,33 +52,39 @@ export class Suspicion {
     this.#accusers = new Set([accuser]);
   }
 
-  /** Those that are remembered. */
+  /** Names of the recorded accusers. */
   get accusers(): Iterable<string> {
     return this.#accusers;
   }
 
-  /** How many of these agree with the first one; more than `confirmations`, if few are hoped for. */
+  /**
+   * Number of accusers other than the first. Unlike `confirmations`, it is not capped at the
+   * expected number.
+   */
   get agreeing(): number {
     return this.#accusers.size - 1;
   }
 
-  /** How many accuse, other than `name`. */
+  /** Returns the number of accusers other than `name`. */
   accusersBesides(name: string): number {
     return this.#accusers.size - (this.#accusers.has(name) ? 1 : 0);
   }
 
-  /** When the suspect is dead unless it refuted; may lie in the past after a confirmation. */
+  /**
+   * Time at which the suspect is declared dead unless it refutes. A confirmation may move it into
+   * the past.
+   */
   get deadline(): Instant {
     const timeout = suspicionTimeout(this.confirmations, this.#bounds);
     return Math.max(this.#start + timeout, this.#notBefore);
   }
 
-  /** When it ends if no member confirms. */
+  /** The deadline that applies if no confirmations arrive. */
   get latest(): Instant {
     return this.#start + suspicionTimeout(0, this.#bounds);
   }
 
-  /** True if it ends before all the confirmations that were hoped for came. */
+  /** Whether fewer confirmations than expected have arrived. */
   get degraded(): boolean {
     return this.confirmations < this.#bounds.expected;
   }
@@ -81,7 +94,10 @@ export class Suspicion {
     if (!Number.isFinite(this.#notBefore)) this.#notBefore = instant;
   }
 
-  /** True if that is news; only news is gossiped on. */
+  /**
+   * Records a confirmation. Returns true if it shortened the timeout, in which case it should be
+   * rebroadcast.
+   */
   confirm(accuser: string): boolean {
     if (this.#accusers.has(accuser)) return false;
     if (this.#accusers.size < maxAccusers) this.#accusers.add(accuser);
@@ -91,35 +107,47 @@ export class Suspicion {
   }
 }
 
-/** What one member has found out itself about a suspect, and what it heard of others. */
+/** The evidence that a suspect has crashed, from local probes and from other members. */
 export interface CrashEvidence {
-  /** Rounds since our own accusation in which a connection was refused and no ping was answered. */
+  /**
+   * Number of rounds since our own accusation in which a connection was refused and no ping was
+   * acked.
+   */
   readonly rounds: number;
-  /** Members other than us that accuse it, whatever their reason. */
+  /** Number of other members that accuse the suspect, for any reason. */
   readonly accusers: number;
 }
 
-/** The members that could confirm a suspicion. */
+/** The number of confirmations that are wanted and that are possible. */
 export interface Witnesses {
-  /** Confirmations with which Lifeguard, too, comes to its shortest time: the multiplier less two. */
+  /**
+   * Number of confirmations at which Lifeguard reaches its minimum timeout (`suspicionMult - 2`).
+   */
   readonly hoped: number;
-  /** Members that are here besides us and the suspect. */
+  /** Number of active members other than the local node and the suspect. */
   readonly available: number;
 }
 
-/** So long a suspect can hear of the accusation, and we of its refutation, before there is a verdict. */
+/**
+ * Minimum number of rounds before a verdict, so that the suspect has time to receive the accusation
+ * and refute it.
+ */
 const leastRounds = 2;
 
-/** Time replaces a missing witness: a process that restarts is back by then. */
+/**
+ * Extra rounds for each confirmation that the cluster is too small to supply. A restarting process
+ * is back by then.
+ */
 const roundsForWitness = 2;
 
 /**
- * Whether a suspect is dead without a doubt that waiting could clear up.
+ * Returns true if there is enough evidence to declare a suspect dead before its suspicion times
+ * out.
  *
- * As many others must accuse it as Lifeguard hopes for, on their own ways through the network. A group
- * of two or three has not so many: then what is left is to look longer. That finds out a restart, but
- * not that it is only our way that is wrong, as with a firewall between us two; in so small a group,
- * memberlist declares a member dead on one word as well.
+ * It requires as many independent accusers as Lifeguard expects. A cluster of two or three cannot
+ * supply them, so it probes for longer instead. That rules out a restart but not a firewall between
+ * the two nodes. In such a small cluster, memberlist also declares a member dead on a single
+ * accusation.
  */
 export function isConclusive({ accusers, rounds }: CrashEvidence, witnesses: Witnesses): boolean {
   const { available, hoped } = witnesses;

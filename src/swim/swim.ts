@@ -23,28 +23,30 @@ import { answerExchange, exchange, exchangeWithAnyMember, startExchanges } from 
 import { Refusals } from "./refusals.js";
 import type { SendReply, Streams } from "./streams.js";
 
-/** A member is suspected, and has not refuted it yet. */
+/** A suspicion that has not been refuted yet. */
 export interface OpenSuspicion {
   readonly node: string;
-  /** The first one first; at most 16 are remembered. */
+  /** Names of the accusers in order of arrival, at most 16. */
   readonly accusers: readonly string[];
   readonly since: Instant;
 }
 
 /**
- * Membership and failure detection of one member: SWIM with Lifeguard, as memberlist speaks it.
+ * Membership and failure detection for one node: SWIM with Lifeguard, wire-compatible with
+ * memberlist.
  *
- * It is fed with packets, streams and, through the host's timers, with time; it emits to the host
- * what it wants done. {@link start} comes first. Nothing that a peer sends makes a call throw.
+ * The class performs no I/O. Its inputs are packets, stream data and the host's timers, and it
+ * emits I/O requests to the host. Call {@link start} first. No input from a peer can make a method
+ * throw.
  */
 export class Swim {
   readonly counters: SwimCounters;
   readonly local: SwimMember;
   readonly members: Pick<Members, "all" | "get" | "here" | "known">;
-  /** What we claim about ourselves. */
+  /** Broadcasts the local node's own state. */
   readonly self: LocalMember;
   readonly asking: Pick<Asking, "ask">;
-  /** Hears what becomes of connections; their bytes go to {@link receiveStream}. */
+  /** Receives connection lifecycle events. Received data goes to {@link receiveStream}. */
   readonly streams: Pick<Streams, "accept" | "closed" | "stands">;
   readonly #ctx: SwimContext;
   readonly #pings: Pings;
@@ -71,17 +73,17 @@ export class Swim {
     this.#recovery = new IsolationRecovery(ctx);
   }
 
-  /** How badly we do ourselves: 0 is healthy. */
+  /** Lifeguard's local health score, where 0 is healthy. */
   get health(): number {
     return this.#ctx.awareness.score;
   }
 
-  /** Claims that wait to be gossiped. */
+  /** Number of membership updates in the broadcast queue. */
   get queuedClaims(): number {
     return this.#ctx.queue.length;
   }
 
-  /** What is under way at this moment. */
+  /** Returns the number of operations in flight, by kind. */
   holdings() {
     return {
       pendingAcks: this.#ctx.acks.size,
@@ -91,7 +93,7 @@ export class Swim {
     };
   }
 
-  /** How many members are in each state. */
+  /** Returns the number of members in each state. */
   instances(): Readonly<Record<RemoteState, number>> {
     const counts = { alive: 0, suspect: 0, dead: 0, left: 0 };
     for (const { state } of this.members.all()) counts[state] += 1;
@@ -99,15 +101,18 @@ export class Swim {
   }
 
   /**
-   * True while a member suspects `name` and that is not refuted. Suspicions that are our own silence
-   * ({@link Isolation}) say nothing of others.
+   * Returns true if `name` is currently suspected. Suspicions raised only because the local node is
+   * isolated are excluded (see {@link Isolation}).
    */
   suspects(name: string): boolean {
     const suspicion = this.#ctx.members.get(name)?.suspicion;
     return suspicion !== undefined && !suspicion.unheard;
   }
 
-  /** The members of which {@link suspects} is true, in no particular order; to be read before the next input. */
+  /**
+   * Yields the suspicions for which {@link isSuspected} is true, in no particular order. Consume
+   * the result before the next input.
+   */
   *suspicions(): Iterable<OpenSuspicion> {
     const { members } = this.#ctx;
     for (const { changedAt: since, name: node, suspicion } of members.all()) {
@@ -117,8 +122,8 @@ export class Swim {
   }
 
   /**
-   * True if there should be others and we hear none of them, for three probe intervals: our own probes
-   * alone would have brought an answer from any that is there.
+   * Returns true if other members are known but nothing has been received for three probe
+   * intervals. In that time, any reachable member would have acked one of our probes.
    */
   isIsolated(now: Instant): boolean {
     const { config, isolation, members } = this.#ctx;
@@ -133,12 +138,12 @@ export class Swim {
     startExchanges(ctx, now);
   }
 
-  /** The layer above has something to gossip ({@link Delegate.broadcasts}). */
+  /** Called by the delegate when it has queued a broadcast ({@link Delegate.broadcasts}). */
   noteBroadcast(): void {
     this.#gossiper.wake();
   }
 
-  /** `datagram` is only read during the call. */
+  /** Handles a UDP datagram. `datagram` is not retained after the call. */
   receivePacket(now: Instant, from: Address, datagram: Bytes): void {
     if (datagram.length === 0) return;
     const { config, counters, meter } = this.#ctx;
@@ -161,20 +166,21 @@ export class Swim {
     }
   }
 
-  /** `chunk` is ours from now on. */
+  /** Handles data received on a stream and takes ownership of `chunk`. */
   receiveStream(now: Instant, stream: StreamId, chunk: Bytes): void {
     this.#handleContact(now);
     this.#ctx.streams.receive(now, stream, chunk, (...request) => this.#serve(now, ...request));
   }
 
-  /** Becomes one group with those that `targets` belong to. */
+  /** Joins the cluster through the nodes at `targets`. */
   join(now: Instant, targets: readonly Address[], done: (result: JoinResult) => void): void {
     joinAll(this.#ctx, now, targets, done);
   }
 
   /**
-   * Tells the group that we leave on purpose. `done(true)` once that was sent as often as a broadcast
-   * is, at once if we are alone. We still answer pings until the driver stops.
+   * Broadcasts a graceful leave. Calls `done(true)` once the broadcast reaches its retransmit
+   * limit, or immediately if there are no peers. The node keeps acking pings until the driver
+   * stops.
    */
   leave(now: Instant, timeout: Millis, done: (inTime: boolean) => void): void {
     if (this.self.leaving) {
@@ -188,7 +194,10 @@ export class Swim {
     );
   }
 
-  /** Announces {@link Delegate.meta} anew; `done` as with {@link leave}, false at once after it. */
+  /**
+   * Broadcasts the current {@link Delegate.meta}. `done` is called as for {@link leave}, or
+   * immediately with false if the node is leaving.
+   */
   updateMeta(now: Instant, timeout: Millis, done: (inTime: boolean) => void): void {
     if (this.self.leaving) {
       done(false);
@@ -198,17 +207,20 @@ export class Swim {
     this.#untilSpread(now, timeout, done, (finished) => this.self.update(now, meta, finished));
   }
 
-  /** Exchanges all with the member at `address`, without becoming one group on purpose. */
+  /** Starts a push/pull with `address` that is not marked as a join. */
   exchange(now: Instant, address: Address): void {
     exchange(this.#ctx, now, address, false, () => {});
   }
 
-  /** Sends one datagram with one message of the layer above; it may get lost. */
+  /** Sends a user message in a single datagram, with best-effort delivery. */
   sendUser(to: Address, payload: Bytes): void {
     this.#ctx.sender.sendAlone(to, { kind: "user", payload });
   }
 
-  /** The recovery and the prober need the length of the silence, which `handleSound` resets. */
+  /**
+   * Records contact with a peer. The recovery and the prober run first, because they need the time
+   * of the previous contact, which `handlePeerContact` overwrites.
+   */
   #handleContact(now: Instant): void {
     this.#recovery.handleContact(now);
     this.#prober.handleContact(now);
@@ -230,7 +242,8 @@ export class Swim {
       done(inTime);
     };
     const isAlone = (): boolean => this.members.here <= (isGone(local) ? 0 : 1);
-    // Those that could hear it may go as well: of two that leave at once neither has another to tell.
+    // The remaining peers may leave too. If the last two nodes leave at once, neither can finish
+    // its broadcast.
     const watch = (then: Instant): void => {
       if (!open) return;
       if (then >= deadline) settle(false);
@@ -273,7 +286,8 @@ export class Swim {
           if (message.payload.length > 0) ctx.delegate.handleUserMessage(now, message.payload);
       }
     } catch (thrown) {
-      // One bad part does not spoil the others, even if it is the layer above that finds it bad.
+      // An invalid message must not affect the rest of the packet, even if it is the delegate that
+      // rejects it.
       noteFault(ctx, from, thrown);
     }
   }
