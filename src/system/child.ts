@@ -5,38 +5,44 @@ import { type Environment, signalGroup } from "./process-group.js";
 export interface ChildOptions {
   readonly env: Environment;
   readonly cwd?: string | undefined;
-  /** What it reads, or the descriptor from which it does, which stays the caller's to close; by default nothing. */
+  /**
+   * Data for stdin, or a file descriptor to read it from. The caller must close the descriptor.
+   * Default: no input.
+   */
   readonly stdin?: Bytes | number;
-  /** Takes what it writes to stdout and stderr. */
+  /** Receives the child's stdout and stderr. */
   readonly output: (chunk: Bytes) => void;
-  /** Takes what it writes to stderr in place of {@link output}. */
+  /** Receives stderr. If set, {@link onOutput} receives only stdout. */
   readonly errors?: (chunk: Bytes) => void;
-  /** gossipd limits its time, so that nothing would end it afterwards: it is killed when gossipd ends. */
+  /**
+   * Whether to kill the child when gossipd exits. Set this if gossipd enforces the child's timeout,
+   * because nothing else would terminate the child afterwards.
+   */
   readonly isBound?: boolean;
 }
 
-/** How a program ended: one of the three. */
+/** Outcome of a child process: an exit status, a signal or a spawn error. */
 export interface ChildEnd {
   readonly status: number | null;
   readonly signal: NodeJS.Signals | null;
-  /** Why it could not be started. */
+  /** The error, if the process could not be spawned. */
   readonly fault?: unknown;
 }
 
-/** Those that end with gossipd and are under way. */
+/** Running children that were started with `killOnExit`. */
 const bound = new Set<Child>();
 process.on("exit", () => {
   for (const child of bound) child.signal("SIGKILL");
 });
 
 /**
- * A program that gossipd runs, no shell in between. It leads a process group and a session of its own, so that
- * a signal reaches all that it started, and a ctrl-C that is meant for gossipd reaches none of it.
+ * A child process, spawned without a shell. The child leads its own process group and session, so a
+ * signal reaches all its descendants, and a Ctrl-C aimed at gossipd reaches none of them.
  */
 export class Child {
-  /** Resolves when the program itself has exited, or could not be started. Never rejects. */
+  /** Resolves when the process exits or fails to spawn. Never rejects. */
   readonly exited: Promise<ChildEnd>;
-  /** The same when nothing holds its output open any more. */
+  /** Like {@link exited}, but also waits until stdout and stderr are closed. */
   readonly ended: Promise<ChildEnd>;
   readonly #process: ChildProcess | undefined;
 
@@ -53,33 +59,40 @@ export class Child {
       this.#process = child;
       this.exited = endOf(child, "exit");
       this.ended = endOf(child, "close");
-      // Without file descriptors left there are no pipes, whatever narrower types say.
+      // The pipes are missing if the process has run out of file descriptors, even where the types
+      // say otherwise.
       child.stdout?.on("data", output);
       child.stderr?.on("data", errors);
-      // It need not read its input.
+      // Ignore EPIPE: the child does not have to read its input.
       child.stdin?.on("error", () => {});
       child.stdin?.end(stdin);
       if (!isBound) return;
       bound.add(this);
       void this.ended.then(() => bound.delete(this));
     } catch (fault) {
-      // What execve or Node.js refuse: a NUL in an argument, too large an environment.
+      // spawn() throws synchronously for some errors, such as a NUL in an argument or an oversized
+      // environment.
       this.exited = Promise.resolve({ status: null, signal: null, fault });
       this.ended = this.exited;
     }
   }
 
-  /** Of the process that leads the group; undefined if it could not be started. */
+  /** PID of the process group leader, or undefined if the spawn failed. */
   get pid(): number | undefined {
     return this.#process?.pid;
   }
 
-  /** Signals the whole group; false if nothing of it is left that gossipd may signal. */
+  /**
+   * Signals the whole process group. Returns false if no process remains that gossipd is permitted
+   * to signal.
+   */
   signal(signal: NodeJS.Signals | 0): boolean {
     return this.pid !== undefined && signalGroup(this.pid, signal);
   }
 
-  /** Takes the output from a process that left the group and holds it open. */
+  /**
+   * Closes the output pipes, which a descendant that left the process group may be holding open.
+   */
   closeOutput(): void {
     this.#process?.stdout?.destroy();
     this.#process?.stderr?.destroy();

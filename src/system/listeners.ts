@@ -5,21 +5,24 @@ import { longestTimer } from "../base/units.js";
 import { familyOf, procText } from "./processes.js";
 import { schedule } from "./timers.js";
 
-/** A TCP socket that waits for connections. */
+/** A TCP socket in the LISTEN state. */
 export interface ListeningSocket {
-  /** As text; `0.0.0.0` and `::` are all addresses. */
+  /** The bound address. `0.0.0.0` and `::` are wildcards. */
   readonly ip: string;
   readonly port: number;
-  /** Of the socket: by it the process is found. */
+  /** Inode of the socket, used to find the process that owns it. */
   readonly inode: string;
 }
 
 export type PortListening = "yes" | "loopback" | "no" | "unknown";
 
-/** A longer list of ports would not help the operator. */
+/** Maximum number of other listening ports to report. A longer list would not help the operator. */
 const maxOthers = 16;
 
-/** What listens on this machine, as the network namespace of a process shows it; undefined where that cannot be told. */
+/**
+ * Returns the listening TCP sockets in the network namespace of `pid`, or undefined if /proc is
+ * unavailable.
+ */
 export async function readListeners(
   pid: number | "self" = "self",
 ): Promise<readonly ListeningSocket[] | undefined> {
@@ -29,19 +32,23 @@ export async function readListeners(
   return [...parseListeners(four), ...parseListeners(six ?? "")];
 }
 
-/** The sockets in the state LISTEN of `/proc/net/tcp` or `/proc/net/tcp6` (proc(5)). */
+/**
+ * Parses `/proc/net/tcp` or `/proc/net/tcp6` (see proc(5)) and returns the sockets in the LISTEN
+ * state.
+ */
 export function parseListeners(text: string): readonly ListeningSocket[] {
   return text.split("\n").flatMap((line) => {
     const [, where = "", , state, , , , , , inode = ""] = line.trim().split(/\s+/);
     const [hex = "", port = ""] = where.split(":");
     if (state !== "0A" || !/^([0-9A-F]{8}|[0-9A-F]{32})$/.test(hex)) return [];
-    // Words of four bytes in the order of the machine, which is little-endian wherever Node.js runs.
+    // The address consists of 32-bit words in host byte order, which is assumed to be
+    // little-endian.
     const ip = formatIp(Buffer.from(hex, "hex").swap32());
     return [{ ip, port: Number.parseInt(port, 16), inode }];
   });
 }
 
-/** Whether others reach something at a port, or at which ones else. */
+/** Returns whether `port` has a listener that other hosts can reach, and which other ports do. */
 export function portStateOf(
   listeners: readonly ListeningSocket[] | undefined,
   port: number,
@@ -55,7 +62,7 @@ export function portStateOf(
   return { port, listens, others: sorted.slice(0, maxOthers) };
 }
 
-/** Those that would take a connection to `ip`. */
+/** Returns the sockets that would accept a connection to `ip`. */
 export function listenersAt(
   listeners: readonly ListeningSocket[],
   ip: string,
@@ -64,17 +71,17 @@ export function listenersAt(
 }
 
 function isOnLoopback({ ip }: ListeningSocket): boolean {
-  // Only 127.0.0.1 itself: the other addresses of its net are where tests and demos put machines.
+  // Only 127.0.0.1 counts, because tests and demos use the rest of 127.0.0.0/8 to simulate hosts.
   return ip === "127.0.0.1" || ip === "::1";
 }
 
 export interface Owner {
   readonly pid: number;
-  /** Of its program. */
+  /** Name of the executable. */
   readonly name: string;
 }
 
-/** The process that has a socket; undefined if that is not for us to see. */
+/** Returns the process that owns the socket, or undefined if this user cannot see it. */
 export async function ownerOf({ inode }: ListeningSocket): Promise<Owner | undefined> {
   const pids = await readdir("/proc").catch((): string[] => []);
   for (const pid of pids.map(Number).filter(Number.isSafeInteger)) {
@@ -85,10 +92,13 @@ export async function ownerOf({ inode }: ListeningSocket): Promise<Owner | undef
   return undefined;
 }
 
-/** At most so many processes of one application are looked into. */
+/** Maximum number of processes to inspect in one process tree. */
 const mostProcesses = 256;
 
-/** What a process and its children listen on; undefined where the system does not tell, as of other users. */
+/**
+ * Returns the listening sockets of a process and its descendants, or undefined if they cannot be
+ * inspected, for example because they belong to another user.
+ */
 export async function listenersOf(pid: number): Promise<readonly ListeningSocket[] | undefined> {
   const family = await familyOf(pid, mostProcesses);
   const [listeners, ...sockets] = await Promise.all([readListeners(), ...family.map(socketsOf)]);
@@ -96,18 +106,24 @@ export async function listenersOf(pid: number): Promise<readonly ListeningSocket
   return listeners?.filter(({ inode }) => sockets.some((own) => own?.has(inode)));
 }
 
-/** Whether a process waits for connections; undefined if that is not for us to see. */
+/**
+ * Whether the process has a listening TCP socket. Returns undefined if this user cannot inspect the
+ * process.
+ */
 export async function isListening(pid: number): Promise<boolean | undefined> {
   const [listeners, sockets] = await Promise.all([readListeners(pid), socketsOf(pid)]);
   return sockets && listeners?.some(({ inode }) => sockets.has(inode));
 }
 
-/** The inodes of the sockets that a process has open; undefined if they are not for us to see. */
+/**
+ * Returns the inodes of the process's open sockets, or undefined if this user cannot inspect them.
+ */
 async function socketsOf(pid: number): Promise<ReadonlySet<string> | undefined> {
   const folder = `/proc/${pid}/fd`;
   const files = await readdir(folder).catch(() => undefined);
   if (files === undefined) return undefined;
-  // In a container root may list the files of another user's process, but not see what they are.
+  // In a container, root may be able to list the descriptors of another user's process but not to
+  // resolve them.
   const links = await Promise.all(
     files.map((file) =>
       readlink(`${folder}/${file}`).catch((error: NodeJS.ErrnoException) =>
@@ -119,7 +135,10 @@ async function socketsOf(pid: number): Promise<ReadonlySet<string> | undefined> 
   return new Set(links.flatMap((link = "") => /^socket:\[(\d+)\]$/.exec(link)?.[1] ?? []));
 }
 
-/** Listens for a moment. Gives the system's code if that fails, such as `EADDRINUSE`. */
+/**
+ * Tests whether the address can be bound. Returns the error code, such as `EADDRINUSE`, or
+ * undefined on success.
+ */
 export function tryListening(address: ListenOptions): Promise<string | undefined> {
   return new Promise((resolve) => {
     const server = createServer((socket) => socket.destroy());
@@ -128,7 +147,10 @@ export function tryListening(address: ListenOptions): Promise<string | undefined
   });
 }
 
-/** Connects for a moment, and sends nothing. Gives the error if that fails, or takes longer than `limit`. */
+/**
+ * Opens a connection and closes it without sending data. Returns the error if the attempt fails or
+ * times out.
+ */
 export async function tryConnecting(to: NetConnectOpts, limit = longestTimer): Promise<unknown> {
   const socket = connect(to);
   const cancel = schedule(limit, () => socket.destroy(new Error(`no answer in ${limit} ms`)));

@@ -2,10 +2,13 @@ import { accessSync, constants, statSync } from "node:fs";
 import { join } from "node:path";
 import { systemCode } from "../base/system-texts.js";
 
-/** What a path leads to. */
+/** The type of file at a path. */
 export type PathKind = "missing" | "folder" | "file" | "other";
 
-/** What a blocking call of the system gives; undefined if the system refuses it, for whatever reason. */
+/**
+ * Runs a synchronous system call and returns undefined if it fails with any system error. Other
+ * errors are rethrown.
+ */
 export function unlessRefused<T>(call: () => T): T | undefined {
   try {
     return call();
@@ -33,19 +36,19 @@ export function isAllowed(path: string, mode: number): boolean {
 
 export function isExecutable(path: string): boolean {
   if (kindOfPath(path) !== "file" || !isAllowed(path, constants.X_OK)) return false;
-  // Root may do everything, except run a file that has no execute bit.
+  // Root bypasses permission checks but still cannot run a file that has no execute bit.
   return (statSync(path).mode & 0o111) !== 0;
 }
 
-/** What a shell searches when it has no PATH. */
+/** The search path that a shell uses when PATH is not set. */
 export const defaultPath = "/usr/bin:/bin";
 
-/** Where a shell looks for `program`, in order. */
+/** Returns the paths that a shell would try for `program`, in order. */
 export function placesOf(program: string, path = defaultPath): string[] {
   return program.includes("/") ? [program] : path.split(":").map((folder) => join(folder, program));
 }
 
-/** The file that a shell runs for `program`; undefined: none. */
+/** Returns the file that a shell would run for `program`, or undefined if there is none. */
 export function findInPath(program: string, path?: string): string | undefined {
   return placesOf(program, path).find(isExecutable);
 }

@@ -1,28 +1,36 @@
 import { constants } from "node:os";
 import { maskOf } from "./processes.js";
 
-/** Signals all processes of a group; false if none is left that the agent may signal. */
+/**
+ * Signals every process in a process group. Returns false if none remains that the agent is
+ * permitted to signal.
+ */
 export function signalGroup(group: number, signal: NodeJS.Signals | 0): boolean {
   return signalProcess(-group, signal);
 }
 
-/** Signals one process; false if it has ended, or the agent may not signal it. */
+/**
+ * Signals one process. Returns false if it has exited or the agent is not permitted to signal it.
+ */
 export function signalProcess(pid: number, signal: NodeJS.Signals | 0): boolean {
   try {
     return process.kill(pid, signal);
   } catch (error) {
-    // ESRCH: all of it is gone. EPERM: it runs as another user, whose processes we cannot end.
+    // ESRCH means that the process has exited, EPERM that it belongs to another user.
     const { code } = error as NodeJS.ErrnoException;
     if (code !== "ESRCH" && code !== "EPERM") throw error;
     return false;
   }
 }
 
-/** Whether a process takes no notice of a signal, as far as the system tells. */
+/**
+ * Whether the process ignores `signal`, according to its SigIgn mask. Returns false if the mask is
+ * unavailable.
+ */
 export function ignores(pid: number, signal: NodeJS.Signals): boolean {
   const ignored = maskOf(pid, "SigIgn") ?? 0n;
   return ((ignored >> BigInt(constants.signals[signal] - 1)) & 1n) === 1n;
 }
 
-/** Environment variables; what is undefined is not set. */
+/** Environment variables. An undefined value means that the variable is not set. */
 export type Environment = Readonly<Record<string, string | undefined>>;

@@ -3,36 +3,35 @@ import { readdir, readFile, readlink, stat } from "node:fs/promises";
 import type { Millis } from "../base/units.js";
 import { unlessRefused } from "./paths.js";
 
-/** A process as proc(5) shows it. One that ended, a zombie as well, is none. */
+/** A live process, as described by /proc/PID/stat (see proc(5)). Zombies have no entry. */
 export interface ProcessEntry {
   readonly pid: number;
   readonly parent: number;
   readonly group: number;
   readonly session: number;
-  /** The group in front of its terminal. */
+  /** The foreground process group of the controlling terminal (tpgid). */
   readonly front: number;
-  /** The first 15 letters of its program's name. */
+  /** Name of the executable, truncated to 15 characters. */
   readonly name: string;
-  /** Tells it apart from a later process with the same number. */
+  /** Identifier that stays unique when the PID is reused. */
   readonly id: string;
-  /** In hundredths of a second since the system's start. */
+  /** Start time in clock ticks (10 ms) since boot. */
   readonly ticks: number;
 }
 
-/** What Linux tells programs, on all machines that Node.js runs on. */
+/** USER_HZ, which Linux fixes at 100 on every architecture that Node.js supports. */
 const ticksPerSecond = 100;
 
 export async function entryOf(pid: number): Promise<ProcessEntry | undefined> {
   return readEntry(await procText(`${pid}/stat`));
 }
 
-/** Our own process. */
 export function ownEntry(): ProcessEntry | undefined {
   return readEntry(textNow("self", "stat"));
 }
 
 function readEntry(text = ""): ProcessEntry | undefined {
-  // The name may have anything in it, brackets as well.
+  // The name can contain any character, including parentheses.
   const [, pid, name, state, rest = ""] = /^(\d+) \((.*)\) (\S) (.*)/s.exec(text) ?? [];
   if (name === undefined || state === "Z" || state === "X") return undefined;
   const fields = rest.split(" ").map(Number);
@@ -41,15 +40,18 @@ function readEntry(text = ""): ProcessEntry | undefined {
   return { pid: Number(pid), parent, group, session, front, name, id: `${pid}-${ticks}`, ticks };
 }
 
-/** In the order of their birth, as far as the system tells. */
+/** Returns the direct children of a process, oldest first where the kernel reports that order. */
 export async function childrenOf(pid: number): Promise<readonly ProcessEntry[]> {
   const listed = await procText(`${pid}/task/${pid}/children`);
   if (listed !== undefined) return entriesOf(listed.split(" "));
-  // Not all kernels have that list.
+  // Not every kernel provides the `children` file.
   return (await allProcesses()).filter(({ parent }) => parent === pid);
 }
 
-/** A process and all that it has started, as far as they still belong to it; at most `most`. */
+/**
+ * Returns `pid` and the PIDs of its descendants, up to `limit` in total. Reparented processes are
+ * not found.
+ */
 export async function familyOf(pid: number, most: number): Promise<readonly number[]> {
   const family = [pid];
   for (const one of family) {
@@ -63,13 +65,19 @@ export async function allProcesses(): Promise<readonly ProcessEntry[]> {
   return entriesOf(await readdir("/proc").catch(() => []));
 }
 
-/** Its command line, also where the program has written a title over it; undefined if it has none. */
+/**
+ * Returns the command line of a process, or the process title if that has overwritten it. Returns
+ * undefined if it is empty.
+ */
 export async function argumentsOf(pid: number): Promise<readonly string[] | undefined> {
   const text = await procText(`${pid}/cmdline`);
   return text ? text.replace(/\0+$/, "").split("\0") : undefined;
 }
 
-/** What it was started with; undefined if it is another user's. */
+/**
+ * Returns the initial environment of a process, or undefined if the process belongs to another
+ * user.
+ */
 export async function variablesOf(
   pid: number,
 ): Promise<Readonly<Record<string, string>> | undefined> {
@@ -82,21 +90,30 @@ export async function variablesOf(
   return Object.fromEntries(pairs);
 }
 
-/** Where one of its links leads: `cwd` or `exe`; undefined if that is deleted, or it is another user's. */
+/**
+ * Resolves the `cwd` or `exe` link of a process. Returns undefined if the target was deleted or the
+ * process belongs to another user.
+ */
 export async function linkOf(pid: number, name: "cwd" | "exe"): Promise<string | undefined> {
   const path = await readlink(`/proc/${pid}/${name}`).catch(() => undefined);
   return path?.endsWith(" (deleted)") ? undefined : path;
 }
 
-/** Whether paths mean to it what they mean here, as in no other container; undefined if it is another user's. */
+/**
+ * Whether the process has the same root directory as this one, which is false across containers.
+ * Returns undefined if the process belongs to another user.
+ */
 export async function sharesPaths(pid: number): Promise<boolean | undefined> {
-  // As a link the root is `/` in each container.
+  // Compare device and inode, because the link itself reads `/` in every container.
   const roots = ["/", `/proc/${pid}/root/`].map((path) => stat(path).catch(() => undefined));
   const [own, its] = await Promise.all(roots);
   return its && own?.dev === its.dev && own.ino === its.ino;
 }
 
-/** When a process began, as wall-clock time. Exact to a few hundredths of a second, unless the clock is set. */
+/**
+ * Returns the wall-clock start time of a process. It is accurate to a few tens of milliseconds
+ * unless the system clock has been changed.
+ */
 export async function startedAt(pid: number): Promise<Millis | undefined> {
   const [entry, uptime] = await Promise.all([entryOf(pid), procText("uptime")]);
   const up = Number(uptime?.split(" ")[0] ?? Number.NaN);
@@ -105,13 +122,16 @@ export async function startedAt(pid: number): Promise<Millis | undefined> {
   return Number.isFinite(started) ? started : undefined;
 }
 
-/** Signals as the system counts them, one bit for each, or capabilities; undefined where it does not tell. */
+/**
+ * Reads a signal or capability bit mask from /proc/PID/status. Returns undefined if it is
+ * unavailable.
+ */
 export function maskOf(pid: number, field: "CapEff" | "SigIgn"): bigint | undefined {
   const mask = new RegExp(`^${field}:\\s*(\\w+)`, "m").exec(textNow(pid, "status") ?? "")?.[1];
   return mask === undefined ? undefined : BigInt(`0x${mask}`);
 }
 
-/** How many files a process may have open, and up to how many it may raise that itself (`ulimit -Sn`, `-Hn`). */
+/** Returns the soft and hard limits on open file descriptors (`ulimit -Sn` and `ulimit -Hn`). */
 export function openFilesLimit(
   pid: number | "self",
 ): { readonly soft: number; readonly hard: number } | undefined {
@@ -122,12 +142,15 @@ export function openFilesLimit(
   return soft && hard ? { soft: count(soft), hard: count(hard) } : undefined;
 }
 
-/** How many files our process has open; known on Linux only. */
+/** Returns the number of file descriptors that this process has open. Linux only. */
 export function openFiles(): number | undefined {
   return unlessRefused(() => readdirSync("/proc/self/fd"))?.length;
 }
 
-/** When a process began: of which boot, and how long after it. undefined if it is gone, or the system does not tell. */
+/**
+ * Returns the boot ID and start time of a process, which identify it across PID reuse and reboots.
+ * Returns undefined if the process has exited or /proc is unavailable.
+ */
 export async function birthOf(pid: number): Promise<string | undefined> {
   const entry = await entryOf(pid);
   const boot = (await procText("sys/kernel/random/boot_id")) ?? "";
@@ -140,7 +163,7 @@ async function entriesOf(words: readonly string[]): Promise<readonly ProcessEntr
   return entries.filter((entry) => entry !== undefined);
 }
 
-/** A file below `/proc`; undefined if its process has ended meanwhile, or it is not for this user. */
+/** Reads a file under `/proc`. Returns undefined if the process has exited or access is denied. */
 export function procText(path: string): Promise<string | undefined> {
   return readFile(`/proc/${path}`, "utf8").catch(() => undefined);
 }

@@ -2,13 +2,15 @@ import { OperatorError, reasonOf } from "../base/errors.js";
 import type { Log } from "../base/log.js";
 import { systemCode, systemText } from "../base/system-texts.js";
 
-/** The cause of a system error without the call and its arguments, in Go's words if known. */
+/**
+ * Describes a system error without the syscall and its arguments, using Go's wording where known.
+ */
 export function systemReason(thrown: unknown): string {
   const code = systemCode(thrown);
   return code === undefined ? reasonOf(thrown) : (systemText(code) ?? code);
 }
 
-/** Runs `step`, which calls the system. Throws {@link OperatorError} with `what` before the system's reason. */
+/** Runs `fn` and converts any error into an {@link OperatorError} of the form `prefix: reason`. */
 export function askingSystem<T>(what: string, step: () => T): T {
   try {
     return step();
@@ -17,21 +19,24 @@ export function askingSystem<T>(what: string, step: () => T): T {
   }
 }
 
-/** Why the system or the agent refused something; any other error is thrown on. */
+/** Describes a system error or an `OperatorError`. Rethrows any other error. */
 export function reasonOfRefusal(error: unknown): string {
   if (error instanceof OperatorError || systemCode(error) !== undefined) return systemReason(error);
   throw error;
 }
 
-/** What the log says when the disk begins to refuse, at each further refusal, and when it is well again. */
+/** Log messages for the first failure, for repeated failures and for recovery. */
 type TroubleWords = Readonly<{ begins: string; lasts?: string; ends: string }>;
 
-/** Whether the disk takes what it is given for a file; an operator reads of it when that changes, not at each try. */
+/**
+ * Tracks whether writes to a file are failing. It logs the transitions instead of every failed
+ * attempt.
+ */
 export class DiskTrouble {
   readonly #log: Log;
   readonly #path: string;
   readonly #words: TroubleWords;
-  /** True since an attempt failed, until one succeeds. */
+  /** Whether the most recent attempt failed. */
   isOn = false;
 
   constructor(log: Log, path: string, words: TroubleWords) {
@@ -40,7 +45,7 @@ export class DiskTrouble {
     this.#words = words;
   }
 
-  /** False if the system refused; any other error is thrown on. */
+  /** Runs `operation` and returns false if it throws a system error. Rethrows any other error. */
   attempt(step: () => void): boolean {
     const path = this.#path;
     const { begins, ends, lasts } = this.#words;

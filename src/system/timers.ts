@@ -1,15 +1,17 @@
 import { longestTimer, type Millis } from "../base/units.js";
 
-/** Calls `run` after `delay`, unless the function that is returned is called before. */
+/** Calls `callback` after `delay`. Returns a function that cancels the timer. */
 export function schedule(delay: Millis, run: () => void): () => void {
   const timer = setTimeout(run, Math.min(Math.max(0, Math.ceil(delay)), longestTimer));
   return () => clearTimeout(timer);
 }
 
-/** {@link schedule}, or a clock of a test. */
+/** The signature of {@link schedule}, so that tests can inject a fake clock. */
 export type Schedule = typeof schedule;
 
-/** What `work` comes to; undefined if that takes longer than `time`. */
+/**
+ * Resolves with the result of `promise`, or with undefined if it does not settle within `timeout`.
+ */
 export function inTime<T>(
   time: Millis,
   work: Promise<T>,
@@ -21,13 +23,16 @@ export function inTime<T>(
   });
 }
 
-/** True if `work` ended within the time. */
+/** Returns true if `promise` resolves within `timeout`. */
 export async function within(time: Millis, work: Promise<unknown>): Promise<boolean> {
   const ended = work.then(() => true);
   return (await inTime(time, ended)) ?? false;
 }
 
-/** `2006/01/02 15:04:05` by this machine's clock, with `separator` between the parts of the day. */
+/**
+ * Formats a date in local time as `2006/01/02 15:04:05`, with `separator` between year, month and
+ * day.
+ */
 export function localTime(date: Date, separator: string): string {
   const two = (value: number): string => String(value).padStart(2, "0");
   const day = [date.getFullYear(), date.getMonth() + 1, date.getDate()].map(two);
